@@ -9,7 +9,10 @@ use kraken_actors::{
     node::{Node, NodeOptions, Role},
     spans::Spans,
 };
-use kraken_engine::fleet::sync::parents::Parent;
+use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
+use kraken_http::download::download;
+use kraken_modules::installer;
+use kraken_tls::Tls;
 use sd_notify::NotifyState;
 use serde_json::Value as Json;
 use tokio::net::TcpListener;
@@ -20,7 +23,7 @@ use crate::{
     console::Console,
     daemon::{self, Daemon, keep_watchdog, tell_systemd},
     exit::Failure,
-    reload, server,
+    identity, reload, server,
     traces::Traces,
 };
 
@@ -57,7 +60,9 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     };
     let images = boot::open_relay(&daemon.config)?;
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
-    let node = start_node(daemon, factories, role, &traces.spans()).await?;
+    let tls =
+        identity::open(daemon, if daemon.config.agent.relay { Class::Relay } else { Class::Leaf })?;
+    let node = start_node(daemon, factories, role, &traces.spans(), tls).await?;
     if let Some(port) = images {
         boot::relay(&daemon.config, node.state(), port)?;
     }
@@ -89,13 +94,16 @@ pub(crate) async fn start_node(
     factories: Vec<Factory>,
     role: Role,
     spans: &Spans,
+    tls: Tls,
 ) -> Result<Node, Failure> {
     let mut ours = kraken_modules::builtin();
     ours.extend(kraken_modules::on_request().into_iter().filter(|factory| {
         let module = factory.manifest().module.as_str();
         daemon.config.modules.keys().any(|configured| configured.as_str() == module)
     }));
-    let (base, factories) = kraken_modules::beside(ours, factories);
+    let (base, mut factories) = kraken_modules::beside(ours, factories);
+    let (workloads, groups) = kraken_modules::workloads(&factories);
+    factories.extend(workloads);
     let mut module_configs = daemon.config.modules().context("modules")?;
     for factory in &factories {
         if let Some(config) = module_configs.get_mut(&factory.manifest().module) {
@@ -103,15 +111,20 @@ pub(crate) async fn start_node(
         }
     }
     let options = NodeOptions {
+        installer: Some(|node| installer::factory(node, |url, file| Box::pin(download(url, file)))),
         name: daemon.name.clone(),
         role,
         data: daemon.config.node.data.clone(),
         labels: daemon.config.node.labels.clone(),
         factories,
         module_configs,
-        base: vec![base, kraken_engine::store::policy::manifest(), kraken_http::old::manifest()],
+        base: [base, kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]
+            .into_iter()
+            .chain(groups)
+            .collect(),
         clock: daemon.clock,
         spans: spans.clone(),
+        tls,
     };
     Ok(Node::start(options).await.context("cannot start the node")?)
 }

@@ -14,9 +14,11 @@ use kraken_engine::model::nearest::nearest;
 
 use crate::{agent, bench, fleet, image, paths, server, up, verb};
 
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("KRAKEN_COMMIT"), ")");
+
 /// Keeps a fleet in the state that its operators asked for
 #[derive(Debug, Parser)]
-#[command(name = "kraken", version, arg_required_else_help = true, max_term_width = 100)]
+#[command(name = "kraken", version = VERSION, arg_required_else_help = true, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) servers: fleet::Servers,

@@ -8,9 +8,12 @@ pub(crate) mod figure;
 pub(crate) mod ipmi_sim;
 mod machines;
 mod members;
+mod module;
 mod plan;
+mod workloads;
 
 use clap::Subcommand;
+use tokio::task::LocalSet;
 
 use crate::{console::Console, daemon::Endings, exit::Failure};
 
@@ -27,12 +30,22 @@ enum What {
     Plan(plan::Args),
     Converge(converge::Args),
     Machines(machines::Args),
+    Module(module::Args),
+    /// Measures how fast groups are decided, raised and healed
+    Groups(workloads::Args),
+    /// Measures how fast applications are placed
+    Place(workloads::Args),
 }
 
 impl Args {
     /// Measures, and prints the figures.
     pub(crate) async fn run(self, console: &Console) -> Result<(), Failure> {
         match self.what {
+            What::Module(args) => {
+                LocalSet::new().run_until(Box::pin(until_told_to_end(args.run(console)))).await
+            }
+            What::Groups(args) => until_told_to_end(Box::pin(args.groups(console))).await,
+            What::Place(args) => until_told_to_end(Box::pin(args.place(console))).await,
             What::Plan(args) => args.run(console),
             What::Converge(args) => until_told_to_end(args.run(console)).await,
             What::Machines(args) => until_told_to_end(args.run(console)).await,

@@ -76,7 +76,8 @@ pub(crate) fn serve(
     let Some(Ports { http, sockets }) = ports else { return Ok(tokio::spawn(async {})) };
     let (http, boot) = (advertised(http, config, &api.state)?, &config.boot);
     let discovery = boot.discover.then(|| Discovery::new(boot.pool));
-    let boot = Boot::new(api.clone(), files(boot).as_deref(), discovery);
+    let boot = Boot::new(api.clone(), files(boot).as_deref(), discovery)
+        .attested_by(config.attest.command.clone());
     Ok(tokio::spawn(boot.serve(http, sockets, shutdown.clone())))
 }
 

@@ -9,6 +9,7 @@ mod environment;
 pub(crate) mod level;
 mod load;
 mod place;
+mod values;
 pub(crate) mod words;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
@@ -18,14 +19,14 @@ use kraken_engine::{
     model::{id::Name, object::Labels, span::Share},
 };
 use kraken_http::{Origin, boot::Pool};
-use serde::{Deserialize, Deserializer, Serialize, de};
+use serde::{Deserialize, Serialize};
 
+use self::values::{addresses, listener, path, socket_address, some_address, some_path};
 pub(crate) use self::{
     endpoint::Endpoint,
     environment::Environment,
     load::{Overrides, load},
 };
-use crate::paths;
 
 /// The port of HTTP unless configured.
 pub(crate) const HTTP_PORT: u16 = 3141;
@@ -80,6 +81,8 @@ pub(crate) struct Config {
     pub(crate) sync: Listener,
     /// What machines without a system boot from.
     pub(crate) boot: Boot,
+    /// What judges machines that boot.
+    pub(crate) attest: Attest,
     /// How a member comes to its cluster.
     pub(crate) cluster: Cluster,
     /// How a leaf comes to its parent.
@@ -125,6 +128,12 @@ pub(crate) struct Http {
     pub(crate) listener: Listener,
     /// Origins of pages that other servers serve and that may ask here all the same.
     pub(crate) cors_origins: Vec<Origin>,
+    /// More names by which clients ask for this member.
+    pub(crate) hosts: Vec<String>,
+    /// A certificate from elsewhere that clients are shown.
+    pub(crate) certificate: Option<PathBuf>,
+    /// Its key.
+    pub(crate) key: Option<PathBuf>,
 }
 
 /// [`Http`] as it is written.
@@ -137,6 +146,11 @@ struct WrittenHttp {
     advertise: Option<String>,
     insecure: bool,
     cors_origins: Vec<Origin>,
+    hosts: Vec<String>,
+    #[serde(deserialize_with = "some_path")]
+    certificate: Option<PathBuf>,
+    #[serde(deserialize_with = "some_path")]
+    key: Option<PathBuf>,
 }
 
 /// The surface of the system that came before: REST beside ours, and a WebSocket of its own.
@@ -244,6 +258,9 @@ pub(crate) struct Cluster {
     pub(crate) join: Vec<String>,
     /// Join as one that does not vote until it is promoted.
     pub(crate) learner: bool,
+    /// The file of the token with which it joins.
+    #[serde(deserialize_with = "some_path")]
+    pub(crate) token_file: Option<PathBuf>,
 }
 
 /// How a leaf comes to its parent.
@@ -255,6 +272,17 @@ pub(crate) struct Agent {
     pub(crate) parents: Vec<Parent>,
     /// Serve leaves in the place of members, where `sync.listen` says.
     pub(crate) relay: bool,
+    /// The file of the token with which it enrols.
+    #[serde(deserialize_with = "some_path")]
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+/// What judges machines that boot.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Attest {
+    /// Reads each claim as JSON, and ends with 0 to let the machine in.
+    pub(crate) command: Vec<String>,
 }
 
 /// Where traces go, and how many.
@@ -305,6 +333,7 @@ impl Default for Config {
             raft: Raft::at(Listener::on_loopback(RAFT_PORT)),
             sync: Listener::on_loopback(SYNC_PORT),
             boot: Boot::default(),
+            attest: Attest::default(),
             cluster: Cluster::default(),
             agent: Agent::default(),
             log: Log::default(),
@@ -317,15 +346,22 @@ impl Default for Config {
 impl Http {
     /// One that is listened to there, for pages of its own alone.
     pub(crate) fn at(listener: Listener) -> Self {
-        Self { listener, cors_origins: Vec::new() }
+        Self { listener, cors_origins: Vec::new(), hosts: Vec::new(), certificate: None, key: None }
     }
 }
 
 impl From<WrittenHttp> for Http {
     fn from(written: WrittenHttp) -> Self {
-        let WrittenHttp { listen, advertise, insecure, cors_origins } = written;
+        let WrittenHttp { listen, advertise, insecure, cors_origins, hosts, certificate, key } =
+            written;
         let listen = listen.unwrap_or_else(|| Listener::on_loopback(HTTP_PORT).listen);
-        Self { listener: Listener { listen, advertise, insecure }, cors_origins }
+        Self {
+            listener: Listener { listen, advertise, insecure },
+            cors_origins,
+            hosts,
+            certificate,
+            key,
+        }
     }
 }
 
@@ -412,56 +448,9 @@ impl fmt::Display for Config {
     }
 }
 
-fn host_name() -> Option<Name> {
+pub(crate) fn host_name() -> Option<Name> {
     let text = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     Name::new(text.trim()).ok()
-}
-
-fn listener<'de, const PORT: u16, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Listener, D::Error> {
-    let WrittenListener { listen, advertise, insecure } = Deserialize::deserialize(deserializer)?;
-    let listen = listen.unwrap_or_else(|| Listener::on_loopback(PORT).listen);
-    Ok(Listener { listen, advertise, insecure })
-}
-
-fn socket_address<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<SocketAddr>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    text.parse().map(Some).map_err(|_| {
-        de::Error::custom(format!("{text:?} is no address; write ip:port, such as 127.0.0.1:3141"))
-    })
-}
-
-fn path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PathBuf, D::Error> {
-    paths::written(String::deserialize(deserializer)?).map_err(de::Error::custom)
-}
-
-fn some_path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
-    path(deserializer).map(Some)
-}
-
-fn address<E: de::Error>(text: String) -> Result<String, E> {
-    let port = text.rsplit_once(':').filter(|(host, _)| is_host(host));
-    match port.map(|(_, port)| port.parse::<u16>()) {
-        Some(Ok(_)) => Ok(text),
-        Some(Err(_)) | None => Err(E::custom(format!("{text:?} is no address; write host:port"))),
-    }
-}
-
-/// Whether a text may name a host; that of a URL does not.
-fn is_host(text: &str) -> bool {
-    let is_strange = |char: char| char.is_whitespace() || char.is_control() || "/@,".contains(char);
-    !text.is_empty() && !text.contains(is_strange)
-}
-
-fn some_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Option::<String>::deserialize(deserializer)?.map(address).transpose()
-}
-
-fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    Vec::<String>::deserialize(deserializer)?.into_iter().map(address).collect()
 }
 
 #[cfg(test)]

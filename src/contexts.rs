@@ -70,6 +70,11 @@ impl Place {
         Self(Some(file))
     }
 
+    /// Something else in the same folder.
+    pub(crate) fn beside(&self, name: &str) -> Option<PathBuf> {
+        self.0.as_ref().map(|file| file.with_file_name(name))
+    }
+
     /// The file, for people.
     pub(crate) fn shown(&self) -> String {
         self.0.as_ref().map_or_else(|| "no file".to_owned(), |file| file.display().to_string())

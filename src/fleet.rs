@@ -16,6 +16,7 @@ use crate::{
     age, complete,
     contexts::Place,
     exit::{Exit, Failure},
+    logins,
     nodes::Nodes,
 };
 
@@ -103,7 +104,7 @@ impl Servers {
         }
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let servers = self.named(&variable, &Place::of_process())?;
-        Client::with(&servers, settings).map_err(|error| Failure::from(error).exiting(Exit::Usage))
+        logins::client(servers, settings)
     }
 
     /// The servers that are meant: those that are named, else those of the context that is.
@@ -152,7 +153,7 @@ pub(crate) fn urls(typed: &[String], from: &str) -> Result<Vec<String>, Failure>
 /// A client that goes on when no server answers for a while: for who follows and has had an answer.
 pub(crate) fn patient(client: &Client) -> Result<Client, Failure> {
     let settings = Settings { unreachable_patience: PATIENCE, ..client.settings().clone() };
-    Ok(Client::with(&client.servers(), settings)?)
+    Ok(client.like(&client.servers(), settings)?)
 }
 
 /// Who asks, for the record: the user at this machine.
@@ -185,6 +186,12 @@ fn unanswered(failures: &[client::Failure], after: Duration) -> Failure {
         let servers: Vec<&str> = failures.iter().map(|f| f.server.as_str()).collect();
         return Failure::failed(format!("no server answers at {}", servers.join(", ")))
             .hint("start one with `kraken up`, or name another with --server or KRAKEN_SERVER");
+    }
+    if any(Trouble::Foreign).is_some_and(|failure| failure.why.starts_with(client::UNTRUSTED)) {
+        return Failure::failed(said).hint(
+            "log in with kraken login, or name the file of the cluster's CA in KRAKEN_CA; a login \
+             of another cluster goes with kraken logout",
+        );
     }
     if any(Trouble::Foreign).is_some() {
         return Failure::failed(said).hint(ADDRESS);
@@ -231,6 +238,8 @@ impl From<client::Error> for Failure {
             | "not_frozen"
             | "cluster_refused"
             | "stale_term"
+            | "forbidden"
+            | "security_refused"
             | "foreign_origin" => Exit::Refused,
             "timeout" => Exit::TimedOut,
             _ => Exit::Failed,
@@ -239,6 +248,7 @@ impl From<client::Error> for Failure {
         match code.as_str() {
             "unavailable" => failure.hint("see who votes and who leads: kraken cluster status"),
             "timeout" => failure.hint(UNKNOWN),
+            "forbidden" => failure.hint("see which roles you have: kraken whoami"),
             "no_such_object" => {
                 let words = failure.words().unwrap_or_default();
                 let kind = words.strip_prefix("there is no ").and_then(|of| of.split(' ').next());

@@ -132,8 +132,13 @@ impl Arguments {
             toml::Table::from_iter([("halt".to_owned(), vec![shell(), "poweroff", "-f"].into())]);
         Ok(Config {
             node: config::Node { name: Some(name), ..config::Node::default() },
-            agent: config::Agent { parents, relay: false },
-            modules: [(service, table), (Name::constant("thermal"), halt)].into(),
+            agent: config::Agent { parents, relay: false, token_file: members::token_file() },
+            modules: [
+                (Name::constant("tasks"), table.clone()),
+                (service, table),
+                (Name::constant("thermal"), halt),
+            ]
+            .into(),
             ..Config::default()
         })
     }

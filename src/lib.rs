@@ -15,13 +15,16 @@ mod exit;
 mod first;
 mod fleet;
 mod glob;
+mod identity;
 mod image;
 mod init;
+mod logins;
 mod look;
 mod natural;
 mod nodes;
 mod objects;
 mod output;
+mod package;
 mod paths;
 mod printable;
 mod quorum;
@@ -39,7 +42,6 @@ use anyhow::Context as _;
 use kraken_actors::module::Factory;
 use kraken_modules::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
 
-pub use self::bench::figure::{Figure, print_beside};
 #[doc(hidden)]
 pub use self::bench::ipmi_sim::IpmiSim;
 use self::{
@@ -47,6 +49,10 @@ use self::{
     console::Console,
     exit::{Exit, Failure},
     printable::message,
+};
+pub use self::{
+    bench::figure::{Figure, print_beside},
+    package::embed,
 };
 
 /// Runs the command line of this process, with the built-in modules and these.

@@ -5,6 +5,7 @@ use std::{
     env,
     ffi::OsStr,
     fs,
+    io::Read as _,
     path::{Component, Path, PathBuf},
 };
 
@@ -67,6 +68,13 @@ fn read(path: &Path, home: impl Fn() -> Option<PathBuf>) -> Result<PathBuf, Stri
 fn home() -> Option<PathBuf> {
     let said = env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute());
     said.or_else(|| Some(User::from_uid(Uid::current()).ok()??.dir))
+}
+
+/// Standard input as text.
+pub(crate) fn input() -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    std::io::stdin().lock().read_to_end(&mut bytes).context("cannot read standard input")?;
+    text::read(bytes).map_err(|error| Failure::usage(error).within("standard input"))
 }
 
 #[cfg(test)]

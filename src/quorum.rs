@@ -5,8 +5,12 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kraken_actors::quorum::{
-    Commit, Consistency, Leadership, Member, Quorum, QuorumError, QuorumStatus, Records, Standings,
+use kraken_actors::{
+    quorum::{
+        Commit, Consistency, Leadership, Member, Quorum, QuorumError, QuorumStatus, Records,
+        Standings,
+    },
+    registrar::begin_anew,
 };
 use kraken_engine::{
     model::{
@@ -16,15 +20,66 @@ use kraken_engine::{
     store::{Store, history::Record},
 };
 use kraken_raft::{Handle, HistoryError, MembershipError, ProposeError, ReadError, Reading};
-use tokio::sync::{broadcast, mpsc, watch};
+use kraken_tls::Tls;
+use tokio::{
+    sync::{broadcast, mpsc, watch},
+    time::timeout,
+};
 
 /// A member of the quorum behind the port.
-pub(crate) struct RaftQuorum(Handle);
+pub(crate) struct RaftQuorum {
+    raft: Handle,
+    tls: Tls,
+    /// Whether a cluster that is founded here has security enabled.
+    is_secure: bool,
+}
+
+/// How long founding waits for the CA, so that the next command finds it.
+const CA_WITHIN: Duration = Duration::from_secs(10);
 
 impl RaftQuorum {
     /// Puts a member behind the port.
-    pub(crate) fn new(raft: Handle) -> Arc<Self> {
-        Arc::new(Self(raft))
+    pub(crate) fn new(raft: Handle, tls: Tls, is_secure: bool) -> Arc<Self> {
+        Arc::new(Self { raft, tls, is_secure })
+    }
+
+    /// Whether it belongs to a cluster.
+    pub(crate) fn is_member(&self) -> bool {
+        self.raft.is_member()
+    }
+
+    /// Forgets the anchors of a cluster whose log is gone.
+    async fn begin(&self, founds: bool) -> Result<(), MembershipError> {
+        if self.raft.status().member.is_some() {
+            return Ok(());
+        }
+        begin_anew(&self.tls, founds)
+            .await
+            .map_err(|error| MembershipError::Refused { why: error.to_string() })
+    }
+
+    /// Founds a cluster.
+    pub(crate) async fn found(&self) -> Result<MemberId, MembershipError> {
+        self.begin(self.is_secure).await?;
+        let (member, mut keyrings) = (self.raft.init().await?, self.tls.keyrings());
+        drop(
+            timeout(
+                CA_WITHIN,
+                keyrings.wait_for(|it| it.is_certified() || !self.tls.is_founding()),
+            )
+            .await,
+        );
+        Ok(member)
+    }
+
+    /// Joins a cluster.
+    pub(crate) async fn enter(
+        &self,
+        via: Vec<String>,
+        learner: bool,
+    ) -> Result<MemberId, MembershipError> {
+        self.begin(false).await?;
+        self.raft.join(via, learner).await
     }
 }
 
@@ -106,7 +161,7 @@ fn member(theirs: kraken_raft::Member) -> Option<Member> {
 
 impl Quorum for RaftQuorum {
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>> {
-        Box::pin(async move { self.0.propose(proposal).await.map_err(propose_error) })
+        Box::pin(async move { self.raft.propose(proposal).await.map_err(propose_error) })
     }
 
     fn with_store<'a>(
@@ -114,30 +169,30 @@ impl Quorum for RaftQuorum {
         asked: Consistency,
         read: Box<dyn FnOnce(&Store) + Send + 'a>,
     ) -> BoxFuture<'a, Result<(), QuorumError>> {
-        Box::pin(async move { self.0.read_with(asked, read).await.map_err(read_error) })
+        Box::pin(async move { self.raft.read_with(asked, read).await.map_err(read_error) })
     }
 
     fn history(&self, after: Revision) -> BoxFuture<'_, Result<Box<dyn Records>, QuorumError>> {
         Box::pin(async move {
-            let reading = self.0.history(after).await.map_err(history_error)?;
+            let reading = self.raft.history(after).await.map_err(history_error)?;
             Ok(Box::new(Written(reading)) as Box<dyn Records>)
         })
     }
 
     fn commits(&self) -> broadcast::Receiver<Arc<Commit>> {
-        self.0.subscribe()
+        self.raft.subscribe()
     }
 
     fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.0.watch_leadership()
+        self.raft.watch_leadership()
     }
 
     fn followed(&self) -> Option<Duration> {
-        self.0.followed()
+        self.raft.followed()
     }
 
     fn status(&self) -> QuorumStatus {
-        let theirs = self.0.status();
+        let theirs = self.raft.status();
         QuorumStatus {
             cluster: Some(theirs.cluster).filter(|cluster| *cluster != ClusterId::default()),
             member: theirs.member,
@@ -153,29 +208,32 @@ impl Quorum for RaftQuorum {
     }
 
     fn standings(&self) -> BoxFuture<'_, Option<Standings>> {
-        Box::pin(self.0.standings())
+        Box::pin(self.raft.standings())
     }
 
     fn epoch(&self) -> Epoch {
-        self.0.epoch()
+        self.raft.epoch()
     }
 
     fn backup(
         &self,
         asked: Consistency,
     ) -> BoxFuture<'_, Result<mpsc::Receiver<Bytes>, QuorumError>> {
-        Box::pin(async move { self.0.backup(asked).await.map_err(read_error) })
+        Box::pin(async move { self.raft.backup(asked).await.map_err(read_error) })
     }
 
     fn restore(
         &self,
         pieces: mpsc::Receiver<Bytes>,
     ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async move { self.0.restore(pieces).await.map_err(membership_error) })
+        Box::pin(async move {
+            self.begin(false).await.map_err(membership_error)?;
+            self.raft.restore(pieces).await.map_err(membership_error)
+        })
     }
 
     fn init(&self) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async move { self.0.init().await.map_err(membership_error) })
+        Box::pin(async move { self.found().await.map_err(membership_error) })
     }
 
     fn join(
@@ -183,18 +241,18 @@ impl Quorum for RaftQuorum {
         via: Vec<String>,
         learner: bool,
     ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async move { self.0.join(via, learner).await.map_err(membership_error) })
+        Box::pin(async move { self.enter(via, learner).await.map_err(membership_error) })
     }
 
     fn remove(&self, member: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async move { self.0.remove(member).await.map_err(membership_error) })
+        Box::pin(async move { self.raft.remove(member).await.map_err(membership_error) })
     }
 
     fn promote(&self, member: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async move { self.0.promote(member).await.map_err(membership_error) })
+        Box::pin(async move { self.raft.promote(member).await.map_err(membership_error) })
     }
 
     fn transfer(&self, to: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async move { self.0.transfer(to).await.map_err(membership_error) })
+        Box::pin(async move { self.raft.transfer(to).await.map_err(membership_error) })
     }
 }

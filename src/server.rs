@@ -14,11 +14,13 @@ use anyhow::Context as _;
 use kraken_actors::{
     module::Factory,
     node::{Node, Role},
+    registrar::{self, Registrar, RegistrarOptions},
     spans::Spans,
 };
-use kraken_engine::model::id::Name;
+use kraken_engine::model::{id::Name, security::Class};
 use kraken_http::{Api, Limits, Server, blobs::Blobs, images::Images};
 use kraken_raft::{Handle, MembershipError};
+use kraken_tls::Tls;
 use sd_notify::NotifyState;
 use tokio::{sync::oneshot, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -30,6 +32,7 @@ use crate::{
     console::Console,
     daemon::{self, Daemon, Endings, keep_watchdog, tell_systemd},
     exit::Failure,
+    identity,
     quorum::RaftQuorum,
     reload,
     traces::Traces,
@@ -41,6 +44,8 @@ const COME_AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const RAFT_FOLDER: &str = "raft";
 /// The folder of the files of images there.
 const BLOBS_FOLDER: &str = "blobs";
+/// The Unix socket there.
+const SOCKET: &str = "kraken.sock";
 
 /// Runs a member of the quorum
 #[derive(Debug, clap::Args)]
@@ -112,13 +117,16 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let mut endings = daemon.endings()?;
     let listeners = Listeners::bind(&daemon.config)?;
     let http_address = address(&listeners.http)?;
-    let raft = start_raft(daemon, &listeners).await?;
-    let quorum = RaftQuorum::new(raft.clone());
+    let tls = identity::open(daemon, Class::Member)?;
+    registrar::resume(&tls);
+    let raft = start_raft(daemon, &listeners, &tls).await?;
+    let quorum = RaftQuorum::new(raft.clone(), tls.clone(), identity::is_secure(&daemon.config));
     let sync = tokio::net::TcpListener::from_std(listeners.sync).context("sync.listen")?;
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
     let (role, spans) = (Role::Member { quorum: quorum.clone(), sync }, traces.spans());
-    let node = start_node(daemon, factories, role, &spans).await?;
-    let api = api(daemon, &node, quorum, spans);
+    let node = start_node(daemon, factories, role, &spans, tls.clone()).await?;
+    let api = api(daemon, &node, quorum.clone(), spans, tls);
+    tokio::spawn(api.registrar.clone().keep());
     let shutdown = CancellationToken::new();
     let boot = boot::serve(&daemon.config, &api, listeners.boot, &shutdown)?;
     tokio::spawn(api.images.clone().keep(api.clone(), shutdown.clone()));
@@ -127,7 +135,7 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     reload::on_hangup(daemon, &node)?;
     tell_systemd(NotifyState::Ready);
     tracing::info!(node = %daemon.name, http = %http_address, raft = %raft.local_addr(), "serving");
-    let outcome = until_the_end(daemon, &raft, &mut endings).await;
+    let outcome = until_the_end(daemon, &raft, quorum, &mut endings).await;
     tell_systemd(NotifyState::Stopping);
     outcome?;
     let stop = async {
@@ -142,7 +150,18 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
 }
 
 /// What clients are served of.
-fn api(daemon: &Daemon, node: &Node, quorum: Arc<RaftQuorum>, spans: Spans) -> Api {
+fn api(daemon: &Daemon, node: &Node, quorum: Arc<RaftQuorum>, spans: Spans, tls: Tls) -> Api {
+    let registrar = Registrar::new(RegistrarOptions {
+        compiled: node.reaches().to_vec(),
+        node: daemon.name.clone(),
+        data: daemon.config.node.data.clone(),
+        tls,
+        hosts: identity::hosts(daemon),
+        is_local: identity::is_local(&daemon.config),
+        quorum: quorum.clone(),
+        state: node.state().clone(),
+        clock: daemon.clock,
+    });
     let qemu =
         daemon.config.modules.get(&Name::constant("power")).and_then(|power| power.get("qemu"));
     Api {
@@ -150,6 +169,7 @@ fn api(daemon: &Daemon, node: &Node, quorum: Arc<RaftQuorum>, spans: Spans) -> A
         version: env!("CARGO_PKG_VERSION"),
         quorum,
         state: node.state().clone(),
+        registrar,
         images: Images::new(Blobs::at(daemon.config.node.data.join(BLOBS_FOLDER))),
         consoles: qemu.and_then(|qemu| qemu.get("folder")?.as_str()).map(Into::into),
         meaning: kraken_modules::check,
@@ -175,8 +195,13 @@ impl Edge {
         let listener = tokio::net::TcpListener::from_std(listener).context("http.listen")?;
         let old = old.map(tokio::net::TcpListener::from_std).transpose().context("old.listen")?;
         let old = old.map(|old| (old, daemon.config.old.advertise.clone()));
-        let limits =
-            Limits { origins: daemon.config.http.cors_origins.clone(), ..Limits::default() };
+        let limits = Limits {
+            origins: daemon.config.http.cors_origins.clone(),
+            old_insecure: daemon.config.old.insecure,
+            certificate: identity::certificate(&daemon.config)?,
+            socket: Some(daemon.config.node.data.join(SOCKET)),
+            ..Limits::default()
+        };
         let ending = (shutdown.clone(), limits);
         let server = kraken_http::serve_with_old(listener, old, api, ending);
         let server = server.context("cannot serve clients")?;
@@ -199,10 +224,11 @@ impl Edge {
 async fn until_the_end(
     daemon: &Daemon,
     raft: &Handle,
+    quorum: Arc<RaftQuorum>,
     endings: &mut Endings,
 ) -> Result<(), Failure> {
     let (refused, refusal) = oneshot::channel();
-    let coming = come_to_a_cluster(daemon.config.clone(), raft.clone(), refused);
+    let coming = come_to_a_cluster(daemon.config.clone(), quorum, refused);
     let _coming = AbortOnDropHandle::new(tokio::spawn(coming));
     tokio::select! {
         why = endings.next() => {
@@ -214,7 +240,7 @@ async fn until_the_end(
     }
 }
 
-async fn start_raft(daemon: &Daemon, listeners: &Listeners) -> Result<Handle, Failure> {
+async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result<Handle, Failure> {
     let Config { node, http, raft, sync, .. } = &daemon.config;
     let data = node.data.join(RAFT_FOLDER);
     let mut options = kraken_raft::Options::new(data, raft.listener.listen, daemon.name.clone());
@@ -222,7 +248,10 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners) -> Result<Handle, Fa
     options.limits.snapshot_entries = raft.snapshot_entries;
     options.limits.keep_entries = raft.keep_entries.max(kraken_raft::KEEP_ENTRIES_MIN);
     options.limits.segment_bytes = raft.segment_bytes;
-    options.http = format!("http://{}", http.listener.advertised(address(&listeners.http)?));
+    options.tls = tls.clone();
+    let takes_plain = http.listener.insecure || http.listener.listen.ip().is_loopback();
+    let scheme = if takes_plain { "http" } else { "https" };
+    options.http = format!("{scheme}://{}", http.listener.advertised(address(&listeners.http)?));
     options.sync = sync.advertised(address(&listeners.sync)?);
     Ok(Handle::start(options).await.context("cannot start the quorum's part")?)
 }
@@ -231,15 +260,15 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners) -> Result<Handle, Fa
 /// what may succeed later is tried until it does.
 async fn come_to_a_cluster(
     config: Config,
-    raft: Handle,
+    raft: Arc<RaftQuorum>,
     refused: oneshot::Sender<MembershipError>,
 ) {
     let cluster = config.cluster;
     while !raft.is_member() && (cluster.init || !cluster.join.is_empty()) {
         let come = if cluster.init {
-            raft.init().await
+            raft.found().await
         } else {
-            raft.join(cluster.join.clone(), cluster.learner).await
+            raft.enter(cluster.join.clone(), cluster.learner).await
         };
         match come {
             Ok(member) => tracing::info!(%member, "this is a member of the cluster now"),

@@ -8,12 +8,14 @@ mod bridge;
 pub(crate) mod child;
 pub(crate) mod layout;
 mod machines;
+mod module;
 mod stage;
 mod takedown;
 
 use std::{net::SocketAddr, path::PathBuf};
 
 use anyhow::Context as _;
+use futures_util::future::OptionFuture;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -59,6 +61,9 @@ pub(crate) struct Args {
     /// The state to ask for [default: examples/first-run.yaml, or what was asked for before]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
+    /// Run the module in this folder on all nodes, and anew whenever its source is saved
+    #[arg(long, value_name = "FOLDER")]
+    module: Option<PathBuf>,
     /// Keep everything in this folder, and go on from it [default: a fresh temporary one]
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
@@ -109,6 +114,10 @@ impl Args {
     /// Runs until told to end.
     pub(crate) async fn run(self, console: &Console) -> Result<(), Failure> {
         let state = self.state()?;
+        let module = match &self.module {
+            Some(folder) => Some(module::Draft::open(folder).await?),
+            None => None,
+        };
         if self.bridge {
             bridge::check_rights()?;
         }
@@ -130,7 +139,7 @@ impl Args {
         let leaves = leaf_names(&nodes);
         let state = state.or_else(|| is_new.then(|| stage::first_run(&leaves)).flatten());
         let machines = machines::names(layout.machines);
-        let stage = Stage { servers: layout.servers(), leaves, machines, state, hardware };
+        let stage = Stage { servers: layout.servers(), leaves, machines, state, hardware, module };
         let ended = Processes::start(nodes.clone(), !self.no_restart, console)?.run(&stage).await;
         let cleared = takedown::clear(&nodes, ended.is_err(), console).await;
         // Last, as members would switch them on again.
@@ -213,8 +222,13 @@ impl Processes {
         }
         self.console.note(self.old_sockets());
         self.console.note(stage.next_commands());
+        let (client, console) = (stage.client()?, self.console.clone());
+        let mut following = Box::pin(OptionFuture::from(
+            stage.module.as_ref().map(|it| it.follow(&client, &console)),
+        ));
         loop {
             tokio::select! {
+                _ = &mut following, if stage.module.is_some() => {}
                 Some(happened) = self.happened.recv() => self.tell(happened),
                 why = endings.next() => return Ok(why),
             }

@@ -2,6 +2,7 @@
 //! words.
 
 mod accept;
+mod adopt;
 mod apply;
 mod cluster;
 pub(crate) mod completions;
@@ -14,6 +15,7 @@ mod diff;
 mod discoveries;
 mod edit;
 mod events;
+mod extension;
 mod freeze;
 mod get;
 mod graph;
@@ -26,6 +28,7 @@ mod reboot;
 mod restart;
 mod retry;
 mod rollback;
+mod security;
 mod set;
 pub(crate) mod sim;
 mod thaw;
@@ -61,13 +64,17 @@ pub(crate) enum Verb {
     Console(console::Args),
     Discoveries(discoveries::Args),
     Accept(accept::Args),
+    Adopt(adopt::Args),
     History(history::Args),
     Diff(diff::Args),
     Rollback(rollback::Args),
     Graph(graph::Args),
     Module(module::Args),
+    Extension(extension::Args),
     Cluster(cluster::Args),
     Debug(debug::Args),
+    #[command(flatten)]
+    Security(security::Verb),
 }
 
 impl Verb {
@@ -94,12 +101,15 @@ impl Verb {
             Self::Console(args) => args.run(client, console).await,
             Self::Discoveries(args) => args.run(client, console).await,
             Self::Accept(args) => args.run(client, console).await,
+            Self::Adopt(args) => args.run(client, console).await,
             Self::History(args) => args.run(client, console).await,
             Self::Diff(args) => args.run(client, console).await,
             Self::Rollback(args) => args.run(client, console).await,
             Self::Graph(args) => args.run(client, console).await,
-            Self::Module(args) => args.run(client, console).await,
+            Self::Module(args) => Box::pin(args.run(client, console)).await,
+            Self::Extension(args) => args.run(console),
             Self::Cluster(args) => args.run(client, console).await,
+            Self::Security(verb) => Box::pin(verb.run(client, console)).await,
             Self::Debug(args) => args.run(client, console).await,
         }
     }

@@ -168,6 +168,8 @@ mod tests {
             declared: None,
             pace: Pace::NORMAL,
             installation: None,
+            anchors: None,
+            key: None,
         };
         Below { hello, hops: 0 }
     }
@@ -185,6 +187,7 @@ mod tests {
             spoken_ms: 0,
             cfg_epoch: Epoch::FIRST,
             takes_beats: true,
+            takes_calls: true,
         })
     }
 

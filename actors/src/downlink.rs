@@ -25,6 +25,7 @@ use kraken_engine::{
     fleet::{Fleet, sync::frame::Role},
     model::id::{Name, SessionEpoch, Uid},
 };
+use kraken_tls::{Port, Protocol, Tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -39,6 +40,7 @@ use self::{
 };
 use crate::{
     above::Above, clock::Clock, dirty::Dirty, orders::Orders, quorum::Quorum, state::StateHandle,
+    upstream::Upstream,
 };
 
 /// Messages that wait for the register at once. More wait with the sessions that send them, one
@@ -46,10 +48,14 @@ use crate::{
 pub const DOWNLINK_MAILBOX_MAX: usize = 4_096;
 /// Most children of one node. More are refused, and try another parent.
 pub const CHILDREN_MAX: usize = 18_000;
+/// Time for a child to send its first byte.
+const FIRST_BYTE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// What a downlink is made of.
 #[derive(Clone)]
 pub struct DownlinkOptions {
+    /// Where the calls of children go.
+    pub upstream: Upstream,
     /// The node.
     pub node: Name,
     /// What the node knows.
@@ -64,6 +70,8 @@ pub struct DownlinkOptions {
     pub(crate) waiting: Waiting,
     /// The node's clock.
     pub clock: Clock,
+    /// The identity of this node.
+    pub tls: Tls,
     /// Ends all sessions.
     pub stop: CancellationToken,
 }
@@ -169,16 +177,21 @@ async fn accept(
     gate: Gate,
     options: DownlinkOptions,
 ) {
+    let port = Port::new(options.tls.clone(), Protocol::Sync, None);
     loop {
         let accepted = tokio::select! {
             () = options.stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, peer)) => {
-                let session =
-                    session::run(stream, peer, (address.clone(), gate.clone()), options.clone());
-                actix_rt::spawn(session);
+            Ok((tcp, _)) => {
+                let (port, to, options) =
+                    (port.clone(), (address.clone(), gate.clone()), options.clone());
+                actix_rt::spawn(async move {
+                    if let Some(stream) = port.accept(tcp, FIRST_BYTE_TIMEOUT).await {
+                        actix_rt::spawn(session::run(stream, to, options));
+                    }
+                });
             }
             Err(error) => {
                 // Out of files, mostly: those who wait keep waiting, and the next round may do.

@@ -16,17 +16,19 @@ use kraken_engine::{
         installation::Installation,
         manifest::Manifest,
         object::{Labels, Object},
+        security::By,
         time::{Millis, whole_ms},
     },
     store::{Change, Store},
 };
-use tokio::sync::broadcast::{Receiver, error::RecvError};
+use kraken_tls::Tls;
+use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::Clock,
     orders::Orders,
-    quorum::{Commit, Consistency, Member, Quorum, QuorumError, read},
+    quorum::{Batches, Commit, Consistency, Member, Quorum, QuorumError, read},
     registration::Registration,
     spans::Spans,
     state::StateHandle,
@@ -47,44 +49,46 @@ pub(crate) struct FeedOptions {
     pub(crate) orders: Orders,
     pub(crate) installation: Installation,
     pub(crate) clock: Clock,
+    pub(crate) tls: Tls,
     pub(crate) stop: CancellationToken,
 }
 
 /// Starts all tasks on the present arbiter. Returns once what is committed so far is known.
 pub(crate) async fn start(options: FeedOptions) -> Peers {
-    let commits = options.quorum.commits();
+    let commits = Batches::new(options.quorum.commits());
     reread(&options).await;
     let peers = Peers::default();
     actix_rt::spawn(feed(options.clone(), commits));
     actix_rt::spawn(note_contact(options.clone()));
+    actix_rt::spawn(crate::steward::run(options.clone()));
     actix_rt::spawn(upkeep(options, peers.clone()));
     peers
 }
 
 /// Feeds commits into the state, in order; after a gap, everything.
-async fn feed(options: FeedOptions, mut commits: Receiver<Arc<Commit>>) {
-    loop {
-        let commit = tokio::select! {
-            () = options.stop.cancelled() => return,
-            commit = commits.recv() => commit,
-        };
-        match commit {
-            Ok(commit) if !commit.reset && !commit.declared => apply(&options, &commit).await,
+async fn feed(options: FeedOptions, mut commits: Batches) {
+    while let Some(batch) = options.stop.run_until_cancelled(commits.paced()).await {
+        match batch {
+            Ok(batch) if !batch.iter().any(|commit| commit.reset || commit.declared) => {
+                apply(&options, &batch).await;
+            }
             Ok(_) | Err(RecvError::Lagged(_)) => reread(&options).await,
             Err(RecvError::Closed) => return,
         }
     }
 }
 
-async fn apply(options: &FeedOptions, commit: &Commit) {
-    let (mut set, mut removed) = (Vec::new(), Vec::new());
-    for change in &commit.changes {
+async fn apply(options: &FeedOptions, batch: &[Arc<Commit>]) {
+    let Some(last) = batch.last() else { return };
+    let (mut set, mut removed) = (Vec::new(), BTreeSet::new());
+    for change in batch.iter().flat_map(|commit| &commit.changes) {
         match change {
             Change::Put { object, .. } => set.push(object.clone()),
-            Change::Removed(object) => removed.push(object.uid),
+            Change::Removed(object) => removed.extend([object.uid]),
         }
     }
-    options.state.follow(commit.revision, set, removed).await;
+    set.retain(|object| !removed.contains(&object.uid));
+    options.state.follow(last.revision, set, removed.into_iter().collect()).await;
 }
 
 /// Reads the whole store. What was committed meanwhile comes again as a commit, and changes
@@ -134,7 +138,12 @@ async fn upkeep(options: FeedOptions, peers: Peers) {
         }
         let status = options.quorum.status();
         let leads = options.quorum.leadership().borrow().is_ready;
-        if leads && let Err(error) = declare(&options, Store::to_bring).await {
+        // Some kinds need the level that is about to be raised: all are to come in one write.
+        let is_level = status.members.iter().map(|member| member.level).min() <= Some(status.level);
+        if leads
+            && is_level
+            && let Err(error) = declare(&options, Store::to_bring).await
+        {
             tracing::warn!(%error, "the modules' manifests are not declared");
         }
         if status.leader.is_some() {
@@ -157,6 +166,7 @@ async fn declare(
     let Some(command) = next.await? else { return Ok(()) };
     let proposal = Proposal {
         request: None,
+        by: Some(By::engine(&options.node)),
         author: engine_at(&options.node),
         at: options.clock.wall(),
         command,
@@ -177,7 +187,12 @@ async fn register(options: &FeedOptions) {
         return;
     }
     let author = engine_at(&options.node);
-    let asked = Registration { node: &options.node, labels: &options.labels, author };
+    let asked = Registration {
+        node: &options.node,
+        labels: &options.labels,
+        author,
+        member: &options.node,
+    };
     if let Err(error) = asked.propose(&*options.quorum, options.clock).await {
         tracing::debug!(%error, "this member's node is not registered yet");
     }
@@ -236,9 +251,11 @@ async fn peer(toward: &Name, address: String, options: &FeedOptions) -> Peer {
         state: options.state.clone(),
         reconciler: None,
         orders: options.orders.clone(),
+        calls: None,
         toward: Some(toward.clone()),
         manifests: None,
         keep: None,
+        tls: options.tls.clone(),
         above: None,
         installation: Some(options.installation),
         clock: options.clock,

@@ -16,6 +16,7 @@ pub mod messages;
 pub(crate) mod objects;
 pub mod options;
 pub mod polls;
+pub mod programs;
 mod run;
 mod slot;
 pub mod snapshot;
@@ -101,13 +102,13 @@ impl ModuleHost {
         let states = States::of(&options.data, &factories.keys().cloned().collect());
         let slots = factories.into_iter();
         let slots = slots.map(|(name, factory)| {
-            let slot = Slot::new(&name, factory, options);
+            let slot = Slot::new(&name, factory, options, shared.panel());
             (name, slot)
         });
         let (over, overs) = mpsc::channel(OVERS_MAX);
         let host_module = Name::new(HOST_MODULE).map_err(HostError::Name)?;
         let host = Self {
-            slots: slots.collect(),
+            slots: slots.chain(shared.added_slots(options)).collect(),
             attempts: Attempts::new(ATTEMPTS_RUNNING_MAX),
             states,
             switches: Vec::new(),
@@ -156,7 +157,7 @@ impl ModuleHost {
     fn step(&mut self, context: &mut Context<Self>) {
         let now = self.now();
         if !self.stopping {
-            for name in self.names(|slot| slot.supervision.is_due(now)) {
+            for name in self.names(|slot| !slot.is_draining && slot.supervision.is_due(now)) {
                 self.start_module(&name, context);
             }
             for name in self.names(|slot| slot.polls.is_due(now)) {
@@ -176,7 +177,7 @@ impl ModuleHost {
         if let Some(timer) = self.timer.take() {
             context.cancel_future(timer);
         }
-        let wakes = self.slots.values().flat_map(|s| [s.supervision.wake(), s.polls.wake()]);
+        let wakes = self.slots.values().flat_map(|s| [s.starts_at(), s.polls.wake()]);
         let Some(wake) = wakes.flatten().min().filter(|_| !self.stopping) else { return };
         let delay = wake.since(self.now());
         self.timer = Some(context.run_later(delay, |host, context| {
@@ -187,7 +188,7 @@ impl ModuleHost {
 
     fn tell_states(&mut self, context: &mut Context<Self>) {
         let Some(node) = self.shared.objects().node(&self.options.node) else { return };
-        let modules = self.slots.iter().map(|(name, slot)| (name, &slot.supervision));
+        let modules = shown(&self.slots).map(|(name, slot)| (name, &slot.supervision));
         let news = self.states.news(node, modules);
         if !news.is_empty() {
             let look = self.reporter.look();
@@ -196,7 +197,7 @@ impl ModuleHost {
     }
 
     fn snapshot(&self) -> HostSnapshot {
-        let modules = self.slots.iter().map(|(name, slot)| slot.snapshot(name, &self.attempts));
+        let modules = shown(&self.slots).map(|(name, slot)| slot.snapshot(name, &self.attempts));
         let attempts = self.attempts.running().map(|(attempt, running)| AttemptSnapshot {
             attempt: attempt.clone(),
             mutation: running.mutation.clone(),
@@ -213,6 +214,11 @@ impl ModuleHost {
     }
 }
 
+/// All modules but the one that acts for the host itself.
+fn shown(slots: &BTreeMap<Name, Slot>) -> impl Iterator<Item = (&Name, &Slot)> {
+    slots.iter().filter(|(name, _)| name.as_str() != HOST_MODULE)
+}
+
 impl Actor for ModuleHost {
     type Context = Context<Self>;
 
@@ -222,6 +228,7 @@ impl Actor for ModuleHost {
             Some((ObjectsChanged, shared))
         });
         context.add_message_stream(wakes);
+        self.follow_panels(context);
         if let Some(overs) = self.overs.take() {
             context.add_message_stream(stream::unfold(overs, |mut overs| async {
                 let mut over = Vec::new();

@@ -4,6 +4,7 @@
 //! `kraken_engine`, whose effects it carries out.
 
 mod above;
+pub mod audit;
 pub mod clock;
 pub mod dirty;
 pub mod downlink;
@@ -17,9 +18,12 @@ mod orders;
 pub mod ports;
 pub mod quorum;
 pub mod reconciler;
+pub mod registrar;
 mod registration;
 pub mod spans;
 pub mod state;
+mod steward;
 pub mod uplink;
+pub mod upstream;
 mod whole;
 mod wire;

@@ -5,15 +5,15 @@
 //! one mutation at a time and says what it sees. See `examples/lamp.rs` for a whole one.
 
 pub mod authority;
-#[cfg(any(test, feature = "testing"))]
 pub mod conformance;
 pub mod factory;
-#[cfg(any(test, feature = "testing"))]
 pub mod fake;
-#[cfg(any(test, feature = "testing"))]
 pub mod harness;
 pub mod messages;
+pub(crate) mod panel;
+pub mod reach;
 pub mod reporter;
+pub mod secrets;
 #[cfg(test)]
 pub(crate) mod wild;
 
@@ -49,6 +49,11 @@ pub trait Module: Actor<Context = Context<Self>> + Handler<Mutate> + Handler<Pol
 
     /// What the module can discover and change.
     fn manifest() -> Manifest;
+
+    /// What it may do besides, through [`Reporter::reach`]: nothing unless it says so.
+    fn reach() -> reach::Reach {
+        reach::Reach::default()
+    }
 
     /// Makes the actor. An error is shown as the module's state and tried again with backoff.
     fn build(config: Self::Config, kit: Kit) -> Result<Self, ConfigureError>;

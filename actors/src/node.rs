@@ -14,9 +14,12 @@ use kraken_engine::{
         manifest::Manifest,
         object::Labels,
         path::Pattern,
+        program::HOST_MODULE,
+        reach::Reach,
     },
     plan::check::{Finding, sound},
 };
+use kraken_tls::Tls;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::sync::CancellationToken;
@@ -26,12 +29,13 @@ use crate::{
     clock::Clock,
     downlink::{AdmissionPolicy, DownlinkHandle, DownlinkOptions, clashes::Clashes, lost::Waiting},
     feed::{self, FeedOptions, Peers},
-    host::{self, AttemptEnded, HostError, HostHandle, HostOptions},
+    host::{self, AttemptEnded, HostError, HostHandle, HostOptions, programs::Programs},
     installation::installation_of,
     journal,
     module::{
         Factory, Home, Report,
         reporter::{REPORTS_MAX, Stamps},
+        secrets::Secrets,
     },
     orders::{self, DriverOptions, Orders},
     quorum::Quorum,
@@ -39,6 +43,7 @@ use crate::{
     spans::Spans,
     state::StateHandle,
     uplink::{CfgCache, UplinkHandle, UplinkOptions},
+    upstream::{Calls, Server, Upstream},
 };
 
 /// Ended attempts that wait to be taken; at the bound they count as running.
@@ -75,6 +80,10 @@ pub struct NodeOptions {
     pub clock: Clock,
     /// The way of its spans.
     pub spans: Spans,
+    /// Its identity.
+    pub tls: Tls,
+    /// Makes the module that installs programs; without it there are none.
+    pub installer: Option<fn(Programs) -> Factory>,
 }
 
 /// What a node is in the fleet.
@@ -122,6 +131,7 @@ fn list(problems: &[Finding]) -> String {
 pub struct Node {
     handles: Handles,
     stop: CancellationToken,
+    reaches: Vec<Reach>,
 }
 
 #[derive(Clone)]
@@ -151,9 +161,11 @@ impl Node {
         let catalog = Arc::new(sound(&manifests).map_err(StartError::Manifests)?);
         let (name, clock) = (options.name.clone(), options.clock);
         let stamps = Stamps::new(name.clone(), clock);
-        let state = StateHandle::start(name.clone(), catalog, clock, stamps.clone());
+        let state = StateHandle::start(name.clone(), catalog, clock, stamps);
         state.set_looks(looks(&options.factories)).await;
-        let (host, ends, reported) = start_host(&options, stamps).await?;
+        let (upstream, calls) = upstream(&options, &state);
+        let reaches = options.factories.iter().map(|factory| factory.reach().clone()).collect();
+        let (host, ends, reported) = start_host(&options, &state, &upstream).await?;
         let quorum = match &options.role {
             Role::Member { quorum, .. } => Some(quorum.clone()),
             Role::Leaf { .. } | Role::Relay { .. } => None,
@@ -186,10 +198,17 @@ impl Node {
         });
         let reconciler = reconciler.await;
         actix_rt::spawn(take_reports(reported, state.clone(), reconciler.clone(), orders.clone()));
-        let parts =
-            Parts { state: &state, reconciler: &reconciler, orders, manifests, stop: &stop };
+        let parts = Parts {
+            state: &state,
+            reconciler: &reconciler,
+            orders,
+            manifests,
+            stop: &stop,
+            upstream,
+            calls,
+        };
         let side = start_side(options, parts).await?;
-        Ok(Self { handles: Handles { state, host, reconciler, side }, stop })
+        Ok(Self { handles: Handles { state, host, reconciler, side }, stop, reaches })
     }
 
     /// What the node knows.
@@ -200,6 +219,11 @@ impl Node {
     /// Its modules.
     pub fn host(&self) -> &HostHandle {
         &self.handles.host
+    }
+
+    /// The reach of those that are compiled in.
+    pub fn reaches(&self) -> &[Reach] {
+        &self.reaches
     }
 
     /// Where children reach it; `None` on a leaf.
@@ -251,9 +275,28 @@ fn looks(factories: &[Factory]) -> Vec<Pattern> {
     patterns.filter_map(|text| Pattern::new(text).ok()).collect()
 }
 
+fn upstream(options: &NodeOptions, state: &StateHandle) -> (Upstream, Option<Calls>) {
+    let (node, clock) = (options.name.clone(), options.clock);
+    let Role::Member { quorum, .. } = &options.role else {
+        let (upstream, calls) = Upstream::below(node);
+        return (upstream, Some(calls));
+    };
+    let compiled = options
+        .factories
+        .iter()
+        .map(|it| (it.manifest().module.clone(), it.reach().clone()))
+        .collect();
+    (
+        Server { node, quorum: quorum.clone(), state: state.clone(), clock, compiled }
+            .into_upstream(),
+        None,
+    )
+}
+
 async fn start_host(
     options: &NodeOptions,
-    stamps: Stamps,
+    state: &StateHandle,
+    upstream: &Upstream,
 ) -> Result<(HostHandle, mpsc::Receiver<AttemptEnded>, mpsc::Receiver<Report>), StartError> {
     let (reports, reported) = mpsc::channel(REPORTS_MAX);
     let (ends_tx, ends) = mpsc::channel(ENDS_MAX);
@@ -269,14 +312,22 @@ async fn start_host(
         base: options.base.clone(),
         configs: options.module_configs.clone(),
         clock: options.clock,
-        stamps,
+        stamps: state.stamps().clone(),
+        upstream: upstream.clone(),
         reports,
         ends: ends_tx,
         home: Home::Own,
+        secrets: Secrets::of(options.tls.clone()),
         seed,
         spans: options.spans.clone(),
     });
     let host = host.await.map_err(StartError::Host)?;
+    if let Some(installer) = options.installer {
+        let programs =
+            Programs { host: host.clone(), state: state.clone(), upstream: upstream.clone() };
+        let module = (installer(programs.clone()), serde_json::Value::Null);
+        programs.set(&Name::constant(HOST_MODULE), Some(module), Duration::ZERO).await;
+    }
     Ok((host, ends, reported))
 }
 
@@ -321,6 +372,8 @@ struct Parts<'a> {
     orders: Orders,
     manifests: Vec<Manifest>,
     stop: &'a CancellationToken,
+    upstream: Upstream,
+    calls: Option<Calls>,
 }
 
 /// Starts the uplink of a node that is below another one.
@@ -331,7 +384,7 @@ async fn start_uplink(
     above: Option<AboveEnd>,
     parts: Parts<'_>,
 ) -> UplinkHandle {
-    let Parts { state, reconciler, orders, manifests, stop } = parts;
+    let Parts { state, reconciler, orders, manifests, stop, calls, .. } = parts;
     let labels = options.labels.clone();
     let uplink = UplinkHandle::start(UplinkOptions {
         identity: Identity { node: options.name.clone(), role, labels },
@@ -340,6 +393,8 @@ async fn start_uplink(
         reconciler: Some(reconciler.clone()),
         orders,
         toward: None,
+        calls,
+        tls: options.tls.clone(),
         manifests: Some(manifests),
         keep: Some(CfgCache::new(options.data.join(CFG_FOLDER))),
         above,
@@ -363,9 +418,11 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                 node: options.name.clone(),
                 state: parts.state.clone(),
                 admission: AdmissionPolicy::Above(above),
+                upstream: parts.upstream.clone(),
                 orders: parts.orders.clone(),
                 clashes: Clashes::new(options.clock),
                 waiting: Waiting::default(),
+                tls: options.tls.clone(),
                 clock: options.clock,
                 stop: parts.stop.clone(),
             };
@@ -376,7 +433,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
             Ok(Side::Relay { uplink, downlink })
         }
         Role::Member { quorum, sync } => {
-            let Parts { state, orders, manifests, stop, .. } = parts;
+            let Parts { state, orders, manifests, stop, upstream, .. } = parts;
             journal::start(options.data.join(DSC_FOLDER), state.clone(), stop.clone()).await;
             let peers = feed::start(FeedOptions {
                 node: options.name.clone(),
@@ -386,6 +443,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                 quorum: quorum.clone(),
                 orders: orders.clone(),
                 installation: installation_of(&options.data),
+                tls: options.tls.clone(),
                 clock: options.clock,
                 stop: stop.clone(),
             });
@@ -396,9 +454,11 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                     node: options.name,
                     state: state.clone(),
                     admission: AdmissionPolicy::Quorum(quorum),
+                    upstream,
                     orders,
                     clashes: Clashes::new(options.clock),
                     waiting: Waiting::default(),
+                    tls: options.tls.clone(),
                     clock: options.clock,
                     stop: stop.clone(),
                 },

@@ -1,6 +1,7 @@
 //! What the actors need of the quorum: a port with engine types only. The binary joins it to
 //! `kraken_raft`, so that a module author never compiles Raft; tests join it to a store in memory.
 
+mod batches;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
 
@@ -21,6 +22,8 @@ use kraken_engine::{
 };
 use serde::Serialize;
 use tokio::sync::{broadcast, mpsc, watch};
+
+pub use self::batches::Batches;
 
 /// The replicated Cfg, as the rest of a member sees it.
 pub trait Quorum: Send + Sync + 'static {

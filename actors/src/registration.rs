@@ -6,6 +6,7 @@ use kraken_engine::model::{
     id::Name,
     manifest::NODE_KIND,
     object::{Labels, ObjectRef},
+    security::By,
     state::State,
 };
 
@@ -22,6 +23,8 @@ pub(crate) struct Registration<'a> {
     pub(crate) labels: &'a Labels,
     /// Who asks.
     pub(crate) author: String,
+    /// The member that asks.
+    pub(crate) member: &'a Name,
 }
 
 /// A node could not be registered.
@@ -56,7 +59,13 @@ impl Registration<'_> {
             note: Some("registered when it first attached".to_owned()),
         };
         let command = Command::Txn(txn);
-        let proposal = Proposal { request: None, author: self.author, at: clock.wall(), command };
+        let proposal = Proposal {
+            request: None,
+            by: Some(By::engine(self.member)),
+            author: self.author,
+            at: clock.wall(),
+            command,
+        };
         match quorum.propose(proposal).await.map_err(RegistrationError::Quorum)? {
             // Somebody else may have made it meanwhile.
             Outcome::Applied { .. } | Outcome::Refused(Refusal::Exists(_)) => Ok(()),

@@ -133,15 +133,15 @@ impl StateHandle {
     }
 
     /// This node saw values in a look that began at `stamp`; `None`: not known any more.
-    pub async fn see(&self, uid: Uid, stamp: Stamp, values: Vec<(Path, Option<Value>)>) {
-        self.tell(move |state| state.see(uid, &stamp, values)).await;
+    pub async fn observe_one(&self, uid: Uid, stamp: Stamp, values: Vec<(Path, Option<Value>)>) {
+        self.tell(move |state| state.observe_one(uid, &stamp, values)).await;
     }
 
     /// The same of many looks, in their order.
     pub async fn observe_all(&self, seen: Vec<Seen>) {
         self.tell(move |state| {
             for (uid, stamp, values) in seen {
-                state.see(uid, &stamp, values);
+                state.observe_one(uid, &stamp, values);
             }
         })
         .await;
@@ -355,7 +355,7 @@ impl State {
         &self.fleet
     }
 
-    fn see(&mut self, uid: Uid, stamp: &Stamp, values: Vec<(Path, Option<Value>)>) {
+    fn observe_one(&mut self, uid: Uid, stamp: &Stamp, values: Vec<(Path, Option<Value>)>) {
         self.fleet.set_ahead(self.clock.ahead());
         let touched = self.fleet.observe(uid, stamp, values, self.clock.steady());
         self.touched(touched, false);

@@ -8,6 +8,7 @@
 //! [`Uplink`] holds the `Child`; the driver's task owns the connection. Restarted by: nobody; a
 //! panic in it is a defect that ends the node.
 
+mod calls;
 mod cfg_cache;
 mod driver;
 pub mod input;
@@ -28,6 +29,7 @@ use kraken_engine::{
     },
     plan::catalog::Catalog,
 };
+use kraken_tls::Tls;
 use tokio_util::sync::CancellationToken;
 
 pub use self::cfg_cache::CfgCache;
@@ -37,11 +39,13 @@ use self::{
 };
 use crate::{
     above::AboveEnd, clock::Clock, orders::Orders, reconciler::ReconcilerHandle, spans::Spans,
-    state::StateHandle,
+    state::StateHandle, upstream::Calls,
 };
 
 /// What an uplink is made of.
 pub struct UplinkOptions {
+    /// What modules here and below ask of the quorum.
+    pub calls: Option<Calls>,
     /// Who attaches.
     pub identity: Identity,
     /// The addresses to try, `host:port`.
@@ -67,6 +71,8 @@ pub struct UplinkOptions {
     pub clock: Clock,
     /// The way of the node's spans, which are told of the cluster.
     pub spans: Spans,
+    /// The identity of the node.
+    pub tls: Tls,
     /// Ends the driver.
     pub stop: CancellationToken,
 }

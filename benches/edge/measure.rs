@@ -142,7 +142,9 @@ impl Edge {
             (name.clone(), folder.path().join(name))
         };
         let data: BTreeMap<String, PathBuf> = (1..=MEMBERS).map(at).collect();
-        let cluster = TestCluster::start(program, &Shape { data, ..Shape::of(MEMBERS, 0) }).await?;
+        let cluster =
+            TestCluster::start(program, &Shape { data, ..Shape::of(MEMBERS, 0) }.measured())
+                .await?;
         let url = cluster.url(&cluster.leader().await?)?;
         let pool = Pool::builder(TokioExecutor::new()).build_http();
         Ok(Self { url, pool, cluster, _folder: folder })

@@ -10,6 +10,7 @@ mod pair;
 mod rest;
 mod system;
 mod times;
+mod tls;
 mod watchers;
 mod wire;
 
@@ -94,7 +95,7 @@ impl Bench<'_> {
     /// How long each load is counted.
     fn time(&self) -> Duration {
         if self.args.quick {
-            return Duration::from_millis(250);
+            return Duration::from_secs(1);
         }
         Duration::from_secs(self.args.seconds.into())
     }
@@ -129,6 +130,7 @@ pub(crate) async fn measure(
     fs::create_dir_all(&args.folder).with_context(named)?;
     let mut bench = Bench { args, program, take };
     loads::measure(&mut bench).await?;
+    tls::measure(&mut bench).await?;
     held::measure(&mut bench).await?;
     endure::measure(&mut bench).await
 }

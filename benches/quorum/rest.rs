@@ -5,9 +5,12 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
-use hyper::{Method, Request, Response, body::Incoming, client::conn::http1, header};
+use hyper::{
+    Method, Request, Response, body::Incoming, client::conn::http1, header, header::HeaderValue,
+};
 use hyper_util::rt::TokioIo;
 use kraken_testkit::etcd::Sent;
+use kraken_tls::{Stream, web::Roots};
 use serde_json::{Value as Json, json};
 use tokio::net::TcpStream;
 
@@ -20,6 +23,14 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Rest {
     sender: http1::SendRequest<Sent>,
     host: String,
+    login: Option<&'static Login>,
+}
+
+/// What a client needs where security is required.
+#[derive(Debug)]
+pub(crate) struct Login {
+    pub(crate) roots: Roots,
+    pub(crate) authorization: HeaderValue,
 }
 
 /// The lines of a watch.
@@ -31,13 +42,19 @@ pub(crate) struct RestWatch {
 }
 
 impl Rest {
-    pub(crate) async fn connect(address: SocketAddr) -> Result<Self> {
+    pub(crate) async fn connect(
+        address: SocketAddr,
+        login: Option<&'static Login>,
+    ) -> Result<Self> {
         let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let stream = match login {
+            Some(login) => login.roots.secure(stream, "localhost").await?,
+            None => Stream::plain(stream)?,
+        };
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // It ends with its sender; what goes wrong on it, the request in hand is told.
         tokio::spawn(connection);
-        Ok(Self { sender, host: address.to_string() })
+        Ok(Self { sender, host: address.to_string(), login })
     }
 
     async fn send(
@@ -46,12 +63,15 @@ impl Rest {
         path: &str,
         body: Bytes,
     ) -> Result<Response<Incoming>> {
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::HOST, &self.host)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Sent::whole(body))?;
+        request
+            .headers_mut()
+            .extend(self.login.map(|it| (header::AUTHORIZATION, it.authorization.clone())));
         self.sender.ready().await?;
         let response = self.sender.send_request(request).await?;
         if !response.status().is_success() {

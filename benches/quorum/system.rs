@@ -14,7 +14,7 @@ use kraken_testkit::{etcd::Etcd, process::Process, wait_until};
 use tokio::time::timeout;
 
 use super::{
-    members::Members,
+    members::{Members, Security},
     times::float,
     wire::{Place, Read, Standing, Value, Wire},
 };
@@ -49,7 +49,9 @@ impl System {
     /// Starts three members with their data below `folder`.
     pub(crate) async fn start(who: Who, program: &str, folder: &Path) -> Result<Self> {
         let system = match who {
-            Who::Kraken => Self::Kraken(Box::new(Members::start(program, folder).await?)),
+            Who::Kraken => {
+                Self::Kraken(Box::new(Members::start(program, folder, Security::Default).await?))
+            }
             Who::Etcd => Self::Etcd(Etcd::start(folder)?),
         };
         system.all_serve().await?;
@@ -67,7 +69,7 @@ impl System {
     pub(crate) fn place(&self, client: usize) -> Place {
         let member = client % MEMBERS;
         match self {
-            Self::Kraken(members) => Place::Rest(members.address(member)),
+            Self::Kraken(members) => Place::Rest(members.address(member), members.login),
             Self::Etcd(etcd) => Place::Grpc(etcd.address(member)),
         }
     }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use kraken_testkit::etcd::{Grpc, GrpcWatch};
 use tokio::time::timeout;
 
-use super::rest::{Rest, RestWatch};
+use super::rest::{Login, Rest, RestWatch};
 
 /// Bytes of a value.
 const VALUE_BYTES: usize = 256;
@@ -62,7 +62,7 @@ pub(crate) struct Standing {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Place {
     /// A member of ours.
-    Rest(SocketAddr),
+    Rest(SocketAddr, Option<&'static Login>),
     /// One of etcd's.
     Grpc(SocketAddr),
 }
@@ -79,7 +79,7 @@ impl Wire {
     pub(crate) async fn connect(place: Place) -> Result<Self> {
         let connected = async {
             Ok(match place {
-                Place::Rest(at) => Self::Rest(Rest::connect(at).await?),
+                Place::Rest(at, login) => Self::Rest(Rest::connect(at, login).await?),
                 Place::Grpc(at) => Self::Grpc(Grpc::connect(at).await?),
             })
         };

@@ -1,5 +1,8 @@
 //! What is done next: one [`decider`] a node and lane, with one state machine an object.
 
 pub mod decider;
+mod group;
 pub mod machine;
 pub mod removal;
+mod scheduler;
+pub mod steward;

@@ -141,6 +141,7 @@ impl Fleet {
 
     /// Takes a new catalog.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
+        self.forget_withdrawn(&catalog);
         self.catalog = catalog;
     }
 
@@ -149,7 +150,8 @@ impl Fleet {
     /// back.
     pub fn set_object(&mut self, object: Arc<Object>) -> Touched {
         let mut touched = Touched::default();
-        if self.objects.get(&object.uid).is_some_and(|held| held.revision > object.revision) {
+        let held = self.objects.get(&object.uid).cloned();
+        if held.as_ref().is_some_and(|held| held.revision > object.revision) {
             return touched;
         }
         self.removed.remove(&object.uid);
@@ -164,7 +166,7 @@ impl Fleet {
         if object.key.is_node() {
             self.nodes.insert(object.key.name.clone(), object.uid);
         }
-        if let Some(held) = self.objects.get(&object.uid).cloned() {
+        if let Some(held) = held {
             self.discharge(&held);
             self.forget_hosts(&held, &object);
         }
@@ -264,6 +266,11 @@ impl Fleet {
         self.dsc.get(&uid).cloned().unwrap_or_default()
     }
 
+    /// What was seen of all objects, to look at it only.
+    pub fn all_seen(&self) -> &BTreeMap<Uid, Arc<Dsc>> {
+        &self.dsc
+    }
+
     /// What was seen of all objects. Cheap: the observations are shared.
     pub fn all_dsc(&self) -> BTreeMap<Uid, Arc<Dsc>> {
         self.dsc.clone()
@@ -288,6 +295,9 @@ impl Fleet {
         now: Millis,
     ) -> Touched {
         let mut touched = Touched::default();
+        if values.is_empty() {
+            return touched;
+        }
         let Some(object) = self.objects.get(&uid) else { return touched };
         let schema = self.catalog.kind(&object.key.kind).map(|kind| &kind.schema);
         let renewed = self.renewed.get(&uid).copied();

@@ -5,6 +5,7 @@
 //! costs the same however much it holds, and so does the next write: what grows with the fleet is
 //! kept in trees of which copies share all that neither has changed.
 
+mod access;
 mod bring;
 mod check;
 mod commit;
@@ -12,12 +13,17 @@ mod declare;
 mod freeze;
 mod govern;
 pub mod history;
+mod keys;
 mod owners;
 mod part;
 pub mod policy;
+mod programs;
+mod reach;
 mod requests;
 mod retry;
+mod security;
 mod tenure;
+pub mod workload;
 
 #[cfg(test)]
 mod tests;
@@ -33,22 +39,26 @@ use imbl::{OrdMap, OrdSet};
 use serde::Deserialize;
 
 pub use self::{
+    access::{HIDDEN, may_open},
     check::{digest_of, digest_of_changes},
     commit::Commit,
     freeze::{FREEZES_MAX, Freeze, Scope},
+    reach::Served,
     requests::{REQUESTS_AGE_MS, REQUESTS_GAP_MS, REQUESTS_MAX, REQUESTS_UIDS_MAX},
 };
-use self::{part::Part, requests::Requests, txn::Decided};
+use self::{keys::Keys, part::Part, requests::Requests, txn::Decided};
 use crate::{
     model::{
         command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
         id::{AttemptId, ClusterId, Epoch, Name, Revision, Term, Uid},
         manifest::{Manifest, NODE_KIND},
         object::{Object, ObjectRef},
+        program::PROGRAM_KIND,
+        security::{Security, View},
         selector::Selector,
     },
     plan::catalog::Catalog,
-    store::policy::Rules,
+    store::policy::{POLICY_KIND, Rules},
 };
 
 /// All Cfg of the fleet at one revision. A copy shares all that neither has changed since.
@@ -60,7 +70,7 @@ pub struct Store {
     epoch: Epoch,
     revision: Revision,
     objects: OrdMap<Uid, Arc<Object>>,
-    keys: OrdMap<ObjectRef, Uid>,
+    keys: Keys,
     manifests: Part<BTreeMap<String, Manifest>>,
     catalog: Arc<Catalog>,
     freezes: Vec<Freeze>,
@@ -71,12 +81,16 @@ pub struct Store {
     added: BTreeSet<String>,
     /// Owners with what they own.
     owned: OrdSet<(Uid, Uid)>,
+    security: Arc<Security>,
+    packages: Part<programs::Packages>,
+    /// Whose rights hold for reads and writes; none in the store that is replicated.
+    view: Option<Arc<View>>,
 }
 
 /// The feature level that this release knows. Whoever changes what apply does, or adds a command or
 /// a field that it must understand, counts this up and does so from that level on: members of two
 /// releases else come to hold different things.
-pub const LEVEL: u32 = 1;
+pub const LEVEL: u32 = 2;
 /// The feature level of the first release, and of whatever names none.
 pub const LEVEL_FIRST: u32 = 1;
 
@@ -88,6 +102,12 @@ pub fn level_first() -> u32 {
 /// Whether a level is [`LEVEL_FIRST`], which is not written.
 pub fn is_level_first(level: &u32) -> bool {
     *level == LEVEL_FIRST
+}
+
+/// Whether a write of one object of a kind has the store go through others.
+pub fn concerns_others(kind: &Name) -> bool {
+    [POLICY_KIND, PROGRAM_KIND].contains(&kind.as_str())
+        || workload::DEPENDENTS.iter().any(|(source, _)| *source == kind.as_str())
 }
 
 /// What one entry did.
@@ -140,7 +160,7 @@ impl Default for Store {
             epoch: Epoch::FIRST,
             revision: Revision::default(),
             objects: OrdMap::new(),
-            keys: OrdMap::new(),
+            keys: Keys::default(),
             manifests: Part::default(),
             catalog: Arc::default(),
             freezes: Vec::new(),
@@ -149,6 +169,9 @@ impl Default for Store {
             requests: Requests::default(),
             added: BTreeSet::new(),
             owned: OrdSet::new(),
+            security: Arc::default(),
+            packages: Part::default(),
+            view: None,
         }
     }
 }
@@ -162,7 +185,13 @@ impl Store {
     /// The same Cfg as the beginning of another epoch, at a revision beyond all of its own. What
     /// was answered to requests is forgotten: those who were answered are told to list again.
     #[must_use]
-    pub fn in_epoch(self, epoch: Epoch, revision: Revision) -> Self {
+    pub fn in_epoch(mut self, epoch: Epoch, revision: Revision) -> Self {
+        if !self.security.is_unused() {
+            // Nodes take only anchors that are newer than theirs.
+            let security = Arc::make_mut(&mut self.security);
+            security.version = revision.get();
+            security.anchors_mut();
+        }
         Self { epoch, revision: self.revision.max(revision), requests: Requests::default(), ..self }
     }
 
@@ -218,12 +247,12 @@ impl Store {
 
     /// An object by uid.
     pub fn object(&self, uid: Uid) -> Option<&Arc<Object>> {
-        self.objects.get(&uid)
+        self.objects.get(&uid).filter(|object| self.shows(object))
     }
 
     /// An object by kind, namespace and name.
     pub fn find(&self, key: &ObjectRef) -> Option<&Arc<Object>> {
-        self.objects.get(self.keys.get(key)?)
+        self.object(*self.keys.get(key)?)
     }
 
     /// A node by name.
@@ -232,18 +261,19 @@ impl Store {
         self.find(&ObjectRef { kind, namespace: None, name: name.clone() })
     }
 
+    /// How many objects it holds, hidden ones too.
+    pub fn size(&self) -> usize {
+        self.objects.len()
+    }
+
     /// All objects in order of uid.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<Object>> {
-        self.objects.values()
+        self.objects.values().filter(|object| self.shows(object))
     }
 
     /// The objects of a kind in order of namespace and name.
     pub fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
-        first_of(kind)
-            .into_iter()
-            .flat_map(|first| self.keys.range(first..))
-            .take_while(move |(key, _)| key.kind.as_str() == kind)
-            .filter_map(|(_, uid)| self.objects.get(uid))
+        self.keys.of_kind(kind, None).filter_map(|uid| self.object(uid))
     }
 
     /// The objects of a kind that a selector matches, in order of name.
@@ -267,9 +297,10 @@ impl Store {
         if let Some(outcome) = given.cloned() {
             return Applied { outcome, changes: Vec::new(), declared: false };
         }
-        let applied = match self.execute(index, term, proposal) {
+        let applied = match self.execute_as_caller(index, term, proposal) {
             Ok(applied) => {
                 self.follow_policies(&applied.changes, proposal.at);
+                self.follow_nodes(&applied.changes);
                 applied
             }
             Err(refusal) => {
@@ -279,6 +310,21 @@ impl Store {
         if let Some(request) = &proposal.request {
             self.requests.keep(request.clone(), applied.outcome.clone(), proposal.at);
         }
+        applied
+    }
+
+    fn execute_as_caller(
+        &mut self,
+        index: Revision,
+        term: Term,
+        proposal: &Proposal,
+    ) -> Result<Applied, Refusal> {
+        let view = self.view_of(proposal)?;
+        let own = std::mem::replace(&mut self.view, view);
+        let applied =
+            self.permit(&proposal.command).and_then(|()| self.execute(index, term, proposal));
+        let applied = applied.map_err(|refusal| self.discreet(refusal));
+        self.view = own;
         applied
     }
 
@@ -299,10 +345,7 @@ impl Store {
                 self.level = self.level.max(*level);
                 Ok(self.applied(self.revision, Vec::new()))
             }
-            Command::Txn(txn) => {
-                let changes = txn::apply(self, index, proposal.at, txn)?;
-                Ok(self.applied(index, changes))
-            }
+            Command::Txn(txn) => self.transact(index, proposal.at, txn),
             Command::Declare { manifests } => self.declare(index, manifests),
             Command::Freeze { targets } => {
                 let changes = self.freeze(index, proposal, targets)?;
@@ -327,8 +370,22 @@ impl Store {
                 let changes = self.retry(index, targets)?;
                 Ok(self.applied(index, changes))
             }
-            Command::Add { manifests } => self.add(index, manifests),
-            Command::Withdraw { modules, force } => self.withdraw(index, modules, *force),
+            Command::Secure(operation) => {
+                self.secure(index, proposal, operation)?;
+                Ok(self.applied(self.revision, Vec::new()))
+            }
+            Command::Add { manifests } => {
+                self.check_no_program(manifests).and_then(|()| self.add(index, manifests))
+            }
+            Command::Withdraw { modules, force } => {
+                self.atomically(|store| store.uninstall((index, proposal.at), modules, *force))
+            }
+            Command::Steer(steer) => {
+                same_term(steer.term, term).and_then(|()| self.steer(index, proposal.at, steer))
+            }
+            Command::Install(declared) => {
+                self.atomically(|store| store.install(index, proposal.at, declared))
+            }
             Command::Decide { term: decided, module, uid, revision, set, unset } => {
                 same_term(*decided, term)?;
                 let decided = Decided { module, uid: *uid, revision: *revision, set, unset };
@@ -349,10 +406,4 @@ impl Store {
 /// Refuses what was decided in another term than its entry's.
 fn same_term(decided: Term, entry: Term) -> Result<(), Refusal> {
     if decided == entry { Ok(()) } else { Err(Refusal::StaleTerm { intent: decided, entry }) }
-}
-
-/// Before every key of a kind. No name sorts before `0`: names start with a letter or a digit.
-fn first_of(kind: &str) -> Option<ObjectRef> {
-    let (kind, name) = (Name::new(kind).ok()?, Name::new("0").ok()?);
-    Some(ObjectRef { kind, namespace: None, name })
 }

@@ -17,6 +17,7 @@
 mod archive;
 mod dhcp;
 mod discovery;
+mod enrolment;
 mod files;
 mod listener;
 mod loaders;
@@ -42,6 +43,7 @@ use kraken_engine::{
         command::{Command, Outcome, Proposal, Txn, engine_at},
         id::Uid,
         path::Path,
+        security::By,
         value::Value,
     },
     store::Store,
@@ -67,6 +69,7 @@ pub struct Boot {
     machines: Machines,
     loaders: Arc<Loaders>,
     discovery: Option<Discovery>,
+    attest: Vec<String>,
 }
 
 impl Boot {
@@ -75,7 +78,12 @@ impl Boot {
     pub fn new(api: Api, files: Option<&FilePath>, discovery: Option<Discovery>) -> Self {
         let machines = Machines::new(api.state.clone());
         let loaders = Arc::new(files.map(Loaders::read).unwrap_or_default());
-        Self { api, machines, loaders, discovery }
+        Self { api, machines, loaders, discovery, attest: Vec::new() }
+    }
+
+    /// Has a command judge each claim of a machine, before it gets its files and its key.
+    pub fn attested_by(self, attest: Vec<String>) -> Self {
+        Self { attest, ..self }
     }
 
     /// Serves until the token is cancelled; machines that are being served are then cut off.
@@ -98,7 +106,13 @@ impl Boot {
     /// Commits a transaction. Whoever asked tries again where another member has come first.
     async fn commit(&self, txn: Txn) -> Result<(), Problem> {
         let (author, at) = (engine_at(&self.api.node), self.api.clock.wall());
-        let proposal = Proposal { request: None, author, at, command: Command::Txn(txn) };
+        let proposal = Proposal {
+            request: None,
+            by: Some(By::engine(&self.api.node)),
+            author,
+            at,
+            command: Command::Txn(txn),
+        };
         match self.api.quorum.propose(proposal).await? {
             Outcome::Applied { .. } => Ok(()),
             Outcome::Refused(refusal) => Err(Problem::Unavailable(refusal.to_string())),
@@ -117,6 +131,6 @@ impl Boot {
 
     async fn observe<const N: usize>(&self, node: Uid, values: [(&str, Option<Value>); N]) {
         let values = values.map(|(path, value)| (Path::constant(path), value));
-        self.api.state.see(node, self.api.state.stamps().next(), values.into()).await;
+        self.api.state.observe_one(node, self.api.state.stamps().next(), values.into()).await;
     }
 }

@@ -7,22 +7,26 @@ use futures_util::{Stream, StreamExt};
 use kraken_actors::quorum::{Consistency, read};
 use kraken_engine::{
     model::{
-        command::{Command, Outcome, Proposal, RequestId},
-        id::{Epoch, Revision},
+        command::{Command, Outcome, Proposal, Refusal, RequestId},
+        id::{Epoch, Revision, Term},
+        security::{Proof, Security, Verb, View},
         span::Micros,
     },
     store::Store,
 };
 use warp::{
     Filter, Rejection,
+    filters::BoxedFilter,
     http::{HeaderMap, Method, header},
     path::FullPath,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
+    access::Caller,
     api::Shared,
     metrics,
+    offload::offload,
     openapi::table,
     problem::Problem,
     query::Query,
@@ -48,6 +52,7 @@ pub(crate) const ANONYMOUS: &str = "anonymous";
 /// One request.
 pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Arc<Caller>,
     pub(crate) headers: HeaderMap,
     pub(crate) query: Query,
     /// Which of several writes of the request is made: each has an id of its own.
@@ -98,9 +103,11 @@ impl Call {
         answer: impl FnOnce(&Store) -> R + Send,
     ) -> Result<R, Problem> {
         let quorum = &self.shared.api.quorum;
-        let reading = read(quorum.as_ref(), consistency, answer);
+        let (caller, clock) = (&self.caller, self.shared.api.clock);
+        let reading =
+            read(quorum.as_ref(), consistency, |store| caller.read(store, clock.wall(), answer));
         match tokio::time::timeout(self.shared.limits.quorum_timeout, reading).await {
-            Ok(answer) => Ok(answer?),
+            Ok(answer) => answer?,
             Err(_) => Err(Problem::Unavailable("the quorum did not answer in time".to_owned())),
         }
     }
@@ -115,14 +122,52 @@ impl Call {
         proposed
     }
 
+    /// Keys, roles and secrets, with all that is committed.
+    pub(crate) async fn security(&self) -> Result<Arc<Security>, Problem> {
+        self.read(Consistency::Linearizable, |store| store.security().clone()).await
+    }
+
+    /// What roles grant the caller.
+    pub(crate) fn rights(&self, security: &Security) -> Result<Arc<View>, Problem> {
+        self.caller.rights(security, self.shared.api.clock.wall())
+    }
+
+    /// Keeps out of the log who may write nothing at all, and counts what apply would refuse if
+    /// security were required.
+    async fn judge_first(&self, proposal: &Proposal) -> Result<(), Problem> {
+        let (security, by) = (self.shared.api.registrar.tls().registry(), &self.caller.by);
+        if by.proof == Proof::Owner {
+            return Ok(());
+        }
+        let (view, is_exempt) = (self.rights(&security)?, security.exempts(by));
+        let mut verbs = view.grants.iter().flat_map(|grant| &grant.rule.verbs);
+        let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit));
+        if is_exempt && view.grants.is_empty() || !is_exempt && writes {
+            return Ok(());
+        }
+        let consistency = if is_exempt { Consistency::Stale } else { Consistency::Linearizable };
+        let store = self.read(consistency, Store::clone).await?;
+        let (mut store, proposal) =
+            (store.seen_by(self.rights(store.security())?), proposal.clone());
+        let next = Revision::new(store.revision().get() + 1);
+        match offload(move || store.apply(next, Term::default(), &proposal).outcome).await? {
+            Outcome::Refused(refusal) if !is_exempt => return Err(refusal.into()),
+            Outcome::Refused(Refusal::Forbidden(why)) => self.shared.tolerate(&self.caller, why),
+            _ => {}
+        }
+        Ok(())
+    }
+
     async fn try_propose(&self, command: Command) -> Result<Done, Problem> {
         let api = &self.shared.api;
         let proposal = Proposal {
             request: self.request_id()?,
+            by: Some(self.caller.by.clone()),
             author: self.author()?.to_owned(),
             at: api.clock.wall(),
             command,
         };
+        self.judge_first(&proposal).await?;
         let proposed = api.clock.micros();
         let proposing = api.quorum.propose(proposal);
         match tokio::time::timeout(self.shared.limits.quorum_timeout, proposing).await {
@@ -187,7 +232,11 @@ impl Call {
 
     fn request_id(&self) -> Result<Option<RequestId>, Problem> {
         let id = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)?;
-        let whole = id.map(|id| format!("{id}\n{}\n{}", self.part, self.line));
+        // Nobody gets the answer that another was given.
+        let by = &self.caller.by;
+        let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
+        let whose = if is_shared { String::new() } else { format!("\n{}", by.subject) };
+        let whole = id.map(|id| format!("{id}\n{}\n{}{whose}", self.part, self.line));
         let digest = |whole: String| format!("{:032x}", xxh3_128(whole.as_bytes()));
         Ok(whole.map(digest).map(|digest| RequestId(digest.into())))
     }
@@ -331,26 +380,36 @@ pub(crate) enum IfMatch {
     OneOf(BTreeSet<Revision>),
 }
 
-/// Extracts a request without its body.
-pub(crate) fn call(
-    shared: &Arc<Shared>,
-) -> impl Filter<Extract = (Call,), Error = Rejection> + Clone + Send + Sync + 'static {
+/// Extracts a request without its body. Boxed, as types of filters take long to compile.
+pub(crate) fn call(shared: &Arc<Shared>) -> BoxedFilter<(Call,)> {
     let shared = shared.clone();
     let line = warp::method()
         .and(warp::path::full())
         .map(|method: Method, path: FullPath| format!("{method} {}", path.as_str()));
     let query = warp::query::<Vec<(String, String)>>();
-    warp::header::headers_cloned().and(line).and(query).and_then(
-        move |headers: HeaderMap, line: String, pairs| {
+    warp::header::headers_cloned()
+        .and(line)
+        .and(query)
+        .and(warp::ext::get())
+        .and_then(move |headers: HeaderMap, line: String, pairs, caller| {
             let shared = shared.clone();
             async move {
                 let query = Query::new(pairs).map_err(warp::reject::custom)?;
                 let came = shared.api.clock.micros();
                 let names = Vec::new();
-                Ok::<_, Rejection>(Call { shared, headers, query, part: "", line, names, came })
+                Ok::<_, Rejection>(Call {
+                    shared,
+                    caller,
+                    headers,
+                    query,
+                    part: "",
+                    line,
+                    names,
+                    came,
+                })
             }
-        },
-    )
+        })
+        .boxed()
 }
 
 /// Where a request that writes may come from.
@@ -363,9 +422,7 @@ pub(crate) enum Origin {
 }
 
 /// Extracts a request that writes and may come from any page, and its body.
-pub(crate) fn call_with_body(
-    shared: &Arc<Shared>,
-) -> impl Filter<Extract = (Call, Bytes), Error = Rejection> + Clone + Send + Sync + 'static {
+pub(crate) fn call_with_body(shared: &Arc<Shared>) -> BoxedFilter<(Call, Bytes)> {
     call(shared)
         .and(warp::body::stream())
         .and_then(move |call: Call, body| async move {
@@ -375,6 +432,7 @@ pub(crate) fn call_with_body(
             }
         })
         .untuple_one()
+        .boxed()
 }
 
 /// Gathers a body; nothing where it is over the limit. What is a little over is read to its end and

@@ -5,6 +5,7 @@
 //! beside it. A write carries a request id, so that repeating it does it once, whichever member
 //! took it first.
 
+mod connector;
 mod error;
 mod follow;
 mod images;
@@ -31,16 +32,17 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
 use hyper_util::{
-    client::legacy::{Client as Pool, connect::HttpConnector},
+    client::legacy::Client as Pool,
     rt::{TokioExecutor, TokioTimer},
 };
 use kraken_engine::model::span::SpanContext;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-use self::{error::Broken, url::Base};
+pub(crate) use self::{connector::Connector, error::root as root_cause, url::with_tls};
 pub use self::{
-    error::{Error, Failure, Trouble},
+    connector::Credentials,
+    error::{Error, Failure, Trouble, UNTRUSTED},
     follow::{Events, Watch, WatchKind, WatchLine},
     plans::{PlanPart, Plans},
     quorum::{ClusterView, MemberView},
@@ -48,6 +50,7 @@ pub use self::{
     typed::{EventsQuery, ListQuery, Ready, TargetsQuery, WatchQuery, WriteQuery},
     url::encode,
 };
+use self::{error::Broken, url::Base};
 use crate::{
     call::{AUTHOR_HEADER, REQUEST_HEADER},
     problem::ProblemBody,
@@ -111,7 +114,8 @@ struct Inner {
     /// The server that answered last.
     preferred: AtomicUsize,
     settings: Settings,
-    pool: Pool<HttpConnector, Full<Bytes>>,
+    pool: Pool<Connector, Full<Bytes>>,
+    connector: Connector,
     /// Makes request ids unique to this client, together with a count.
     seed: u64,
     count: AtomicU64,
@@ -206,6 +210,23 @@ impl Client {
 
     /// A client of these servers.
     pub fn with<S: AsRef<str>>(servers: &[S], settings: Settings) -> Result<Self, Error> {
+        Self::with_credentials(servers, settings, Credentials::default())
+    }
+
+    /// A client of the same cluster with the same credentials. It uses TLS if this one does.
+    pub fn like<S: AsRef<str>>(&self, servers: &[S], settings: Settings) -> Result<Self, Error> {
+        let is_tls = self.servers().iter().all(|url| url.starts_with("https://"));
+        let url = |url: &S| if is_tls { with_tls(url.as_ref()) } else { url.as_ref().to_owned() };
+        let servers: Vec<String> = servers.iter().map(url).collect();
+        Self::with_credentials(&servers, settings, self.inner.connector.credentials().clone())
+    }
+
+    /// A client that proves who it is.
+    pub fn with_credentials<S: AsRef<str>>(
+        servers: &[S],
+        settings: Settings,
+        credentials: Credentials,
+    ) -> Result<Self, Error> {
         let servers: Vec<Base> =
             servers.iter().map(|url| Base::parse(url.as_ref())).collect::<Result<_, _>>()?;
         if servers.is_empty() {
@@ -214,19 +235,25 @@ impl Client {
                 why: "name at least one".to_owned(),
             });
         }
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(settings.connect_timeout));
+        let mut connector = Connector::new(credentials, settings.connect_timeout);
+        connector.socket = servers.iter().find_map(Base::socket).map(Into::into);
+        if connector.socket.is_some() && servers.len() > 1 {
+            return Err(Error::BadServer {
+                url: "unix:".to_owned(),
+                why: "a socket cannot be one of several servers".to_owned(),
+            });
+        }
         let pool = Pool::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(connector);
+            .build(connector.clone());
         let inner = Inner {
             servers,
             preferred: AtomicUsize::new(0),
             settings,
             pool,
+            connector,
             seed: RandomState::new().hash_one(std::process::id()),
             count: AtomicU64::new(0),
         };
@@ -364,6 +391,13 @@ impl Client {
         wait * percent / 100
     }
 
+    fn request(&self) -> hyper::http::request::Builder {
+        match &self.inner.connector.credentials().bearer {
+            Some(token) => Request::builder().header("authorization", format!("Bearer {token}")),
+            None => Request::builder(),
+        }
+    }
+
     async fn try_whole(&self, base: &Base, call: &Call) -> Result<Answer, Broken> {
         let whole = async {
             let response = self.try_open(base, call).await?;
@@ -380,7 +414,7 @@ impl Client {
 
     /// Sends a request and reads the head of the answer; a problem is read to its end.
     async fn try_open(&self, base: &Base, call: &Call) -> Result<Response<Incoming>, Broken> {
-        let mut request = Request::builder().method(&call.method).uri(base.join(&call.path));
+        let mut request = self.request().method(&call.method).uri(base.join(&call.path));
         if let Some(author) = &self.inner.settings.author {
             request = request.header(AUTHOR_HEADER, author);
         }

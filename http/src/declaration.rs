@@ -17,6 +17,8 @@
 //! `from: any`, `from: unknown` and `to: cfg` are themselves; values of these names are written at
 //! full length.
 
+pub mod convert;
+mod program;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +32,9 @@ use kraken_engine::{
     plan::check::{Finding, Source, Spot},
 };
 
+pub use self::program::archive_document;
+pub(crate) use self::program::declarations;
+use self::program::{ARCHIVE_OF, Written};
 use crate::{
     document::{
         self, Place, manifests,
@@ -49,18 +54,27 @@ pub(crate) const KINDS: [&str; 2] = [MODULE, EXTENSION];
 /// Reads the declarations of modules in a text; other documents are passed over. `file` is where
 /// the text stands, to be said back.
 pub fn read(text: &str, file: Option<&str>) -> Result<Vec<Source>, Vec<Fault>> {
-    let trees = document::trees(text.as_bytes()).map_err(|problem| match problem {
+    let trees = document::trees(text.as_bytes()).map_err(faults_of)?;
+    sources(manifests(trees).into_iter().filter(is_declaration).collect(), file)
+}
+
+/// Reads one document of another sort as data, and tells its faults in the same way.
+pub fn read_data<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Vec<Fault>> {
+    typed::read(document::one(text.as_bytes()).map_err(faults_of)?).map_err(|fault| vec![fault])
+}
+
+fn faults_of(problem: Problem) -> Vec<Fault> {
+    match problem {
         Problem::BadBody(faults) => faults,
         other => vec![Fault::new(other)],
-    })?;
-    sources(manifests(trees).into_iter().filter(is_declaration).collect(), file)
+    }
 }
 
 /// Whether a document declares a module, or paths.
 pub(crate) fn is_declaration(tree: &Tree) -> bool {
     match tree.get("kind").and_then(Tree::text) {
         Some(kind) => KINDS.contains(&kind),
-        None => tree.get(MODULE).is_some(),
+        None => tree.get(MODULE).is_some() || tree.get(ARCHIVE_OF).is_some(),
     }
 }
 
@@ -68,10 +82,11 @@ pub(crate) fn is_declaration(tree: &Tree) -> bool {
 pub(crate) fn sources(trees: Vec<Tree>, file: Option<&str>) -> Result<Vec<Source>, Vec<Fault>> {
     let (mut sources, mut faults) = (Vec::new(), Vec::new());
     for tree in trees {
-        match source(tree, file) {
-            Ok(source) => sources.push(source),
-            Err(fault) => faults.push(*fault),
-        }
+        let read = match tree.get(ARCHIVE_OF) {
+            Some(_) => program::attach(tree, &mut sources),
+            None => source(tree, file).map(|source| sources.push(source)),
+        };
+        faults.extend(read.err().map(|fault| *fault));
     }
     faults.truncate(FAULTS_MAX);
     if faults.is_empty() { Ok(sources) } else { Err(faults) }
@@ -90,10 +105,12 @@ pub(crate) fn faults(found: &[Finding]) -> Vec<Fault> {
 
 fn source(mut tree: Tree, file: Option<&str>) -> Result<Source, Box<Fault>> {
     spell(&mut tree)?;
+    let program = Written::take(&mut tree)?;
     let mut spots = BTreeMap::new();
     gather(&tree, tree.place, &mut Vec::new(), &mut spots);
-    let manifest: Manifest = typed::read(tree).map_err(Box::new)?;
-    Ok(Source { manifest, file: file.map(str::to_owned), spots })
+    let mut manifest: Manifest = typed::read(tree).map_err(Box::new)?;
+    let program = program.map(|written| written.finish(&mut manifest)).transpose()?;
+    Ok(Source { manifest, file: file.map(str::to_owned), spots, program })
 }
 
 /// Notes where each key and item stands.
@@ -184,6 +201,18 @@ fn spell_path(path: &mut Tree) {
         let doc = doc.as_ref().and_then(Tree::text).unwrap_or_default();
         let told = PathSpec::new("", Type::Text).doc(doc).remedy(remedy.text().unwrap_or_default());
         path.put("doc", place, Tree::of_text(&told.doc, place));
+    }
+    // What is no truth stays, and is refused as a key that is not known.
+    if let Some(&Tree { node: Node::Scalar(Scalar { value: Value::Bool(is_code), .. }), place }) =
+        path.get("code")
+    {
+        path.take("code");
+        if is_code {
+            let doc = path.take("doc").map(|(_, doc)| doc);
+            let told = PathSpec::new("", Type::Text)
+                .doc(doc.as_ref().and_then(Tree::text).unwrap_or_default());
+            path.put("doc", place, Tree::of_text(&told.code().doc, place));
+        }
     }
     lists(path, &["knownWhile", "digestOf"]);
     itself(path, "seenBy");

@@ -1,8 +1,10 @@
 //! Manifests of operators: YAML or JSON, many documents, each declares objects. What is wrong is
 //! said with document, line and key, all of it at once, and before anything is proposed.
 
+mod compact;
 mod join;
 mod manifest;
+pub(crate) mod nested;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,7 @@ use kraken_engine::{
         path::Path,
         state::State,
         text,
+        workload::FLAVOUR,
     },
     plan::{catalog::Catalog, check::Source},
 };
@@ -111,6 +114,14 @@ pub(crate) struct Place {
 }
 
 impl Document {
+    /// Groups, applications and their like are in the namespace `default` unless they name another.
+    pub(crate) fn default_namespace(&mut self, catalog: &Catalog) {
+        if catalog.kind(&self.kind).is_some_and(|kind| kind.namespaced && kind.schema.is_workload())
+        {
+            self.namespace.get_or_insert_with(|| Name::constant("default"));
+        }
+    }
+
     /// The objects that the document declares.
     pub(crate) fn keys(&self) -> impl Iterator<Item = ObjectRef> {
         self.names.iter().map(|name| ObjectRef {
@@ -146,11 +157,23 @@ impl Document {
         let wrong = self.cfg.iter().filter_map(|(path, value)| {
             let typed = self.typed.get(path);
             let text = typed.and_then(|typed| typed.text.as_deref());
-            let fits = kind.schema.check_typed(path, value, text);
+            let inner = kind
+                .schema
+                .is_workload()
+                .then(|| nested::resolve(catalog, &self.kind, &self.cfg, path))
+                .flatten()
+                .filter(|_| self.kind.as_str() != FLAVOUR);
+            let fits = inner.map_or_else(
+                || kind.schema.check_typed(path, value, text),
+                |(schema, path)| schema.check_typed(&path, value, text),
+            );
             let why = fits.and_then(|()| sense.check(&self.kind, path, value)).err()?;
             Some(self.fault(&object, path, typed.map(|typed| typed.place), why))
         });
-        let empty = self.empty.iter().filter(|(path, _)| kind.schema.rule_at(path).is_some());
+        let empty = self.empty.iter().filter(|(path, _)| {
+            nested::resolve(catalog, &self.kind, &self.cfg, path)
+                .is_some_and(|(schema, path)| schema.rule_at(&path).is_some())
+        });
         let empty = empty.map(|(path, place)| {
             let why = "a value is missing; write one, or leave the key out";
             self.fault(&object, path, Some(*place), why)
@@ -209,6 +232,9 @@ pub(crate) fn text(body: &[u8]) -> Result<String, Problem> {
 
 /// Reads a body, YAML or JSON, as the trees of its documents.
 pub(crate) fn trees(body: &[u8]) -> Result<Vec<Tree>, Problem> {
+    if let Some(tree) = str::from_utf8(body).ok().and_then(compact::read) {
+        return Ok(vec![tree]);
+    }
     yaml::read(&text(body)?).map_err(Problem::BadBody)
 }
 

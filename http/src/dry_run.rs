@@ -18,9 +18,10 @@ use kraken_engine::{
     fleet::Fleet,
     model::{
         command::Txn,
-        id::Revision,
+        id::{Name, Revision, Uid},
         manifest::Manifest,
         object::{Object, ObjectRef},
+        program::Declarations,
     },
     store::{Store, history::Alteration, policy::forecast::Forecast},
 };
@@ -185,7 +186,7 @@ pub enum Line {
 /// Answers what a transaction would do after declarations.
 pub(crate) async fn answer(
     call: &Call,
-    (declared, txn): (Vec<Manifest>, Txn),
+    (declared, txn): (Declarations, Txn),
     expect: Option<Revision>,
 ) -> Result<Response, Problem> {
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
@@ -193,18 +194,20 @@ pub(crate) async fn answer(
         check_base(&store, expected)?;
     }
     let revision = store.revision();
-    let declares = Declares::of(&store, &declared);
+    let declares = Declares::of(&store, &declared.manifests);
     let dsc = call.shared.api.state.read(Fleet::all_dsc).await?;
     let at = call.shared.api.clock.wall();
     let far = Arc::new(Far::default());
     let told = far.clone();
+    let (members, now) = (members(call), call.shared.api.clock.moment());
     let work = move || {
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
-        Ok(Foreseen { plan, declares })
+        let moves = plan.scene.moves(plan.objects.iter().map(|it| &*it.object), &members, now);
+        Ok(Foreseen { moves, plan, declares })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
-        let (lines, response) = stream::open(&call.shared, &call.headers, None)?;
+        let (lines, response) = stream::open(call, None).await?;
         tokio::spawn(async move {
             // A client that has gone has no need of the rest.
             tell(lines, work, &far, revision).await.ok();
@@ -216,7 +219,11 @@ pub(crate) async fn answer(
     let foreseen = offload(work).await??;
     let view = move || {
         let (outlook, plan) = (Outlook::of(&foreseen), foreseen.plan);
-        let objects = plan.objects.iter().map(|one| Planned::of(one, &plan.forecast)).collect();
+        let objects = plan
+            .objects
+            .iter()
+            .map(|one| Planned::of(one, &plan.forecast, &foreseen.moves))
+            .collect();
         json(&DryRun { revision: revision.get(), objects, outlook })
     };
     Ok(with_revision(offload(view).await??, revision))
@@ -224,6 +231,7 @@ pub(crate) async fn answer(
 
 /// What a write and the declarations before it would do.
 struct Foreseen {
+    moves: Moves,
     plan: ChangePlan,
     declares: Vec<Declares>,
 }
@@ -234,6 +242,13 @@ struct Far {
     done: AtomicUsize,
     of: AtomicUsize,
     stopped: AtomicBool,
+}
+
+type Moves = BTreeMap<Uid, Vec<String>>;
+
+/// The members of the quorum, which a plan takes to be reached.
+pub(crate) fn members(call: &Call) -> BTreeMap<Name, bool> {
+    call.shared.api.quorum.status().members.into_iter().map(|it| (it.name, true)).collect()
 }
 
 impl Far {
@@ -306,7 +321,11 @@ impl Lines {
         let outlook = Box::new(Outlook::of(&foreseen));
         let mut plan = foreseen.plan;
         for object in std::mem::take(&mut plan.objects) {
-            self.write_blocking(&Line::Object(Box::new(Planned::of(&object, &plan.forecast))))?;
+            self.write_blocking(&Line::Object(Box::new(Planned::of(
+                &object,
+                &plan.forecast,
+                &foreseen.moves,
+            ))))?;
         }
         self.write_blocking(&Line::End { revision: revision.get(), outlook })?;
         self.flush_blocking()
@@ -334,7 +353,7 @@ impl Declares {
 
 impl Outlook {
     fn of(foreseen: &Foreseen) -> Self {
-        let Foreseen { plan, declares } = foreseen;
+        let Foreseen { plan, declares, .. } = foreseen;
         let Forecast { waves, ends_after_ms, pauses, held, cut, .. } = &plan.forecast;
         let shown = waves.iter().take(WAVES_SHOWN_MAX).map(|wave| WaveView {
             objects: wave.objects,
@@ -358,7 +377,7 @@ impl Outlook {
 }
 
 impl Planned {
-    fn of(change: &ObjectChange, forecast: &Forecast) -> Self {
+    fn of(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Self {
         let ObjectChange { before, object, removed, owners, .. } = change;
         let after = Some(&**object).filter(|_| !removed);
         let Alteration { paths, labels, .. } = Alteration::between(before.as_deref(), after);
@@ -376,7 +395,10 @@ impl Planned {
             cfg: paths.iter().map(ChangeView::of_cfg).collect(),
             labels: labels.iter().map(LabelChange::of).collect(),
             also: also(before.as_deref(), after, owners),
-            plan: PlanView::of(&change.plan()),
+            plan: PlanView {
+                moves: moves.get(&object.uid).cloned().unwrap_or_default(),
+                ..PlanView::of(&change.plan())
+            },
             wave: forecast.wave_of.get(&object.uid).map(|wave| wave + 1),
             held: frozen.or(hold),
         }

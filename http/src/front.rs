@@ -157,7 +157,7 @@ pub(crate) async fn let_go(body: Incoming, shared: &Shared) -> bool {
 fn check(operation: &Operation, headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(ACCEPT) {
         let offers = operation.offers();
-        if media::wanted(headers, &offers).is_none() {
+        if !offers.is_empty() && media::wanted(headers, &offers).is_none() {
             return Err(Problem::NotAcceptable { offered: list(&offers) });
         }
     }

@@ -8,15 +8,15 @@ use std::{
     time::Duration,
 };
 
+use kraken_tls::Stream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Instant, Sleep, sleep_until},
 };
 
 /// A stream that fails when a write makes no progress for a while.
 pub(crate) struct Guarded<H> {
-    stream: TcpStream,
+    stream: Stream,
     stall_max: Duration,
     stalled: Option<Pin<Box<Sleep>>>,
     /// Held as long as the connection is, whatever is spoken over it.
@@ -25,7 +25,7 @@ pub(crate) struct Guarded<H> {
 
 impl<H> Guarded<H> {
     /// Guards a stream: a write that is stuck for `stall_max` fails. What is held goes with it.
-    pub(crate) fn new(stream: TcpStream, stall_max: Duration, held: H) -> Self {
+    pub(crate) fn new(stream: Stream, stall_max: Duration, held: H) -> Self {
         Self { stream, stall_max, stalled: None, _held: held }
     }
 

@@ -7,12 +7,9 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::quorum::{Commit, Consistency, Quorum, read};
+use kraken_actors::quorum::{Batches, Commit, Consistency, Quorum, read};
 use kraken_engine::{model::id::Revision, store::Store};
-use tokio::sync::{
-    broadcast::{Receiver, error::RecvError},
-    watch,
-};
+use tokio::sync::{broadcast::error::RecvError, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Most commits that are kept.
@@ -68,7 +65,7 @@ impl Hub {
         commits_max: usize,
         shutdown: CancellationToken,
     ) -> Self {
-        let commits = quorum.commits();
+        let commits = Batches::new(quorum.commits());
         let ring = Ring {
             commits: VecDeque::new(),
             first: 0,
@@ -172,16 +169,22 @@ impl Ring {
 
 async fn keep(
     quorum: Arc<dyn Quorum>,
-    mut commits: Receiver<Arc<Commit>>,
+    mut commits: Batches,
     ring: Arc<Mutex<Ring>>,
     moving: watch::Sender<Revision>,
 ) {
     loop {
-        let reached = match commits.recv().await {
-            Ok(commit) => {
-                let reached = commit.revision;
-                locked(&ring).push(commit);
-                reached
+        // One receiver is the hub's own.
+        let is_watched = moving.receiver_count() > 1;
+        let batch = if is_watched { commits.prompt().await } else { commits.paced().await };
+        let reached = match batch {
+            Ok(batch) => {
+                let reached = batch.iter().map(|commit| commit.revision).max();
+                let mut ring = locked(&ring);
+                for commit in batch {
+                    ring.push(commit);
+                }
+                reached.unwrap_or_default()
             }
             Err(RecvError::Lagged(missed)) => {
                 tracing::warn!(missed, "watchers must list again: commits came too fast");
@@ -213,6 +216,7 @@ mod tests {
 
     fn commit(revision: u64, reset: bool) -> Arc<Commit> {
         Arc::new(Commit {
+            by: None,
             revision: Revision::new(revision),
             author: String::new(),
             at: Millis::ZERO,

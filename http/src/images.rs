@@ -27,7 +27,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     api::Api,
     blobs::{Blob, Blobs, Digest},
-    client::{Client, Settings},
     offload::offload,
 };
 
@@ -178,7 +177,7 @@ impl Images {
             let others = members.into_iter().filter(|member| member.name != api.node);
             let mut is_held = false;
             for other in others {
-                match self.fetch(blob, &other.http).await {
+                match self.fetch(blob, &other.http, api).await {
                     Ok(()) => {
                         tracing::info!(file = %blob.digest, from = %other.name, "fetched");
                         is_held = true;
@@ -196,10 +195,8 @@ impl Images {
 
     /// Fetches the rest of a file from another member. Each piece is added where the last one has
     /// ended, whoever had it.
-    async fn fetch(&self, blob: &Blob, member: &str) -> Result<(), String> {
-        let settings =
-            Settings { timeout: PIECE_TIMEOUT, patience: Duration::ZERO, ..Settings::default() };
-        let client = Client::with(&[member], settings).map_err(|error| error.to_string())?;
+    async fn fetch(&self, blob: &Blob, member: &str, api: &Api) -> Result<(), String> {
+        let client = api.client_of(member, PIECE_TIMEOUT).map_err(|error| error.to_string())?;
         let mut held = self.add(blob, 0, Vec::new()).await?;
         while held < blob.bytes {
             let path = format!("/v1/blobs/{}?from={held}", blob.digest);

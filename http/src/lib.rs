@@ -4,6 +4,7 @@
 //! Nothing is decided here. A request becomes a proposal to the quorum or a reading of it; what is
 //! flat inside becomes nested JSON ([`json`], [`view`]), and what goes wrong becomes a [`problem`].
 
+mod access;
 mod api;
 pub mod blobs;
 pub mod boot;
@@ -11,6 +12,7 @@ mod call;
 pub mod client;
 pub mod declaration;
 mod document;
+pub mod download;
 mod dry_run;
 mod fields;
 mod front;
@@ -27,6 +29,7 @@ pub mod old;
 mod openapi;
 mod origin;
 pub mod problem;
+pub mod provider;
 mod query;
 mod reply;
 mod routes;

@@ -76,6 +76,7 @@ fn describe() {
     describe_gauge!("kraken_raft_is_leader", "1 where this member leads");
     describe_gauge!("kraken_raft_has_leader", "1 where a leader is known");
     describe_gauge!("kraken_raft_members", "Members of the quorum");
+    describe_gauge!("kraken_certificate_seconds_left", "Until this member's certificate expires");
     describe_gauge!("kraken_objects", "Objects in Cfg");
     describe_gauge!("kraken_nodes_attached", "Nodes whose link is up");
     describe_gauge!("kraken_objects_in_phase", "Objects by phase");

@@ -19,20 +19,19 @@ mod socket;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use self::cfg::applied;
 pub use self::paths::manifest;
-pub(crate) use self::{rest::acts, socket::routes as socket_routes};
+pub(crate) use self::{cfg::applied, rest::acts, socket::routes as socket_routes};
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 use warp::{
     Filter,
     http::{
         HeaderValue, Method, StatusCode,
         header::{
-            ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-            ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE,
+            ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_MAX_AGE,
         },
     },
     path::Peek,
@@ -40,6 +39,7 @@ use warp::{
 };
 
 use crate::{
+    access::allow_old_origin,
     api::Shared,
     problem::Problem,
     routes::{Routes, named, or_unknown},
@@ -104,7 +104,7 @@ impl Place {
 pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     let is_served = shared.old.is_some();
     let is_ours = warp::path::peek().and_then(move |rest: Peek| {
-        let is_ours = is_served && rest.segments().next().is_some_and(|s| ROOTS.contains(&s));
+        let is_ours = is_served && is_its(rest.as_str());
         async move { if is_ours { Ok(()) } else { Err(warp::reject::not_found()) } }
     });
     // A path that nobody knows is not one that is asked in the wrong way.
@@ -115,31 +115,35 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     let known = cfg::routes(shared).or(dsc::routes(shared)).unify();
     let known = known.or(graph::routes(shared)).unify().or(rest::routes(shared)).unify();
     let known = or_unknown(known.or(asks).unify().boxed());
-    is_ours.untuple_one().and(known).map(from_anywhere).boxed()
+    let shared = shared.clone();
+    let allow = move |origin, mut response: Response| {
+        allow_old_origin(origin, response.headers_mut(), &shared);
+        response
+    };
+    is_ours.untuple_one().and(warp::header::optional("origin")).and(known).map(allow).boxed()
+}
+
+/// Whether a path is of the old surface.
+pub(crate) fn is_its(path: &str) -> bool {
+    path.split('/').find(|segment| !segment.is_empty()).is_some_and(|root| ROOTS.contains(&root))
 }
 
 /// Runs a handler and names its answer. A node that is not there is answered with an empty body.
-async fn answer(
+fn answer(
     route: &'static str,
-    handler: impl Future<Output = Result<Response, Problem>>,
-) -> Response {
-    let answer = handler.await.or_else(|problem| match problem {
-        Problem::NoSuchObject(_) => Ok(empty(StatusCode::NOT_FOUND)),
-        problem => Err(problem),
-    });
-    named(route, answer)
+    handler: impl Future<Output = Result<Response, Problem>> + Send + 'static,
+) -> BoxFuture<'static, Response> {
+    Box::pin(async move {
+        match handler.await {
+            Err(Problem::NoSuchObject(_)) => named(route, Ok(empty(StatusCode::NOT_FOUND))),
+            answer => named(route, answer),
+        }
+    })
 }
 
 fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Vec::new().into());
     *response.status_mut() = status;
-    response
-}
-
-/// Lets pages of any site read an answer.
-fn from_anywhere(mut response: Response) -> Response {
-    let anyone = HeaderValue::from_static("*");
-    response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, anyone);
     response
 }
 

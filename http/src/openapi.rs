@@ -18,7 +18,7 @@ use self::{
     parameter::{Parameter, of_path},
     table::{Answer, At, Body, Content, Operation},
 };
-use crate::fields::IDENTITY;
+use crate::{access::session::COOKIE, fields::IDENTITY};
 
 /// The version of the specification that the document follows.
 const OPENAPI: &str = "3.1.0";
@@ -44,6 +44,7 @@ pub(crate) fn document() -> Json {
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "servers": [{ "url": "/" }],
+        "security": [{}, { "bearer": [] }, { "key": [] }, { "session": [] }],
         "paths": paths,
         "components": pen.components(),
     })
@@ -147,6 +148,11 @@ impl Pen {
             "parameters": self.parameters,
             "responses": self.problems,
             "headers": headers(),
+            "securitySchemes": {
+                "bearer": { "type": "http", "scheme": "bearer" },
+                "key": { "type": "mutualTLS" },
+                "session": { "type": "apiKey", "in": "cookie", "name": COOKIE },
+            },
         })
     }
 }
@@ -164,6 +170,7 @@ fn contents(generator: &mut SchemaGenerator, contents: &[Content]) -> Map<String
 fn tag(operation: &Operation, path: &str) -> &'static str {
     match (operation.at, path.split('/').nth(2)) {
         (At::Family(_), _) => "objects",
+        (At::Path(_), Some("security" | "login" | "whoami" | "can" | "audit")) => "security",
         (At::Path(_), Some("cluster")) => "cluster",
         (At::Path(_), Some("modules" | "graph" | "schema")) => "declarations",
         (At::Path(_), Some("revisions" | "diff" | "rollback")) => "past",

@@ -17,7 +17,8 @@ pub const ORIGINS_MAX: usize = 64;
 const MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 /// Headers that a script may send.
 const SENT: HeaderValue = HeaderValue::from_static(
-    "content-type, if-match, if-none-match, kraken-author, kraken-request-id, last-event-id",
+    "content-type, if-match, if-none-match, kraken-author, kraken-request-id, last-event-id, \
+     authorization",
 );
 /// Headers that a script may read.
 const SHOWN: HeaderValue =

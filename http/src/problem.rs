@@ -1,18 +1,22 @@
 //! What may go wrong that a user can see: one code each, always with the same status, and a detail
 //! that says what to do. `docs/errors.md` has a row for every code.
 
+mod causes;
+
 use std::{borrow::Cow, fmt};
 
-use kraken_actors::{quorum::QuorumError, state::Stopped};
-use kraken_engine::model::command::{Misfit, Refusal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use warp::http::{
-    HeaderValue, StatusCode,
-    header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER},
+use warp::{
+    http::{
+        HeaderValue, StatusCode,
+        header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, UPGRADE, WWW_AUTHENTICATE},
+    },
+    reply::Response,
 };
-use warp::reply::Response;
+
+use crate::access::Noted;
 
 /// The media type of the body of an error.
 pub const PROBLEM_JSON: &str = "application/problem+json";
@@ -146,6 +150,24 @@ pub enum Problem {
         "origin {0} may not write here; use a page that this server serves, or the command line"
     )]
     ForeignOrigin(String),
+    /// No credential, or a wrong one.
+    #[error("{0}; log in with kraken login, or send an API token")]
+    Unauthenticated(String),
+    /// No role allows it.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The request names a host that this is not.
+    #[error("{0} is no name of this server; use its address, or add the name to http.hosts")]
+    WrongHost(String),
+    /// Plain HTTP from where it is not taken.
+    #[error("this server takes only TLS from your address; write https://")]
+    TlsRequired,
+    /// Too many wrong credentials from one address.
+    #[error("there were too many logins from your address; try again in a moment")]
+    TooManyLogins,
+    /// A change of security that does not fit what there is.
+    #[error("{0}")]
+    SecurityRefused(String),
     /// What is asked for is no longer held.
     #[error(
         "revision {from} is no longer held, the oldest is {oldest}; ask for a later one, or list again \
@@ -252,6 +274,10 @@ fn list(faults: &[Fault]) -> String {
 }
 
 impl Problem {
+    pub(crate) fn unauthenticated(why: impl ToString) -> Self {
+        Self::Unauthenticated(why.to_string())
+    }
+
     /// A query parameter with a wrong value.
     pub fn query(name: &str, why: impl ToString) -> Self {
         Self::BadQuery { name: name.to_owned(), why: why.to_string() }
@@ -288,6 +314,12 @@ impl Problem {
             Self::BuiltIn(_) => "built_in",
             Self::NotFrozen(_) => "not_frozen",
             Self::ForeignOrigin(_) => "foreign_origin",
+            Self::Unauthenticated(_) => "unauthenticated",
+            Self::Forbidden(_) => "forbidden",
+            Self::WrongHost(_) => "wrong_host",
+            Self::TlsRequired => "tls_required",
+            Self::TooManyLogins => "too_many_logins",
+            Self::SecurityRefused(_) => "security_refused",
             Self::Gone { .. } => "gone",
             Self::ClusterRefused(_) => "cluster_refused",
             Self::BadBackup(_) => "bad_backup",
@@ -306,7 +338,10 @@ impl Problem {
             | Self::BadQuery { .. }
             | Self::BadHeader { .. }
             | Self::BadBody(_) => StatusCode::BAD_REQUEST,
-            Self::ForeignOrigin(_) => StatusCode::FORBIDDEN,
+            Self::ForeignOrigin(_) | Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::Unauthenticated(_) => StatusCode::UNAUTHORIZED,
+            Self::WrongHost(_) => StatusCode::MISDIRECTED_REQUEST,
+            Self::TlsRequired => StatusCode::UPGRADE_REQUIRED,
             Self::NoSuchRoute(_) | Self::NoSuchObject(_) | Self::NoSuchThing(_) => {
                 StatusCode::NOT_FOUND
             }
@@ -321,13 +356,14 @@ impl Problem {
             | Self::BuiltIn(_)
             | Self::NotFrozen(_)
             | Self::ClusterRefused(_)
-            | Self::StaleTerm(_) => StatusCode::CONFLICT,
+            | Self::StaleTerm(_)
+            | Self::SecurityRefused(_) => StatusCode::CONFLICT,
             Self::Gone { .. } => StatusCode::GONE,
             Self::PreconditionFailed(_) | Self::BaseMoved { .. } => StatusCode::PRECONDITION_FAILED,
             Self::BodyTooLarge { .. } | Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Invalid(_) | Self::BadBackup(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Overloaded(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::Overloaded(_) | Self::TooManyLogins => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
         }
@@ -359,6 +395,12 @@ impl Problem {
             Self::BuiltIn(_) => "Part of the release",
             Self::NotFrozen(_) => "Not frozen",
             Self::ForeignOrigin(_) => "Foreign origin",
+            Self::Unauthenticated(_) => "Not logged in",
+            Self::Forbidden(_) => "Not allowed",
+            Self::WrongHost(_) => "Wrong host",
+            Self::TlsRequired => "TLS required",
+            Self::TooManyLogins => "Too many logins",
+            Self::SecurityRefused(_) => "Change of security refused",
             Self::Gone { .. } => "No longer held",
             Self::ClusterRefused(_) => "Change of the quorum refused",
             Self::BadBackup(_) => "No whole backup",
@@ -372,7 +414,7 @@ impl Problem {
 
     /// Whether it is of the moment, so that a client is told when to try again.
     pub(crate) fn may_be_repeated(&self) -> bool {
-        matches!(self, Self::Unavailable(_) | Self::Overloaded(_))
+        matches!(self, Self::Unavailable(_) | Self::Overloaded(_) | Self::TooManyLogins)
     }
 
     /// Whether a part of the request may never have been read, so that no other can follow it.
@@ -417,65 +459,20 @@ impl Problem {
         if self.ends_connection() {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        // RFC 9110 asks for these with 401 and 426.
+        if let Self::Unauthenticated(_) = self {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"kraken\""));
+        }
+        if self == Self::TlsRequired {
+            headers.insert(UPGRADE, HeaderValue::from_static("TLS/1.3, HTTP/1.1"));
+            headers.insert(CONNECTION, HeaderValue::from_static("upgrade, close"));
+        }
+        response.extensions_mut().insert(Noted(self.to_string()));
         response
     }
 }
 
 impl warp::reject::Reject for Problem {}
-
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
-        let text = refusal.to_string();
-        match refusal {
-            Refusal::NoSuchObject(key) => Self::NoSuchObject(key.to_string()),
-            Refusal::NoSuchUid(uid) => Self::NoSuchObject(format!("object with uid {uid}")),
-            Refusal::Exists(keys) => Self::Exists(keys.iter().map(ToString::to_string).collect()),
-            Refusal::Precondition { .. } => Self::PreconditionFailed(text),
-            Refusal::Invalid { object, path, why } => {
-                let object = Some(object.to_string());
-                Self::Invalid(vec![Fault { object, ..Fault::at(path, why) }])
-            }
-            Refusal::Deleting(key) => Self::Deleting(key.to_string()),
-            Refusal::HasGuest { .. } => Self::HasGuest(text),
-            Refusal::OwnerCycle(_) | Refusal::Manifest(_) => Self::Invalid(vec![Fault::new(text)]),
-            Refusal::Limit { what, limit } => Self::TooMany { what, limit },
-            Refusal::NotFrozen(name) => Self::NotFrozen(name),
-            Refusal::StaleTerm { .. } => Self::StaleTerm(text),
-            Refusal::Founded => Self::ClusterRefused(text),
-            Refusal::InUse { objects, more } => {
-                let fault = |misfit: Misfit| {
-                    let object = Some(misfit.object.to_string());
-                    Fault { object, ..Fault::at(misfit.path, misfit.why) }
-                };
-                Self::InUse { text, faults: objects.into_iter().map(fault).collect(), more }
-            }
-            Refusal::BuiltIn(_) => Self::BuiltIn(text),
-            Refusal::NoSuchModule(module) => Self::NoSuchThing(format!("module {module}")),
-        }
-    }
-}
-
-impl From<QuorumError> for Problem {
-    fn from(error: QuorumError) -> Self {
-        let text = error.to_string();
-        match error {
-            QuorumError::Unavailable(_) => Self::Unavailable(text),
-            QuorumError::Timeout => Self::Timeout(text),
-            QuorumError::Overloaded => Self::Overloaded(text),
-            QuorumError::TooLarge { limit, .. } => Self::BodyTooLarge { limit },
-            QuorumError::BadBackup(why) => Self::BadBackup(why),
-            QuorumError::Refused(why) => Self::ClusterRefused(why),
-            // Who asked for which revision says so itself.
-            QuorumError::Gone { horizon } => Self::Gone { from: 0, oldest: horizon.get() },
-        }
-    }
-}
-
-impl From<Stopped> for Problem {
-    fn from(stopped: Stopped) -> Self {
-        Self::Unavailable(stopped.to_string())
-    }
-}
 
 /// A problem as a client reads it. Members that it does not know are let be.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ mod modules;
 mod objects;
 mod operations;
 mod page;
+mod security;
 mod snapshot;
 mod txn;
 mod watch;
@@ -34,6 +35,7 @@ pub(crate) use self::{
     history::{HISTORY_ITEMS_MAX, RollbackBody},
     objects::LIST_ITEMS_MAX,
     operations::TargetsBody,
+    security::{AcceptBody, ENTRIES_MAX as AUDIT_ENTRIES_MAX, ModeBody, RotateBody, SubjectBody},
     txn::TxnBody,
     watch::Line as WatchLine,
     write::{NOTE_BYTES_MAX, check_base},
@@ -86,6 +88,7 @@ pub(crate) fn handlers() -> Handlers {
         console::routes,
         cluster::routes,
         snapshot::routes,
+        security::routes,
         health::routes,
         metrics::routes,
         debug::routes,

@@ -7,6 +7,7 @@ use kraken_engine::{
         id::Name,
         path::Path,
         value::Value,
+        workload::APPLICATION,
     },
     plan::catalog::Catalog,
     store::policy::{self, POLICY_KIND},
@@ -30,6 +31,11 @@ impl Sense<'_> {
         if let (POLICY_KIND, "/kind", Some(named)) = (kind.as_str(), path.as_str(), value.as_str())
         {
             policy::check_kind(named, self.catalog)?;
+        }
+        let is_workload = self.catalog.kind(kind).is_some_and(|it| it.schema.is_workload());
+        // A user's kind of that name means something else.
+        if kind.as_str() == APPLICATION && !is_workload {
+            return Ok(());
         }
         (self.meaning)(kind, path, value)
     }

@@ -3,7 +3,11 @@
 //! Must be started on a multi-thread runtime, never on an arbiter: what answers a request may take
 //! its time.
 
-use std::{convert::Infallible, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+mod unix;
+
+use std::{
+    convert::Infallible, io, net::SocketAddr, path::PathBuf, pin::pin, sync::Arc, time::Duration,
+};
 
 use hyper::{
     Method, Request,
@@ -16,9 +20,10 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use kraken_tls::{Port, Protocol, Stream, web::Certificate};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::Semaphore,
     task::JoinHandle,
     time::Instant,
 };
@@ -26,6 +31,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use warp::filters::BoxedFilter;
 
 use crate::{
+    access::{Access, Audited, Connection},
     api::{Api, Shared},
     front::{self, Front},
     guard::Guarded,
@@ -34,7 +40,7 @@ use crate::{
     old::{self, Old, Place},
     origin::Origin,
     problem::{PROBLEM_JSON, Problem, RETRY_AFTER_S},
-    routes::{self, Route},
+    routes::{self, Found, Route},
 };
 
 /// Largest body of a request in bytes.
@@ -99,6 +105,12 @@ pub struct Limits {
     /// Pages of these origins may ask as those do that this server serves; at most
     /// [`ORIGINS_MAX`](crate::ORIGINS_MAX), none by default.
     pub origins: Vec<Origin>,
+    /// Whether any page may use the old surface, and its port takes plain HTTP from anywhere.
+    pub old_insecure: bool,
+    /// What clients are shown in the place of the member's own certificate.
+    pub certificate: Option<Certificate>,
+    /// A Unix socket to listen at too.
+    pub socket: Option<PathBuf>,
 }
 
 impl Default for Limits {
@@ -115,6 +127,9 @@ impl Default for Limits {
             heartbeat: HEARTBEAT,
             watch_history_max: crate::hub::WATCH_HISTORY_MAX,
             origins: Vec::new(),
+            old_insecure: false,
+            certificate: None,
+            socket: None,
         }
     }
 }
@@ -184,6 +199,7 @@ pub fn serve_with_old(
     let shared = Arc::new(Shared {
         hub: Hub::start(api.quorum.clone(), limits.watch_history_max, shutdown.clone()),
         metrics: metrics::recorder(),
+        access: Access::default(),
         streams: Arc::new(Semaphore::new(limits.streams_max)),
         boot: api.clock.wall(),
         api,
@@ -192,15 +208,16 @@ pub fn serve_with_old(
         old: told.map(Old::at),
     });
     let permits = Arc::new(Semaphore::new(shared.limits.connections_max));
-    let main = Acceptor::new(routes::all(&shared), &permits, &shared);
-    let beside = Acceptor::new(old::socket_routes(&shared), &permits, &shared);
+    let main = Acceptor::new((routes::all(&shared), false), &permits, &shared);
+    let beside = Acceptor::new((old::socket_routes(&shared), true), &permits, &shared);
+    let local = shared.limits.socket.as_deref().and_then(unix::Socket::bind);
     let task = tokio::spawn(async move {
         let beside = async {
             if let Some(socket) = socket {
-                accept(socket, beside).await;
+                accept(socket, None, beside).await;
             }
         };
-        tokio::join!(accept(listener, main), beside);
+        tokio::join!(accept(listener, local, main), beside);
     });
     Ok(Server { local_addr, old_addr, task })
 }
@@ -208,23 +225,21 @@ pub fn serve_with_old(
 /// How long to wait after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-async fn accept(listener: TcpListener, acceptor: Acceptor) {
+async fn accept(listener: TcpListener, local: Option<unix::Socket>, acceptor: Acceptor) {
     let shutdown = acceptor.shared.shutdown.clone();
     loop {
         let accepted = tokio::select! {
             () = shutdown.cancelled() => break,
-            accepted = listener.accept() => accepted,
+            accepted = listener.accept() => accepted.map(|(stream, _)| acceptor.admit(stream)),
+            accepted = unix::accept(local.as_ref()) => accepted.map(|it| acceptor.admit_local(it)),
         };
-        match accepted {
-            Ok((stream, _)) => acceptor.admit(stream),
-            Err(error) => {
-                // Of one connection, or out of descriptors: those that end give theirs back.
-                tracing::warn!(%error, "a connection was not accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
+        if let Err(error) = accepted {
+            // Of one connection, or out of descriptors: those that end give theirs back.
+            tracing::warn!(%error, "a connection was not accepted");
+            tokio::time::sleep(ACCEPT_PAUSE).await;
         }
     }
-    drop(listener);
+    drop((listener, local));
     acceptor.connections.close();
     if tokio::time::timeout(DRAIN_TIMEOUT, acceptor.connections.wait()).await.is_err() {
         tracing::info!("requests were cut off because the server stops");
@@ -233,7 +248,10 @@ async fn accept(listener: TcpListener, acceptor: Acceptor) {
 }
 
 /// What every new connection needs.
+#[derive(Clone)]
 struct Acceptor {
+    port: Port,
+    is_old: bool,
     routes: BoxedFilter<(warp::reply::Response,)>,
     /// The connections that are open, those that have become something else aside.
     connections: TaskTracker,
@@ -245,12 +263,15 @@ struct Acceptor {
 
 impl Acceptor {
     fn new(
-        routes: BoxedFilter<(warp::reply::Response,)>,
+        (routes, is_old): (BoxedFilter<(warp::reply::Response,)>, bool),
         permits: &Arc<Semaphore>,
         shared: &Arc<Shared>,
     ) -> Self {
+        let (tls, public) = (shared.api.registrar.tls(), &shared.limits.certificate);
         Self {
             routes,
+            is_old,
+            port: Port::new(tls.clone(), Protocol::Http, public.clone()),
             connections: TaskTracker::new(),
             cut: CancellationToken::new(),
             permits: permits.clone(),
@@ -259,21 +280,30 @@ impl Acceptor {
     }
 
     fn admit(&self, stream: TcpStream) {
-        match self.permits.clone().try_acquire_owned() {
-            Ok(permit) => self.connect(stream, permit),
-            Err(_) => refuse(&stream),
-        }
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else { return refuse(&stream) };
+        let (acceptor, held) = (self.clone(), (permit, Alive::new("kraken_http_connections")));
+        self.connections.spawn(async move {
+            let Shared { limits, shutdown, .. } = &*acceptor.shared;
+            let accepted = acceptor.port.accept(stream, limits.head_timeout);
+            if let Some(Some(stream)) = shutdown.run_until_cancelled(accepted).await {
+                acceptor.connect(stream, held);
+            }
+        });
     }
 
-    fn connect(&self, stream: TcpStream, permit: OwnedSemaphorePermit) {
-        // Small answers leave at once; a socket that cannot be told so works all the same.
-        drop(stream.set_nodelay(true));
+    /// The Unix socket is not counted: it lets an operator in when the network has taken all
+    /// places.
+    fn admit_local(&self, stream: Stream) {
+        self.connect(stream, Alive::new("kraken_http_connections"));
+    }
+
+    fn connect(&self, stream: Stream, held: impl Send + Unpin + 'static) {
+        let by = Connection { peer: stream.peer().clone(), is_old: self.is_old };
         let limits = &self.shared.limits;
-        let held = (permit, Alive::new("kraken_http_connections"));
         let stream = TokioIo::new(Guarded::new(stream, limits.write_stall_max, held));
         let routed = TowerToHyperService::new(warp::service(self.routes.clone()));
         let shared = self.shared.clone();
-        let answering = move |request| answer(routed.clone(), request, shared.clone());
+        let answering = move |request| answer(routed.clone(), request, by.clone(), shared.clone());
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(limits.head_timeout)
@@ -306,6 +336,7 @@ impl Acceptor {
 async fn answer<S>(
     routes: S,
     mut request: Request<Incoming>,
+    by: Connection,
     shared: Arc<Shared>,
 ) -> Result<S::Response, Infallible>
 where
@@ -313,10 +344,21 @@ where
 {
     let started = Instant::now();
     let front = Front::of(request.headers(), &shared);
-    let at_once = match Front::admit(&mut request) {
+    let at_once = match Front::admit(&mut request).and_then(|()| by.check(&request, &shared)) {
         Ok(()) => front.answer(&mut request),
         Err(problem) => Some(routes::named("none", Err(problem))),
     };
+    let (mut head, body) = request.into_parts();
+    let route = head.extensions.get().map_or("none", |Found(operation)| operation.name);
+    let at_once = match at_once {
+        None => by
+            .admit(&mut head, &shared)
+            .await
+            .err()
+            .map(|problem| routes::named(route, Err(problem))),
+        answered => answered,
+    };
+    let (audited, mut request) = (Audited::of(&head), Request::from_parts(head, body));
     let response = if let Some(mut response) = at_once {
         if !front::let_go(request.into_body(), &shared).await {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -328,6 +370,7 @@ where
         }
         routes.call(request).await?
     };
+    audited.note(&response, &shared).await;
     let response = front.finish(response, &shared).await;
     let route = response.extensions().get::<Route>().map_or("none", |route| route.0);
     metrics::answered(route, response.status().as_u16(), started.elapsed());

@@ -4,8 +4,8 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
-use tokio::sync::mpsc::Receiver;
+use futures_util::{SinkExt, Stream, StreamExt};
+
 use warp::{
     Filter, Reply,
     http::{HeaderMap, header::UPGRADE},
@@ -39,17 +39,18 @@ pub(crate) fn check(upgrade: Option<&Ws>, headers: &HeaderMap) -> Result<(), Pro
 }
 
 /// The answer that turns the connection into a WebSocket, and sends lines over it from then on.
-pub(crate) fn carry(upgrade: Ws, lines: Receiver<Bytes>) -> Response {
+pub(crate) fn carry(upgrade: Ws, lines: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let upgrade = upgrade.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX);
     upgrade.on_upgrade(move |socket| speak(socket, lines)).into_response()
 }
 
 /// Sends lines until there are no more, or until the client leaves. What it says is read, so that
 /// its pings are answered.
-async fn speak(socket: WebSocket, mut lines: Receiver<Bytes>) {
+async fn speak(socket: WebSocket, lines: impl Stream<Item = Bytes>) {
+    let mut lines = std::pin::pin!(lines);
     let (mut ours, mut theirs) = socket.split();
     let tell = async {
-        while let Some(chunk) = lines.recv().await {
+        while let Some(chunk) = lines.next().await {
             let lines = chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
             for line in lines {
                 ours.feed(Message::text(String::from_utf8_lossy(line))).await?;

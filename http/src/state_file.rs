@@ -54,6 +54,9 @@ const PART_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 /// Declarations stand in the first.
 pub fn parts(text: &str) -> Result<Vec<String>, String> {
     let StateFile { sources, documents, .. } = read(text)?;
+    if sources.iter().any(|source| source.program.is_some()) {
+        return Err("add its programs first, with kraken module add".to_owned());
+    }
     let declared: Vec<Json> = sources.iter().map(|source| json!(source.manifest)).collect();
     let (mut parts, mut part) = (Vec::new(), declared);
     let (mut objects, mut bytes) = (0, 0);

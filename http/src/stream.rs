@@ -5,17 +5,18 @@
 use std::{convert::Infallible, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
+use kraken_engine::store::Store;
 use serde::Serialize;
 use tokio::sync::{
     OwnedSemaphorePermit,
-    mpsc::{self, Receiver},
+    mpsc::{self},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use warp::{
     Reply,
     http::{
-        HeaderMap, HeaderValue,
+        HeaderValue,
         header::{CACHE_CONTROL, CONTENT_TYPE},
     },
     reply::Response,
@@ -23,7 +24,9 @@ use warp::{
 };
 
 use crate::{
+    access::{Caller, redact},
     api::Shared,
+    call::Call,
     media::{self, NDJSON, SSE},
     metrics::Alive,
     problem::Problem,
@@ -47,6 +50,9 @@ pub(crate) struct Lines {
     sender: mpsc::Sender<Bytes>,
     gathered: BytesMut,
     framing: Framing,
+    /// The store as the reader sees it, if that is not all of it.
+    narrowed: Option<Store>,
+    reader: (Arc<Shared>, Arc<Caller>),
     _permit: OwnedSemaphorePermit,
     _alive: Alive,
 }
@@ -57,16 +63,16 @@ pub(crate) struct Gone;
 
 /// Opens a stream: what is written to the lines goes into the body of the response, or into the
 /// messages of a WebSocket.
-pub(crate) fn open(
-    shared: &Arc<Shared>,
-    headers: &HeaderMap,
-    socket: Option<Ws>,
-) -> Result<(Lines, Response), Problem> {
+pub(crate) async fn open(call: &Call, socket: Option<Ws>) -> Result<(Lines, Response), Problem> {
+    let Call { shared, headers, caller, .. } = call;
+    let ends = caller.clone().until_changed(shared);
+    let (narrowed, reader) = (shared.narrowed(caller).await?, (shared.clone(), caller.clone()));
     let permit = shared.streams.clone().try_acquire_owned().map_err(|_| {
         let max = shared.limits.streams_max;
         Problem::Overloaded(format!("{max} streams are open, which is the limit"))
     })?;
     let (sender, receiver) = mpsc::channel(STREAM_CHUNKS_MAX);
+    let receiver = ReceiverStream::new(receiver).take_until(ends);
     let (framing, response) = match (socket, media::wanted(headers, &[NDJSON, SSE])) {
         (Some(socket), _) => (Framing::Ndjson, carry(socket, receiver)),
         (None, Some(SSE)) => (Framing::Sse, body(receiver, SSE)),
@@ -74,12 +80,18 @@ pub(crate) fn open(
     };
     let alive = Alive::new("kraken_http_streams");
     let gathered = BytesMut::new();
-    Ok((Lines { sender, gathered, framing, _permit: permit, _alive: alive }, response))
+    Ok((
+        Lines { sender, gathered, framing, narrowed, reader, _permit: permit, _alive: alive },
+        response,
+    ))
 }
 
 /// An answer whose body goes on as chunks come.
-fn body(chunks: Receiver<Bytes>, media_type: &'static str) -> Response {
-    let body = ReceiverStream::new(chunks).map(Ok::<Bytes, Infallible>);
+fn body(
+    chunks: impl Stream<Item = Bytes> + Send + Sync + 'static,
+    media_type: &'static str,
+) -> Response {
+    let body = chunks.map(Ok::<Bytes, Infallible>);
     let mut response = warp::reply::stream(body).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
@@ -88,6 +100,15 @@ fn body(chunks: Receiver<Bytes>, media_type: &'static str) -> Response {
 }
 
 impl Lines {
+    /// The store as the reader sees it now, if that is not all of it.
+    pub(crate) async fn narrowed(&mut self) -> Result<Option<Store>, Gone> {
+        if self.narrowed.is_some() {
+            let (shared, caller) = &self.reader;
+            self.narrowed = shared.narrowed(caller).await.map_err(|_| Gone)?;
+        }
+        Ok(self.narrowed.clone())
+    }
+
     /// Writes a line, which leaves with the next flush at the latest; waits for a slow client.
     /// `position` is what a client that comes back says to go on from there.
     pub(crate) async fn write(
@@ -106,7 +127,14 @@ impl Lines {
     }
 
     fn frame(&mut self, position: Option<&str>, line: &impl Serialize) -> Result<(), Gone> {
-        let json = serde_json::to_string(line).map_err(|_| Gone)?;
+        let json = match &self.narrowed {
+            None => serde_json::to_string(line).map_err(|_| Gone)?,
+            Some(store) => {
+                let mut line = serde_json::to_value(line).map_err(|_| Gone)?;
+                redact::json(&mut line, store, false);
+                line.to_string()
+            }
+        };
         match (self.framing, position) {
             (Framing::Ndjson, _) => self.gather(&[&json, "\n"]),
             (Framing::Sse, Some(at)) => self.gather(&["id: ", at, "\ndata: ", &json, "\n\n"]),

@@ -3,6 +3,7 @@
 mod event;
 mod history;
 mod rest;
+pub mod security;
 mod why;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 use kraken_engine::{
     model::{
         dsc::Dsc,
+        id::{Name, Uid},
         object::{Frozen, Object, ObjectRef, OnDelete},
         path::Path,
         status::Status,
@@ -20,6 +22,7 @@ use kraken_engine::{
         catalog::{Catalog, is_engine_path},
         view::{is_stale, shown},
     },
+    store::{HIDDEN, Store},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -287,6 +290,13 @@ impl StatusView {
 pub fn reference(key: &ObjectRef) -> String {
     match &key.namespace {
         Some(namespace) => format!("{}/{namespace}/{}", key.kind, key.name),
+        None if key.kind.as_str() == HIDDEN && key.name == key.kind => HIDDEN.to_owned(),
         None => format!("{}/{}", key.kind, key.name),
     }
+}
+
+/// What an owner is called for who reads a store.
+pub(crate) fn owner_in(store: &Store, owner: Uid) -> Option<(Uid, ObjectRef)> {
+    let hidden = store.hides(owner).then(|| ObjectRef::of_fleet(HIDDEN, Name::constant(HIDDEN)));
+    Some((owner, hidden.or_else(|| Some(store.object(owner)?.key.clone()))?))
 }

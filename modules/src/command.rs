@@ -30,6 +30,8 @@ use crate::{
 
 /// How many bytes of output are kept: the last ones.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 4_096;
+/// The most that a command may print as data.
+const DATA_BYTES_MAX: u64 = 32 << 20;
 /// How long a command may take to begin. What is done on a node waits for it, also where its file
 /// system never answers.
 const START_MAX: Duration = Duration::from_secs(10);
@@ -99,6 +101,46 @@ pub(crate) async fn run_with(
     let mut command = call.command();
     command.stdin(input);
     finish(command.into(), call, limit).await
+}
+
+/// The same for a command whose standard output is data, which is returned whole.
+pub(crate) async fn capture(
+    call: &Call,
+    input: std::fs::File,
+    limit: Duration,
+) -> io::Result<(Finished, Vec<u8>)> {
+    let ((errors, errors_end), (data, data_end)) = (io::pipe()?, io::pipe()?);
+    let child = Command::from(call.command())
+        .stdin(input)
+        .stdout(data_end)
+        .stderr(errors_end)
+        .process_group(0)
+        .spawn();
+    let mut group = Group(child.map_err(|source| {
+        io::Error::other(Error::Start { program: call.program.clone(), source })
+    })?);
+    let (mut errors, mut data) = (
+        Receiver::from_owned_fd(errors.into())?,
+        Receiver::from_owned_fd(data.into())?.take(DATA_BYTES_MAX),
+    );
+    let (mut tail, mut printed) = (Tail::default(), Vec::new());
+    let status = {
+        let mut reading = std::pin::pin!(futures_util::future::maybe_done(async {
+            tokio::join!(tail.read_all(&mut errors), data.read_to_end(&mut printed))
+        }));
+        let ending = async {
+            tokio::select! {
+                status = group.0.wait() => status,
+                () = &mut reading => group.0.wait().await,
+            }
+        };
+        let status = timeout(limit, ending).await.map_err(|_| {
+            io::Error::other(format!("{:?} did not end within {limit:?}", call.program))
+        })??;
+        drop(timeout(10 * DRAIN, reading).await);
+        status
+    };
+    Ok((Finished { status, output: tail.text() }, printed))
 }
 
 async fn finish(command: Command, call: &Call, limit: Duration) -> Result<Finished, Error> {

@@ -80,7 +80,7 @@ const CHECK_MAX: Duration = Duration::from_mins(1);
 /// What an attempt may take beside its commands.
 const SLACK: Duration = Duration::from_secs(30);
 /// What is run, below `/execs/*`: the inputs of `spec`.
-const SPEC_INPUTS: [&str; 4] = ["check", "apply", "env/*", "folder"];
+const SPEC_INPUTS: [&str; 5] = ["check", "apply", "env/*", "folder", "secrets/*"];
 
 /// The actor: a mailbox round a `Runner`. Restarted by the module host; loses what it runs.
 pub struct Exec {
@@ -174,6 +174,11 @@ fn inputs() -> Extension {
             "/execs/*/env/*",
             Type::Text,
             "A variable of the environment of both commands.",
+        ))
+        .path(input(
+            "/execs/*/secrets/*",
+            Type::Text,
+            "A variable that holds the secret of this name.",
         ))
         .path(input(
             "/execs/*/folder",

@@ -55,6 +55,7 @@ use self::{
 };
 use crate::{
     mounts::{Mounts, Touched},
+    secrets::AGE_FOR_LOOKS,
     service::followers,
     spec_reader::names,
 };
@@ -69,8 +70,10 @@ const LOOK_MAX: Duration = Duration::from_secs(3);
 /// nothing else is done on the node.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 /// What a file is written from, below `/files/*`: the inputs of `spec`.
-const SPEC_INPUTS: [&str; 4] = ["path", "content", "mode", "owner"];
+const SPEC_INPUTS: [&str; 5] = ["path", "content", "mode", "owner", "secret"];
 const TOP: &str = "/files";
+/// Where an opened secret is passed along, in a copy of Cfg that stays within this module.
+const OPENED: &str = "opened";
 /// Of a service that follows a file it is seen here that it is outdated: in one word with the
 /// file's new content, so that the node never counts as done in between.
 const SERVICE_STATES: &str = "/services/*/state";
@@ -226,7 +229,9 @@ impl Keeper {
         };
         let at = place(&self.node, name, &object.cfg, self.folder.root());
         let at = at.map_err(MutateError::permanent)?;
-        let (keeper, name, object) = (self.clone(), name.clone(), object.clone());
+        let object =
+            self.opened(name, object, Duration::ZERO).await.map_err(MutateError::transient)?;
+        let (keeper, name) = (self.clone(), name.clone());
         let work = move || {
             let Keeper { folder, node, .. } = &*keeper;
             if writes {
@@ -289,11 +294,35 @@ impl Keeper {
             Ok(at) => at,
             Err(error) => return Observation::drifted(String::new(), error.to_string()),
         };
-        let (keeper, object) = (self.clone(), object.clone());
+        let (keeper, object) = match self.opened(&name, object, AGE_FOR_LOOKS).await {
+            Ok(object) => (self.clone(), object),
+            Err(why) => return Observation::unknown(at.display().to_string(), why),
+        };
         let work = move || keeper.folder.see(&keeper.node, &name, &object.cfg);
         let looked = self.mounts.run(&[Touched::Itself(&at)], LOOK_MAX, work).await;
         let unknown = |error| Observation::unknown(at.display().to_string(), format!("{error}"));
         looked.unwrap_or_else(unknown)
+    }
+
+    /// The object, with the secret of a file at [`OPENED`] if it has one.
+    async fn opened(
+        &self,
+        name: &Name,
+        object: &Arc<ObjectView>,
+        age: Duration,
+    ) -> Result<Arc<ObjectView>, String> {
+        let asked = |key: &str| object.cfg_text(&format!("{TOP}/{name}/{key}"));
+        let Some(secret) = asked("secret") else { return Ok(object.clone()) };
+        let text = match self.reporter.secrets().text(secret, age).await {
+            // A file can be removed after its secret was.
+            Err(_) if asked("state") == Some("ABSENT") => String::new(),
+            text => text.map_err(|error| error.to_string())?,
+        };
+        let mut object = (**object).clone();
+        let path =
+            StatePath::new(format!("{TOP}/{name}/{OPENED}")).map_err(|error| error.to_string())?;
+        object.cfg.set(path, Value::Str(text.into())).map_err(|error| error.to_string())?;
+        Ok(Arc::new(object))
     }
 
     /// The services that run and follow a file, if it holds something else than when this was asked
@@ -354,6 +383,10 @@ fn extension() -> Extension {
         )
         .path(input("/files/*/path", "Where it is; the name of the file by default."))
         .path(input("/files/*/content", "The content; empty by default."))
+        .path(input(
+            "/files/*/secret",
+            "The secret that is its content; then its mode is 0600 by default.",
+        ))
         .path(input("/files/*/mode", "The permissions, as 0644; not checked by default."))
         .path(input("/files/*/owner", "user or user:group; not checked by default."))
         .path(

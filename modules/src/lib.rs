@@ -4,6 +4,9 @@
 mod atomic_file;
 mod base;
 mod command;
+mod kubernetes;
+mod machines;
+mod metrics;
 mod mounts;
 #[cfg(test)]
 mod page;
@@ -13,14 +16,19 @@ mod processes;
 mod shim;
 mod spec_reader;
 mod steps;
+mod tracker;
 #[cfg(test)]
 mod upgrade;
+mod web;
 
 pub mod exec;
+pub mod external;
 pub mod file;
 pub mod host;
+pub mod installer;
 pub mod ladder;
 pub mod power;
+mod secrets;
 pub mod service;
 pub mod sim;
 pub mod thermal;
@@ -36,11 +44,13 @@ use kraken_engine::{
         path::Path,
         state::State,
         value::Value,
+        workload::{APPLICATION, kinds},
     },
-    plan::catalog::yielding::{displaces, without_machines},
+    plan::catalog::yielding::{displaces, displaces_workloads, without_machines},
 };
 
 pub use self::base::base;
+use self::tracker::Tracker;
 
 /// All built-in modules. The same on every node: what each may do there follows from the objects
 /// that the node looks at.
@@ -53,6 +63,29 @@ pub fn builtin() -> Vec<Factory> {
         file::Files::factory(),
         thermal::Thermal::factory(),
     ]
+}
+
+/// The modules of groups and applications, and the manifest of those that has no actor. Nothing,
+/// where another module has one of their names.
+pub fn workloads(others: &[Factory]) -> (Vec<Factory>, Option<Manifest>) {
+    let ours = vec![
+        Tracker::<service::tasks::Tasks>::factory(),
+        Tracker::<machines::Machines>::factory(),
+        Tracker::<kubernetes::Kubernetes>::factory(),
+        Tracker::<metrics::Metrics>::factory(),
+    ];
+    let mut declared: Vec<Manifest> =
+        ours.iter().map(|it| it.manifest().clone()).chain([kinds::groups()]).collect();
+    if let Some(theirs) =
+        others.iter().map(Factory::manifest).find(|it| displaces_workloads(it, &declared))
+    {
+        tracing::warn!(
+            "groups and applications are left out: module {} has one of their names",
+            theirs.module
+        );
+        return (Vec::new(), None);
+    }
+    (ours, declared.pop())
 }
 
 /// Modules that run only where the configuration has a table for them.
@@ -85,6 +118,9 @@ pub fn beside(ours: Vec<Factory>, theirs: Vec<Factory>) -> (Manifest, Vec<Factor
 /// Checks a value that is asked at a path and that its type takes, as the module will that carries
 /// it out: so that a mistake is told to whoever makes it. The error says what would be right.
 pub fn check(kind: &Name, path: &Path, value: &Value) -> Result<(), String> {
+    if (kind.as_str(), path.as_str()) == (APPLICATION, "/manifest") {
+        return kubernetes::object::read(value.texts()).map(drop);
+    }
     if kind.as_str() == "image" && base::DIGESTS.contains(&path.as_str()) {
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let digest = value.as_str().unwrap_or_default();

@@ -46,20 +46,21 @@
 //! boot id. It takes no process down with it: see [`Config::on_shutdown`] and [`stop_all`].
 
 mod begin;
-mod cgroup;
+pub(crate) mod cgroup;
 mod ending;
 mod keeper;
-mod limits;
+pub(crate) mod limits;
 mod log;
-mod members;
+pub(crate) mod members;
 mod probe;
-mod process;
+pub(crate) mod process;
 mod record;
 mod slot;
 mod spawn;
-mod spec;
+pub(crate) mod spec;
 mod stop_all;
 mod taken;
+pub(crate) mod tasks;
 mod writer;
 
 use std::{path::Path, sync::Arc, time::Duration};
@@ -108,7 +109,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 const FACTS: [&str; 10] =
     ["state", "spec", "restarted", "limits", "pid", "sinceMs", "restarts", "held", "exit", "error"];
 /// What a process is started with, below `/services/*`: the inputs of `spec`.
-const SPEC_INPUTS: [&str; 5] = ["command", "args", "env/*", "folder", "user"];
+const SPEC_INPUTS: [&str; 6] = ["command", "args", "env/*", "folder", "user", "secrets/*"];
 /// What a service may take of the machine, below `/services/*`: the inputs of `limits`.
 const LIMITS: [&str; 3] = ["memoryMaxBytes", "cpuWeight", "tasksMax"];
 
@@ -286,6 +287,7 @@ fn inputs() -> Extension {
         .path(text("/services/*/command", "The program: a name on PATH, or a file."))
         .path(texts("/services/*/args", "Its arguments; none by default."))
         .path(text("/services/*/env/*", "A variable of its environment."))
+        .path(text("/services/*/secrets/*", "A variable that holds the secret of this name."))
         .path(text("/services/*/folder", "Its working folder; its own folder by default."))
         .path(text(
             "/services/*/user",

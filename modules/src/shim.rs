@@ -3,11 +3,13 @@
 //! is the service, or the command.
 //!
 //! It does what must happen in the new process and what safe code cannot do between fork and exec.
-//! Three things are begun like that: the process of a [service](crate::service), a short
-//! [command](call), and what [writes the log](crate::service) of a service.
+//! Four things are begun like that: a [module](program), the process of a
+//! [service](crate::service), a short [command](call), and what [writes the log](crate::service) of
+//! a service.
 
 pub(crate) mod call;
 pub(crate) mod fresh;
+pub(crate) mod program;
 
 use std::{
     env,
@@ -29,6 +31,8 @@ pub fn exec_shim() -> ExitCode {
     fresh::close_inherited();
     if env::var_os(call::VARIABLE).is_some() {
         call::answer()
+    } else if let Ok(setup) = env::var(program::VARIABLE) {
+        program::begin(&setup)
     } else if let Some(path) = env::var_os(service::LOG_VARIABLE) {
         service::write_log(path.as_ref())
     } else {
@@ -74,7 +78,11 @@ pub(crate) mod tests {
         let has = |variable: &str| std::env::var_os(variable).is_some();
         let code = exec_shim();
         let failed = format!("{code:?}") == format!("{:?}", ExitCode::from(SHIM_FAILED));
-        if has("KRAKEN_RUN") || has(call::VARIABLE) || has(service::LOG_VARIABLE) {
+        if has("KRAKEN_RUN")
+            || has(program::VARIABLE)
+            || has(call::VARIABLE)
+            || has(service::LOG_VARIABLE)
+        {
             std::process::exit(if failed { SHIM_FAILED.into() } else { 0 });
         }
         assert!(failed, "{code:?}");

@@ -1,7 +1,7 @@
 //! Reading what Cfg asks of the things that a module keeps by name below one path, such as
 //! `/files/motd/content`. What the schema would have refused counts as absent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kraken_engine::model::{path::Path, state::State, value::Value};
 
@@ -61,6 +61,14 @@ impl<'a> SpecReader<'a> {
             .filter(|(path, _)| path.is_under(&top))
             .filter_map(|(path, value)| Some((path.segments().nth(depth)?, value.as_str()?)));
         found.collect()
+    }
+
+    /// The names of secrets by the variables that are to hold them.
+    pub(crate) fn secrets(&self) -> BTreeMap<String, String> {
+        self.below("secrets")
+            .into_iter()
+            .map(|(variable, name)| (variable.into(), name.into()))
+            .collect()
     }
 
     /// The text at a key with our variables put in.

@@ -35,7 +35,7 @@ impl Fleet {
     fn ask(&mut self, command: Command) {
         self.entries += 1;
         let (author, at) = ("test".to_owned(), Millis::new(self.entries));
-        let proposal = Proposal { request: None, author, at, command };
+        let proposal = Proposal { request: None, by: None, author, at, command };
         let applied = self.store.apply(Revision::new(self.entries), Term::new(1), &proposal);
         assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{:?}", applied.outcome);
     }

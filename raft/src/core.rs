@@ -1,10 +1,11 @@
 //! The member behind the handle: it owns the folder, the log, the store, the links and openraft's
 //! core, and takes them from nothing to a member and back.
 //!
-//! Everything in here runs on the member's own runtime.
+//! All but the wait for a proposal runs on the member's own runtime.
 
 mod abstain;
 mod awake;
+mod batch;
 mod change;
 mod check;
 mod error;
@@ -15,6 +16,7 @@ mod restore;
 mod serve;
 mod standing;
 mod tend;
+mod write;
 
 use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicU64},
@@ -27,6 +29,7 @@ use kraken_engine::model::{
     quorum::Leadership,
     time::{Millis, whole_ms},
 };
+use kraken_tls::{Port, Protocol};
 use openraft::{
     Config, RaftMetrics, ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver,
 };
@@ -93,6 +96,10 @@ pub(crate) struct Node {
     pub(crate) cluster: u64,
     pub(crate) member: u64,
     pub(crate) raft: Raft,
+    /// Proposals for the log of this leader.
+    appends: batch::Queue,
+    /// Proposals for another leader.
+    forwards: batch::Queue,
     log: Log,
     links: Arc<Links>,
     snapshots: Arc<Snapshots>,
@@ -183,7 +190,8 @@ impl Core {
             level: options.level,
         };
         let identity = folder.sound_identity()?;
-        let shared = Arc::new(Shared::new(options.level, options.limits.check_entries));
+        let shared =
+            Arc::new(Shared::new(options.level, options.limits.check_entries, options.tls.clone()));
         let core = Arc::new(Self {
             options,
             peer,
@@ -202,7 +210,8 @@ impl Core {
         if let Some(identity) = &identity {
             core.open_node(identity).await?;
         }
-        tokio::spawn(accept(listener, Arc::clone(&core), core.ended.clone()));
+        let port = Port::new(core.options.tls.clone(), Protocol::Raft, None);
+        tokio::spawn(accept((listener, port), Arc::clone(&core), core.ended.clone()));
         match core.bootstrap(identity).await {
             Ok(()) => Ok((core, local)),
             Err(error) => {
@@ -350,6 +359,7 @@ impl Core {
         let cluster = ClusterId::new(node.cluster);
         let proposal = Proposal {
             request: None,
+            by: None,
             author: self.peer.name.clone(),
             at: Millis::ZERO,
             command: Command::Found { cluster },
@@ -370,14 +380,12 @@ impl Core {
             let folder = folder.as_ref().ok_or_else(closed)?;
             (folder.log(), folder.state())
         };
-        let retention = self.options.retention;
+        let Options { retention, level: known, .. } = self.options;
         let shelf = Shelf { folder: state_folder.join("history"), cluster, retention };
         let segment_bytes = self.options.limits.segment_bytes;
         let site =
             Site { folder: log_folder, cluster, member, segment_bytes, disk: Disk::default() };
-        let fatal = self.fatal.clone();
-        let may_begin = identity.phase != Phase::Member;
-        let known = self.options.level;
+        let (fatal, may_begin) = (self.fatal.clone(), identity.phase != Phase::Member);
         let open = move || {
             let (snapshots, newest) = Snapshots::open(Disk::default(), state_folder, cluster)?;
             let (log, writer) = Log::open(site, may_begin, fatal)?;
@@ -395,7 +403,7 @@ impl Core {
             opened.map_err(|error| StartError::Consensus(error.to_string()))??;
         self.shared.keep(history);
         let snapshots = Arc::new(snapshots);
-        let links = Arc::new(Links::new(cluster, member));
+        let links = Arc::new(Links::new(cluster, member, self.options.tls.clone()));
         let consensus = |why: String| StartError::Consensus(why);
         let machine = Machine::new(Arc::clone(&self.shared), Arc::clone(&snapshots), newest)
             .map_err(|error| consensus(error.to_string()))?;
@@ -405,7 +413,7 @@ impl Core {
             .await
             .map_err(|error| consensus(error.to_string()))?;
         let abstention = self.abstain(&raft, log.vote(), member).await?;
-        let leadership = Arc::clone(&self.leadership);
+        let ((appends, appender), (forwards, forwarder)) = (batch::queue(), batch::queue());
         let node = Arc::new(Node {
             cluster,
             member,
@@ -414,7 +422,9 @@ impl Core {
             links,
             snapshots,
             writer: Mutex::new(Some(writer)),
-            leadership,
+            appends,
+            forwards,
+            leadership: Arc::clone(&self.leadership),
             resigned: AtomicU64::new(0),
             changes: Changes::default(),
             notes: Mutex::default(),
@@ -428,6 +438,7 @@ impl Core {
         if self.node.set(Arc::clone(&node)).is_err() {
             return Err(consensus("it was started before".to_owned()));
         }
+        self.write_batches(&node, appender, forwarder);
         self.tend(&node);
         Ok(())
     }

@@ -17,8 +17,9 @@ use kraken_engine::{
     store::{Commit, Store},
 };
 use tokio::{
-    runtime::{Builder, Runtime},
+    runtime::Runtime,
     sync::{broadcast, mpsc, watch},
+    task::JoinHandle,
 };
 
 use crate::{
@@ -28,9 +29,6 @@ use crate::{
     options::Options,
     status::{Standings, Status, Which},
 };
-
-/// Threads of a member's own runtime.
-const WORKERS: usize = 2;
 
 /// A member of the quorum. Cheap to clone; it runs on threads of its own, so that nothing that its
 /// users do can hold up a heartbeat. It ends with [`Handle::shutdown`] or with the last clone.
@@ -56,20 +54,23 @@ impl Drop for Inner {
     }
 }
 
+/// Not async, or all of consensus would be compiled in the crate that awaits it, with its settings.
+fn spawn_core(
+    spawner: &tokio::runtime::Handle,
+    options: Options,
+) -> JoinHandle<Result<(Arc<Core>, SocketAddr), StartError>> {
+    spawner.spawn(Core::start(options))
+}
+
 impl Handle {
     /// Opens the data folder, listens, and goes on as the member that the folder says, or becomes
     /// one as the options say. Returns when it is one; with [`Bootstrap::Wait`] at once.
     ///
     /// [`Bootstrap::Wait`]: crate::Bootstrap::Wait
     pub async fn start(options: Options) -> Result<Self, StartError> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(WORKERS)
-            .thread_name("raft")
-            .enable_all()
-            .build()
-            .map_err(StartError::Runtime)?;
+        let runtime = crate::runtime::build().map_err(StartError::Runtime)?;
         let spawner = runtime.handle().clone();
-        let started = spawner.spawn(Core::start(options)).await;
+        let started = spawn_core(&spawner, options).await;
         let ended = |error: tokio::task::JoinError| StartError::Consensus(error.to_string());
         match started.map_err(ended).and_then(|started| started) {
             Ok((core, local)) => {
@@ -157,8 +158,7 @@ impl Handle {
     /// and is applied once. When this is dropped, it may be applied all the same.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, ProposeError> {
         let data = prepare(proposal)?;
-        let stopped = || ProposeError::Timeout { why: "this member has stopped".to_owned() };
-        self.run(|core| async move { core.propose(data).await }, stopped).await
+        self.run(|core| async move { core.propose(data).await }, ProposeError::stopped).await
     }
 
     /// Looks at the store as of now. The closure is run under a read lock while entries wait to be

@@ -17,7 +17,7 @@ use std::{
     io,
     ops::ControlFlow,
     path::PathBuf,
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
+    sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     thread::JoinHandle,
     time::Duration,
 };
@@ -32,6 +32,7 @@ use kraken_engine::{
 use tokio::sync::oneshot;
 
 use self::file::{Files, Part};
+use crate::runtime::blocking_if;
 
 /// How long a write is remembered by default: seven days.
 pub const HISTORY_AGE: Duration = Duration::from_hours(7 * 24);
@@ -41,6 +42,8 @@ pub const HISTORY_REVISIONS: u64 = 100_000;
 pub const HISTORY_BYTES: u64 = 1 << 30;
 /// Writes that may wait for the thread; past that, applying waits for the disk.
 const JOBS_MAX: usize = 1_024;
+/// How long writes are collected, so that not each of them wakes the thread.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// How much of the past is kept: what exceeds any of these goes, in whole files, oldest first. Ages
 /// are told by the times in the writes, not by a clock.
@@ -136,11 +139,20 @@ impl History {
     }
 
     fn ask(&self, job: Job) {
-        // Nobody takes it only after the thread has panicked; what it would have told is missing
-        // then, and `read` says so.
-        if let Some(jobs) = &self.jobs
-            && jobs.send(job).is_err()
-        {
+        let (Some(jobs), Some(keeper)) = (&self.jobs, &self.thread) else { return };
+        let is_urgent = !matches!(job, Job::Write(_));
+        let is_taken = match jobs.try_send(job) {
+            Err(TrySendError::Full(job)) => {
+                keeper.thread().unpark();
+                blocking_if(true, || jobs.send(job)).is_ok()
+            }
+            sent => sent.is_ok(),
+        };
+        if is_urgent {
+            keeper.thread().unpark();
+        }
+        // Only after a panic; what it would have told is missing then, and `read` says so.
+        if !is_taken {
             tracing::error!("the thread that keeps the history has ended");
         }
     }
@@ -154,6 +166,7 @@ impl History {
             revision: entry.revision,
             at: entry.at,
             author: entry.author.clone(),
+            by: entry.by.clone(),
             note: entry.note.clone(),
             changes: entry.changes.iter().map(Changed::of).collect(),
         }));
@@ -207,6 +220,7 @@ impl Keeper {
             }
             let flushed = self.files.flush();
             self.judge(flushed);
+            std::thread::park_timeout(PAUSE);
         }
     }
 

@@ -19,6 +19,7 @@ mod log;
 mod machine;
 mod options;
 mod recover;
+mod runtime;
 mod status;
 mod transport;
 mod types;

@@ -10,9 +10,10 @@ mod snapshot;
 use std::{
     io,
     sync::{
-        Arc, OnceLock, RwLock,
+        Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use futures_util::{Stream, TryStreamExt};
@@ -24,6 +25,7 @@ use kraken_engine::{
     },
     store::{Change, Commit, LEVEL, Store},
 };
+use kraken_tls::Tls;
 use openraft::{
     OptionalSend, RaftLogReader, RaftSnapshotBuilder, Snapshot,
     entry::RaftEntry,
@@ -41,11 +43,14 @@ use crate::{
     history::History,
     log::Log,
     options::CHECK_ENTRIES,
+    runtime::{blocking_if, locked},
     types::{Answer, Data, Entry, LogId, Payload, SnapshotMeta, StoredMembership, Types},
 };
 
 /// Entries that a subscriber may be behind before it is told that it lagged.
 pub const EVENTS_MAX: usize = 4096;
+/// How long entries are applied before other tasks have their turn.
+const TURN: Duration = Duration::from_millis(5);
 
 /// What is held under the lock: the store and what it is the result of.
 #[derive(Default)]
@@ -90,18 +95,21 @@ pub(crate) struct Shared {
     pub(crate) checks: Checks,
     /// The feature level that this member knows.
     known: u32,
+    /// Learns of keys and roles before anybody can read them.
+    tls: Tls,
 }
 
 impl Default for Shared {
     fn default() -> Self {
-        Self::new(LEVEL, CHECK_ENTRIES)
+        Self::new(LEVEL, CHECK_ENTRIES, Tls::default())
     }
 }
 
 impl Shared {
     /// Of a member that knows a feature level; what is held is noted every so many entries.
-    pub(crate) fn new(known: u32, check_entries: u64) -> Self {
+    pub(crate) fn new(known: u32, check_entries: u64, tls: Tls) -> Self {
         Self {
+            tls,
             known,
             held: RwLock::default(),
             next: watch::Sender::new(0),
@@ -119,6 +127,7 @@ impl Shared {
         let command = Command::Freeze { targets: kraken_engine::model::command::Targets::All };
         let proposal = kraken_engine::model::command::Proposal {
             request: None,
+            by: None,
             author: "nobody".to_owned(),
             at: Millis::ZERO,
             command,
@@ -127,10 +136,18 @@ impl Shared {
         held.store.apply(revision, Term::new(1), &proposal);
     }
 
+    fn read(&self) -> Option<RwLockReadGuard<'_, Held>> {
+        locked(self.held.try_read(), || self.held.read())
+    }
+
+    fn write(&self) -> io::Result<RwLockWriteGuard<'_, Held>> {
+        locked(self.held.try_write(), || self.held.write()).ok_or_else(poisoned)
+    }
+
     /// Looks at the store. The applier waits meanwhile. `None` after a panic while applying, when
     /// the store may be half-way.
     pub(crate) fn with<R>(&self, look: impl FnOnce(&Store) -> R) -> Option<R> {
-        self.held.read().ok().map(|held| look(&held.store))
+        self.read().map(|held| look(&held.store))
     }
 
     /// The store as a whole.
@@ -141,7 +158,7 @@ impl Shared {
     /// The store, the last entry that is part of it, and the membership; nothing where no entry was
     /// applied yet.
     pub(crate) fn held_last(&self) -> Option<(Store, LogId, StoredMembership)> {
-        let held = self.held.read().ok()?;
+        let held = self.read()?;
         Some((held.store.clone(), held.applied?, held.membership.clone()))
     }
 
@@ -172,7 +189,7 @@ impl Shared {
 
     /// What was applied last.
     pub(crate) fn applied(&self) -> Option<LogId> {
-        self.held.read().ok().and_then(|held| held.applied)
+        self.read().and_then(|held| held.applied)
     }
 
     /// Follows the index that will be applied next.
@@ -207,7 +224,7 @@ impl Shared {
         let index = entry.log_id().index;
         let answer = self.apply_one(entry)?;
         if self.checks.is_due(index) {
-            let held = self.held.read().map_err(|_| poisoned())?;
+            let held = self.read().ok_or_else(poisoned)?;
             self.checks.note(index, &held.store);
         }
         Ok(answer)
@@ -215,7 +232,7 @@ impl Shared {
 
     fn apply_one(&self, entry: Entry) -> io::Result<Answer> {
         let id = entry.log_id();
-        let mut held = self.held.write().map_err(|_| poisoned())?;
+        let mut held = self.write()?;
         held.applied = Some(id);
         let answer = match entry.payload {
             Payload::Blank => Answer(None),
@@ -228,6 +245,7 @@ impl Shared {
                 let (index, term) = (Revision::new(id.index), Term::new(*id.leader_id));
                 let applied = held.store.apply(index, term, proposal);
                 self.check_level(&held.store)?;
+                self.tls.follow(held.store.security());
                 let revision = held.store.revision();
                 drop(held);
                 self.growth.add(data.bytes().len());
@@ -256,7 +274,7 @@ impl Shared {
         let proposal = data.proposal();
         let note = match &proposal.command {
             Command::Txn(txn) => txn.note.clone(),
-            Command::Mark | Command::Raise { .. } => return,
+            Command::Mark | Command::Raise { .. } | Command::Secure(_) => return,
             Command::Found { .. }
             | Command::Declare { .. }
             | Command::Freeze { .. }
@@ -265,12 +283,15 @@ impl Shared {
             | Command::CloseIntents { .. }
             | Command::Retry { .. }
             | Command::Add { .. }
+            | Command::Install(_)
             | Command::Withdraw { .. }
+            | Command::Steer(_)
             | Command::Decide { .. } => None,
         };
         let entry = Commit {
             revision,
             author: proposal.author.clone(),
+            by: proposal.by.as_ref().map(|by| by.subject.clone()),
             at: proposal.at,
             note,
             changes,
@@ -288,7 +309,8 @@ impl Shared {
         self.check_level(&store)?;
         let revision = store.revision();
         self.checks.begin(&store);
-        let mut held = self.held.write().map_err(|_| poisoned())?;
+        self.tls.follow(store.security());
+        let mut held = self.write()?;
         *held = Held { store, applied: meta.last_log_id, membership: meta.last_membership.clone() };
         drop(held);
         self.growth.reset();
@@ -296,6 +318,7 @@ impl Shared {
         drop(self.events.send(Arc::new(Commit {
             revision,
             author: String::new(),
+            by: None,
             at: Millis::ZERO,
             note: None,
             changes: Vec::new(),
@@ -341,7 +364,7 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let held = self.shared.held.read().map_err(|_| poisoned())?;
+        let held = self.shared.read().ok_or_else(poisoned)?;
         Ok((held.applied, held.membership.clone()))
     }
 
@@ -349,10 +372,16 @@ impl RaftStateMachine<Types> for Machine {
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
+        let mut since = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
-            let answer = self.shared.apply(entry)?;
+            let is_long = matches!(&entry.payload, Payload::Normal(data) if data.may_take_long());
+            let answer = blocking_if(is_long, || self.shared.apply(entry))?;
             if let Some(responder) = responder {
                 responder.send(answer);
+            }
+            if since.elapsed() > TURN {
+                tokio::task::yield_now().await;
+                since = Instant::now();
             }
         }
         self.shared.next.send_replace(next_index(self.shared.applied()));
@@ -373,7 +402,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         self.shared.growth.reset();
-        let view = self.shared.held.read().ok().map(|held| {
+        let view = self.shared.read().map(|held| {
             let meta = SnapshotMeta {
                 last_log_id: held.applied,
                 last_membership: held.membership.clone(),
@@ -397,7 +426,7 @@ impl RaftStateMachine<Types> for Machine {
             io::Result::Ok(store)
         };
         let store = tokio::task::spawn_blocking(install).await.map_err(io::Error::other)??;
-        self.shared.replace(meta, store)
+        blocking_if(true, || self.shared.replace(meta, store))
     }
 
     async fn get_current_snapshot(

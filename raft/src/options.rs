@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use kraken_engine::{model::id::Name, store::LEVEL};
+use kraken_tls::Tls;
 
 use crate::history::Retention;
 
@@ -32,6 +33,8 @@ pub struct Options {
     pub retention: Retention,
     /// Times.
     pub timers: Timers,
+    /// Its identity, which is told what is applied; by default it has none.
+    pub tls: Tls,
 }
 
 impl Options {
@@ -49,6 +52,7 @@ impl Options {
             limits: Limits::default(),
             retention: Retention::default(),
             timers: Timers::default(),
+            tls: Tls::default(),
         }
     }
 }

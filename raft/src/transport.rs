@@ -8,8 +8,8 @@ mod tests;
 mod wire;
 
 pub(crate) use self::{
-    link::{Link, LinkError},
+    link::{Connection, Link, LinkError},
     network::{Factory, Links, encoded, stranger},
-    server::{Service, accept},
-    wire::{Channel, Greeting, Hello, Reply, Request, VERSION, decode},
+    server::{Caller, Service, accept},
+    wire::{Channel, Greeting, Hello, Reply, Request, VERSION, decode, encode},
 };

@@ -5,11 +5,14 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use kraken_engine::{
-    model::command::{Outcome, Proposal},
-    store::{LEVEL_FIRST, is_level_first, level_first},
+    model::command::{Command, Op, Outcome, Proposal, Target},
+    store::{LEVEL_FIRST, concerns_others, is_level_first, level_first},
 };
 use openraft::{impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::runtime::QUICK_BYTES_MAX;
+use crate::transport::encode;
 
 openraft::declare_raft_types!(
     /// Standard Raft: at most one leader a term, so that a term alone is a fence.
@@ -72,8 +75,7 @@ pub(crate) struct Data {
 impl Data {
     /// Encodes a proposal.
     pub(crate) fn encode(proposal: Proposal) -> Result<Self, rmp_serde::encode::Error> {
-        let bytes = rmp_serde::to_vec_named(&proposal)?.into();
-        Ok(Self { bytes, proposal: Arc::new(proposal) })
+        Ok(Self { bytes: encode(&proposal)?, proposal: Arc::new(proposal) })
     }
 
     /// Decodes a proposal and keeps its bytes.
@@ -85,6 +87,19 @@ impl Data {
     /// The encoded proposal.
     pub(crate) fn bytes(&self) -> &Bytes {
         &self.bytes
+    }
+
+    /// Whether to apply it may take long: it is large, or may concern objects that it does not
+    /// name.
+    pub(crate) fn may_take_long(&self) -> bool {
+        let is_narrow = |op: &Op| match op {
+            Op::Put { object, .. }
+            | Op::Merge { target: Target::One(object), .. }
+            | Op::Label { target: Target::One(object), .. } => !concerns_others(&object.kind),
+            _ => false,
+        };
+        self.bytes.len() > QUICK_BYTES_MAX
+            || !matches!(&self.proposal.command, Command::Txn(txn) if txn.ops.iter().all(is_narrow))
     }
 
     /// The proposal.

@@ -50,7 +50,7 @@ fn name(text: &str) -> Name {
 }
 
 fn propose(command: Command) -> Proposal {
-    Proposal { request: None, author: "test".to_owned(), at: Millis::new(1), command }
+    Proposal { request: None, by: None, author: "test".to_owned(), at: Millis::new(1), command }
 }
 
 fn declare() -> Proposal {

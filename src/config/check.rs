@@ -4,11 +4,11 @@ use std::{net::IpAddr, ops::RangeInclusive};
 
 use kraken_engine::{
     fleet::sync::pace::{BULK, HEARTBEAT_LABEL, NORMAL},
-    model::object::Labels,
+    model::{id::Name, object::Labels},
 };
 use kraken_http::{ORIGINS_MAX, Origin};
 
-use super::{Boot, Config, Dhcp, Listener, Raft, Traces, level, load::Fault};
+use super::{Boot, Config, Dhcp, Http, Listener, Raft, Traces, level, load::Fault};
 
 /// How long spans may wait to be sent, in milliseconds.
 const TRACES_INTERVALS_MS: RangeInclusive<u64> = 10..=60_000;
@@ -17,6 +17,7 @@ const TRACES_INTERVALS_MS: RangeInclusive<u64> = 10..=60_000;
 pub(super) fn check(config: &Config) -> Result<(), Fault> {
     check_listener(&config.http.listener, "http.listen", "http")?;
     check_origins(&config.http.cors_origins)?;
+    check_names(&config.http)?;
     check_old(config)?;
     check_listener(&config.raft.listener, "raft.listen", "raft")?;
     check_listener(&config.sync, "sync.listen", "sync")?;
@@ -47,13 +48,6 @@ fn check_traces(traces: &Traces) -> Result<(), Fault> {
 
 fn check_listener(listener: &Listener, key: &str, table: &str) -> Result<(), Fault> {
     let listen = listener.listen;
-    if !listen.ip().is_loopback() && !listener.insecure {
-        let why = format!(
-            "{listen} is not loopback, and nobody asks who connects; set {table}.insecure = true \
-             if the network may be trusted"
-        );
-        return Err(Fault::at(key, why));
-    }
     if listen.ip().is_unspecified() && listener.advertise.is_none() {
         let why = format!(
             "nobody can connect to {listen}; set {table}.advertise to the address that others use"
@@ -111,6 +105,23 @@ fn check_pool(boot: &Boot) -> Result<(), Fault> {
     }
 }
 
+fn check_names(http: &Http) -> Result<(), Fault> {
+    let is_host = |host: &str| host.parse::<IpAddr>().is_ok() || Name::new(host).is_ok();
+    if let Some(wrong) = http.hosts.iter().find(|host| !is_host(host)) {
+        return Err(Fault::at(
+            "http.hosts",
+            format!("{wrong:?} is no host; write a name or an address, without a port"),
+        ));
+    }
+    match (&http.certificate, &http.key) {
+        (Some(_), None) => {
+            Err(Fault::at("http.certificate", "name the file of its key in http.key"))
+        }
+        (None, Some(_)) => Err(Fault::at("http.key", "name its certificate in http.certificate")),
+        _ => Ok(()),
+    }
+}
+
 fn check_origins(origins: &[Origin]) -> Result<(), Fault> {
     if origins.len() > ORIGINS_MAX {
         let why = format!("there are {}, and may be {ORIGINS_MAX}", origins.len());
@@ -123,14 +134,6 @@ fn check_old(config: &Config) -> Result<(), Fault> {
     let old = &config.old;
     if !config.serves_old() {
         return Ok(());
-    }
-    if !config.http.listener.listen.ip().is_loopback() && !old.insecure {
-        let why = format!(
-            "any page of any site may write over it, and {} is not loopback; set old.insecure = \
-             true if the network may be trusted",
-            config.http.listener.listen
-        );
-        return Err(Fault::at("old.serve", why));
     }
     let Some(listen) = old.listen else { return Ok(()) };
     let (advertise, insecure) = (old.advertise.clone(), old.insecure);

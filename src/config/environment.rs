@@ -13,7 +13,11 @@ const PREFIX: &str = "KRAKEN_";
 /// What follows it in variables that say something else than a key.
 const OTHERS: [&str; 7] = ["SERVER", "CONTEXT", "NODE", "SERVICE", "RUN", "EXEC", "EXEC_RUN"];
 /// Keys that have no default.
-const WITHOUT_DEFAULT: [&str; 12] = [
+const WITHOUT_DEFAULT: [&str; 16] = [
+    "agent.token_file",
+    "cluster.token_file",
+    "http.certificate",
+    "http.key",
     "node.name",
     "http.advertise",
     "boot.listen",

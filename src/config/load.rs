@@ -222,23 +222,9 @@ mod tests {
     }
 
     #[test]
-    fn the_old_surface_is_not_for_others_unless_that_is_said() {
-        for (text, expected) in [
-            (
-                "[http]\nlisten = \"10.0.0.1:3141\"\ninsecure = true\n[old]\nserve = true\n",
-                "k.toml:5: old.serve: any page of any site may write over it, and 10.0.0.1:3141 is \
-                 not loopback; set old.insecure = true if the network may be trusted",
-            ),
-            (
-                "[old]\nlisten = \"10.0.0.1:3142\"\n",
-                "k.toml:2: old.listen: 10.0.0.1:3142 is not loopback, and nobody asks who \
-                 connects; set old.insecure = true if the network may be trusted",
-            ),
-        ] {
-            assert_eq!(read(text, Overrides::default()).unwrap_err(), expected, "{text}");
-        }
+    fn the_old_surface_may_be_served_beyond_loopback() {
         let http = "[http]\nlisten = \"10.0.0.1:1\"\ninsecure = true\n";
-        for old in ["listen = \"10.0.0.1:2\"", "serve = true\ninsecure = true"] {
+        for old in ["listen = \"10.0.0.1:2\"", "serve = true", "serve = true\ninsecure = true"] {
             read(&format!("{http}[old]\n{old}\n"), Overrides::default()).unwrap();
         }
     }
@@ -249,7 +235,7 @@ mod tests {
             (
                 "[http]\n\nlisen = \"127.0.0.1:0\"\n",
                 "k.toml:3: http.lisen: there is no key lisen (did you mean listen?); there are \
-                 listen, advertise, insecure, cors_origins",
+                 listen, advertise, insecure, cors_origins, hosts, certificate, key",
             ),
             (
                 "[http]\nlisten = \"nowhere\"\n",
@@ -319,11 +305,6 @@ mod tests {
             (
                 "[raft]\nkeep_entries = -1\n",
                 "k.toml:2: raft.keep_entries: -1 is not a whole number from 0",
-            ),
-            (
-                "[raft]\nlisten = \"10.0.0.1:3143\"\n",
-                "k.toml:2: raft.listen: 10.0.0.1:3143 is not loopback, and nobody asks who \
-                 connects; set raft.insecure = true if the network may be trusted",
             ),
             (
                 "[sync]\nlisten = \"0.0.0.0:3144\"\ninsecure = true\n",
@@ -452,14 +433,9 @@ mod tests {
                 "KRAKEN_HTTP_INSECURE: \"yes\" is neither true nor false",
             ),
             (
-                environment(&[("KRAKEN_HTTP_LISTEN", "1.2.3.4:5")]),
-                "KRAKEN_HTTP_LISTEN: 1.2.3.4:5 is not loopback, and nobody asks who connects; set \
-                 http.insecure = true if the network may be trusted",
-            ),
-            (
                 flags,
                 "--set http.port: there is no key port; there are listen, advertise, insecure, \
-                 cors_origins",
+                 cors_origins, hosts, certificate, key",
             ),
         ] {
             assert_eq!(read("", overrides).unwrap_err(), expected);

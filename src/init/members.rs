@@ -4,15 +4,18 @@ use std::{
     fs::{self, File},
     io::Write as _,
     os::unix::fs::OpenOptionsExt as _,
+    path::PathBuf,
     time::Duration,
 };
 
 use anyhow::Context as _;
+use kraken_engine::model::id::Name;
 use kraken_http::{
-    boot::protocol::{Claim, Inventory, Progress, ScoutOrder, TOKEN_FILE},
+    boot::protocol::{CA_FIELD, Claim, Inventory, Progress, ScoutOrder, TOKEN_FILE},
     client::{Answer, Client, Error, Settings},
     json::flatten,
 };
+use kraken_identity::token::{JoinToken, Seed};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -22,6 +25,8 @@ use crate::{agent::MODULES_FOLDER, config::Config, exit::Failure};
 
 /// Where the files of the node wait until the root file system is there.
 const FILES: &str = "/run/kraken-files.json";
+/// The join token with which the agent enrols.
+const JOIN_TOKEN: &str = "/run/kraken-join.token";
 /// How long is waited for a link to come up, and for members to have a leader.
 const PATIENCE: Duration = Duration::from_mins(5);
 /// How long a boot waits until its progress is heard.
@@ -49,15 +54,23 @@ impl Members {
     /// Spends the token of this boot, and keeps the files that it is given for that.
     pub(super) async fn claim(&self, arguments: &Arguments) -> Result<(), Failure> {
         let read = |file: &'static str| fs::read_to_string(file).context(file);
+        let seed = Seed::generate().map_err(Failure::failed)?;
+        let public = seed.public().map_err(Failure::failed)?;
         let claim = Claim {
             token: read(TOKEN_FILE)?,
-            nonce: read("/proc/sys/kernel/random/uuid")?,
+            nonce: public.to_string(),
             image: arguments.get("image")?.to_owned(),
             spec: arguments.get("spec")?.to_owned(),
         };
-        let files = self.post("claim", &claim).await?.body;
-        let kept = File::options().write(true).create_new(true).mode(0o600).open(FILES);
-        Ok(kept.and_then(|mut kept| kept.write_all(&files)).context(FILES)?)
+        let answer = self.post("claim", &claim).await?;
+        if let Some(Ok(ca)) = answer.json::<serde_json::Value>()?[CA_FIELD].as_str().map(str::parse)
+        {
+            keep(
+                JOIN_TOKEN,
+                JoinToken { id: Name::constant(&public.short()), seed, ca }.to_string().as_bytes(),
+            )?;
+        }
+        keep(FILES, &answer.body)
     }
 
     /// Says how far the boot is, which goes on whether or not that is heard.
@@ -80,4 +93,14 @@ pub(super) fn lay_files(config: &Config) -> Result<(), Failure> {
     kraken_modules::file::lay(&config.name().context("kraken.node")?, &cfg, &data)
         .context("the files of the node")?;
     Ok(fs::remove_file(FILES).context(FILES)?)
+}
+
+fn keep(file: &'static str, bytes: &[u8]) -> Result<(), Failure> {
+    let kept = File::options().write(true).create_new(true).mode(0o600).open(file);
+    Ok(kept.and_then(|mut kept| kept.write_all(bytes)).context(file)?)
+}
+
+/// The file of the agent's join token, if its cluster has security.
+pub(super) fn token_file() -> Option<PathBuf> {
+    Some(PathBuf::from(JOIN_TOKEN)).filter(|file| file.exists())
 }

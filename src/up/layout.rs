@@ -270,6 +270,7 @@ impl Layout {
             if let Some(boot) = boot.filter(|_| self.machines > 0) {
                 config.boot = machines::boot(boot, self.bridge);
                 let power = Name::new("power").context("a module's name")?;
+                config.modules.insert(Name::constant("machines"), machines::power(home, self)?);
                 config.modules.insert(power, machines::power(home, self)?);
             }
             fs::create_dir_all(&node.folder)
@@ -291,8 +292,8 @@ impl Layout {
         let service = Name::new("service").context("a module's name")?;
         let table = toml::Table::from_iter([("on_shutdown".to_owned(), "stop".into())]);
         Ok(Config {
-            agent: config::Agent { parents, relay: false },
-            modules: [(service, table)].into(),
+            agent: config::Agent { parents, relay: false, token_file: None },
+            modules: [(Name::constant("tasks"), table.clone()), (service, table)].into(),
             ..Config::default()
         })
     }
@@ -306,8 +307,8 @@ impl MemberAddresses {
             http: Http::at(Listener::at(self.http)),
             old: config::Old { listen: self.old, ..config::Old::default() },
             raft: config::Raft::at(Listener::at(self.raft)),
-            sync: Listener { insecure: !self.sync.ip().is_loopback(), ..Listener::at(self.sync) },
-            cluster: Cluster { init: founder.is_none(), join, learner: false },
+            sync: Listener::at(self.sync),
+            cluster: Cluster { init: founder.is_none(), join, ..Cluster::default() },
             ..Config::default()
         }
     }

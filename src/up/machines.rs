@@ -180,7 +180,9 @@ fn qemu_table(home: &Path, layout: &Layout) -> Result<toml::Table, Failure> {
         ("boot", urls.collect::<Vec<_>>().into())
     };
     let firmware = layout.uefi.then(|| ("firmware", format!("{OVMF}/{FIRMWARE}").into()));
-    let qemu = [("folder", folder.into()), network, ("on_shutdown", "stop".into())];
+    // A machine holds this program twice while it boots, and a build without optimisation is large.
+    let memory = ("memory_mib", 1_024.into());
+    let qemu = [("folder", folder.into()), network, memory, ("on_shutdown", "stop".into())];
     Ok(qemu.into_iter().chain(firmware).map(|(key, value)| (key.to_owned(), value)).collect())
 }
 

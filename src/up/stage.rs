@@ -10,7 +10,7 @@ use kraken_http::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::machines::Machines;
+use super::{machines::Machines, module::Draft};
 use crate::{
     console::{Console, Progress},
     exit::Failure,
@@ -47,6 +47,8 @@ pub(super) struct Stage {
     pub(super) state: Option<State>,
     /// What starts the virtual machines.
     pub(super) hardware: Option<Machines>,
+    /// A module that somebody works on.
+    pub(super) module: Option<Draft>,
 }
 
 /// Manifests, and the file that they are from.
@@ -65,10 +67,13 @@ pub(super) fn first_run(leaves: &[String]) -> Option<State> {
 }
 
 impl Stage {
+    pub(super) fn client(&self) -> Result<Client, Failure> {
+        Ok(Client::with(&self.servers, Settings { author: author(), ..Settings::default() })?)
+    }
+
     /// Brings the fleet there.
     pub(super) async fn run(&self, console: &Console) -> Result<(), Failure> {
-        let settings = Settings { author: author(), ..Settings::default() };
-        let client = Client::with(&self.servers, settings)?;
+        let client = self.client()?;
         let mut progress = console.progress();
         let members = self.servers.len();
         self.until(members, |done| progress.set("members vote", done, members), || voters(&client))
@@ -85,6 +90,11 @@ impl Stage {
         if let Some(hardware) = &self.hardware {
             drop(progress);
             hardware.start(&client, console).await?;
+            progress = console.progress();
+        }
+        if let Some(module) = &self.module {
+            drop(progress);
+            module.add(&client, console).await?;
             progress = console.progress();
         }
         if let Some(state) = &self.state {

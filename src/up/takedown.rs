@@ -27,15 +27,18 @@ pub(super) async fn clear(nodes: &[Node], at_once: bool, console: &Console) -> R
     let mut failed = None;
     for node in nodes {
         end_holder(&node.data(), &node.name, at_once).await?;
-        if node.role != Role::Leaf {
-            continue;
-        }
-        let (folder, grace) =
+        let (services, grace) =
             (service_folder(&node.data()), if at_once { Duration::ZERO } else { GRACE });
-        if !folder.is_dir() {
-            continue;
-        }
-        let stop = move || kraken_modules::service::stop_all(&folder, grace);
+        let tasks = services.with_file_name("tasks").read_dir().into_iter().flatten().flatten();
+        let folders =
+            tasks.map(|task| task.path()).chain((node.role == Role::Leaf).then_some(services));
+        let folders: Vec<_> = folders.filter(|folder| folder.is_dir()).collect();
+        let stop = move || {
+            folders
+                .iter()
+                .map(|folder| kraken_modules::service::stop_all(folder, grace))
+                .sum::<Result<usize, _>>()
+        };
         match tokio::task::spawn_blocking(stop).await {
             Ok(Ok(0)) => {}
             Ok(Ok(1)) => console.note(format!("{}: ended 1 process", node.name)),

@@ -1,9 +1,7 @@
 //! `kraken apply`: creates or updates what manifests declare, all of it or nothing.
 
-use std::{io::Read, path::PathBuf};
+use std::path::PathBuf;
 
-use anyhow::Context as _;
-use kraken_engine::model::text;
 use kraken_http::{
     Written,
     client::{Client, Error, WriteQuery},
@@ -11,7 +9,7 @@ use kraken_http::{
 };
 
 use super::{plan, set::report};
-use crate::{console::Console, exit::Failure, output::Output, paths};
+use crate::{console::Console, exit::Failure, output::Output, package::Package, paths};
 
 /// Creates or updates what a file declares, all of it or nothing
 ///
@@ -43,12 +41,14 @@ pub(crate) struct Source {
 impl Source {
     /// Reads them.
     pub(super) fn read(&self) -> Result<String, Failure> {
-        if self.file.to_str() != Some("-") {
-            return paths::text(&self.file);
-        }
-        let mut bytes = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut bytes).context("cannot read standard input")?;
-        text::read(bytes).map_err(|error| Failure::usage(error).within("standard input"))
+        self.package()?.body(None)
+    }
+
+    /// The file, with the programs that it declares.
+    pub(super) fn package(&self) -> Result<Package, Failure> {
+        let text =
+            if self.file.to_str() == Some("-") { paths::input() } else { paths::text(&self.file) };
+        Ok(Package::among(text?, &self.file))
     }
 
     /// Puts the file's name before what is wrong in it.
@@ -67,7 +67,8 @@ impl Source {
 impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let manifests = self.source.read()?;
+        let package = self.source.package()?;
+        let manifests = package.body(None)?;
         if self.plan {
             let named = |error| self.source.named(error);
             let plans = client.plan(manifests).await.map_err(named)?;
@@ -77,9 +78,11 @@ impl Args {
         if self.parts {
             return self.in_parts(&manifests, client, console).await;
         }
+        let versions = package.versions(client).await;
         let how = WriteQuery { expect: self.source.expect, ..WriteQuery::default() };
         let written =
             client.apply(manifests, &how).await.map_err(|error| self.source.named(error))?;
+        versions.iter().try_for_each(|line| console.print(line))?;
         console.print(told(&written))
     }
 

@@ -120,7 +120,7 @@ the quorum does not answer: a majority of its members must run and reach each ot
 /// that it knew last until there is another one.
 async fn serves(client: &Client) -> bool {
     let once = Settings { timeout: SERVES_WITHIN, patience: Duration::ZERO, ..Settings::default() };
-    match Client::with(&client.servers(), once) {
+    match client.like(&client.servers(), once) {
         Ok(client) => client.raw_get("/v1/nodes?limit=1&view=cfg").await.is_ok(),
         Err(_) => false,
     }

@@ -1,7 +1,11 @@
 //! `kraken delete`: takes objects out of the fleet, all or nothing.
 
-use kraken_engine::model::{id::Name, manifest::NODE_KIND};
-use kraken_http::client::Client;
+use kraken_engine::model::{
+    id::Name,
+    manifest::NODE_KIND,
+    workload::{APPLICATION, GROUP},
+};
+use kraken_http::{Kind, client::Client};
 use serde_json::{Value as Json, json};
 
 use super::set::report;
@@ -19,6 +23,9 @@ pub(crate) struct Args {
     /// Removes them at once, whatever is left of them
     #[arg(long)]
     force: bool,
+    /// Does not ask before the members of a group or an application go
+    #[arg(short, long)]
+    yes: bool,
 }
 
 impl Args {
@@ -38,6 +45,9 @@ impl Args {
             which.require_any(kind, &found)?;
             found.iter().map(|of| operation(of.namespace.as_deref(), &of.name)).collect()
         };
+        if [GROUP, APPLICATION].contains(&kind) && !self.yes {
+            confirm(&operations, client, console).await?;
+        }
         match client.txn(&json!({ "ops": operations })).await {
             Ok(written) => {
                 console.print(report(&written))?;
@@ -71,4 +81,28 @@ fn next(kind: &str, names: &str) -> String {
         "it goes when its absent state is seen; see what is left: kraken get {kind} {names}\n\
          to remove it now, whatever is left of it: kraken delete -k {kind} {names} --force"
     )
+}
+
+/// Lists what goes along, and asks if there is somebody to ask.
+async fn confirm(operations: &[Json], client: &Client, console: &Console) -> Result<(), Failure> {
+    // What is wrong is told by the write itself.
+    let Ok(planned) = super::adopt::plan(client, &json!({ "ops": operations })).await else {
+        return Ok(());
+    };
+    let going: Vec<_> = planned
+        .objects
+        .iter()
+        .filter(|it| it.change == Kind::Delete)
+        .map(|it| it.object.as_str())
+        .collect();
+    if going.len() <= operations.len() {
+        return Ok(());
+    }
+    console.note(format!(
+        "{} objects go: {}{}",
+        going.len(),
+        going[..going.len().min(20)].join(", "),
+        if going.len() > 20 { ", .." } else { "" }
+    ));
+    super::adopt::agree("Delete them?", console)
 }

@@ -4,9 +4,16 @@
 use std::path::PathBuf;
 
 use kraken_engine::plan::check::{Finding, Severity, Source, check};
-use kraken_http::{client::Client, declaration};
+use kraken_http::client::Client;
 
-use crate::{complete, console::Console, exit::Failure, fleet, output::json, paths};
+use crate::{
+    complete,
+    console::Console,
+    exit::Failure,
+    fleet,
+    output::json,
+    package::{self, Package},
+};
 
 /// Prints the graph of mutations, of a kind or of an object
 #[derive(Debug, clap::Args)]
@@ -36,7 +43,7 @@ enum What {
 /// With files, nothing is asked of a server: they are checked together with the modules of this
 /// program. Without, what is declared in the fleet is checked. Exit code 1: there are errors.
 #[derive(Debug, clap::Args)]
-struct Check {
+pub(super) struct Check {
     /// A file with declarations of modules, YAML or JSON
     #[arg(short, long, value_name = "FILE", num_args = 1..)]
     file: Vec<PathBuf>,
@@ -91,7 +98,12 @@ impl Args {
 }
 
 impl Check {
-    async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+    /// Of one file or folder.
+    pub(super) fn of(file: PathBuf) -> Self {
+        Self { file: vec![file], output: FindingsFormat::Text }
+    }
+
+    pub(super) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let findings = if self.file.is_empty() {
             client.check("").await?.findings
         } else {
@@ -130,20 +142,9 @@ fn count(number: usize, what: &str) -> String {
 fn sources(files: &[PathBuf]) -> Result<Vec<Source>, Failure> {
     let mut given: Vec<Source> = Vec::new();
     for file in files {
-        let shown = file.display().to_string();
-        let text = paths::text(file)?;
-        let read = declaration::read(&text, Some(&shown)).map_err(|faults| {
-            let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
-            Failure::failed(faults.join("; ")).within(&shown)
-        })?;
-        if read.is_empty() {
-            return Err(Failure::usage(format!("{shown} declares no module")));
-        }
-        given.extend(read);
+        given.extend(Package::open(file)?.sources);
     }
-    let builtin = kraken_modules::builtin();
-    let own = builtin.iter().map(|factory| factory.manifest().clone());
-    let own = std::iter::once(kraken_modules::base()).chain(own);
+    let own = package::built_in().into_iter();
     let replaced = |module: &str| given.iter().any(|source| source.manifest.module == module);
     let mut all: Vec<Source> =
         own.filter(|manifest| !replaced(&manifest.module)).map(Source::from).collect();

@@ -1,23 +1,31 @@
 //! `kraken module`: what modules declare: what there is, and what operators add and remove at run
 //! time.
 
-mod new;
+mod convert;
+mod logs;
+pub(super) mod new;
+mod programs;
+mod trial;
+
+use std::path::PathBuf;
 
 use clap::Subcommand;
+use kraken_engine::model::program::kind_manifest;
 use kraken_http::client::Client;
 use serde_json::Value as Json;
 
-use super::apply::Source;
+use super::{apply::Source, graph::Check};
 use crate::{
     complete,
     console::Console,
     exit::Failure,
     look::Look,
     output::{Format, Output, json, lines, yaml},
+    package::file_of,
     table::{self, text},
 };
 
-/// Shows, adds and removes declarations of modules
+/// Makes, tests, adds, shows and removes modules
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -27,19 +35,31 @@ pub(crate) struct Args {
 /// What to do with modules.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Shows what is declared
+    /// Shows what is declared, and which versions of programs run
     List {
         #[command(flatten)]
         output: Output,
     },
     New(new::Args),
-    /// Declares modules, or replaces what they declared
-    Add {
-        /// The file, YAML or JSON; - is standard input
-        #[arg(short, long, value_name = "FILE")]
-        file: std::path::PathBuf,
+    /// Proves what a module declares; needs no fleet
+    Check {
+        /// Its folder, or a file with declarations
+        #[arg(default_value = ".")]
+        folder: PathBuf,
     },
-    /// Withdraws what a module declares
+    Test(trial::Args),
+    /// Adds a module to the fleet, or replaces it by this version
+    Add {
+        /// Its folder, with module.yaml and the program
+        #[arg(required_unless_present = "file", conflicts_with = "file")]
+        folder: Option<PathBuf>,
+        /// A file with declarations, YAML or JSON; - is standard input
+        #[arg(short, long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    Logs(logs::Args),
+    Convert(convert::Args),
+    /// Ends the program of a module, and withdraws what it declares
     Remove {
         /// Its name
         #[arg(add = complete::modules())]
@@ -57,16 +77,48 @@ impl Args {
             Verb::New(args) => args.run(console),
             Verb::List { output } => {
                 let modules = client.get_modules().await?.items;
-                console.print(render(&modules, output.output, console.look())?)
+                console.print(render(&modules, output.output, console.look())?)?;
+                let has_programs =
+                    modules.iter().any(|module| module["name"] == kind_manifest().module);
+                if has_programs && matches!(output.output, Format::Table | Format::Wide) {
+                    console
+                        .print(format!("\n{}", programs::table(client, console.look()).await?))?;
+                }
+                Ok(())
             }
-            Verb::Add { file } => {
-                let source = Source { file, expect: None };
-                let written = client.add_modules(source.read()?).await;
-                let written = written.map_err(|error| source.named(error))?;
+            Verb::Check { folder } => Check::of(folder).run(client, console).await,
+            Verb::Test(args) => args.run(console).await,
+            Verb::Logs(args) => args.run(client, console).await,
+            Verb::Convert(args) => args.run(console),
+            Verb::Add { folder, file } => {
+                let source =
+                    Source { file: file_of(&folder.or(file).unwrap_or_default()), expect: None };
+                let package = source.package()?;
+                package.build().await?;
+                let (body, versions) = (package.body(None)?, package.versions(client).await);
+                let written =
+                    client.add_modules(body).await.map_err(|error| source.named(error))?;
+                versions.iter().try_for_each(|line| console.print(line))?;
                 console.print(format!("declared at revision {}", written.revision))
             }
             Verb::Remove { name, force } => {
                 let written = client.withdraw_module(&name, force).await?;
+                if client
+                    .get_modules()
+                    .await?
+                    .items
+                    .iter()
+                    .any(|it| it["name"] == name && it["added"] == true)
+                {
+                    console.print(format!(
+                        "its program is removed at revision {}",
+                        written.revision
+                    ))?;
+                    console.note(
+                        "what it declares stays, as objects use it; remove it again to see which",
+                    );
+                    return Ok(());
+                }
                 console.print(format!("withdrawn at revision {}", written.revision))
             }
         }

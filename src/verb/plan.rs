@@ -251,7 +251,13 @@ pub(super) fn steps(plan: &PlanView) -> Vec<String> {
     let steps = (1..).zip(&plan.steps).map(step);
     let waits = plan.waits_for.iter().map(|waits_for| format!("  waits for {waits_for}"));
     let blocked = plan.blocked.iter().map(|blocked| format!("  cannot: {}", blocked.text));
-    steps.chain(waits).chain(blocked).collect()
+    plan.moves
+        .iter()
+        .map(|line| format!("  {line}"))
+        .chain(steps)
+        .chain(waits)
+        .chain(blocked)
+        .collect()
 }
 
 fn word(change: Kind) -> &'static str {

@@ -27,7 +27,7 @@ use self::{
     news::Feed,
     state::{Input, Key, NextAction, State},
 };
-use crate::{complete, console::Console, daemon::Endings, exit::Failure, fleet, nodes::Nodes};
+use crate::{complete, console::Console, daemon::Endings, exit::Failure, fleet, objects::Objects};
 
 /// Keys and news that wait to be taken in; at the bound their senders wait.
 const INPUTS_MAX: usize = 64;
@@ -45,7 +45,10 @@ const LISTEN: Duration = Duration::from_millis(100);
 pub(crate) struct Args {
     /// Which: n1, 'n[1-64,70]' or @rack=r1 [default: all]
     #[arg(add = complete::nodes())]
-    nodes: Option<Nodes>,
+    nodes: Option<Objects>,
+    /// Their kind, as group or application
+    #[arg(short, long, default_value = "node", add = complete::kinds())]
+    kind: String,
 }
 
 impl Args {
@@ -56,11 +59,12 @@ impl Args {
                 .hint("without one: kraken get nodes, or kraken get nodes --watch"));
         }
         // A server that is not there is told on the terminal as it was, like of any other verb.
-        let query = Nodes::listed(self.nodes.as_ref());
-        let list = client.get_nodes(&query).await?;
+        let (kind, query) = (fleet::kind(&self.kind), Objects::listed(self.nodes.as_ref()));
+        let list = news::qualified(Objects::find(client, kind, self.nodes.as_ref()).await?);
         let (inputs, taken) = mpsc::channel(INPUTS_MAX);
-        let feed = Feed::start(fleet::patient(client)?, query, inputs.clone());
+        let feed = Feed::start(fleet::patient(client)?, kind, query, inputs.clone());
         let mut state = State::new(console.look());
+        kind.clone_into(&mut state.kind);
         state.take(Input::Nodes(list));
         let mut endings = Endings::listen(false)?;
         let screen = Screen::open()?;

@@ -12,8 +12,7 @@ use crate::{
     console::Console,
     exit::{Exit, Failure},
     fleet::{is_attached, is_converged, patient},
-    nodes::Nodes,
-    objects::nobody,
+    objects::Objects,
     standing::Standing,
 };
 
@@ -28,7 +27,10 @@ const LOOK_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Args {
     /// Which: n1, 'n[1-64,70]' or @rack=r1
     #[arg(required = true, add = complete::nodes())]
-    nodes: Vec<Nodes>,
+    nodes: Vec<Objects>,
+    /// Their kind
+    #[arg(short, long, default_value = NODE_KIND, add = complete::kinds())]
+    kind: String,
     /// For what
     #[arg(long, value_name = "CONDITION", default_value = "converged")]
     r#for: Condition,
@@ -69,7 +71,7 @@ impl Condition {
 impl Args {
     /// Waits.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let Some(nodes) = Nodes::together(&self.nodes)? else { return Ok(()) };
+        let Some(nodes) = Objects::together(self.kind(), &self.nodes)? else { return Ok(()) };
         // Who waits for no time wants to know how it is now, and to ask takes a moment.
         let deadline = Instant::now() + self.timeout.max(LOOK_MAX);
         let mut progress = console.progress();
@@ -80,7 +82,7 @@ impl Args {
                 let begun = Instant::now();
                 let total = standing.as_ref().map_or(0, |before: &Standing| before.total);
                 let now = self.look(&client, &nodes, total).await?;
-                let what = format!("nodes {}", self.r#for.done());
+                let what = format!("{}s {}", self.kind(), self.r#for.done());
                 let slowest = now.slowest(SystemTime::now());
                 progress.detail(&what, now.done, now.total, &slowest);
                 if now.is_done() {
@@ -95,7 +97,12 @@ impl Args {
         let waited = tokio::time::timeout_at(deadline, waited).await;
         drop(progress);
         match waited {
-            Ok(total) => console.print(format!("{0} of {0} nodes {1}", total?, self.r#for.done())),
+            Ok(total) => console.print(format!(
+                "{0} of {0} {1}s {2}",
+                total?,
+                self.kind(),
+                self.r#for.done()
+            )),
             Err(_) => Err(self.timed_out(standing)),
         }
     }
@@ -104,30 +111,33 @@ impl Args {
     async fn look(
         &self,
         client: &Client,
-        nodes: &Nodes,
+        nodes: &Objects,
         before: usize,
     ) -> Result<Standing, Failure> {
-        let found = client.get_nodes(&Nodes::listed(Some(nodes))).await?;
+        let found = client.get_objects(self.kind(), &Objects::listed(Some(nodes))).await?;
         let mut standing = Standing::of(&found.items, |node| self.r#for.holds(node));
         if self.r#for == Condition::Deleted {
-            standing.gone(nodes.named().unwrap_or(before));
+            standing.gone(nodes.names().map_or(before, <[_]>::len));
         } else {
-            nodes.require(NODE_KIND, &found)?;
-            if let (Nodes::Selector(selector), true) = (nodes, found.items.is_empty()) {
-                return Err(nobody(NODE_KIND, selector));
-            }
+            nodes.require(client, self.kind(), &found).await?;
+            nodes.require_any(self.kind(), &found.items)?;
         }
         Ok(standing)
     }
 
     /// Says how many are not there and why, most first.
+    fn kind(&self) -> &str {
+        crate::fleet::kind(&self.kind)
+    }
+
     fn timed_out(&self, standing: Option<Standing>) -> Failure {
         let after = age::span(self.timeout);
         let Some(standing) = standing else {
             return Failure::new(Exit::TimedOut, format!("no answer within {after}"));
         };
         let (done, total) = (standing.done, standing.total);
-        let words = format!("after {after} only {done} of {total} nodes {}", self.r#for.done());
+        let words =
+            format!("after {after} only {done} of {total} {}s {}", self.kind(), self.r#for.done());
         Failure::new(Exit::TimedOut, words).hint(standing.told())
     }
 }
@@ -170,6 +180,7 @@ mod tests {
         assert_eq!((standing.done, standing.total), (1, 5));
         let args = Args {
             nodes: vec!["n[1-5]".parse().unwrap()],
+            kind: NODE_KIND.to_owned(),
             r#for: Condition::Converged,
             timeout: Duration::from_secs(30),
         };

@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// A row of each sort, in the small form.
-const ROWS: [&str; 8] = [
+const ROWS: [&str; 9] = [
+    "tls.put.64",
     "put.16",
     "read_linearizable.16",
     "read_stale.1",
@@ -28,7 +29,7 @@ const ROWS: [&str; 8] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_begins_twice_when_a_leader_is_killed_amid_a_measurement() -> Result<()> {
-    let _lock = Lock::take()?;
+    let _lock = Lock::share()?;
     let cli = Cli::new(KRAKEN, &[format!("http://{}", ports::free()?)]);
     let printed =
         cli.run(&["bench", "converge", "--nodes", "40", "--kill-leader", "--json"]).await?;
@@ -90,7 +91,7 @@ async fn switching_machines_on_is_measured_beside_ipmitool() -> Result<()> {
     if !needs("openipmi and ipmitool", tool::has("ipmi_sim") && tool::has("ipmitool"))? {
         return Ok(());
     }
-    let _lock = Lock::take()?;
+    let _lock = Lock::share()?;
     let cli = Cli::new(KRAKEN, &[format!("http://{}", ports::free()?)]);
     let printed = cli.run(&["bench", "machines", "--bmcs", "30", "--json"]).await?;
     let figures = printed.lines().map(serde_json::from_str).collect::<Result<Vec<Json>, _>>()?;

@@ -26,14 +26,18 @@ use self::{
 use crate::KRAKEN;
 
 /// Pages that have their reader type something.
-const READ: [&str; 21] = [
+const READ: [&str; 29] = [
     "README.md",
+    "docs/access.md",
+    "docs/applications.md",
     "docs/backup.md",
     "docs/benchmarks.md",
     "docs/cli.md",
     "docs/concepts.md",
     "docs/configuration.md",
     "docs/declarations.md",
+    "docs/first-module.md",
+    "docs/groups.md",
     "docs/http.md",
     "docs/modules.md",
     "docs/modules/exec.md",
@@ -45,6 +49,10 @@ const READ: [&str; 21] = [
     "docs/old.md",
     "docs/operations.md",
     "docs/policies.md",
+    "docs/protocol.md",
+    "docs/secrets.md",
+    "docs/security.md",
+    "docs/shipping.md",
     "docs/simulation.md",
     "docs/singletons.md",
     "docs/tutorial.md",
@@ -110,8 +118,14 @@ async fn pages_of_a_small_fleet_do_what_they_say() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fleet_is_secured_as_its_pages_say() -> Result<()> {
+    let pages = ["docs/security.md", "docs/access.md", "docs/secrets.md"];
+    read(&mut Terminal::set(true)?, &pages).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn measurements_run_in_small() -> Result<()> {
-    read(&mut Terminal::set(false)?, &["docs/benchmarks.md"]).await.map(drop)
+    read(&mut Terminal::alone()?, &["docs/benchmarks.md"]).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,6 +152,20 @@ async fn modules_are_written_as_their_page_says() -> Result<()> {
         return Ok(());
     }
     read(&mut Terminal::set(true)?, &["docs/modules.md"]).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_are_written_and_shipped_as_their_pages_say() -> Result<()> {
+    if needs("python3", tool::has("python3"))? {
+        read(&mut Terminal::set(true)?, &["docs/first-module.md"]).await?;
+        read(&mut Terminal::set(true)?, &["docs/shipping.md", "docs/protocol.md"]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_is_run_as_its_pages_say() -> Result<()> {
+    read(&mut Terminal::set(true)?, &["docs/groups.md", "docs/applications.md"]).await.map(drop)
 }
 
 /// A word that is another one, in a sentence of the program or in what is typed, is found.

@@ -39,9 +39,10 @@ impl Rack {
             let listen = ports::free()?.to_string();
             let upstream: Vec<&String> = at.values().filter(|_| node == "r1").collect();
             let log = "[log]\nlevel = \"info,kraken_http::boot=debug\"\n";
+            let attest = "[attest]\ncommand = ['grep', '-qv', 'forged']\n";
             shape.config.insert(
                 node.to_owned(),
-                format!("{log}[boot]\nlisten = {listen:?}\nupstream = {upstream:?}\n"),
+                format!("{log}{attest}[boot]\nlisten = {listen:?}\nupstream = {upstream:?}\n"),
             );
             at.insert(node, listen);
         }
@@ -127,9 +128,13 @@ async fn a_token_is_spent_once_among_all_members_and_a_frozen_node_boots_what_it
                 .json::<Json>()?,
         )
     };
+    let forged = json!({ "token": token, "nonce": "0", "image": "forged", "spec": spec });
+    let refusal =
+        rack.client("m1")?.raw_post(&format!("/boot/{MAC}/claim"), &forged).await.unwrap_err();
+    assert!(refusal.to_string().contains("attest.command ended"), "{refusal}");
     let claims: [_; 3] = tokio::join!(claim("m1", "1"), claim("m2", "2"), claim("m3", "3")).into();
-    let granted: Vec<Json> = claims.into_iter().flatten().collect();
-    assert_eq!(granted, [json!({ "files": { "key": { "state": "PRESENT", "content": "hush" } } })]);
+    let granted: Vec<Json> = claims.into_iter().flatten().map(|it| it["files"].clone()).collect();
+    assert_eq!(granted, [json!({ "key": { "state": "PRESENT", "content": "hush" } })]);
     cli.run(&["rollback", &issued, "--all"]).await?;
     assert!(claim("m1", "4").await.unwrap_err().to_string().contains("it was used before"));
 

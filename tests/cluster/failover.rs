@@ -25,7 +25,7 @@ const NOTICED_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_go_on_within_two_seconds_of_the_leaders_death() -> Result<()> {
-    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 2)).await?;
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 2).alone()).await?;
     cluster.edge()?.apply(&web("n[1-2]")).await?;
     cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
     let services = cluster.services().await?;
@@ -77,7 +77,7 @@ async fn writes_go_on_within_two_seconds_of_the_leaders_death() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_that_slept_reads_nothing_stale_and_follows() -> Result<()> {
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 1)).await?;
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 1).alone()).await?;
     cluster.edge()?.apply(&web("n1")).await?;
     cluster.converged(&["n1"], CONVERGED_MAX).await?;
     let services = cluster.services().await?;

@@ -1,7 +1,7 @@
 //! The load of light leaves in small: all of its figures come, with and without relays. How large
 //! they are says nothing on a machine that does other things.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_engine::fleet::sync::pace::Pace;
@@ -53,18 +53,7 @@ const AGENTS_FIGURES: [&str; 7] = [
 async fn a_small_fleet_is_measured_with_and_without_relays() -> Result<()> {
     for relays in [0, 2] {
         let folder = tempfile::tempdir()?;
-        let load = Load {
-            program: KRAKEN.to_owned(),
-            hands: WorkerKind::Threads,
-            folder: folder.path().to_owned(),
-            leaves: LEAVES,
-            pace: if relays == 0 { Pace::NORMAL } else { Pace::BULK },
-            relays,
-            with_peer: true,
-            ones: 10,
-            alls: 3,
-            time: TIME,
-        };
+        let load = small(folder.path(), relays);
         let outcome = load.run(|what| println!("{relays} relays: {what}")).await?;
         let figures = found(&outcome, &FIGURES)?;
         let missed = figures.iter().find(|figure| figure["name"] == "fanout.dsc.40.missed");
@@ -101,4 +90,25 @@ fn found(outcome: &Outcome, names: &[&str]) -> Result<Vec<Json>> {
         ensure!(value >= 0.0 && value.is_finite(), "{found}");
     }
     Ok(figures)
+}
+
+fn small(folder: &Path, relays: usize) -> Load {
+    Load {
+        program: KRAKEN.to_owned(),
+        hands: WorkerKind::Threads,
+        folder: folder.to_owned(),
+        leaves: LEAVES,
+        pace: if relays == 0 { Pace::NORMAL } else { Pace::BULK },
+        relays,
+        with_peer: true,
+        ones: 10,
+        alls: 3,
+        time: TIME,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_fleet_enrols_with_one_token() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    found(&small(folder.path(), 0).enrol().await?, &["enrol.40", "enrol.idle.memory.40"]).map(drop)
 }

@@ -64,7 +64,7 @@ async fn bad_state_file_is_refused_with_line_and_key_and_changes_nothing() -> Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn up_with_a_bad_state_file_says_where_and_leaves_nothing() -> Result<()> {
-    let (_lock, place) = (Lock::take()?, tempfile::tempdir()?);
+    let (_lock, place) = (Lock::share()?, tempfile::tempdir()?);
     let (_sweep, file) = (Sweep::of(place.path()), place.path().join("state.yaml"));
     let temporary = place.path().join("tmp");
     std::fs::create_dir(&temporary)?;

@@ -47,7 +47,7 @@ async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Res
         up.converged(name, WEB, "RUN").await?;
     }
     measured("three virtual machines, from nothing until they serve", since.elapsed());
-    let begun = up.cli.run(&["events", "q1", "--type", "attemptStarted"]).await?;
+    let begun = up.cli.run(&["events", "q1", "--type", "attemptStarted", "--limit=1000"]).await?;
     let times =
         ["PowerOn", "PowerCycle", "Reset", "PowerOff"].map(|step| begun.matches(step).count());
     ensure!(times == [1, 0, 0, 0] && machine.is_alive(), "{begun}");
@@ -61,6 +61,8 @@ async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Res
     let before = up.edge.patch("q1", &limited).await?;
     up.add_image().await?;
     up.converged("q1", "/services/limited/state", "RUN").await?;
+    let via = if leader.as_str() == "m1" { "m2" } else { "m1" };
+    group_of_one(&up, via).await?;
     roll_out(&up).await?;
 
     let machine = up.qemu("q1")?;
@@ -75,9 +77,29 @@ async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Res
     for name in THREE {
         assert_eq!(text(&up.converged(name, "/image", "demo-1").await?, WEB), "RUN");
     }
-    let done = up.cli.run(&["events", "q1", "--type", "stepDone"]).await?;
+    let done = up.cli.run(&["events", "q1", "--type", "stepDone", "--limit=1000"]).await?;
     assert_eq!(done.matches("file/Create").count(), 1, "later agents found it there: {done}");
     up.end(Signal::SIGINT).await
+}
+
+/// A machine of a group becomes a node, which goes with the group.
+async fn group_of_one(up: &Up, via: &str) -> Result<()> {
+    up.edge
+        .apply(&format!("{{kind: provider, name: here, cfg: {{module: qemu, via: {via}}}}}"))
+        .await?;
+    let template = "{kind: machine, cfg: {provider: here, image: demo-1}}";
+    up.edge
+        .apply(&format!(
+            "{{kind: group, name: pool, cfg: {{size: 1, graceMs: 600000, template: {template}}}}}"
+        ))
+        .await?;
+    let wait = ["wait", "-k", "group", "default/pool", "--timeout", "30s"];
+    wait_calmly("the group is well", BOOT_MAX, async || up.cli.run(&wait).await).await?;
+    assert!(up.cli.run(&["get", "nodes", "@kraken.part"]).await?.contains("pool-"));
+    up.cli.run(&["delete", "-k", "group", "default/pool"]).await?;
+    up.cli.run(&["wait", "-k", "group", "default/pool", "--for", "deleted"]).await?;
+    assert!(!up.cli.run(&["get", "nodes"]).await?.contains("pool-"));
+    Ok(())
 }
 
 /// Takes all to `demo-2`, one at a time.
@@ -101,7 +123,7 @@ async fn roll_out(up: &Up) -> Result<()> {
         json!({ "execs": { "ours": { "state": "DONE", "apply": ["sh", "-c", IS_AT_HOME] } } });
     up.edge.patch("q2", &finds).await?;
     up.converged("q2", "/execs/ours/state", "DONE").await?;
-    let begun = up.cli.run(&["events", "q2", "--type", "attemptStarted"]).await?;
+    let begun = up.cli.run(&["events", "q2", "--type", "attemptStarted", "--limit=1000"]).await?;
     ensure!(begun.matches("exec/Apply").count() == 1, "also a slow machine runs it once: {begun}");
     Ok(())
 }

@@ -4,12 +4,14 @@
 //! One cluster runs at a time. What a test measures it tells as `measured: ..`; what it cannot do
 //! on this machine as `skipped: ..`, unless `KRAKEN_REQUIRE=all` forbids that.
 
+mod applications;
 mod bench;
 mod bmcs;
 mod book;
 mod boot;
 mod contract;
 mod disk;
+mod groups;
 // The measurement itself, for its small form.
 #[path = "../../benches/edge/measure.rs"]
 mod edge;
@@ -32,6 +34,7 @@ mod orders;
 mod page;
 mod partition;
 mod policies;
+mod programs;
 // The measurement itself, for its small form.
 #[path = "../../benches/quorum/measure.rs"]
 mod quorum;
@@ -39,6 +42,7 @@ mod relays;
 mod releases;
 mod reload;
 mod rollout;
+mod security;
 mod terminal;
 mod three_nodes;
 mod traces;

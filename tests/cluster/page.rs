@@ -521,3 +521,30 @@ async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_and_applications_are_shown_with_their_members() -> Result<()> {
+    let Some(scene) = Scene::start(&shape(1, 2)).await? else { return Ok(()) };
+    scene.open("#/workloads").await?;
+    scene.page.shows("No groups or applications yet").await?;
+    let task = json!({ "command": "sleep", "args": ["600"] });
+    let web = json!({ "size": 3, "template": { "kind": "task", "cfg": task } });
+    let bad = json!({ "size": 1, "template": { "kind": "task", "cfg": { "command": "<b>" } } });
+    for (kind, name, cfg) in [
+        ("group", "web", web),
+        ("group", "bad", bad),
+        ("application", "shop", json!({ "tasks": { "web": task } })),
+    ] {
+        scene.post("/v1/apply", &json!({ "kind": kind, "name": name, "cfg": cfg })).await?;
+    }
+    for text in ["3 of 3 well", "3 tries: command \"<b>\"", "READY on n"] {
+        scene.page.shows(text).await?;
+    }
+    scene.pictures_if_axe("work").await?;
+    scene.turn("#/workloads/group/default/web").await?;
+    for text in ["default/web-", "raises a task, 3 times"] {
+        scene.page.shows(text).await?;
+    }
+    scene.pictures_if_axe("group").await?;
+    scene.pass()
+}

@@ -16,14 +16,6 @@ use kraken_testkit::{
 
 use crate::{KRAKEN, manifests::CONVERGED_MAX};
 
-// Modules as people wrote them for a release: they are built, and their own tests run.
-#[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
-#[path = "releases/d7cf694/lamp.rs"]
-mod lamp_of_d7cf694;
-#[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
-#[path = "releases/d7cf694/skeleton.rs"]
-mod skeleton_of_d7cf694;
-
 /// How long a member may take to take a backup.
 const RESTORED_MAX: Duration = Duration::from_secs(30);
 

@@ -22,7 +22,9 @@ use kraken_testkit::{
     lock::Lock,
     measured, needs,
     process::Sweep,
-    promised, tool, wait_until,
+    promised,
+    shell::Shell,
+    tool, wait_until,
 };
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -92,7 +94,7 @@ struct Site {
 }
 
 impl Site {
-    fn build() -> Result<Self> {
+    fn build(example: &str) -> Result<Self> {
         let lock = Lock::take()?;
         let folder = tempfile::Builder::new().prefix("kraken-site-").tempdir()?;
         let mut hosts = Vec::new();
@@ -110,9 +112,9 @@ impl Site {
             _lock: lock,
         };
         for member in MEMBERS {
-            site.install(member, "server", &format!("{member}.toml"))?;
+            site.install(member, "server", &format!("{example}/{member}.toml"))?;
         }
-        site.install("n1", "agent", "leaf.toml")?;
+        site.install("n1", "agent", &format!("{example}/leaf.toml"))?;
         Ok(site)
     }
 
@@ -122,7 +124,9 @@ impl Site {
         let folder = self.folder.path().join(host);
         fs::create_dir(&folder)?;
         let start = key(&unit(verb)?, "ExecStart")?.to_owned();
-        let config = Path::new(EXAMPLE).join(config).display().to_string();
+        let text = fs::read_to_string(config)?.replace("/etc/kraken", &folder.to_string_lossy());
+        let config = folder.join("kraken.toml").display().to_string();
+        fs::write(&config, text)?;
         let start = start.replace(INSTALLED, KRAKEN);
         let start = start.replace(&format!("/etc/kraken/{verb}.toml"), &config);
         let mut words = self.lab.host(host)?.prefix();
@@ -200,7 +204,7 @@ async fn three_machines_form_a_quorum_that_outlives_a_pulled_cable() -> Result<(
     if !needs("root, to make network namespaces", is_root())? {
         return Ok(());
     }
-    let mut site = Site::build()?;
+    let mut site = Site::build(EXAMPLE)?;
     // In the order in which it must not matter: the founder last.
     for host in ["n1", "m3", "m2", "m1"] {
         site.jobs.get_mut(host).context("no such host")?.start()?;
@@ -264,4 +268,40 @@ async fn three_machines_form_a_quorum_that_outlives_a_pulled_cable() -> Result<(
 /// Something to write.
 fn web_of_others() -> String {
     web("n[2-3]")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_join_by_token_and_answer_strangers_only_with_tls() -> Result<()> {
+    if !needs("root and curl", is_root() && tool::has("curl"))? {
+        return Ok(());
+    }
+    let mut site = Site::build(&EXAMPLE.replace("three_nodes", "with_tls"))?;
+    let shell = Shell::new(KRAKEN.as_ref(), site.folder.path())?;
+    let root = shell.with("ON_M1", site.lab.host("m1")?.prefix().join(" "));
+    site.jobs.get_mut("m1").context("no such host")?.start()?;
+    root.soon(
+        "$ON_M1 kraken token create --for member --nodes m2,m3 | tee m2/token m3/token",
+        "kj1.",
+    )
+    .await?;
+    root.run("$ON_M1 kraken token create --for leaf --nodes n1,n2 --labels rack=r1 > n1/token")
+        .await?;
+    let stranger =
+        "timeout 1 kraken agent --name n2 --data stranger -s agent.parents=10.77.0.1:3144 || true";
+    root.soon(stranger, "token_needed").await?;
+    for host in ["n1", "m3", "m2"] {
+        site.jobs.get_mut(host).context("no such host")?.start()?;
+    }
+    root.soon("$ON_M1 kraken security status", "4 Active plain: none").await?;
+    shell.says(&format!("curl -s {}/v1/nodes", url("m1")?), "tls_required").await?;
+    root.soon("$ON_M1 kraken cluster status -o json | grep -c '\"voter\": true'", "3").await?;
+    root.soon("$ON_M1 kraken security require", "").await?;
+    root.run("$ON_M1 kraken binding set admins user/ann --role admin").await?;
+    root.run("$ON_M1 kraken token create --for user --user ann > ann.token").await?;
+
+    let ann = shell.of("ann");
+    ann.run("kraken login --server https://10.77.0.1:3141 < ann.token").await?;
+    site.jobs.get_mut("m1").context("no such host")?.kill9()?;
+    let ann = ann.with("KRAKEN_SERVER", "https://10.77.0.2:3141");
+    ann.soon(r#"kraken set n1 execs/e/{state=DONE,apply='["id"]'}; kraken wait n1"#, "").await
 }

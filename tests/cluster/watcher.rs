@@ -50,7 +50,7 @@ async fn streams(cluster: &TestCluster) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_that_stops_reading_slows_nobody_and_is_cut_off() -> Result<()> {
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0).alone()).await?;
     let (url, edge) = (cluster.url("m1")?, cluster.edge_of("m1")?);
     let process = cluster.job("m1")?.process()?;
     let created = edge.ask(call("POST", "/v1/nodes")?.json(&json!({ "name": "w" })));

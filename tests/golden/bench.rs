@@ -11,12 +11,14 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_measurements() -> Result<()> {
-    let _lock = Lock::take()?;
+    let _lock = Lock::share()?;
     let folder = tempfile::tempdir()?;
     let (cli, mut book) = (cli(folder.path(), "http://127.0.0.1:1")?, Book::new(Steady::new()?));
     for (line, code) in [
         ("bench plan --quick --objects 200 --json", 0),
         ("bench converge --nodes 20 --json", 0),
+        ("bench groups --quick --json", 0),
+        ("bench place --quick --json", 0),
         ("bench converge --nodes 0", 2),
         ("bench converge --steps 48", 2),
         ("bench converge --steps 5 --kill-leader", 2),

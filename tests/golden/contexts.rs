@@ -32,7 +32,7 @@ async fn contexts() -> Result<()> {
         ("context use lab", 2),
         (&format!("context set lab http://{lab}"), 0),
         (&format!("context set prod http://{prod},http://{lab}"), 0),
-        ("context set prod https://m1", 2),
+        ("context set prod ftp://m1", 2),
         ("context set a/b http://m1", 2),
         ("context use lab", 0),
         ("context list", 0),

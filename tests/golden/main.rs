@@ -14,13 +14,16 @@
 mod bench;
 mod contexts;
 mod fleet;
+mod groups;
 mod images;
 mod kinds;
 mod machines;
 mod newcomer;
 mod offline;
 mod policies;
+mod programs;
 mod quorum;
+mod security;
 mod singletons;
 mod steady;
 mod table;

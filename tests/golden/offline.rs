@@ -152,7 +152,7 @@ async fn nobody_there() -> Result<()> {
         ("get nodes", 1),
         (two.as_str(), 1),
         ("cluster status", 1),
-        ("get nodes --server https://127.0.0.1:3141", 2),
+        ("get nodes --server ftp://127.0.0.1:3141", 2),
         ("get nodes --server ,", 2),
         ("get nodes @rack=r1 n1", 2),
         ("frobnicate", 2),

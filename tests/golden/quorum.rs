@@ -34,7 +34,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     pub(crate) fn set() -> Result<Self> {
-        let lock = Lock::take()?;
+        let lock = Lock::share()?;
         let folder = tempfile::Builder::new().prefix("kraken-golden-").tempdir()?;
         let sweep = Sweep::of(folder.path());
         let steady = Steady::new()?.also(folder.path().display().to_string(), "<folder>");

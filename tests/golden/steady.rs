@@ -18,6 +18,8 @@ const RULES: &[(&str, &str)] = &[
     (r"[mn][0-9]-[0-9a-f]{10,12}-[0-9]+", "<id>"),
     (r"[mn][0-9]~[0-9a-f~]+", "<cursor>"),
     (r"[0-9a-f]{32}", "<digest>"),
+    (r"(key|Active +) [0-9a-f]{12}", "$1 <key>       "),
+    (r"certificate lasts \S+", "certificate lasts <time>"),
     (r"kraken-[0-9A-Za-z]{6}/", "kraken-<random>/"),
     (r"kraken-edit-[0-9A-Za-z]{6}", "kraken-edit-<random>"),
     (r"(?m)^revision:  [0-9]+$", "revision:  <revision>"),
@@ -86,7 +88,9 @@ impl Steady {
             steady = steady.also(format!("\"author\": \"{name}\""), "\"author\": \"<user>\"");
             steady = steady.also(format!("\"by\": \"{name}\""), "\"by\": \"<user>\"");
         }
-        Ok(steady.also(crate::KRAKEN, "/path/to/kraken"))
+        let head = std::process::Command::new("git").args(["rev-parse", "HEAD"]).output()?;
+        let commit = format!("({:.10})", String::from_utf8(head.stdout)?);
+        Ok(steady.also(commit, "(<commit>)").also(crate::KRAKEN, "/path/to/kraken"))
     }
 
     /// Knows another text and what stands for it.

@@ -12,17 +12,29 @@ use crate::{
 };
 
 /// Who may depend on whom; the test kit counts as a dependency like any other.
-const ARROWS: [(&str, &[&str]); 9] = [
+const ARROWS: [(&str, &[&str]); 13] = [
+    ("kraken-module", &[]),
+    ("kraken-contract", &["kraken", "kraken-engine", "kraken-actors"]),
     ("kraken-figure", &[]),
     ("kraken-engine", &[]),
     ("kraken-sim", &["kraken-engine"]),
-    ("kraken-raft", &["kraken-engine"]),
-    ("kraken-actors", &["kraken-engine"]),
-    ("kraken-modules", &["kraken-engine", "kraken-actors"]),
-    ("kraken-http", &["kraken-engine", "kraken-actors"]),
+    ("kraken-identity", &["kraken-engine"]),
+    ("kraken-tls", &["kraken-engine", "kraken-identity"]),
+    ("kraken-raft", &["kraken-engine", "kraken-tls"]),
+    ("kraken-actors", &["kraken-engine", "kraken-identity", "kraken-tls"]),
+    ("kraken-modules", &["kraken-module", "kraken-engine", "kraken-actors"]),
+    ("kraken-http", &["kraken-engine", "kraken-identity", "kraken-tls", "kraken-actors"]),
     (
         "kraken-testkit",
-        &["kraken-engine", "kraken-figure", "kraken-sim", "kraken-actors", "kraken-http"],
+        &[
+            "kraken-engine",
+            "kraken-figure",
+            "kraken-sim",
+            "kraken-identity",
+            "kraken-tls",
+            "kraken-actors",
+            "kraken-http",
+        ],
     ),
     (
         "kraken",
@@ -30,8 +42,11 @@ const ARROWS: [(&str, &[&str]); 9] = [
             "kraken-engine",
             "kraken-figure",
             "kraken-sim",
+            "kraken-identity",
+            "kraken-tls",
             "kraken-raft",
             "kraken-actors",
+            "kraken-module",
             "kraken-modules",
             "kraken-http",
             "kraken-testkit",
@@ -43,8 +58,8 @@ const ARROWS: [(&str, &[&str]); 9] = [
 /// starts the system in the binary, and an example module is an actor too.
 const HOMES: [(&str, &[&str]); 4] = [
     ("openraft", &["kraken-raft"]),
-    ("warp", &["kraken-http"]),
-    ("actix", &["kraken-actors", "kraken-modules", "kraken"]),
+    ("warp", &["kraken-http", "kraken-testkit"]),
+    ("actix", &["kraken-actors", "kraken-modules", "kraken", "kraken-contract"]),
     ("anyhow", &["kraken", "kraken-testkit"]),
 ];
 
@@ -54,8 +69,8 @@ const RELEASES: &str = "tests/cluster/releases/";
 /// The same in sources: a re-export is no way round a manifest.
 const ROOMS: [(&str, &[&str]); 4] = [
     ("openraft", &["raft"]),
-    ("warp", &["http"]),
-    ("actix", &["actors", "modules", "examples"]),
+    ("warp", &["http", "tests"]),
+    ("actix", &["actors", "modules", "examples", "tests/contract"]),
     ("actix_rt", &["actors", "modules", "src"]),
 ];
 
@@ -202,7 +217,8 @@ fn names_away_from_home(file: &RustFile) -> Vec<Finding> {
     if file.path.starts_with(RELEASES) {
         return Vec::new();
     }
-    for (name, rooms) in ROOMS.iter().filter(|(_, rooms)| !rooms.contains(&file.room())) {
+    let is_in = |room: &&str| file.path.starts_with(&format!("{room}/"));
+    for (name, rooms) in ROOMS.iter().filter(|(_, rooms)| !rooms.iter().any(is_in)) {
         for index in file.source.find(name) {
             let is_path = file.source.reads(index + 1, ": :")
                 || index.checked_sub(1).is_some_and(|before| file.source.reads(before, "use"));

@@ -97,11 +97,6 @@ impl RustFile {
     pub(crate) fn in_test(&self, index: usize) -> bool {
         self.is_test || self.source.test_items().iter().any(|item| item.contains(&index))
     }
-
-    /// The first part of the path: the room.
-    pub(crate) fn room(&self) -> &str {
-        self.path.split('/').next().unwrap_or_default()
-    }
 }
 
 /// The root of the project: the folder of the package that this test belongs to.

@@ -14,7 +14,10 @@ use kraken_engine::{
             frame::{Admission, Below, Hello, Refused, RefusedReason, Welcome},
         },
     },
-    model::id::{Name, SessionEpoch, Uid},
+    model::{
+        id::{Name, SessionEpoch, Uid},
+        security::{Denial, Mode},
+    },
     store::Store,
 };
 use tokio::time::timeout;
@@ -87,6 +90,11 @@ async fn by_quorum(
     let status = quorum.status();
     let here = Origin { cluster: status.cluster.unwrap_or_default(), epoch: quorum.epoch() };
     let is_member = status.members.iter().any(|member| member.name == below.hello.node);
+    let key = check_key(&below.hello, options);
+    // Who has no key is first told that another machine has its name.
+    if below.hello.key.is_some() {
+        key.clone()?;
+    }
     let mut committed = None;
     let uid = loop {
         let hello = below.hello.clone();
@@ -98,10 +106,28 @@ async fn by_quorum(
                 let there = read(quorum, Consistency::Linearizable, there).await;
                 committed = Some(there.map_err(not_ready)?);
             }
-            Step::Register => break register(&below.hello, quorum, options).await?,
+            Step::Register => {
+                key.clone()?;
+                break register(&below.hello, quorum, options).await?;
+            }
         }
     };
-    let_in(below, uid, here, options).await
+    let admitted = let_in(below, uid, here, options).await?;
+    key.map(|()| admitted)
+}
+
+/// Whether a member lets a node in with the key that it has proved, or without one.
+pub(super) fn check_key(hello: &Hello, options: &DownlinkOptions) -> Result<(), Refused> {
+    let registry = options.tls.registry();
+    match options.admission {
+        AdmissionPolicy::Above(_) => Ok(()),
+        AdmissionPolicy::Quorum(_) if registry.anchors.version < options.tls.anchors().version => {
+            Err(not_ready("this member has not caught up yet"))
+        }
+        AdmissionPolicy::Quorum(_) => {
+            registry.admit(&hello.node, hello.role.class(), hello.key).map_err(denied)
+        }
+    }
 }
 
 /// Lets a child in as an object, unless somebody else has its name or it has a newer session.
@@ -130,8 +156,17 @@ async fn register(
     quorum: &dyn Quorum,
     options: &DownlinkOptions,
 ) -> Result<Uid, Refused> {
+    let registry = options.tls.registry();
+    if registry.mode() == Mode::Required
+        && registry.nodes.get(&hello.node).is_some_and(|it| it.is_deleted)
+    {
+        return Err(not_ready(format!("{} was deleted; see kraken node reset", hello.node)));
+    }
     let author = format!("sync@{}", options.node);
-    let asked = Registration { node: &hello.node, labels: &hello.labels, author };
+    // Roles select by labels, so a node that came with a token has those of the token.
+    let given = registry.key_of(&hello.node).and_then(|(_, of)| of.labels.clone());
+    let labels = given.as_ref().unwrap_or(&hello.labels);
+    let asked = Registration { node: &hello.node, labels, author, member: &options.node };
     asked.propose(quorum, options.clock).await.map_err(not_ready)?;
     let changed = options.state.watch_objects().await;
     let appears = async {
@@ -149,4 +184,9 @@ async fn register(
 async fn find(node: Name, options: &DownlinkOptions) -> Result<Option<Uid>, Refused> {
     let find = move |fleet: &Fleet| fleet.node(&node).map(|object| object.uid);
     options.state.read(find).await.map_err(not_ready)
+}
+
+/// With a reason that older releases read, and that has a relay end the session.
+fn denied(denial: Denial) -> Refused {
+    Refused { reason: RefusedReason::Cluster, text: denial.to_string() }
 }

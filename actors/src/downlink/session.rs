@@ -2,6 +2,8 @@
 //! what came. A task of its own; everything it waits for is its own child's.
 
 mod below;
+mod calls;
+mod identity;
 mod namesake;
 mod offered;
 mod ordered;
@@ -9,6 +11,7 @@ mod ordered;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -34,10 +37,10 @@ use kraken_engine::{
     },
     plan::{catalog::Catalog, singleton::QuorumContacts},
 };
+use kraken_tls::Stream;
 use tokio::{
-    net::TcpStream,
     sync::{Notify, watch},
-    time::interval,
+    time::{Interval, interval},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -63,6 +66,7 @@ type Over = String;
 struct Driver {
     session: Session,
     peer: SocketAddr,
+    keys: identity::Keys,
     register: Addr<Downlink>,
     gate: Gate,
     options: DownlinkOptions,
@@ -88,15 +92,19 @@ struct Driver {
     heard: watch::Sender<()>,
     /// Told when somebody wants a sign of life of it.
     asked: Arc<Notify>,
+    /// Each call that is not answered yet holds a copy.
+    calls: Rc<()>,
 }
 
-/// Serves one connection until it ends.
-pub(super) async fn run(
-    stream: TcpStream,
-    peer: SocketAddr,
+/// Serves one connection until it ends. Each leaf costs the size of this future, so the steps in it
+/// are boxed.
+pub(super) fn run(
+    stream: Stream,
     (register, gate): (Addr<Downlink>, Gate),
     options: DownlinkOptions,
-) {
+) -> impl Future<Output = ()> {
+    let (peer, keys) =
+        (stream.peer().address, identity::Keys::new(stream.peer().clone(), &options.tls));
     let (mut reader, writer) = wire::split(stream);
     let session = Session::new(options.clock.steady());
     let close = options.stop.child_token();
@@ -104,6 +112,7 @@ pub(super) async fn run(
     let mut driver = Driver {
         session,
         peer,
+        keys,
         register,
         gate,
         options,
@@ -119,11 +128,14 @@ pub(super) async fn run(
         arrivals: None,
         heard: watch::Sender::default(),
         asked: Arc::default(),
+        calls: Rc::default(),
     };
-    let over = driver.serve(&mut reader, &writer).await;
-    // What is still done concerns the child no more, and takes a while.
-    drop((reader, writer));
-    driver.ended(over).await;
+    async move {
+        let over = driver.serve(&mut reader, &writer).await;
+        // What is still done concerns the child no more, and takes a while.
+        drop((reader, writer));
+        Box::pin(driver.ended(over)).await;
+    }
 }
 
 impl Driver {
@@ -137,41 +149,71 @@ impl Driver {
             let effects = tokio::select! {
                 () = self.close.cancelled() => return "a newer session has begun".to_owned(),
                 frame = reader.next() => match frame {
-                    Ok(Some((frame, _))) => self.receive(frame).await,
+                    Ok(Some((Frame::Call(number, call), _))) => self.call(number, *call, writer),
+                    Ok(Some((frame, _))) => {
+                        self.put_off(&mut tick, &frame, writer);
+                        Box::pin(self.receive(frame)).await
+                    }
                     Ok(None) => return "the child closed the connection".to_owned(),
                     Err(error) => return error.to_string(),
                 },
-                () = self.dirty.marked(), if self.session.is_settled() => self.offer().await,
-                Some(down) = next(&mut self.connection) => self.hand_down(down).await,
-                Some(decided) = below::next(&mut self.arrivals) => self.decided(decided).await,
+                () = self.dirty.marked(), if self.session.is_settled() => Box::pin(self.offer()).await,
+                Some(down) = next(&mut self.connection) => Box::pin(self.hand_down(down)).await,
+                Some(decided) = below::next(&mut self.arrivals) => Box::pin(self.decided(decided)).await,
                 session = below::moved(&mut standing) => {
-                    self.stands(session).await;
+                    Box::pin(self.stands(session)).await;
                     Vec::new()
                 }
                 () = self.asked.notified() => {
+                    tick.reset_immediately();
                     self.session.ask_for_a_sign(self.options.clock.steady())
                 }
-                _ = tick.tick() => self.tick().await,
+                () = self.keys.changed() => self.follow_keys(),
+                _ = tick.tick() => {
+                    self.keep_alive(tick.period(), writer);
+                    Box::pin(self.tick()).await
+                }
             };
-            if let Err(over) = self.carry_out(effects, writer).await {
+            if let Err(over) = Box::pin(self.carry_out(effects, writer)).await {
                 return over;
             }
             self.make_place();
         }
     }
 
+    fn keep_alive(&self, next_tick: Duration, writer: &FrameWriter) {
+        if self.session.keeps_alive() {
+            writer.keep_alive(next_tick, || Frame::PARENT_KEEPALIVE);
+        } else {
+            writer.stop_keepalives();
+        }
+    }
+
+    /// An idle leaf needs no timer while its heartbeats are on time.
+    fn put_off(&self, tick: &mut Interval, frame: &Frame, writer: &FrameWriter) {
+        if !self.waits() && !self.offers.lacks() && self.session.answers_alone(frame).is_some() {
+            let overdue = Duration::from_millis(self.session.pace().heartbeat_ms() * 4 / 3);
+            tick.reset_after(overdue);
+            self.keep_alive(overdue, writer);
+        }
+    }
+
+    fn waits(&self) -> bool {
+        !self.offers.is_offered()
+            || self.place.is_some()
+            || self.offers.subscriptions.lacks()
+            || self.session.is_busy()
+    }
+
     /// How often it looks at the time: seldom where nothing waits, and the more so where the child
     /// is heard of seldom.
     fn looks_every(&self) -> Duration {
-        let waits = !self.offers.is_offered()
-            || self.place.is_some()
-            || self.offers.subscriptions.lacks()
-            || self.session.is_busy();
-        let pace = if waits { Pace::NORMAL } else { self.session.pace() };
-        Duration::from_millis(pace.heartbeat_ms() / if waits { 4 } else { 2 })
+        let (pace, times) = if self.waits() { (Pace::NORMAL, 4) } else { (self.session.pace(), 2) };
+        Duration::from_millis(pace.heartbeat_ms() / times)
     }
 
-    async fn receive(&mut self, frame: Frame) -> Vec<Effect> {
+    async fn receive(&mut self, mut frame: Frame) -> Vec<Effect> {
+        self.keys.stamp(&mut frame);
         self.heard.send_replace(());
         let mut effects = Vec::new();
         // Most frames are heartbeats of leaves that do nothing: for them nobody else is asked.
@@ -235,7 +277,7 @@ impl Driver {
                     writer.send(&frame).map_err(|error| error.to_string())?;
                 }
                 Effect::Close(why) => return Err(why),
-                Effect::Greeted(hello) => self.greeted(hello, writer).await?,
+                Effect::Greeted(hello) => Box::pin(self.greeted(hello, writer)).await?,
                 // They were taken out above.
                 Effect::Merge(..) => {}
                 Effect::Record(events) => self.options.state.keep(events).await,
@@ -255,13 +297,18 @@ impl Driver {
 
     async fn greeted(&mut self, hello: Hello, writer: &FrameWriter) -> Result<(), Over> {
         let below = Below { hello: hello.clone(), hops: 0 };
-        let admitted = match self.meet_namesake(&hello).await.and_then(|()| self.pass(hello.role)) {
+        let met = match self.keys.check(&hello) {
+            Ok(()) => self.meet_namesake(&hello).await,
+            refused => refused,
+        };
+        let admitted = match met.and_then(|()| self.pass(hello.role)) {
             Ok(()) => self.admit(&below).await,
             Err(refused) => Err(refused),
         };
         let answer = match admitted {
             Ok(admitted) if self.register(&hello, admitted.uid).await => {
                 self.attach(&hello, admitted.uid).await;
+                self.keys.admitted(&hello, true);
                 self.remember(below);
                 let now = self.options.clock.steady();
                 let mut effects = self.session.accept(admitted.welcome, now);
@@ -271,6 +318,12 @@ impl Driver {
             Ok(_) => {
                 let text = "no room for another child, or a newer session is here".to_owned();
                 self.session.refuse(RefusedReason::NotReady, text)
+            }
+            // Only who has the node's own key gets this far with one.
+            Err(Refused { reason: reason @ RefusedReason::Taken, text })
+                if self.is_copied(&hello).await =>
+            {
+                self.session.refuse(reason, format!("identity_copied: {text}"))
             }
             Err(refused) => self.session.refuse(refused.reason, refused.text),
         };
@@ -290,6 +343,7 @@ impl Driver {
                 | Effect::Leaves(_) => {}
             }
         }
+        self.keep_alive(self.looks_every(), writer);
         Ok(())
     }
 
@@ -420,7 +474,7 @@ async fn record(kind: EventKind, uid: Option<Uid>, text: String, options: &Downl
 /// What is to go down next; for ever nothing, before the child is attached.
 async fn next(connection: &mut Option<ChildConnection>) -> Option<Down> {
     match connection {
-        Some(connection) => connection.taken.recv().await,
+        Some(connection) => connection.taken.recv().await.map(|down| *down),
         None => std::future::pending().await,
     }
 }

@@ -55,7 +55,7 @@ impl ModuleHost {
         }
         let slot = self.slots.get(&mutation.module).filter(|slot| slot.can(&mutation.name))?;
         Some(match slot.supervision.state() {
-            _ if self.stopping => Readiness::Starting,
+            _ if self.stopping || slot.is_draining => Readiness::Starting,
             ModuleState::Run if slot.running.is_some() => Readiness::Ready,
             ModuleState::Run | ModuleState::Init => Readiness::Starting,
             ModuleState::Stop | ModuleState::Error => Readiness::Absent,

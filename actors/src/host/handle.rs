@@ -2,6 +2,7 @@
 //! when the host actor is restarted.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -18,6 +19,7 @@ use super::{
     messages::{Admission, Cancel, Fence, Observe, SetConfig, Start, Starts, Stop},
     objects::Objects,
     options::{HostError, HostOptions},
+    programs::Added,
     snapshot::HostSnapshot,
 };
 use crate::module::{ConfigureError, Home, ObjectView};
@@ -38,6 +40,10 @@ pub struct HostHandle {
 pub(crate) struct Shared {
     pub(crate) objects: Mutex<Objects>,
     pub(crate) changed: Notify,
+    /// Told when the panel of a module changes.
+    pub(super) panels: Arc<Notify>,
+    /// The modules that came while the host ran.
+    pub(super) added: Mutex<BTreeMap<Name, Added>>,
     address: Mutex<Option<Addr<ModuleHost>>>,
 }
 

@@ -80,8 +80,9 @@ impl ModuleHost {
         context: &mut Context<Self>,
     ) {
         let is_it = |slot: &Slot| slot.supervision.generation() == generation;
-        if self.slots.get(name).is_some_and(is_it) {
-            self.end_module(name, None, Then::BackOff(why.to_owned()), context);
+        if let Some(slot) = self.slots.get(name).filter(|slot| is_it(slot)) {
+            let why = slot.panel().swap_failure(None).unwrap_or_else(|| why.to_owned());
+            self.end_module(name, None, Then::BackOff(why), context);
         }
     }
 
@@ -197,11 +198,22 @@ impl ModuleHost {
         let restart = match answer {
             Ok(()) => false,
             Err(ConfigureError::NeedsRestart) => true,
-            Err(refusal) => return Err(refusal),
+            Err(refusal) => {
+                if let Some(slot) = self.slots.get_mut(&set.module) {
+                    slot.supervision
+                        .set_refusal(Some(format!("it keeps its configuration: {refusal}")));
+                }
+                self.step(context);
+                return Err(refusal);
+            }
         };
         let now = self.now();
         if let Some(slot) = self.slots.get_mut(&set.module) {
+            if let Some(added) = self.shared.added().get_mut(&set.module) {
+                added.config = set.config.clone();
+            }
             slot.config = set.config;
+            slot.supervision.set_refusal(None);
             if slot.running.is_none() && slot.supervision.state() != ModuleState::Stop {
                 slot.supervision.hurry(now);
             }

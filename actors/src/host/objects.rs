@@ -13,6 +13,7 @@ use kraken_engine::model::{
     link::LINK_PATH,
     manifest::{Manifest, SeenBy},
     value::Value,
+    workload::is_workload,
 };
 
 use crate::module::{Looker, ObjectView};
@@ -139,7 +140,10 @@ pub(crate) fn looks_of<'a>(
     all: impl IntoIterator<Item = &'a Manifest>,
 ) -> Looks {
     let mut looks = Looks::new();
-    for extension in all.into_iter().flat_map(|manifest| &manifest.extensions) {
+    let is_meant = |other: &&Manifest| {
+        other.module == manifest.module || !is_workload(other) && !is_workload(manifest)
+    };
+    for extension in all.into_iter().filter(is_meant).flat_map(|manifest| &manifest.extensions) {
         let Ok(kind) = Name::new(&extension.kind) else { continue };
         let discovered =
             extension.paths.iter().filter(|path| manifest.discovers.contains(&path.path));

@@ -14,8 +14,9 @@ use tokio::sync::mpsc;
 use super::messages::AttemptEnded;
 use crate::{
     clock::Clock,
-    module::{ConfigureError, Factory, Home, Report, reporter::Stamps},
+    module::{ConfigureError, Factory, Home, Report, reporter::Stamps, secrets::Secrets},
     spans::Spans,
+    upstream::Upstream,
 };
 
 /// What a module host is made of.
@@ -45,6 +46,10 @@ pub struct HostOptions {
     pub seed: u64,
     /// The way of the node's spans.
     pub spans: Spans,
+    /// Where modules get secrets.
+    pub secrets: Secrets,
+    /// Where their calls go.
+    pub upstream: Upstream,
 }
 
 /// Why a module host cannot be.

@@ -92,6 +92,15 @@ impl Polls {
         }
     }
 
+    /// Whether the module runs, and has ended a look.
+    pub(crate) fn has_looked(&self) -> bool {
+        match self.phase {
+            Phase::Off => false,
+            Phase::Idle { .. } => self.count > 0,
+            Phase::Looking { .. } => self.count > 1,
+        }
+    }
+
     /// How many looks have begun.
     pub(crate) fn count(&self) -> u64 {
         self.count

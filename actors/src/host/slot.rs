@@ -18,7 +18,9 @@ use super::{
     snapshot::ModuleSnapshot,
     supervision::Supervision,
 };
-use crate::module::{Authority, ConfigureError, Factory, Home, Kit, Reporter, Running};
+use crate::module::{
+    Authority, ConfigureError, Factory, Home, Kit, Reporter, Running, panel::Panel,
+};
 
 /// A module with all that outlives its actor.
 pub(crate) struct Slot {
@@ -32,22 +34,34 @@ pub(crate) struct Slot {
     /// Whether the module runs, and how requests to it learn that it ends.
     pub(crate) running: Option<Running>,
     pub(crate) ends: Ends,
+    /// It is about to be replaced: it takes no attempts, and is not started again.
+    pub(crate) is_draining: bool,
     authority: Arc<Authority>,
     kit: Kit,
 }
 
 impl Slot {
     /// The slot of a module that is to be started.
-    pub(crate) fn new(name: &Name, factory: &Factory, options: &HostOptions) -> Self {
+    pub(crate) fn new(
+        name: &Name,
+        factory: &Factory,
+        options: &HostOptions,
+        panel: Arc<Panel>,
+    ) -> Self {
         let manifest = factory.manifest();
         let declared = options.factories.iter().map(Factory::manifest).chain(&options.base);
         let seed = seed_of(options.seed, name.as_str());
         let authority = Arc::new(Authority::of(manifest));
-        let reporter = Reporter::new(name.clone(), options.stamps.clone(), options.reports.clone());
+        let mut reporter =
+            Reporter::new(name.clone(), options.stamps.clone(), options.reports.clone());
+        reporter.panel = panel;
         let kit = Kit {
             node: options.node.clone(),
             data: options.data.join(name.as_str()),
-            reporter: reporter.within(authority.clone()),
+            reporter: reporter.within(authority.clone()).connected(
+                options.secrets.clone(),
+                options.upstream.within(factory.reach().clone()),
+            ),
         };
         Self {
             config: options.configs.get(name.as_str()).cloned().unwrap_or_default(),
@@ -57,6 +71,7 @@ impl Slot {
             hinted: BTreeSet::new(),
             running: None,
             ends: Ends::default(),
+            is_draining: false,
             factory: factory.clone(),
             authority,
             kit,
@@ -104,6 +119,16 @@ impl Slot {
     /// Where the module reports.
     pub(crate) fn reporter(&self) -> Reporter {
         self.kit.reporter.clone()
+    }
+
+    /// What it shows of itself.
+    pub(crate) fn panel(&self) -> &Arc<Panel> {
+        &self.kit.reporter.panel
+    }
+
+    /// When it is to be started.
+    pub(crate) fn starts_at(&self) -> Option<Millis> {
+        self.supervision.wake().filter(|_| !self.is_draining)
     }
 
     /// The module as it is.

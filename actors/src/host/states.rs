@@ -6,6 +6,7 @@ use std::{
     path::Path as FilePath,
 };
 
+pub use kraken_engine::model::program::HOST_MODULE;
 use kraken_engine::model::{
     id::{Name, Uid},
     manifest::{Extension, Manifest, PathSpec, Type},
@@ -19,14 +20,11 @@ use super::{
 };
 use crate::module::authority::Values;
 
-/// The module name under which the host itself reports.
-pub const HOST_MODULE: &str = "modules";
-
 /// What the host itself declares: the states of modules.
 pub fn manifest() -> Manifest {
     let states = ["INIT", "RUN", "STOP", "ERROR"];
     let [stop, start] = mutations();
-    Manifest::new(HOST_MODULE)
+    let own = Manifest::new(HOST_MODULE)
         .doc("Shows the modules of each node, stops and starts them")
         .extension(
             Extension::new(HOST_MODULE)
@@ -47,7 +45,8 @@ pub fn manifest() -> Manifest {
         .discovers("/modules/*/error")
         .discovers("/modules/*/restarts")
         .mutation(stop)
-        .mutation(start)
+        .mutation(start);
+    super::programs::declare(own)
 }
 
 /// Finds what is new in the states of modules since they were last told.
@@ -57,6 +56,8 @@ pub(crate) struct States {
     told: BTreeMap<Path, Option<Value>>,
     /// Modules that ran in an earlier life and are not here any more.
     gone: Vec<Name>,
+    /// What the panels of modules showed when they were last read.
+    pub(super) panels: Values,
 }
 
 impl States {
@@ -65,7 +66,12 @@ impl States {
         // Of a folder that cannot be read there is nothing to be said.
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| Name::new(entry.file_name().to_str()?).ok());
-        Self { gone: names.filter(|name| !modules.contains(name)).collect(), ..Self::default() }
+        Self {
+            gone: names
+                .filter(|name| !modules.contains(name) && name.as_str() != HOST_MODULE)
+                .collect(),
+            ..Self::default()
+        }
     }
 
     /// What is to be told of `node` now; everything, if it was not told of this node before.
@@ -80,10 +86,12 @@ impl States {
         let gone = self.gone.iter().flat_map(|module| values(module, [None, None, None]));
         let facts =
             modules.into_iter().flat_map(|(module, supervision)| facts(module, supervision));
-        let facts = facts.chain(gone.collect::<Values>());
-        let news: Values =
-            facts.filter(|(path, value)| self.told.get(path) != Some(value)).collect();
-        self.told.extend(news.iter().cloned());
+        let mut now: BTreeMap<Path, Option<Value>> =
+            self.told.keys().map(|path| (path.clone(), None)).collect();
+        now.extend(gone.chain(facts).chain(self.panels.iter().cloned()));
+        let news = now.iter().filter(|(path, value)| self.told.get(*path) != Some(value));
+        let news = news.map(|(path, value)| (path.clone(), value.clone())).collect();
+        self.told = now;
         news
     }
 }
@@ -135,7 +143,7 @@ mod tests {
         let node = Uid::from_bytes([1; 16]);
         let news = states.news(node, []);
         let paths: Vec<&str> = news.iter().map(|(path, _)| path.as_str()).collect();
-        assert_eq!(paths, ["/modules/sim/state", "/modules/sim/error", "/modules/sim/restarts"]);
+        assert_eq!(paths, ["/modules/sim/error", "/modules/sim/restarts", "/modules/sim/state"]);
         assert!(news.iter().all(|(_, value)| value.is_none()), "{news:?}");
         assert_eq!(states.news(node, []), []);
         let mut none = States::of(&folder.path().join("none"), &BTreeSet::new());

@@ -57,6 +57,7 @@ pub(crate) struct Supervision {
     generation: u64,
     failures: u32,
     error: Option<String>,
+    last_failure: Option<String>,
     wanted: bool,
     seed: u64,
 }
@@ -112,7 +113,15 @@ impl Supervision {
     /// A module that is to be started at once.
     pub(crate) fn new(seed: u64) -> Self {
         let phase = Phase::Waiting { until: Millis::ZERO };
-        Self { phase, generation: 0, failures: 0, error: None, wanted: true, seed }
+        Self {
+            phase,
+            generation: 0,
+            failures: 0,
+            error: None,
+            last_failure: None,
+            wanted: true,
+            seed,
+        }
     }
 
     /// Whether the module is to be started now.
@@ -254,6 +263,27 @@ impl Supervision {
         self.error.as_deref()
     }
 
+    /// Why it last failed, also if it runs again.
+    pub(crate) fn last_failure(&self) -> Option<&str> {
+        self.last_failure.as_deref()
+    }
+
+    pub(crate) fn forget_failure(&mut self) {
+        self.last_failure = None;
+    }
+
+    /// Shows why a module that runs has refused a configuration, or that it has taken one.
+    pub(crate) fn set_refusal(&mut self, why: Option<String>) {
+        if self.state() == ModuleState::Run {
+            self.error = why;
+        }
+    }
+
+    /// Whether nothing of the module runs, starts or ends.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.wake().is_some() || self.phase == Phase::Stopped
+    }
+
     /// The number of the present run, or of the one before while there is none.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
@@ -269,6 +299,7 @@ impl Supervision {
             self.failures = 0;
         }
         self.failures = self.failures.saturating_add(1);
+        self.last_failure = Some(error.clone());
         self.error = Some(error);
         let given_up = self.failures > FAILURES_MAX;
         let wait = if given_up { RETRY_SLOW } else { backoff(self.failures) };

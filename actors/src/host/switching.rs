@@ -58,7 +58,11 @@ impl ModuleHost {
             run: CancellationToken::new(),
         };
         self.attempts.begin(start.attempt.clone(), in_hand);
-        let module = start.bindings.first().and_then(|name| Name::new(&**name).ok());
+        let module = start
+            .bindings
+            .first()
+            .filter(|name| ***name != *HOST_MODULE)
+            .and_then(|name| Name::new(&**name).ok());
         let Some((module, slot)) =
             module.and_then(|name| self.slots.get_mut(&name).map(|slot| (name, slot)))
         else {

@@ -49,6 +49,8 @@ fn options(home: Home) -> (HostOptions, mpsc::Receiver<Report>, mpsc::Receiver<A
     let (reports_tx, reports) = mpsc::channel(REPORTS_MAX);
     let (ends_tx, ends) = mpsc::channel(16);
     let options = HostOptions {
+        upstream: <_>::default(),
+        secrets: <_>::default(),
         stamps: Stamps::new(node.clone(), clock),
         node,
         data: std::path::PathBuf::new(),

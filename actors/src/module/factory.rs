@@ -9,8 +9,8 @@ use std::{
 };
 
 use actix::{
-    ActorContext, ActorFutureExt, Addr, Arbiter, AsyncContext, Handler, Recipient, System,
-    WrapFuture,
+    Actor, ActorContext, ActorFutureExt, Addr, Arbiter, AsyncContext, Context, Handler, Recipient,
+    ResponseFuture, System, WrapFuture,
 };
 use futures_util::future::LocalBoxFuture;
 use kraken_engine::model::manifest::Manifest;
@@ -19,8 +19,10 @@ use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Configure, ConfigureError, Kit, MODULE_MAILBOX_MAX, Module, Mutate, Poll, Stopping, read_config,
+    Configure, ConfigureError, Kit, MODULE_MAILBOX_MAX, Module, Mutate, Poll, Stopping,
+    reach::Reach, read_config, secrets::Secrets,
 };
+use crate::upstream::Upstream;
 
 /// How long a module may take to be built.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,10 +44,14 @@ pub enum Home {
 #[derive(Clone)]
 pub struct Factory {
     manifest: Arc<Manifest>,
+    reach: Arc<Reach>,
     check: fn(&Json) -> Result<(), ConfigureError>,
     start: Arc<StartModule>,
 }
 
+/// The last work of an actor: see [`Module::shutdown`].
+pub type Shutdown<A> = fn(&mut A, Stopping) -> ResponseFuture<()>;
+type Begun = LocalBoxFuture<'static, Result<Mailboxes, ConfigureError>>;
 type Starting = LocalBoxFuture<'static, Result<Running, ConfigureError>>;
 type StartModule = dyn Fn(Json, Kit, Home) -> Starting + Send + Sync;
 
@@ -108,23 +114,45 @@ impl Factory {
     }
 
     fn with<M: Module>(configure: fn(Addr<M>) -> Option<Recipient<Configure>>) -> Self {
-        let start = move |config: Json, kit: Kit, home: Home| {
-            let begin = move |lifeline: Lifeline| {
-                let address = begin::<M>(config, kit, lifeline)?;
-                Ok(Mailboxes {
-                    mutate: address.clone().recipient(),
-                    poll: address.clone().recipient(),
-                    configure: configure(address),
-                })
-            };
-            let start: LocalBoxFuture<'static, _> = match home {
-                Home::Own => Box::pin(start_on_own_thread(begin)),
-                Home::Current => Box::pin(async move { start_here(begin) }),
-            };
-            start
-        };
         let check = |config: &Json| read_config::<M>(config.clone()).map(|_| ());
-        Self { manifest: Arc::new(M::manifest()), check, start: Arc::new(start) }
+        let start = starter(
+            |config, kit| std::future::ready(build::<M>(config, kit)),
+            configure,
+            M::shutdown,
+        );
+        Self { manifest: Arc::new(M::manifest()), reach: Arc::new(M::reach()), check, start }
+    }
+
+    /// A module of which the manifest is known only at run time, and whose start takes a while.
+    pub fn dynamic<A, F>(
+        (manifest, reach): (Manifest, Reach),
+        build: impl Fn(Json, Kit) -> F + Send + Sync + 'static,
+        shutdown: Shutdown<A>,
+    ) -> Self
+    where
+        A: Actor<Context = Context<A>> + Handler<Mutate> + Handler<Poll> + Handler<Configure>,
+        F: Future<Output = Result<A, ConfigureError>> + 'static,
+    {
+        let start = starter(build, |address| Some(address.recipient()), shutdown);
+        Self { manifest: Arc::new(manifest), reach: Arc::new(reach), check: |_| Ok(()), start }
+    }
+
+    /// The same module with other secrets and another quorum, for tests.
+    pub fn connected(self, secrets: Secrets, upstream: Upstream) -> Self {
+        let inner = self.start;
+        let start = move |config, kit: Kit, home| {
+            inner(
+                config,
+                Kit { reporter: kit.reporter.connected(secrets.clone(), upstream.clone()), ..kit },
+                home,
+            )
+        };
+        Self { start: Arc::new(start), ..self }
+    }
+
+    /// What the module may do besides looking and changing.
+    pub fn reach(&self) -> &Reach {
+        &self.reach
     }
 
     /// The same module, which declares this in the place of its own manifest.
@@ -209,7 +237,7 @@ impl Drop for Running {
 }
 
 async fn start_on_own_thread(
-    begin: impl FnOnce(Lifeline) -> Result<Mailboxes, ConfigureError> + Send + 'static,
+    begin: impl FnOnce(Lifeline) -> Begun + Send + 'static,
 ) -> Result<Running, ConfigureError> {
     if System::try_current().is_none() {
         return Err(ConfigureError::Start("no actix system runs here".to_owned()));
@@ -227,9 +255,11 @@ async fn start_on_own_thread(
     let lifeline = Lifeline { stop, guards: vec![lost.clone().drop_guard()] };
     let (tx, rx) = oneshot::channel();
     thread.0.spawn_fn(move || {
-        if tx.send(begin(lifeline)).is_err() {
-            tracing::warn!("a module was built after it had been given up");
-        }
+        actix_rt::spawn(async move {
+            if tx.send(begin(lifeline).await).is_err() {
+                tracing::warn!("a module was built after it had been given up");
+            }
+        });
     });
     let mailboxes = match timeout(START_TIMEOUT, rx).await {
         Ok(Ok(built)) => built?,
@@ -239,41 +269,66 @@ async fn start_on_own_thread(
     Ok(Running::new(mailboxes, ask_to_stop, (lost, over), Some(thread)))
 }
 
-fn start_here(
-    begin: impl FnOnce(Lifeline) -> Result<Mailboxes, ConfigureError>,
-) -> Result<Running, ConfigureError> {
+async fn start_here(begin: impl FnOnce(Lifeline) -> Begun) -> Result<Running, ConfigureError> {
     let (lost, over) = (CancellationToken::new(), CancellationToken::new());
     let (ask_to_stop, stop) = oneshot::channel();
     let guards = vec![lost.clone().drop_guard(), over.clone().drop_guard()];
-    let mailboxes = begin(Lifeline { stop, guards })?;
+    let mailboxes = begin(Lifeline { stop, guards }).await?;
     Ok(Running::new(mailboxes, ask_to_stop, (lost, over), None))
 }
 
-/// Builds the module and starts its actor, on the thread where it will live.
-fn begin<M: Module>(config: Json, kit: Kit, lifeline: Lifeline) -> Result<Addr<M>, ConfigureError> {
+fn build<M: Module>(config: Json, kit: Kit) -> Result<M, ConfigureError> {
     let config = read_config::<M>(config)?;
     let built = catch_unwind(AssertUnwindSafe(|| M::build(config, kit)));
-    let module = built.unwrap_or_else(|panic| {
+    built.unwrap_or_else(|panic| {
         Err(ConfigureError::Start(format!("it panicked: {}", panic_text(panic.as_ref()))))
-    })?;
-    Ok(M::create(move |context| {
-        context.set_mailbox_capacity(MODULE_MAILBOX_MAX);
-        context.spawn(hold(lifeline, &module));
-        module
-    }))
+    })
+}
+
+/// What builds a module and starts its actor, on the thread where it will live.
+fn starter<A, F>(
+    build: impl Fn(Json, Kit) -> F + Send + Sync + 'static,
+    configure: fn(Addr<A>) -> Option<Recipient<Configure>>,
+    shutdown: Shutdown<A>,
+) -> Arc<StartModule>
+where
+    A: Actor<Context = Context<A>> + Handler<Mutate> + Handler<Poll>,
+    F: Future<Output = Result<A, ConfigureError>> + 'static,
+{
+    let build = Arc::new(build);
+    Arc::new(move |config, kit, home| -> Starting {
+        let build = build.clone();
+        let begin = move |lifeline| -> Begun {
+            Box::pin(async move {
+                let module = build(config, kit).await?;
+                let address = A::create(move |context| {
+                    context.set_mailbox_capacity(MODULE_MAILBOX_MAX);
+                    context.spawn(hold(lifeline, &module, shutdown));
+                    module
+                });
+                let (mutate, poll) = (address.clone().recipient(), address.clone().recipient());
+                Ok(Mailboxes { mutate, poll, configure: configure(address) })
+            })
+        };
+        match home {
+            Home::Own => Box::pin(start_on_own_thread(begin)),
+            Home::Current => Box::pin(start_here(begin)),
+        }
+    })
 }
 
 /// Lives in the actor's context as long as the actor does, so that its guards fall with it. Ends
 /// the actor when its [`Running`] asks for it or is dropped.
-fn hold<M: Module>(
+fn hold<M: Actor<Context = Context<M>>>(
     lifeline: Lifeline,
     module: &M,
+    shutdown: Shutdown<M>,
 ) -> impl actix::ActorFuture<M, Output = ()> + use<M> {
     let Lifeline { stop, guards } = lifeline;
     async move { stop.await.ok() }
         .into_actor(module)
-        .then(|why, module: &mut M, _| {
-            let last_work = why.map(|why| module.shutdown(why));
+        .then(move |why, module: &mut M, _| {
+            let last_work = why.map(|why| shutdown(module, why));
             async move {
                 if let Some(last_work) = last_work {
                     last_work.await;

@@ -22,11 +22,7 @@ use kraken_engine::model::{
     value::Value,
 };
 use serde_json::Value as Json;
-use tokio::{
-    sync::mpsc,
-    task::{JoinHandle, LocalSet},
-    time::timeout,
-};
+use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -56,11 +52,12 @@ pub enum Time {
 }
 
 /// Runs a test on one thread, as a module has it.
+#[cfg(any(test, feature = "testing"))]
 #[expect(clippy::expect_used, reason = "a test without a runtime should fail")]
 pub fn run<T>(time: Time, test: impl Future<Output = T>) -> T {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().start_paused(time == Time::Paused);
-    LocalSet::new().block_on(&builder.build().expect("a runtime"), test)
+    tokio::task::LocalSet::new().block_on(&builder.build().expect("a runtime"), test)
 }
 
 /// A module and the fake node round it.

@@ -1,22 +1,33 @@
 //! Where a module reports what it sees. Reports go into a bounded queue; at the bound the reporting
 //! module waits, so that a chatty one slows itself and nobody else.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use kraken_engine::model::{
     dsc::{HybridClock, Stamp},
     id::{AttemptId, Name, Uid},
     path::Path,
-    time::Millis,
+    time::{Millis, whole_ms},
     value::Value,
 };
 use tokio::sync::mpsc;
 
-use super::authority::{Authority, Values};
-use crate::clock::Clock;
+use super::{
+    authority::{Authority, Values},
+    panel::Panel,
+    reach::{Members, ReachError},
+    secrets::Secrets,
+};
+use crate::{clock::Clock, upstream::Upstream};
 
 /// Reports that wait to be taken by the node; at the bound the module waits.
 pub const REPORTS_MAX: usize = 1_024;
+
+/// The target of the lines that modules log.
+pub const LOG_TARGET: &str = "module";
 
 /// One report of one module.
 #[derive(Debug, Clone, PartialEq)]
@@ -59,6 +70,9 @@ pub struct Reporter {
     stamps: Stamps,
     queue: mpsc::Sender<Report>,
     authority: Option<Arc<Authority>>,
+    secrets: Secrets,
+    upstream: Upstream,
+    pub(crate) panel: Arc<Panel>,
 }
 
 /// The node's hybrid clock, shared by all that look.
@@ -102,7 +116,62 @@ impl Stamps {
 impl Reporter {
     /// A reporter of `module` into `queue`.
     pub fn new(module: Name, stamps: Stamps, queue: mpsc::Sender<Report>) -> Self {
-        Self { module, stamps, queue, authority: None }
+        Self {
+            module,
+            stamps,
+            queue,
+            authority: None,
+            secrets: Secrets::default(),
+            upstream: Upstream::default(),
+            panel: Arc::default(),
+        }
+    }
+
+    /// The same, with where it gets secrets and where its calls go.
+    pub fn connected(self, secrets: Secrets, upstream: Upstream) -> Self {
+        Self { secrets, upstream, ..self }
+    }
+
+    /// Watches, writes and decides, within the reach that the module declares.
+    pub fn reach(&self) -> Members {
+        Members { module: self.module.clone(), upstream: self.upstream.clone() }
+    }
+
+    /// Sets a metric, which members show at `/metrics`.
+    pub fn metric(&self, name: &str, value: f64) -> Result<(), ReachError> {
+        self.panel.metric(name, value).map_err(ReachError::Refused)
+    }
+
+    /// Writes a line to the agent's log. The last ones are shown by `kraken module logs`.
+    pub fn log(&self, line: &str) {
+        tracing::info!(target: LOG_TARGET, module = %self.module, "{line}");
+        let ms = self.stamps.clock.wall().get();
+        let (hours, minutes, seconds) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60);
+        self.panel.log(&format!("{hours:02}:{minutes:02}:{seconds:02}.{:03} {line}", ms % 1_000));
+    }
+
+    /// Says why the module is about to stop by itself; shown at `/modules/NAME/error`.
+    pub fn fail(&self, why: &str) {
+        self.log(why);
+        self.panel.swap_failure(Some(why.to_owned()));
+    }
+
+    /// Says why the module cannot look at anything, or that it can again; shown at
+    /// `/modules/NAME/error`.
+    pub fn cannot_look(&self, why: Option<String>) {
+        self.panel.set_blindness(why);
+    }
+
+    /// A look that has begun so long ago.
+    pub fn look_since(&self, age: Duration) -> Look {
+        let mut look = self.look();
+        look.stamp.ms = look.stamp.ms.saturating_sub(whole_ms(age));
+        look
+    }
+
+    /// The secrets that the node's objects name.
+    pub fn secrets(&self) -> &Secrets {
+        &self.secrets
     }
 
     /// The same, for the paths of an authority only.

@@ -8,6 +8,7 @@ mod ordered;
 mod pump;
 mod relayed;
 mod singleton;
+mod stalled;
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -25,7 +26,11 @@ use kraken_engine::model::{
     status::{PhaseName, Status},
     value::Value,
 };
-use tokio::{io::AsyncReadExt, io::AsyncWriteExt, net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
 
 use super::*;
 use crate::{
@@ -117,7 +122,8 @@ struct Fixture {
 impl Fixture {
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let quorum = MemoryQuorum::new(name("m1"));
+        let quorum = Arc::new(MemoryQuorum::new(name("m1")));
+        quorum.found();
         let sync = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let role = Role::Member { quorum: quorum.clone(), sync };
         let member = node("m1", role, folder.path()).await;
@@ -149,7 +155,7 @@ impl Fixture {
     async fn propose(&self, command: Command) -> Revision {
         let author = "test".to_owned();
         let at = Clock::new().wall();
-        let proposal = Proposal { request: None, author, at, command };
+        let proposal = Proposal { request: None, by: None, author, at, command };
         match self.quorum.propose(proposal).await.unwrap() {
             Outcome::Applied { revision, .. } => revision,
             Outcome::Refused(refusal) => panic!("{refusal}"),
@@ -166,6 +172,8 @@ async fn node(of: &str, role: Role, folder: &std::path::Path) -> Node {
     let data = folder.join(of);
     std::fs::create_dir_all(&data).unwrap();
     let options = NodeOptions {
+        installer: None,
+        tls: <_>::default(),
         name: name(of),
         role,
         data,

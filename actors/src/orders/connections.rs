@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 use super::{DOWN_QUEUE_MAX, UP_QUEUE_MAX};
 
-/// What goes down to a child.
+/// What goes down to a child. It is queued in a box, as even an empty queue has room for 32.
 #[derive(Debug)]
 pub(crate) enum Down {
     Order(Box<Order>),
@@ -45,7 +45,7 @@ pub(crate) struct Connections(Arc<Mutex<Open>>);
 
 #[derive(Debug, Default)]
 struct Open {
-    children: Reach<mpsc::Sender<Down>>,
+    children: Reach<mpsc::Sender<Box<Down>>>,
     /// Counts the sessions that were opened.
     opened: u64,
     /// By the member at the other end; a leaf's only one by no name.
@@ -58,7 +58,7 @@ pub(crate) struct ChildConnection {
     /// Its number.
     pub(crate) id: Connection,
     /// What goes down to the child.
-    pub(crate) taken: mpsc::Receiver<Down>,
+    pub(crate) taken: mpsc::Receiver<Box<Down>>,
 }
 
 impl Connections {
@@ -83,7 +83,7 @@ impl Connections {
         connection.taken.close();
         let mut unsent = Vec::new();
         while let Ok(down) = connection.taken.try_recv() {
-            if let Down::Order(order) = down {
+            if let Down::Order(order) = *down {
                 unsent.push(*order);
             }
         }
@@ -118,9 +118,7 @@ impl Connections {
 
     /// The members that are attached.
     pub(crate) fn members(&self) -> BTreeSet<Name> {
-        let open = self.open();
-        let members = open.children.children().filter(|(_, child)| child.role == Role::Member);
-        members.map(|(node, _)| node.clone()).collect()
+        self.open().children.members().clone()
     }
 
     /// Sends something down; says by which connection, or why that cannot be.
@@ -130,7 +128,7 @@ impl Connections {
         let (connection, sender) =
             child.map(|child| (child.connection, child.with.clone())).ok_or(Blocked::Gone)?;
         drop(open);
-        sender.try_send(what).map(|()| connection).map_err(|error| match error {
+        sender.try_send(Box::new(what)).map(|()| connection).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Blocked::Full,
             mpsc::error::TrySendError::Closed(_) => Blocked::Gone,
         })

@@ -1,139 +1,212 @@
-//! A quorum of one in memory, for tests: commits at once, keeps nothing, may be told not to answer.
+//! A quorum of one in memory, for tests: commits at once, keeps nothing, may be told to fail.
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use kraken_engine::{
     model::{
-        command::{Command, Outcome, Proposal},
+        command::{Command, Outcome, PROPOSAL_BYTES_MAX, Proposal},
         id::{ClusterId, Epoch, MemberId, Name, Revision, Term},
-        time::Millis,
     },
     store::{
-        LEVEL, Store,
+        Store,
         history::{Changed, Record},
     },
 };
+use kraken_tls::Tls;
 use tokio::sync::{broadcast, mpsc, watch};
 
 use super::{Commit, Consistency, Leadership, Member, Quorum, QuorumError, QuorumStatus, Records};
+use crate::clock::Clock;
 
-/// Commits that a receiver may lag behind.
+/// What stands for a backup.
+pub const BACKUP: [&[u8]; 2] = [b"all of ", b"it"];
+/// Commits that a watcher of the port may be behind.
 const COMMITS_MAX: usize = 1_024;
-const TERM: Term = Term::new(1);
 
-/// The quorum in memory. It is founded from the start, and leads.
+/// A quorum of one member in memory.
+#[derive(Debug)]
 pub struct MemoryQuorum {
     store: Mutex<Store>,
-    member: Member,
+    index: AtomicU64,
+    tls: Mutex<Tls>,
     commits: broadcast::Sender<Arc<Commit>>,
     leadership: watch::Sender<Leadership>,
-    down: AtomicBool,
-    /// All writes.
-    history: Mutex<Vec<Record>>,
+    founded: Mutex<Option<Member>>,
+    /// What every call answers instead of doing anything.
+    fault: Mutex<Option<QuorumError>>,
+    /// How many reads had to ask the quorum.
+    asked: AtomicU64,
+    /// The writes after a revision.
+    history: Mutex<(Revision, Vec<Record>)>,
+    name: Name,
 }
 
 impl MemoryQuorum {
-    /// A quorum whose only member is `name`.
-    pub fn new(name: Name) -> Arc<Self> {
-        let id = MemberId::new(1);
-        let leadership = Leadership { leader: Some(id), is_me: true, term: TERM, is_ready: true };
-        let member = Member {
-            id,
-            name,
-            raft: String::new(),
-            http: String::new(),
-            sync: String::new(),
-            level: LEVEL,
-            voter: true,
-            matched: None,
-        };
-        let quorum = Self {
+    /// A quorum that is not founded yet.
+    pub fn new(name: Name) -> Self {
+        Self {
             store: Mutex::new(Store::new()),
-            member,
+            index: AtomicU64::new(0),
+            tls: Mutex::default(),
             commits: broadcast::channel(COMMITS_MAX).0,
-            leadership: watch::channel(leadership).0,
-            down: AtomicBool::new(false),
+            leadership: watch::channel(Leadership::default()).0,
+            founded: Mutex::new(None),
+            fault: Mutex::new(None),
+            asked: AtomicU64::new(0),
             history: Mutex::default(),
-        };
-        quorum.commit(&Proposal {
-            request: None,
-            author: "test".to_owned(),
-            at: Millis::ZERO,
-            command: Command::Found { cluster: ClusterId::new(7) },
-        });
-        Arc::new(quorum)
+            name,
+        }
     }
 
-    /// Whether it answers from now on.
-    pub fn set_down(&self, down: bool) {
-        self.down.store(down, Ordering::SeqCst);
+    /// Has every call fail from now on, or no longer.
+    pub fn set_fault(&self, fault: Option<QuorumError>) {
+        *lock(&self.fault) = fault;
     }
 
-    /// Says who leads from now on.
+    /// Has it tell an identity of the keys and roles that it applies.
+    pub fn tell(&self, tls: Tls) {
+        *lock(&self.tls) = tls;
+    }
+
+    /// How many reads so far took a round of the quorum, which costs as much as a write.
+    pub fn asked(&self) -> u64 {
+        self.asked.load(Ordering::Relaxed)
+    }
+
+    /// Forgets what was written up to a revision.
+    pub fn forget(&self, upto: Revision) {
+        let mut history = lock(&self.history);
+        history.0 = upto;
+        history.1.retain(|record| record.revision > upto);
+    }
+
+    /// Says who leads.
     pub fn set_leadership(&self, leadership: Leadership) {
         self.leadership.send_replace(leadership);
     }
 
-    fn records(&self) -> MutexGuard<'_, Vec<Record>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn store(&self) -> MutexGuard<'_, Store> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn commit(&self, proposal: &Proposal) -> Outcome {
-        let mut store = self.store();
-        let index = Revision::new(store.revision().get() + 1);
-        let applied = store.apply(index, TERM, proposal);
-        let note = match &proposal.command {
-            Command::Txn(txn) => txn.note.clone(),
-            _ => None,
+    /// Founds the cluster.
+    pub fn found(&self) -> MemberId {
+        let member = Member {
+            id: MemberId::new(1),
+            name: self.name.clone(),
+            raft: "127.0.0.1:1".to_owned(),
+            http: "127.0.0.1:2".to_owned(),
+            sync: "127.0.0.1:3".to_owned(),
+            level: self.look(Store::level),
+            voter: true,
+            matched: None,
         };
-        let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
-        if !changes.is_empty() {
-            self.records().push(Record {
+        let id = member.id;
+        *lock(&self.founded) = Some(member);
+        self.apply(&proposal(Command::Found { cluster: ClusterId::new(7) }));
+        let term = Term::new(1);
+        self.set_leadership(Leadership { leader: Some(id), is_me: true, term, is_ready: true });
+        id
+    }
+
+    /// Applies a proposal and tells the watchers.
+    pub fn apply(&self, proposal: &Proposal) -> Outcome {
+        let mut store = lock(&self.store);
+        let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
+        let before = store.revision();
+        let applied = store.apply(Revision::new(index), Term::new(1), proposal);
+        lock(&self.tls).follow(store.security());
+        if store.revision() > before {
+            let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
+            let note =
+                if let Command::Txn(txn) = &proposal.command { txn.note.clone() } else { None };
+            if !changes.is_empty() {
+                lock(&self.history).1.push(Record {
+                    revision: store.revision(),
+                    at: proposal.at,
+                    author: proposal.author.clone(),
+                    by: proposal.by.as_ref().map(|by| by.subject.clone()),
+                    note: note.clone(),
+                    changes,
+                });
+            }
+            // Without watchers nobody has to know.
+            drop(self.commits.send(Arc::new(Commit {
                 revision: store.revision(),
-                at: proposal.at,
                 author: proposal.author.clone(),
-                note: note.clone(),
-                changes,
-            });
+                by: proposal.by.as_ref().map(|by| by.subject.clone()),
+                at: proposal.at,
+                note,
+                changes: applied.changes,
+                declared: applied.declared,
+                reset: false,
+            })));
         }
-        let commit = Commit {
-            revision: store.revision(),
-            author: proposal.author.clone(),
-            at: proposal.at,
-            note,
-            changes: applied.changes,
-            declared: applied.declared,
-            reset: false,
-        };
-        // Fails only while nobody listens.
-        self.commits.send(Arc::new(commit)).ok();
         applied.outcome
     }
 
+    /// Looks at the store.
+    pub fn look<R>(&self, look: impl FnOnce(&Store) -> R) -> R {
+        look(&lock(&self.store))
+    }
+
+    /// Tells the watchers that everything may have changed.
+    pub fn reset(&self) {
+        let revision = self.look(Store::revision);
+        drop(self.commits.send(Arc::new(Commit {
+            revision,
+            author: String::new(),
+            by: None,
+            at: <_>::default(),
+            note: None,
+            changes: Vec::new(),
+            declared: false,
+            reset: true,
+        })));
+    }
+
     fn check(&self) -> Result<(), QuorumError> {
-        if self.down.load(Ordering::SeqCst) {
-            return Err(QuorumError::Unavailable("told to be away".to_owned()));
+        if let Some(fault) = lock(&self.fault).clone() {
+            return Err(fault);
+        }
+        if lock(&self.founded).is_none() {
+            let why = "this member belongs to no cluster";
+            return Err(QuorumError::Unavailable(why.to_owned()));
         }
         Ok(())
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A command as a test proposes it.
+pub fn proposal(command: Command) -> Proposal {
+    Proposal {
+        request: None,
+        by: None,
+        author: "test".to_owned(),
+        at: Clock::new().wall(),
+        command,
+    }
+}
+
 impl Quorum for MemoryQuorum {
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>> {
-        Box::pin(async move {
+        async move {
             self.check()?;
-            Ok(self.commit(&proposal))
-        })
+            let bytes = serde_json::to_vec(&proposal).map_or(0, |bytes| bytes.len());
+            if bytes > PROPOSAL_BYTES_MAX {
+                return Err(QuorumError::TooLarge { bytes, limit: PROPOSAL_BYTES_MAX });
+            }
+            Ok(self.apply(&proposal))
+        }
+        .boxed()
     }
 
     fn with_store<'a>(
@@ -141,21 +214,28 @@ impl Quorum for MemoryQuorum {
         consistency: Consistency,
         read: Box<dyn FnOnce(&Store) + Send + 'a>,
     ) -> BoxFuture<'a, Result<(), QuorumError>> {
-        Box::pin(async move {
+        async move {
             if consistency != Consistency::Stale {
+                self.asked.fetch_add(1, Ordering::Relaxed);
                 self.check()?;
             }
-            read(&self.store());
+            self.look(read);
             Ok(())
-        })
+        }
+        .boxed()
     }
 
     fn history(&self, after: Revision) -> BoxFuture<'_, Result<Box<dyn Records>, QuorumError>> {
-        let records = self.records().clone();
-        Box::pin(async move {
+        async move {
+            self.check()?;
+            let (horizon, records) = lock(&self.history).clone();
+            if after < horizon {
+                return Err(QuorumError::Gone { horizon });
+            }
             let later = records.into_iter().filter(|record| record.revision > after);
             Ok(Box::new(later.collect::<Vec<Record>>()) as Box<dyn Records>)
-        })
+        }
+        .boxed()
     }
 
     fn commits(&self) -> broadcast::Receiver<Arc<Commit>> {
@@ -172,51 +252,96 @@ impl Quorum for MemoryQuorum {
     }
 
     fn status(&self) -> QuorumStatus {
-        let store = self.store();
         let leadership = *self.leadership.borrow();
+        let index = self.index.load(Ordering::Relaxed);
+        let founded = lock(&self.founded).clone();
         QuorumStatus {
-            cluster: Some(store.cluster()),
-            member: Some(self.member.id),
-            role: if leadership.is_me { "LEADER" } else { "FOLLOWER" }.to_owned(),
+            cluster: founded.as_ref().map(|_| ClusterId::new(7)),
+            member: founded.as_ref().map(|member| member.id),
+            role: match founded {
+                None => "UNINITIALISED",
+                Some(_) if leadership.is_me => "LEADER",
+                Some(_) => "FOLLOWER",
+            }
+            .to_owned(),
             term: leadership.term,
             leader: leadership.leader,
-            level: store.level(),
-            revision: store.revision(),
-            applied: store.revision().get(),
-            last_log: store.revision().get(),
-            members: vec![self.member.clone()],
+            level: self.look(Store::level),
+            revision: self.look(Store::revision),
+            applied: index,
+            last_log: index,
+            members: founded.into_iter().collect(),
         }
     }
 
     fn epoch(&self) -> Epoch {
-        self.store().epoch()
+        self.look(Store::epoch)
     }
 
-    fn backup(&self, _: Consistency) -> BoxFuture<'_, Result<mpsc::Receiver<Bytes>, QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("there is no backup of memory".to_owned())) })
+    fn backup(
+        &self,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<mpsc::Receiver<Bytes>, QuorumError>> {
+        async move {
+            if consistency != Consistency::Stale {
+                self.check()?;
+            }
+            let (pieces, taken) = mpsc::channel(BACKUP.len());
+            for piece in BACKUP {
+                // There is room for all of them.
+                drop(pieces.try_send(Bytes::from_static(piece)));
+            }
+            Ok(taken)
+        }
+        .boxed()
     }
 
-    fn restore(&self, _: mpsc::Receiver<Bytes>) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("founded already".to_owned())) })
+    fn restore(
+        &self,
+        mut pieces: mpsc::Receiver<Bytes>,
+    ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
+        async move {
+            let mut bytes = Vec::new();
+            while let Some(piece) = pieces.recv().await {
+                bytes.extend_from_slice(&piece);
+            }
+            if bytes != BACKUP.concat() {
+                return Err(QuorumError::BadBackup("the backup is damaged at byte 0".to_owned()));
+            }
+            self.init().await
+        }
+        .boxed()
     }
 
     fn init(&self) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("founded already".to_owned())) })
+        async move {
+            if lock(&self.founded).is_some() {
+                let why = "this member belongs to a cluster already";
+                return Err(QuorumError::Refused(why.to_owned()));
+            }
+            Ok(self.found())
+        }
+        .boxed()
     }
 
-    fn join(&self, _: Vec<String>, _: bool) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("a member already".to_owned())) })
+    fn join(&self, via: Vec<String>, _: bool) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
+        async move { Err(QuorumError::Unavailable(format!("no member at {}", via.join(", ")))) }
+            .boxed()
     }
 
     fn remove(&self, _: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("the last member stays".to_owned())) })
+        async move { Err(QuorumError::Refused("the last member cannot be removed".to_owned())) }
+            .boxed()
     }
 
     fn promote(&self, _: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async { Ok(()) })
+        async move { Ok(()) }.boxed()
     }
 
-    fn transfer(&self, _: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
-        Box::pin(async { Err(QuorumError::Refused("there is no other member".to_owned())) })
+    fn transfer(&self, to: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
+        let known = lock(&self.founded).as_ref().is_some_and(|member| member.id == to);
+        let refused = QuorumError::Refused(format!("{to} is no voter"));
+        let answer = if known { Ok(()) } else { Err(refused) };
+        async move { answer }.boxed()
     }
 }

@@ -10,8 +10,7 @@ use std::{
 };
 
 use kraken_engine::{
-    decide::machine::Effect,
-    decide::removal::removal,
+    decide::{machine::Effect, removal::removal},
     fleet::{
         Fleet,
         handover::Handovers,
@@ -24,6 +23,7 @@ use kraken_engine::{
         event::{EventKind, Happening},
         id::{AttemptId, Name, Revision, Term, Uid},
         object::Object,
+        security::By,
         status::{PhaseName, Status},
         time::Millis,
     },
@@ -136,10 +136,11 @@ impl Driver {
     async fn run(mut self, mut heard: Heard, stop: CancellationToken) {
         let mut leadership = self.quorum.as_ref().map(|quorum| quorum.leadership());
         leadership.iter_mut().for_each(watch::Receiver::mark_changed);
-        let mut commits = self.quorum.as_ref().map(|quorum| quorum.commits());
+        let mut commits = None;
         let mut sweep = tokio::time::interval(SWEEP);
         let (mut ended, mut updates) = (Vec::new(), Vec::new());
         loop {
+            self.subscribe(&mut commits);
             let timer = tokio::time::sleep_until(self.next_timer());
             let done = tokio::select! {
                 () = stop.cancelled() => return,
@@ -155,7 +156,7 @@ impl Driver {
                     self.update(updates).await
                 }
                 led = changed(&mut leadership) => self.lead(led).await,
-                () = committed(&mut commits), if self.term.is_some() => self.govern().await,
+                () = committed(&mut commits) => self.govern().await,
                 _ = sweep.tick(), if self.term.is_some() => self.sweep().await,
             };
             if done.is_err() {
@@ -438,7 +439,13 @@ impl Driver {
 
     fn proposal(&self, command: Command) -> Proposal {
         let author = engine_at(&self.node);
-        Proposal { request: None, author, at: self.clock.wall(), command }
+        Proposal {
+            request: None,
+            by: Some(By::engine(&self.node)),
+            author,
+            at: self.clock.wall(),
+            command,
+        }
     }
 }
 

@@ -4,15 +4,21 @@
 use std::sync::Arc;
 
 use kraken_engine::store::policy::Rules;
-use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::sync::broadcast::error::RecvError;
 
 use super::{driver::Driver, subject::Snapshot};
 use crate::{
-    quorum::{Commit, Consistency, read},
+    quorum::{Batches, Consistency, read},
     state::Stopped,
 };
 
 impl Driver {
+    /// Follows commits only while it leads: those that a subscriber has not read stay in memory.
+    pub(super) fn subscribe(&self, commits: &mut Option<Batches>) {
+        let quorum = self.quorum.as_ref().filter(|_| self.term.is_some());
+        *commits = quorum.map(|it| commits.take().unwrap_or_else(|| Batches::new(it.commits())));
+    }
+
     /// Reads the policies as they are committed here; where they have moved, the decider takes
     /// them, and what follows is carried out.
     pub(super) async fn govern(&mut self) -> Result<(), Stopped> {
@@ -31,15 +37,11 @@ impl Driver {
 
 /// Waits until something is committed; for ever where there is no quorum. What was missed is as
 /// good as seen: whoever wakes reads everything.
-pub(super) async fn committed(commits: &mut Option<Receiver<Arc<Commit>>>) {
-    if let Some(receiver) = commits {
-        match receiver.recv().await {
-            Ok(_) | Err(RecvError::Lagged(_)) => {
-                while receiver.try_recv().is_ok() {}
-                return;
-            }
-            Err(RecvError::Closed) => {}
-        }
+pub(super) async fn committed(commits: &mut Option<Batches>) {
+    if let Some(batches) = commits
+        && !matches!(batches.paced().await, Err(RecvError::Closed))
+    {
+        return;
     }
     std::future::pending::<()>().await;
 }

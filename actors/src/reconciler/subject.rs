@@ -20,6 +20,7 @@ use kraken_engine::{
         predicate::On,
         time::Millis,
         value::Value,
+        workload::METRIC,
     },
     plan::{
         catalog::Catalog,
@@ -124,8 +125,9 @@ impl ObjectSnapshot {
             let rule = kind.schema.rule_at(path);
             rule.is_some_and(|rule| rule.concerns_quorum)
         };
+        let is_of_steward = kind.schema.is_workload() && self.object.key.kind.as_str() != METRIC;
         self.object.cfg.iter().any(|(path, _)| concerns(path))
-            || self.dsc.value("/engine/quorum/phase").is_some()
+            || !is_of_steward && self.dsc.value("/engine/quorum/phase").is_some()
     }
 
     /// For whom a node looks at the object.

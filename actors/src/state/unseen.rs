@@ -14,7 +14,13 @@ use super::{State, StateHandle};
 impl StateHandle {
     /// These are the paths at which modules of this node look, as long as it lives.
     pub async fn set_looks(&self, looks: Vec<Pattern>) {
-        self.tell(move |state| state.fleet.set_looks(looks)).await;
+        self.tell(move |state| {
+            state.fleet.set_looks(looks);
+            let said = state.fleet.outgoing(None);
+            let words = state.outlived(&said);
+            state.take_back(words);
+        })
+        .await;
     }
 }
 

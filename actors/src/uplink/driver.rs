@@ -52,7 +52,7 @@ pub(super) async fn spawn(
     let (node, parents) = (options.identity.node.clone(), options.parents.clone());
     let stop = options.stop.clone();
     let flush_at = Instant::now();
-    let driver = Driver {
+    let mut driver = Driver {
         own,
         dirty,
         arrivals,
@@ -64,7 +64,10 @@ pub(super) async fn spawn(
         refused: None,
         options,
     };
-    let line = Line::new(driver, Destination { node, parents, from: None }, traffic);
+    let (tls, calls) = (driver.options.tls.clone(), driver.options.calls.take());
+    let line = Line::new(driver, Destination { node, parents, from: None }, traffic)
+        .with_tls(tls)
+        .with_calls(calls);
     actix_rt::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}

@@ -7,7 +7,7 @@
 
 use std::{
     future::Future,
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -19,19 +19,18 @@ use kraken_engine::{
     fleet::sync::{
         HEARTBEAT_MS, STALLED_AFTER_MS,
         child::Effect,
-        frame::Frame,
+        frame::{Frame, RefusedReason},
         parents::{Dials, Ended, Parent, REDIAL_MAX_MS},
     },
-    model::id::Name,
+    model::{id::Name, security::Class},
 };
-use tokio::{
-    net::{TcpSocket, TcpStream, lookup_host},
-    time::{Instant, interval, sleep, timeout},
-};
+use kraken_tls::{Peer, Protocol, Tls};
+use tokio::time::{Instant, interval, sleep, timeout};
 
-use super::input::Input;
+use super::{calls::Caller, input::Input};
 use crate::{
     state::Stopped,
+    upstream::Calls,
     wire::{self, FrameReader, FrameWriter},
 };
 
@@ -106,6 +105,8 @@ pub struct Line<O> {
     dials: Dials,
     from: Option<IpAddr>,
     traffic: Arc<Traffic>,
+    tls: Tls,
+    caller: Caller,
 }
 
 /// Why a connection is over.
@@ -128,7 +129,24 @@ impl<O: Owner> Line<O> {
     /// A line that is not used yet.
     pub fn new(owner: O, way: Destination, traffic: Arc<Traffic>) -> Self {
         let Destination { node, parents, from } = way;
-        Self { owner, dials: Dials::new(&node, parents), from, traffic }
+        Self {
+            owner,
+            dials: Dials::new(&node, parents),
+            from,
+            traffic,
+            tls: Tls::default(),
+            caller: Caller::default(),
+        }
+    }
+
+    /// Has it enrol and dial with an identity.
+    pub fn with_tls(self, tls: Tls) -> Self {
+        Self { tls, ..self }
+    }
+
+    pub(super) fn with_calls(mut self, calls: Option<Calls>) -> Self {
+        self.caller.queue = calls;
+        self
     }
 
     /// Who has the line.
@@ -141,7 +159,7 @@ impl<O: Owner> Line<O> {
     pub async fn keep_attached(mut self) {
         loop {
             let started = Instant::now();
-            let (why, deferred) = match self.attach().await {
+            let (why, deferred) = match Box::pin(self.attach()).await {
                 Over::Stopped => return,
                 Over::Redial(why) => (why, None),
                 Over::Deferred(why, ms) => (why, Some(ms)),
@@ -162,13 +180,26 @@ impl<O: Owner> Line<O> {
         let Some(parent) = self.dials.dial().map(str::to_owned) else {
             return Over::Redial("no parent is configured".to_owned());
         };
-        let stream = match timeout(CONNECT_TIMEOUT, dial(&parent, self.from)).await {
+        // Members get their certificates from their registrars.
+        let enrols = self.tls.options().is_some_and(|own| own.class != Class::Member);
+        if enrols && let Err(error) = self.tls.prepare(&parent).await {
+            return Over::Redial(format!("{parent}: {error}"));
+        }
+        let dial = self.tls.dial(&parent, Protocol::Sync, self.from);
+        let stream = match timeout(CONNECT_TIMEOUT, dial).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Over::Redial(format!("{parent}: {error}")),
             Err(_) => return Over::Redial(format!("{parent} does not answer")),
         };
+        let (peer, received) = (stream.peer().clone(), self.traffic.received());
         let (mut reader, writer) = wire::split(stream);
-        match self.session(parent, &mut reader, &writer).await {
+        let over = self.session((parent, &peer), &mut reader, &writer).await;
+        self.caller.reset(None);
+        // In TLS 1.3 a client learns only after its handshake that its certificate is refused.
+        if peer.is_tls && self.traffic.received() == received {
+            self.tls.doubt();
+        }
+        match over {
             Ok(()) => Over::Redial("the parent closed the connection".to_owned()),
             Err(over) => over,
         }
@@ -176,15 +207,22 @@ impl<O: Owner> Line<O> {
 
     async fn session(
         &mut self,
-        parent: String,
+        (parent, peer): (String, &Peer),
         reader: &mut FrameReader,
         writer: &FrameWriter,
     ) -> Result<(), Over> {
-        let hello = self.owner.input(Input::Connected(parent.clone())).await?;
+        let mut hello = self.owner.input(Input::Connected(parent.clone())).await?;
+        for effect in &mut hello {
+            if let Effect::Send(Frame::Hello(hello)) = effect {
+                hello.anchors = self.tls.options().map(|_| self.tls.anchors().version);
+            }
+        }
         self.carry_out(hello, writer).await?;
         tracing::debug!(%parent, "connected");
         let mut every_ms = self.owner.ticks_every_ms();
         let mut tick = interval(Duration::from_millis(every_ms));
+        let mut is_welcome = false;
+        let keep_alive = |period| writer.keep_alive(period, || Frame::CHILD_KEEPALIVE);
         loop {
             if every_ms != self.owner.ticks_every_ms() {
                 every_ms = self.owner.ticks_every_ms();
@@ -194,16 +232,46 @@ impl<O: Owner> Line<O> {
                 frame = reader.next() => match frame {
                     Ok(Some((frame, size))) => {
                         self.traffic.received.fetch_add(size, Ordering::Relaxed);
-                        self.owner.input(Input::Frame(Box::new(frame))).await?
+                        if matches!(frame, Frame::Welcome(_)) {
+                            is_welcome = true;
+                            keep_alive(tick.period());
+                        }
+                        self.receive(frame, peer).await?
                     }
                     Ok(None) => return Ok(()),
                     Err(error) => return Err(Over::Redial(error.to_string())),
                 },
                 word = self.owner.outgoing() => self.owner.say(word?).await?,
-                _ = tick.tick() => self.owner.input(Input::Tick).await?,
+                Some(call) = self.caller.next() => vec![Effect::Send(call)],
+                _ = tick.tick() => {
+                    if is_welcome {
+                        keep_alive(tick.period());
+                    }
+                    self.owner.input(Input::Tick).await?
+                }
             };
             self.carry_out(effects, writer).await?;
         }
+    }
+
+    async fn receive(&mut self, frame: Frame, from: &Peer) -> Result<Vec<Effect>, Stopped> {
+        match &frame {
+            Frame::Welcome(welcome) => self.caller.reset(Some(welcome.takes_calls)),
+            Frame::Return(number, answer) => {
+                self.caller.answered(*number, (**answer).clone());
+                return Ok(Vec::new());
+            }
+            Frame::Anchors(anchors) => {
+                self.tls.hear(anchors, from);
+                return Ok(Vec::new());
+            }
+            // Behind a relay, that is how a member refuses a key.
+            Frame::Refused(refused) if refused.reason == RefusedReason::Cluster => {
+                self.tls.doubt();
+            }
+            _ => {}
+        }
+        self.owner.input(Input::Frame(Box::new(frame))).await
     }
 
     /// Carries effects out in their order: what is sent follows what was done before it.
@@ -248,15 +316,4 @@ impl<O: Owner> Line<O> {
         self.traffic.sent.fetch_add(size, Ordering::Relaxed);
         Ok(())
     }
-}
-
-/// Connects to an address, from one of this machine's own where that is said.
-async fn dial(parent: &str, from: Option<IpAddr>) -> std::io::Result<TcpStream> {
-    let Some(from) = from else { return TcpStream::connect(parent).await };
-    let fits = |address: &SocketAddr| address.is_ipv4() == from.is_ipv4();
-    let address = lookup_host(parent).await?.find(fits);
-    let address = address.ok_or(std::io::ErrorKind::AddrNotAvailable)?;
-    let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.bind(SocketAddr::new(from, 0))?;
-    socket.connect(address).await
 }

@@ -4,6 +4,7 @@
 
 mod chance;
 pub mod crowd;
+pub mod groups;
 #[cfg(any(test, feature = "worlds"))]
 pub mod invariants;
 #[cfg(any(test, feature = "worlds"))]

@@ -9,9 +9,12 @@ use crate::{
         link::{LINK_PATH, Link},
         mutation::Lane,
         namesake::namesake_of,
+        object::HOST_PATH,
+        path::Path,
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
+        workload::{APPLICATION, GROUP},
     },
     plan::view::Subject,
 };
@@ -35,6 +38,9 @@ pub fn who_must_act(
     }
     if let Some(moving) = moving(subject, status) {
         return moving;
+    }
+    if let Some(steered) = steered(subject, status) {
+        return steered;
     }
     let is_there = !differs && plan.is_done();
     // A node may well be asked to be off, which the quorum sees to.
@@ -131,6 +137,24 @@ fn moving(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
         ),
         None => format!("nobody yet: the leader is about to give it to {heir}"),
     })
+}
+
+/// Who acts for a group, an application, or a task that has no place yet.
+fn steered(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
+    let object = subject.object;
+    let kind = subject.catalog.kind(&object.key.kind).filter(|it| it.schema.is_workload())?;
+    let is_steered = matches!(object.key.kind.as_str(), GROUP | APPLICATION)
+        || object.cfg.get("/node").is_some()
+        || kind.schema.rule_at(&Path::constant(HOST_PATH)).is_some() && object.host().is_none();
+    let who = match status.filter(|it| it.revision >= object.revision).map(|it| it.phase) {
+        Some(PhaseName::Converged) => return None,
+        Some(PhaseName::BackingOff) => {
+            "the leader, at the next try; any change of its Cfg has it try at once"
+        }
+        Some(PhaseName::Waiting) => "the leader, when what the reason names is over",
+        _ => "the leader: it is under way",
+    };
+    is_steered.then(|| who.to_owned())
 }
 
 fn seconds(ms: u64) -> String {

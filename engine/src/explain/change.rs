@@ -9,8 +9,9 @@ use crate::{
         command::{Command, OPS_MAX, Outcome, Proposal, Refusal, Txn},
         dsc::Dsc,
         id::{Revision, Term, Uid},
-        manifest::Manifest,
         object::{Object, ObjectRef},
+        program::Declarations,
+        security::{By, Proof},
         time::Millis,
     },
     plan::{
@@ -35,7 +36,7 @@ pub struct Proposed<'a> {
     /// What was seen, by object.
     pub dsc: BTreeMap<Uid, Arc<Dsc>>,
     /// What would be declared before that.
-    pub declared: Vec<Manifest>,
+    pub declared: Declarations,
     /// What would be written; at most [`CHANGE_OPS_MAX`] operations.
     pub txn: Txn,
     /// Now.
@@ -55,6 +56,8 @@ pub struct ChangePlan {
     pub untouched: usize,
     /// How many writes it takes.
     pub writes: usize,
+    /// The fleet as it would be.
+    pub scene: Scene,
 }
 
 /// Why there is no plan of a change.
@@ -107,10 +110,12 @@ pub fn plan_change(
 ) -> Result<ChangePlan, Unplanned> {
     let Proposed { store: before, dsc, declared, txn, at } = proposed;
     let mut store = before.clone();
-    if !declared.is_empty() {
-        apply(&mut store, Command::Add { manifests: declared }, at)?;
-    }
-    let (changes, writes) = write(&mut store, txn, at)?;
+    let installed = if declared.manifests.is_empty() {
+        Vec::new()
+    } else {
+        apply(&mut store, declared.into(), at)?
+    };
+    let (changes, writes) = write(&mut store, installed, txn, at)?;
     let scene = Scene::new(store, dsc);
     let (mut planner, mut objects) = (Planner::new(), Vec::with_capacity(changes.len()));
     let of = changes.len();
@@ -127,18 +132,25 @@ pub fn plan_change(
         untouched: before.objects().count().saturating_sub(known),
         writes,
         objects,
+        scene,
     })
 }
 
 /// Writes to a copy of the store; says what is changed, in order of kind and name, and how many
 /// writes it takes.
-fn write(store: &mut Store, txn: Txn, at: Millis) -> Result<(Vec<Change>, usize), Refusal> {
+fn write(
+    store: &mut Store,
+    earlier: Vec<Change>,
+    txn: Txn,
+    at: Millis,
+) -> Result<(Vec<Change>, usize), Refusal> {
     if txn.ops.len() > CHANGE_OPS_MAX {
         let what = "the number of operations".to_owned();
         return Err(Refusal::Limit { what, limit: CHANGE_OPS_MAX as u64 });
     }
     let Txn { mut preconditions, ops, note } = txn;
-    let mut changes: BTreeMap<Uid, Change> = BTreeMap::new();
+    let mut changes: BTreeMap<Uid, Change> =
+        earlier.into_iter().map(|change| (change.object().uid, change)).collect();
     let (mut ops, mut writes) = (ops.into_iter(), 0);
     while writes == 0 || ops.len() > 0 {
         let preconditions = std::mem::take(&mut preconditions);
@@ -156,7 +168,9 @@ fn write(store: &mut Store, txn: Txn, at: Millis) -> Result<(Vec<Change>, usize)
 /// Carries a command out on a copy of the store; says what it changed.
 fn apply(store: &mut Store, command: Command, at: Millis) -> Result<Vec<Change>, Refusal> {
     let next = Revision::new(store.revision().get().saturating_add(1));
-    let proposal = Proposal { request: None, author: String::new(), at, command };
+    // The store is a copy, seen by who asks if their rights have limits.
+    let by = Some(By::new("", Proof::Owner));
+    let proposal = Proposal { request: None, by, author: String::new(), at, command };
     let applied = store.apply(next, Term::default(), &proposal);
     match applied.outcome {
         Outcome::Applied { .. } => Ok(applied.changes),

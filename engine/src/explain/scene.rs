@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    decide::steward::{Steward, World},
     fleet::parent_of,
     model::{
         dsc::Dsc,
@@ -11,7 +12,7 @@ use crate::{
         object::Object,
         path::Path,
         predicate::On,
-        time::Millis,
+        time::{Millis, Moment},
         value::Value,
     },
     plan::{
@@ -32,6 +33,30 @@ pub struct Scene {
 }
 
 impl Scene {
+    /// What the leader would do for those of these objects that it steers, in words.
+    pub fn moves<'a>(
+        &self,
+        objects: impl Iterator<Item = &'a Object>,
+        members: &BTreeMap<Name, bool>,
+        now: Moment,
+    ) -> BTreeMap<Uid, Vec<String>> {
+        let uids: Vec<Uid> = objects
+            .filter(|it| self.store.workload_kind(&it.key).is_some())
+            .map(|it| it.uid)
+            .collect();
+        if uids.is_empty() {
+            return BTreeMap::new();
+        }
+        let world = World { store: &self.store.unrestricted(), seen: &self.dsc, members, now };
+        let mut moves = Steward::foresee(&world, &uids);
+        moves
+            .values_mut()
+            .flatten()
+            .filter(|_| !self.store.shows_all())
+            .for_each(|line| *line = self.store.redact(line));
+        moves
+    }
+
     /// The scene of a store and of what was seen.
     pub fn new(store: Store, dsc: BTreeMap<Uid, Arc<Dsc>>) -> Self {
         Self { store, dsc, nothing: Dsc::new() }

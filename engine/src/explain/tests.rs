@@ -8,8 +8,7 @@ use super::*;
 use crate::{
     model::{
         command::{Command, Op, Outcome, Proposal, Txn},
-        dsc::HybridClock,
-        dsc::{Dsc, Observed},
+        dsc::{Dsc, HybridClock, Observed},
         id::{Name, Term},
         manifest::{Extension, Manifest, MutationSpec, PathSpec, Type},
         object::Labels,
@@ -80,7 +79,7 @@ fn scene(cfg: &[(&str, &str)], seen: &[(&str, &str, &str)]) -> Scene {
 
 fn apply(store: &mut Store, command: Command) {
     let index = Revision::new(store.revision().get() + 1);
-    let proposal = Proposal { request: None, author: "a".to_owned(), at: NOW, command };
+    let proposal = Proposal { request: None, by: None, author: "a".to_owned(), at: NOW, command };
     let applied = store.apply(index, Term::new(1), &proposal);
     assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{applied:?}");
 }

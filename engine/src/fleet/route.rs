@@ -35,6 +35,7 @@ use crate::{
         link::up_link,
         mutation::{Context, Mutation},
         object::Object,
+        program::HOST_MODULE,
     },
     plan::catalog::KindCatalog,
 };
@@ -280,6 +281,9 @@ impl Standing for Seen<'_> {
 
     fn runs(&self, node: &Name, module: &Name) -> bool {
         let Some(node) = self.fleet.node(node) else { return false };
+        if module.as_str() == HOST_MODULE {
+            return true;
+        }
         let state = format!("/modules/{module}/state");
         let state = self.fleet.seen(node.uid).and_then(|dsc| dsc.get(&state));
         let state = state.filter(|state| !state.is_remembered());

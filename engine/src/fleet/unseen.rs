@@ -1,6 +1,8 @@
 //! What a node takes back. At a path where none of its modules looks it sees nothing; but others
 //! may hold what it said there in an earlier life, when one did, and would take that for what is.
 
+use std::sync::Arc;
+
 use super::{Fleet, LINK_PATH, Touched};
 use crate::{
     model::{
@@ -8,15 +10,35 @@ use crate::{
         id::Uid,
         manifest::SeenBy,
         path::{Path, Pattern},
+        program::kind_manifest,
         time::Millis,
     },
-    plan::catalog::is_engine_path,
+    plan::catalog::{Catalog, is_engine_path},
 };
 
 impl Fleet {
-    /// These are the paths at which modules of this node look, as long as it lives.
+    /// These are the paths at which modules of this node look.
     pub fn set_looks(&mut self, looks: Vec<Pattern>) {
         self.looks = Some(looks);
+    }
+
+    /// Forgets what was seen at the paths of programs that are withdrawn.
+    pub(super) fn forget_withdrawn(&mut self, next: &Catalog) {
+        let declared = self.catalog.declared();
+        if !declared.contains_key(&kind_manifest().module)
+            || declared.keys().all(|it| next.declared().contains_key(it))
+        {
+            return;
+        }
+        for (uid, dsc) in &mut self.dsc {
+            let Some(object) = self.objects.get(uid) else { continue };
+            let has = |catalog: &Catalog, path: &Path| {
+                catalog
+                    .kind(&object.key.kind)
+                    .is_some_and(|kind| kind.schema.rule_at(path).is_some())
+            };
+            Arc::make_mut(dsc).retain(|path, _| has(next, path) || !has(&self.catalog, path));
+        }
     }
 
     /// Whether no module of this node looks at a path.

@@ -73,12 +73,14 @@ impl Fleet {
             updated.objects.insert(uid);
         }
         let uids: Vec<Uid> = set.iter().map(|object| object.uid).collect();
+        let own = set.iter().filter(|object| object.is_in_charge_of(&self.me));
+        let own: Vec<Uid> = own.map(|object| object.uid).collect();
         let mut touched = Vec::new();
         for object in set {
             // What was said of it before it was known, as that it is attached, is told now.
             touched.extend(self.set_object(object).paths);
         }
-        touched.extend(self.see_nothing(uids.iter().copied(), stamp, now).paths);
+        touched.extend(self.see_nothing(own, stamp, now).paths);
         updated.objects.extend(uids);
         if !synced.is_empty() {
             touched.extend(self.set_synced(synced).paths);

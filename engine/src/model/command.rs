@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::workload::Steer;
 use crate::model::{
     id::{AttemptId, ClusterId, Name, Revision, Term, Uid},
     manifest::Manifest,
     object::{Labels, ObjectRef, OnDelete},
     path::Path,
+    program::Declarations,
+    security::{By, Denial, Operation},
     selector::Selector,
     state::{ShapeError, State},
     time::Millis,
@@ -31,6 +34,9 @@ pub struct Proposal {
     pub at: Millis,
     /// What is asked.
     pub command: Command,
+    /// Who asks, as a member has verified. Roles are held against it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<By>,
 }
 
 /// As what the author of a write starts that the engine makes by itself.
@@ -130,6 +136,22 @@ pub enum Command {
         /// Paths to unset, each with all below it. Unsets come first.
         unset: Vec<Path>,
     },
+    /// Changes keys, tokens, roles or secrets. From feature level 2.
+    Secure(Box<Operation>),
+    /// As [`Add`](Self::Add), of modules of which some are programs. From feature level 2.
+    Install(Box<Declarations>),
+    /// Changes the members of a group. From feature level 2.
+    Steer(Box<Steer>),
+}
+
+impl From<Declarations> for Command {
+    fn from(declared: Declarations) -> Self {
+        if declared.packages.is_empty() {
+            Self::Add { manifests: declared.manifests }
+        } else {
+            Self::Install(Box::new(declared))
+        }
+    }
 }
 
 /// Which objects an operation means.
@@ -390,6 +412,24 @@ pub enum Refusal {
     /// No such module.
     #[error("there is no module {0}")]
     NoSuchModule(String),
+    /// The proposer's credential does not count.
+    #[error("the credential has expired or was revoked")]
+    Unauthenticated,
+    /// No role allows it.
+    #[error("{0}")]
+    Forbidden(String),
+    /// A key is not enrolled.
+    #[error(transparent)]
+    Denied(#[from] Denial),
+    /// A change of security that does not fit what there is.
+    #[error("{0}")]
+    Security(String),
+    /// A role, binding or token that is not valid.
+    #[error("{0}")]
+    Unfit(String),
+    /// No such role, binding, token, issuer or secret.
+    #[error("there is no {0}")]
+    NoSuchThing(String),
 }
 
 /// An object that a declaration does not fit.

@@ -66,6 +66,11 @@ pub type Sighting = (Path, Observed);
 pub struct Dsc(BTreeMap<Path, Observed>);
 
 impl Dsc {
+    /// The texts of the list at a path.
+    pub fn texts(&self, path: &str) -> impl Iterator<Item = &str> {
+        self.value(path).into_iter().flat_map(Value::texts)
+    }
+
     /// A state in which nothing has been seen.
     pub fn new() -> Self {
         Self::default()

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::value::Value;
 
+/// What the doc of a path ends with that says what runs: see [`PathSpec::code`].
+pub const CODE: &str = "Writing it needs the verb run.";
 /// The kind of the machines that run agents.
 pub const NODE_KIND: &str = "node";
 /// What an attempt may take unless its mutation says otherwise, in milliseconds.

@@ -136,6 +136,14 @@ impl Tenure {
 }
 
 impl Object {
+    /// The value of a label.
+    pub fn label(&self, name: &str) -> Option<&str> {
+        self.labels
+            .iter()
+            .find(|(label, _)| label.as_str() == name)
+            .map(|(_, value)| value.as_str())
+    }
+
     /// The node that hosts the object and decides its own lane: a node itself, any other the one
     /// that its Cfg names at [`HOST_PATH`], or, where it must not run twice, the one that had it
     /// before and is not sure to have stopped it.

@@ -6,19 +6,21 @@
 
 #[cfg(test)]
 mod tests;
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::workload::nested_path;
 use crate::model::{
     dsc::Dsc,
     id::Name,
     manifest::{SeenBy, SetBy, Type},
     mutation::Lane,
-    nearest::{nearest, nearest_or_longer},
+    nearest::nearest,
     path::{Bindings, Path, Pattern},
-    share::Share,
+    program::{HOST_MODULE, module_at},
     state::State,
     value::Value,
 };
@@ -33,6 +35,8 @@ pub struct Schema {
     /// The first segments of all paths on which others depend: of other paths nothing has to be
     /// looked up when they change.
     causes: BTreeSet<String>,
+    /// Its kind, if that is one of [`workload`](super::workload).
+    pub(crate) workload: Option<Name>,
 }
 
 /// The segments of patterns, each with what may follow it.
@@ -101,6 +105,26 @@ pub type Goal = BTreeMap<Path, Value>;
 type Inputs<'a> = Vec<(&'a Path, &'a Value)>;
 
 impl Schema {
+    /// Whether it is of a kind of groups and applications.
+    pub fn is_workload(&self) -> bool {
+        self.workload.is_some()
+    }
+
+    /// Whether a module decides a path.
+    pub fn is_decision(&self, path: &Path) -> bool {
+        self.rule_at(path).is_some_and(|rule| matches!(rule.set_by, SetBy::Module(_)))
+    }
+
+    /// Whether it is a decision that people may send back as they have read it.
+    pub fn is_derived(&self, path: &Path) -> bool {
+        (self.is_workload() || module_at(path, "program").is_some()) && self.is_decision(path)
+    }
+
+    /// What a path of a template is in the objects that are made of it.
+    pub fn nested(&self, path: &Path) -> Option<Path> {
+        nested_path(self.workload.as_ref()?.as_str(), path)
+    }
+
     /// Adds a rule. The caller has checked that no other rule matches the same paths.
     pub(crate) fn insert(&mut self, rule: PathRule) {
         let causes = rule.known_while.iter().map(|c| head(c.pattern.as_str()).to_owned());
@@ -151,11 +175,14 @@ impl Schema {
         value: &Value,
         typed: Option<&str>,
     ) -> Result<(), String> {
+        // The store holds that against the kind that it is for.
         let Some((rule, _)) = self.rule(path) else {
-            return Err(self.unknown_path(path));
+            return self.nested(path).map(drop).ok_or_else(|| self.unknown_path(path));
         };
         match &rule.set_by {
             SetBy::User => rule.value_type.check_typed(value, typed),
+            // A node that is read and written back has these; they stay what they are.
+            SetBy::Module(module) if module == HOST_MODULE || self.is_workload() => Ok(()),
             SetBy::Module(module) => Err(format!("it is decided by module {module}, not set")),
             SetBy::Nobody => Err("it is only discovered and cannot be set".to_owned()),
         }
@@ -215,6 +242,12 @@ impl Schema {
                 self.suspend(&mut goal);
             }
             self.add_digests(digested, &mut goal);
+            // Nobody has asked a machine that is to be off for the programs of its fleet.
+            if cfg.get("/physState").and_then(Value::as_str) == Some("POWER_OFF") {
+                goal.retain(|path, _| {
+                    module_at(path, "program").or(module_at(path, "configured")).is_none()
+                });
+            }
         }
         goal
     }
@@ -364,106 +397,6 @@ impl PathRule {
         });
         segments.collect()
     }
-}
-
-impl Type {
-    /// The value that a text means that somebody typed for such a path: `1` is a text where a text
-    /// is asked for. What cannot be such a value stays the text, which [`check`](Self::check) then
-    /// refuses.
-    pub fn read(&self, text: &str) -> Value {
-        let read = Value::from_text(text);
-        match (self, &read) {
-            (Self::Bool, Value::Bool(_))
-            | (Self::Int { .. }, Value::Int(_))
-            | (Self::Float, Value::Int(_) | Value::Float(_))
-            | (Self::Share, _) => read,
-            (
-                Self::Bool
-                | Self::Int { .. }
-                | Self::Float
-                | Self::Text
-                | Self::Texts
-                | Self::Enum(_),
-                _,
-            ) => text.into(),
-        }
-    }
-
-    /// Checks a value; the error says what would be right.
-    pub fn check(&self, value: &Value) -> Result<(), String> {
-        self.check_typed(value, None)
-    }
-
-    /// The same of a value that somebody typed otherwise than it is shown.
-    pub fn check_typed(&self, value: &Value, typed: Option<&str>) -> Result<(), String> {
-        if self.takes(value) {
-            return Ok(());
-        }
-        let shown = typed.map_or_else(|| value.to_string(), str::to_owned);
-        Err(self.wrong(value, &shown))
-    }
-
-    fn takes(&self, value: &Value) -> bool {
-        match (self, value) {
-            (Self::Bool, Value::Bool(_))
-            | (Self::Float, Value::Int(_) | Value::Float(_))
-            | (Self::Text, Value::Str(_)) => true,
-            (Self::Int { min, max }, Value::Int(number)) => (min..=max).contains(&number),
-            (Self::Enum(allowed), Value::Str(text)) => {
-                allowed.iter().any(|value| value.as_str() == &**text)
-            }
-            (Self::Texts, Value::List(items)) => items.iter().all(|item| item.as_str().is_some()),
-            (Self::Share, value) => Share::of_value(value).is_ok(),
-            (
-                Self::Bool
-                | Self::Int { .. }
-                | Self::Float
-                | Self::Text
-                | Self::Enum(_)
-                | Self::Texts,
-                _,
-            ) => false,
-        }
-    }
-
-    /// What is wrong with a value that is not taken, and what would be right.
-    fn wrong(&self, value: &Value, shown: &str) -> String {
-        let is_quoted = value.as_str().is_some_and(|text| self.takes(&Value::from_text(text)));
-        if is_quoted {
-            return format!("{shown:?} is a text; leave the quotes out");
-        }
-        match (self, value) {
-            (Self::Bool, _) => format!("{shown} is neither true nor false"),
-            (Self::Int { min, max }, _) => {
-                format!("{shown} is not a whole number from {min} to {max}")
-            }
-            (Self::Float, _) => format!("{shown} is not a number"),
-            (Self::Text, Value::List(_)) => format!("{shown} is a list, and not a text"),
-            (Self::Text, _) => format!("{shown} is not a text; put it in quotes"),
-            (Self::Enum(allowed), Value::Str(_) | Value::List(_)) => {
-                let (known, hint) = (allowed.join(", "), suggest(allowed, value));
-                format!("{shown} is not one of {known}{hint}")
-            }
-            (Self::Enum(allowed), _) if allowed.iter().any(|text| text == shown) => {
-                format!("{shown} is not a text; put it in quotes")
-            }
-            (Self::Enum(allowed), _) => format!("{shown} is not one of {}", allowed.join(", ")),
-            (Self::Texts, Value::List(_)) => {
-                format!("{shown} is not a list of texts; put each in quotes")
-            }
-            (Self::Texts, _) => format!("{shown} is not a list of texts; write it as [a, b]"),
-            (Self::Share, _) => {
-                format!("{shown} is neither a count such as 2 nor a share such as 10%")
-            }
-        }
-    }
-}
-
-/// " (did you mean X?)" where one of the allowed texts is close to what was given.
-fn suggest(allowed: &[String], given: &Value) -> String {
-    let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
-    let near = given.as_str().and_then(|given| nearest_or_longer(given, &allowed));
-    near.map_or_else(String::new, |near| format!(" (did you mean {near}?)"))
 }
 
 /// The digest of the Cfg values under patterns, for one choice of the leading stars.

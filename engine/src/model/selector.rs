@@ -30,6 +30,12 @@ enum Requirement {
 }
 
 impl Selector {
+    /// Whether it has all the requirements of another, and so matches nothing that the other does
+    /// not.
+    pub fn implies(&self, other: &Self) -> bool {
+        other.0.iter().all(|requirement| self.0.contains(requirement))
+    }
+
     /// Whether labels meet every requirement. A label that is absent differs from every value.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|requirement| match requirement {

@@ -39,14 +39,61 @@ pub enum ShapeError {
 ///
 /// It is held as a list: most states have a few paths, and there are as many states as objects. A
 /// node of a tree has room for eleven, half a kilobyte of it empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "BTreeMap<Path, Value>", into = "BTreeMap<Path, Value>")]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "BTreeMap<Path, Value>")]
 pub struct State(
     /// In order of path, each once.
     Vec<(Path, Value)>,
 );
 
 impl State {
+    /// The text at a path.
+    pub fn text(&self, path: &str) -> Option<&str> {
+        self.get(path)?.as_str()
+    }
+
+    /// The texts of the list at a path.
+    pub fn texts<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.get(path).into_iter().flat_map(Value::texts)
+    }
+
+    /// The whole number from 0 at a path.
+    pub fn count(&self, path: &str) -> Option<u64> {
+        self.get(path)?.as_int()?.try_into().ok()
+    }
+
+    /// The number at a path.
+    pub fn number(&self, path: &str) -> Option<f64> {
+        self.get(path)?.as_number()
+    }
+
+    /// Whether a path holds `true`.
+    pub fn is_true(&self, path: &str) -> bool {
+        self.get(path) == Some(&Value::Bool(true))
+    }
+
+    /// The paths that begin with a text, without that, and their values.
+    pub fn below<'a>(&'a self, start: &'a str) -> impl Iterator<Item = (&'a str, &'a Value)> {
+        let rest = self.0.iter().skip(self.place(start).unwrap_or_else(|place| place));
+        rest.map_while(move |(path, value)| Some((path.as_str().strip_prefix(start)?, value)))
+    }
+
+    /// Some of its paths.
+    #[must_use]
+    pub fn filtered(&self, keeps: impl Fn(&Path) -> bool) -> Self {
+        Self(self.0.iter().filter(|(path, _)| keeps(path)).cloned().collect())
+    }
+
+    /// Sets or unsets a path that is known to fit.
+    pub fn put(&mut self, path: &str, value: Option<Value>) {
+        let Ok(path) = Path::new(path) else { return };
+        if let Some(value) = value {
+            drop(self.set(path, value));
+        } else {
+            self.unset(&path);
+        }
+    }
+
     /// A state without paths.
     pub fn new() -> Self {
         Self::default()
@@ -143,6 +190,12 @@ impl TryFrom<BTreeMap<Path, Value>> for State {
             state.set(path, value)?;
         }
         Ok(state)
+    }
+}
+
+impl Serialize for State {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter())
     }
 }
 

@@ -70,6 +70,16 @@ impl std::hash::Hash for Finite {
 }
 
 impl Value {
+    /// A count, or the greatest that a value holds.
+    pub fn count(count: impl TryInto<i64>) -> Self {
+        Self::Int(count.try_into().unwrap_or(i64::MAX))
+    }
+
+    /// The texts of a list value.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.as_list().into_iter().flatten().filter_map(Self::as_str)
+    }
+
     /// The text of a string value.
     pub fn as_str(&self) -> Option<&str> {
         match self {

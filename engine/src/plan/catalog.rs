@@ -27,6 +27,7 @@ use crate::{
         predicate::On,
         schema::{PathRule, Schema},
         state::State,
+        workload::is_workload,
     },
     plan::{
         catalog::declared::{Digests, digests},
@@ -216,7 +217,13 @@ impl Compiler {
                 let compiled = object_kind(&extension.kind, &place)
                     .and_then(|kind| Ok((kind, path_rule(path, &place)?)));
                 match compiled {
-                    Ok((kind, rule)) => self.add_rule(kind, rule, &place),
+                    Ok((kind, rule)) => {
+                        if is_workload(manifest) {
+                            self.kinds.entry(kind.clone()).or_default().schema.workload =
+                                Some(kind.clone());
+                        }
+                        self.add_rule(kind, rule, &place);
+                    }
                     Err(problem) => self.problems.push(problem),
                 }
             }
@@ -267,7 +274,12 @@ impl Compiler {
     fn discoveries(&mut self, manifest: &Manifest) {
         for (index, pattern) in manifest.discovers.iter().enumerate() {
             let mut declared = false;
-            for kind in self.kinds.values_mut() {
+            // Those kinds have everyday paths such as /state, which users have in theirs too.
+            let is_meant = |kind: &KindCatalog| match &kind.schema.workload {
+                Some(name) => manifest.kinds.iter().any(|it| it.name == name.as_str()),
+                None => !is_workload(manifest),
+            };
+            for kind in self.kinds.values_mut().filter(|kind| is_meant(kind)) {
                 for rule in kind.schema.rules_mut().filter(|r| r.pattern.as_str() == pattern) {
                     rule.discovered = true;
                     declared = true;

@@ -41,6 +41,7 @@ use crate::{
         manifest::Manifest,
         mutation::Mutation,
         path::{Path, Pattern},
+        program::Program,
     },
     plan::catalog::{Catalog, KindCatalog, NamedGoal, Problem},
 };
@@ -169,6 +170,19 @@ pub struct Source {
     pub file: Option<String>,
     /// Where each key of it stands, by keys and indices, outermost first.
     pub spots: BTreeMap<Vec<String>, Spot>,
+    /// Its program, if it has one.
+    pub program: Option<Box<ProgramSource>>,
+}
+
+/// The program of a declaration.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProgramSource {
+    /// What is written of it.
+    pub program: Program,
+    /// The selector of its nodes.
+    pub on: Option<String>,
+    /// Its files, once they are packed.
+    pub archive: Vec<u8>,
 }
 
 impl From<Manifest> for Source {

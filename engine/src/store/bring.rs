@@ -6,12 +6,12 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use super::Store;
+use super::{Store, workload::WORKLOADS_LEVEL};
 use crate::{
-    model::{command::Command, manifest::Manifest, path::Pattern},
+    model::{command::Command, manifest::Manifest, path::Pattern, workload::is_workload},
     plan::catalog::{
         overlap,
-        yielding::{displaces, has_machines, without_machines},
+        yielding::{displaces, displaces_workloads, has_machines, without_machines},
     },
 };
 
@@ -47,11 +47,17 @@ impl Store {
         // Once it is declared, what is added builds on it.
         let is_declared = self.manifests.values().any(has_machines);
         let mut added = self.added.iter().filter_map(|module| self.manifests.get(module));
-        if !is_declared && added.any(|theirs| displaces(theirs, own)) {
-            without_machines(own).into()
-        } else {
-            own.into()
+        let mut own: Cow<'_, [Manifest]> =
+            if !is_declared && added.any(|theirs| displaces(theirs, own)) {
+                without_machines(own).into()
+            } else {
+                own.into()
+            };
+        let mut theirs = self.manifests.values();
+        if self.level < WORKLOADS_LEVEL || theirs.any(|theirs| displaces_workloads(theirs, &own)) {
+            own.to_mut().retain(|manifest| !is_workload(manifest));
         }
+        own
     }
 
     /// Whether a release brought it, and the member does not.

@@ -26,6 +26,9 @@ struct Rest<'a> {
     intents: Vec<&'a Intent>,
     added: Vec<&'a String>,
     ledger: &'a Ledger,
+    /// Its version and its number of keys; absent while it is unused, as earlier releases have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    security: Option<(u64, usize)>,
 }
 
 /// The digest of an object.
@@ -63,11 +66,15 @@ impl Store {
             intents: self.intents.values().collect(),
             added: self.added.iter().collect(),
             ledger: self.rules.ledger(),
+            security: (!self.security.is_unused())
+                .then(|| (self.security.version, self.security.keys.len())),
         })
     }
 }
 
 fn digest(what: &impl Serialize) -> u64 {
+    let mut bytes = Vec::with_capacity(1_024);
     // Plain data always encodes.
-    xxh3_64(&rmp_serde::to_vec(what).unwrap_or_default())
+    rmp_serde::encode::write(&mut bytes, what).unwrap_or_default();
+    xxh3_64(&bytes)
 }

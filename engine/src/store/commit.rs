@@ -10,6 +10,8 @@ pub struct Commit {
     pub revision: Revision,
     /// Who asked for it.
     pub author: String,
+    /// Who it was, as a member has verified.
+    pub by: Option<String>,
     /// When, in milliseconds since the Unix epoch, by the proposer's clock.
     pub at: Millis,
     /// The proposer's note to those who read the history.

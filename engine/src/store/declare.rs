@@ -27,7 +27,7 @@ impl Store {
         index: Revision,
         declared: &[Manifest],
     ) -> Result<Applied, Refusal> {
-        let (mut manifests, mut added) = (self.manifests.clone().into_inner(), self.added.clone());
+        let (mut manifests, mut added) = (self.manifests_beside(declared)?, self.added.clone());
         for manifest in declared {
             manifests.insert(manifest.module.clone(), manifest.clone());
             added.remove(&manifest.module);
@@ -41,7 +41,7 @@ impl Store {
         index: Revision,
         declared: &[Manifest],
     ) -> Result<Applied, Refusal> {
-        let (mut manifests, mut added) = (self.manifests.clone().into_inner(), self.added.clone());
+        let (mut manifests, mut added) = (self.manifests_beside(declared)?, self.added.clone());
         for manifest in declared {
             let module = manifest.module.clone();
             if manifests.insert(module.clone(), manifest.clone()).is_some()

@@ -125,6 +125,9 @@ impl Store {
         let scopes = scopes(targets);
         let held: BTreeSet<Words> = self.freezes.iter().map(|f| f.scope.words()).collect();
         if let Some(missing) = scopes.iter().find(|scope| !held.contains(&scope.words())) {
+            if !self.shows_all() {
+                return Err(Refusal::NotFrozen(missing.describe()));
+            }
             let shown = self.freezes.iter().take(FREEZES_SHOWN_MAX);
             let mut shown: Vec<String> = shown.map(|freeze| freeze.scope.describe()).collect();
             match self.freezes.len() - shown.len() {

@@ -43,6 +43,9 @@ pub struct Record {
     pub at: Millis,
     /// Who asked for it.
     pub author: String,
+    /// Who it was, as a member has verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
     /// The word that was left with it.
     pub note: Option<String>,
     /// The objects that it changed, in order of uid.

@@ -16,6 +16,7 @@ use crate::model::{
     command::Refusal,
     id::{Revision, Uid},
     object::{Object, OnDelete},
+    workload::{GROUP, site_of},
 };
 
 impl Staged<'_> {
@@ -68,7 +69,7 @@ impl Staged<'_> {
                 self.check_guests(&object)?;
             }
             let idle = self.is_idle(&object)?;
-            if (force && member == uid) || (idle && self.cascading(member).is_empty()) {
+            if (force && member == uid) || (idle && !self.has_cascading(member)) {
                 self.remove(member)?;
                 continue;
             }
@@ -112,7 +113,7 @@ impl Staged<'_> {
                 return Ok(());
             };
             let Some(mut owner) = self.current(owner).cloned() else { return Ok(()) };
-            if !owner.deleting || !self.cascading(owner.uid).is_empty() {
+            if !owner.deleting || self.has_cascading(owner.uid) {
                 return Ok(());
             }
             if self.is_idle(&owner)? {
@@ -130,24 +131,41 @@ impl Staged<'_> {
     fn is_idle(&self, object: &Object) -> Result<bool, Refusal> {
         let kind = self.kind(&object.key)?;
         let hosted = kind.singleton.is_some() && object.host().is_some();
-        Ok(!hosted && kind.schema.goal(&object.cfg, true).is_empty())
+        let never_ran =
+            kind.schema.is_workload() && site_of(object.key.kind.as_str(), &object.cfg).is_none();
+        Ok(!hosted && (never_ran || kind.schema.goal(&object.cfg, true).is_empty()))
     }
 
-    /// What an object owns.
-    fn children(&self, owner: Uid) -> BTreeSet<Uid> {
+    /// What an object owns; some may come twice.
+    fn owned(&self, owner: Uid) -> impl Iterator<Item = &Object> {
         let from = (owner, Uid::from_bytes([0; 16]));
-        let held = self.store.owned.range(from..).take_while(|(held, _)| *held == owner);
-        let staged = self.owned.range(from..).take_while(|(held, _)| *held == owner);
-        let all = held.chain(staged).map(|(_, child)| *child);
-        all.filter(|child| self.current(*child).is_some_and(|c| c.owner == Some(owner))).collect()
+        let held = self.store.owned.range(from..).take_while(move |(held, _)| *held == owner);
+        let staged = self.owned.range(from..).take_while(move |(held, _)| *held == owner);
+        held.chain(staged)
+            .filter_map(|(_, child)| self.current(*child))
+            .filter(move |child| child.owner == Some(owner))
+    }
+
+    fn children(&self, owner: Uid) -> BTreeSet<Uid> {
+        self.owned(owner).map(|child| child.uid).collect()
     }
 
     /// What is deleted together with an object.
-    fn cascading(&self, owner: Uid) -> Vec<Uid> {
-        let mut children: Vec<Uid> = self.children(owner).into_iter().collect();
-        children.retain(|child| {
-            self.current(*child).is_some_and(|child| child.on_delete == OnDelete::Cascade)
+    fn dependents(&self, owner: Uid) -> impl Iterator<Item = Uid> {
+        let keeps = self.current(owner).is_some_and(|it| {
+            it.cfg.text("/members") == Some("KEEP")
+                && self.store.workload_kind(&it.key) == Some(GROUP)
         });
-        children
+        self.owned(owner)
+            .filter(move |child| !keeps && child.on_delete == OnDelete::Cascade)
+            .map(|child| child.uid)
+    }
+
+    fn cascading(&self, owner: Uid) -> BTreeSet<Uid> {
+        self.dependents(owner).collect()
+    }
+
+    fn has_cascading(&self, owner: Uid) -> bool {
+        self.dependents(owner).next().is_some()
     }
 }

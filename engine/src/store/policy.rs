@@ -25,8 +25,9 @@ mod window;
 
 use std::time::Duration;
 
+pub(crate) use self::lost::Lost;
 pub use self::{
-    gate::{Ask, Gate, Standing},
+    gate::{Ask, Gate, Standing, moves::MoveGate},
     hold::{Hold, On, Verdict},
     ledger::{Ledger, OPENED_MAX, Opened, PLACE_HELD_MS, RATE_SPAN_MS},
     lost::{LOST_LEAST, LOST_PERCENT, LOST_SPAN_MS},

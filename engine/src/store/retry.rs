@@ -58,8 +58,13 @@ mod tests {
     }
 
     fn apply(store: &mut Store, index: u64, command: Command) -> Applied {
-        let proposal =
-            Proposal { request: None, author: "a".to_owned(), at: Millis::new(index), command };
+        let proposal = Proposal {
+            request: None,
+            by: None,
+            author: "a".to_owned(),
+            at: Millis::new(index),
+            command,
+        };
         store.apply(Revision::new(index), Term::new(1), &proposal)
     }
 

@@ -15,7 +15,6 @@ use crate::{
     model::{
         command::Refusal,
         id::{Revision, Uid},
-        manifest::NODE_KIND,
         object::{Former, Object},
     },
     plan::catalog::Catalog,
@@ -49,13 +48,15 @@ impl Staged<'_> {
     /// Refuses to delete a node that may run what must never run twice: it would not stop that.
     pub(super) fn check_guests(&self, node: &Object) -> Result<(), Refusal> {
         let catalog = &self.store.catalog;
-        let any = catalog.kinds().any(|(_, kind)| kind.singleton.is_some());
-        if node.key.kind.as_str() != NODE_KIND || !any {
+        if !node.key.is_node() {
             return Ok(());
         }
-        let mut guests = self.store.objects.keys().filter_map(|uid| self.current(*uid));
+        let kinds = catalog.kinds().filter(|(_, kind)| kind.singleton.is_some());
+        let all = kinds
+            .flat_map(|(kind, _)| self.store.keys.of_kind(kind.as_str(), None))
+            .filter_map(|uid| self.current(uid));
         let guest =
-            guests.find(|guest| is_singleton(catalog, guest) && guest.is_hosted_by(&node.key.name));
+            all.filter(|guest| guest.is_hosted_by(&node.key.name)).min_by_key(|guest| guest.uid);
         guest.map_or(Ok(()), |guest| {
             let (host, guest) = (node.key.clone(), guest.key.clone());
             Err(Refusal::HasGuest { host, guest })

@@ -1,11 +1,14 @@
 //! Tests of the store.
 
+mod access;
 mod copies;
 mod declare;
 mod freeze;
 mod kit;
 mod owners;
+mod programs;
 mod refusals;
+mod security;
 mod tenure;
 mod txn;
 

@@ -1,22 +1,26 @@
 //! Transactions: operations are staged over the store and laid into it only if all are right.
 
+mod checks;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+pub(super) use self::checks::check_cfg;
+use self::checks::{check_labels, check_namespace, check_preconditions, invalid, kind_of};
 use super::{Change, Store, freeze, tenure};
 use crate::{
     model::{
-        command::{Condition, OPS_MAX, Op, Precondition, Refusal, Target, Txn},
+        command::{OPS_MAX, Op, Refusal, Target, Txn},
         id::{Name, Revision, Uid},
         manifest::SetBy,
-        object::{LABEL_BYTES_MAX, LABELS_MAX, Labels, Object, ObjectRef, OnDelete, Tenure},
+        object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         path::Path,
         state::State,
         time::Millis,
     },
-    plan::catalog::{Catalog, KindCatalog},
+    plan::catalog::KindCatalog,
     store::policy::{POLICIES_MAX, Policy},
 };
 
@@ -37,6 +41,9 @@ pub(super) fn apply(
     for op in &txn.ops {
         staged.op(op)?;
     }
+    store.permit_changes(&staged.touched)?;
+    staged.follow_workloads()?;
+    staged.assign_programs(false)?;
     let Staged { touched, .. } = staged;
     Ok(store.lay(touched))
 }
@@ -63,53 +70,6 @@ pub(super) fn decide(
     Ok(store.lay(touched))
 }
 
-/// What was to be created and exists is told as a whole, after all else holds.
-fn check_preconditions(store: &Store, preconditions: &[Precondition]) -> Result<(), Refusal> {
-    let mut there = Vec::new();
-    for (place, precondition) in (0_u32..).zip(preconditions) {
-        match &precondition.is {
-            Condition::Absent if store.find(&precondition.object).is_some() => {
-                there.push(precondition.object.clone());
-            }
-            _ => check_precondition(store, place, precondition)?,
-        }
-    }
-    if there.is_empty() { Ok(()) } else { Err(Refusal::Exists(there)) }
-}
-
-fn check_precondition(
-    store: &Store,
-    index: u32,
-    precondition: &Precondition,
-) -> Result<(), Refusal> {
-    let Precondition { object: key, is } = precondition;
-    let found = store.find(key);
-    let why = match (is, found) {
-        (Condition::Exists, Some(_)) | (Condition::Absent, None) => return Ok(()),
-        (Condition::Exists, None) => "does not exist".to_owned(),
-        (Condition::Absent, Some(_)) => "exists".to_owned(),
-        (Condition::Revision(revision), Some(object)) if object.revision == *revision => {
-            return Ok(());
-        }
-        (Condition::Revision(revision), Some(object)) => {
-            format!("is at revision {}, not {revision}", object.revision)
-        }
-        (Condition::Value(path, value), Some(object)) => match object.cfg.get(path.as_str()) {
-            held if held == value.as_ref() => return Ok(()),
-            Some(held) => format!("has {path} = {held}"),
-            None => format!("has no {path}"),
-        },
-        (Condition::Holds(path), Some(object)) if object.cfg.get(path.as_str()).is_some() => {
-            return Ok(());
-        }
-        (Condition::Holds(path), Some(_)) => format!("has no {path}"),
-        (Condition::Revision(_) | Condition::Value(..) | Condition::Holds(_), None) => {
-            "does not exist".to_owned()
-        }
-    };
-    Err(Refusal::Precondition { index, object: key.clone(), why })
-}
-
 /// A transaction in progress: what it has touched so far, over the store as it was.
 pub(super) struct Staged<'a> {
     pub(super) store: &'a Store,
@@ -125,7 +85,7 @@ pub(super) struct Staged<'a> {
 }
 
 impl<'a> Staged<'a> {
-    fn new(store: &'a Store, index: Revision, at: Millis) -> Self {
+    pub(super) fn new(store: &'a Store, index: Revision, at: Millis) -> Self {
         let (touched, created, owned) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         Self { store, index, at, touched, created, owned, ordinal: 0 }
     }
@@ -133,7 +93,8 @@ impl<'a> Staged<'a> {
     fn op(&mut self, op: &Op) -> Result<(), Refusal> {
         match op {
             Op::Put { object, labels, owner, cfg } => {
-                let owner = owner.as_ref().map(|key| Ok(self.find(key)?.uid)).transpose()?;
+                let owner =
+                    owner.as_ref().map(|key| self.find(key).map(|it| it.uid)).transpose()?;
                 self.put(object, labels.as_ref(), owner, cfg)
             }
             Op::Merge { target, set, unset } => {
@@ -149,7 +110,8 @@ impl<'a> Staged<'a> {
             Op::Remove { uid, revision } => self.finish(*uid, *revision),
             Op::Release { uid, revision, floor_ms } => self.release(*uid, *revision, *floor_ms),
             Op::Own { object, owner, on_delete } => {
-                let owner = owner.as_ref().map(|key| Ok(self.find(key)?.uid)).transpose()?;
+                let owner =
+                    owner.as_ref().map(|key| self.find(key).map(|it| it.uid)).transpose()?;
                 let uid = self.find(object)?.uid;
                 self.own(uid, owner, *on_delete)
             }
@@ -163,12 +125,35 @@ impl<'a> Staged<'a> {
         }
     }
 
-    fn uid_of(&self, key: &ObjectRef) -> Option<Uid> {
+    pub(super) fn uid_of(&self, key: &ObjectRef) -> Option<Uid> {
         self.created.get(key).or_else(|| self.store.keys.get(key)).copied()
+    }
+
+    /// An object by its key, also if it is hidden.
+    pub(super) fn named(&self, key: &ObjectRef) -> Option<&Object> {
+        self.current(self.uid_of(key)?)
+    }
+
+    /// Likewise, all of a kind: of one namespace, or of all.
+    pub(super) fn all_of<'b>(
+        &'b self,
+        kind: &'b str,
+        namespace: Option<&'b Name>,
+    ) -> impl Iterator<Item = &'b Object> {
+        let new = self.created.iter().filter(move |(key, _)| {
+            key.kind.as_str() == kind
+                && (namespace.is_none() || key.namespace.as_ref() == namespace)
+        });
+        self.store
+            .keys
+            .of_kind(kind, namespace)
+            .chain(new.map(|(_, uid)| *uid))
+            .filter_map(|uid| self.current(uid))
     }
 
     fn find(&self, key: &ObjectRef) -> Result<&Object, Refusal> {
         self.uid_of(key)
+            .filter(|uid| !self.store.hides(*uid))
             .and_then(|uid| self.current(uid))
             .ok_or_else(|| Refusal::NoSuchObject(key.clone()))
     }
@@ -182,8 +167,14 @@ impl<'a> Staged<'a> {
     ) -> Result<(), Refusal> {
         let kind = self.kind(key)?;
         check_namespace(kind, key)?;
-        check_set(kind, key, cfg)?;
+        self.check_set(kind, key, cfg)?;
+        if self.store.view.is_some() && self.find(key).is_err() {
+            self.store.permit_creation(key, labels)?;
+        }
         let mut object = match self.uid_of(key).and_then(|uid| self.current(uid)) {
+            Some(object) if self.store.hides(object.uid) => {
+                return Err(Refusal::Exists(vec![key.clone()]));
+            }
             Some(object) if object.deleting => return Err(Refusal::Deleting(key.clone())),
             Some(object) => object.clone(),
             None => self.fresh(key),
@@ -191,10 +182,13 @@ impl<'a> Staged<'a> {
         let decisions: Vec<_> = object
             .cfg
             .iter()
-            .filter(|(path, _)| is_decision(kind, path))
+            .filter(|(path, _)| kind.schema.is_decision(path))
             .map(|(path, value)| (path.clone(), value.clone()))
             .collect();
         let mut replaced = cfg.clone();
+        for (path, _) in cfg.iter().filter(|(path, _)| kind.schema.is_derived(path)) {
+            replaced.unset(path);
+        }
         for (path, value) in decisions {
             let shape = |error| Refusal::shape(key, &path, &error);
             replaced.set(path.clone(), value).map_err(shape)?;
@@ -210,7 +204,7 @@ impl<'a> Staged<'a> {
         self.stage(object)
     }
 
-    fn fresh(&mut self, key: &ObjectRef) -> Object {
+    pub(super) fn fresh(&mut self, key: &ObjectRef) -> Object {
         let uid = Uid::derive(self.store.cluster, self.index, self.ordinal);
         // No transaction creates more than `OPS_MAX` objects.
         self.ordinal += 1;
@@ -234,9 +228,24 @@ impl<'a> Staged<'a> {
     fn merge(&mut self, uid: Uid, set: &State, unset: &[Path]) -> Result<(), Refusal> {
         let mut object = self.changeable(uid)?;
         let kind = self.kind(&object.key)?;
-        check_set(kind, &object.key, set)?;
+        self.check_set(kind, &object.key, set)?;
+        let differs = |(path, value): &(&Path, _)| {
+            kind.schema.is_derived(path) && object.cfg.get(path.as_str()) != Some(*value)
+        };
+        if let Some((path, _)) = set.iter().find(differs) {
+            let why = if kind.schema.is_workload() {
+                "it is decided by the engine, not set"
+            } else {
+                "it follows the object of kind program; see kraken module add"
+            }
+            .to_owned();
+            return Err(invalid(&object.key, path, why));
+        }
         for path in unset {
-            if let Some((held, _)) = object.cfg.under(path).find(|(p, _)| is_decision(kind, p)) {
+            // What is derived comes back.
+            let is_kept =
+                |path: &Path| kind.schema.is_decision(path) && !kind.schema.is_derived(path);
+            if let Some((held, _)) = object.cfg.under(path).find(|(path, _)| is_kept(path)) {
                 let why = "it is decided by a module, not set".to_owned();
                 return Err(Refusal::Invalid { path: held.to_string(), object: object.key, why });
             }
@@ -299,19 +308,14 @@ impl<'a> Staged<'a> {
         check_labels(&object)?;
         self.check_policy(&object)?;
         object.frozen = freeze::resolve(&self.store.freezes, &object);
-        tenure::follow(
-            &self.store.catalog,
-            self.store.objects.get(&object.uid),
-            &mut object,
-            self.index,
-        );
+        let before = self.store.objects.get(&object.uid);
+        tenure::follow(&self.store.catalog, before, &mut object, self.index);
         if self.current(object.uid) == Some(&object) {
             return Ok(());
         }
-        let asked = |object: &Object| (object.cfg.clone(), object.deleting);
-        let before = self.store.objects.get(&object.uid);
         let generation = before.map_or(0, |before| before.generation);
-        let is_asked_anew = before.is_none_or(|before| asked(before) != asked(&object));
+        let is_asked_anew = before
+            .is_none_or(|before| (&before.cfg, before.deleting) != (&object.cfg, object.deleting));
         object.generation = generation + u64::from(is_asked_anew);
         object.revision = self.index;
         self.owned.extend(object.owner.map(|owner| (owner, object.uid)));
@@ -371,10 +375,9 @@ impl<'a> Staged<'a> {
 }
 
 impl Store {
-    fn lay(&mut self, touched: BTreeMap<Uid, Option<Object>>) -> Vec<Change> {
+    pub(super) fn lay(&mut self, touched: BTreeMap<Uid, Option<Object>>) -> Vec<Change> {
         let mut changes = Vec::with_capacity(touched.len());
-        let (kept, removed): (Vec<_>, Vec<_>) = touched.into_iter().partition(|(_, o)| o.is_some());
-        for (uid, _) in removed {
+        for (&uid, _) in touched.iter().filter(|(_, object)| object.is_none()) {
             if let Some(object) = self.objects.remove(&uid) {
                 self.keys.remove(&object.key);
                 self.disown(&object);
@@ -383,12 +386,11 @@ impl Store {
                 changes.push(Change::Removed(object));
             }
         }
-        for object in kept.into_iter().filter_map(|(_, object)| object).map(Arc::new) {
-            // What is there already is not touched: copies go on sharing it.
-            if self.keys.get(&object.key) != Some(&object.uid) {
-                self.keys.insert(object.key.clone(), object.uid);
-            }
+        for object in touched.into_values().flatten().map(Arc::new) {
             let before = self.objects.insert(object.uid, object.clone());
+            if before.is_none() {
+                self.keys.insert(&object.key, object.uid);
+            }
             let owner = before.as_ref().and_then(|before| before.owner);
             if owner != object.owner {
                 if let Some(before) = &before {
@@ -417,65 +419,4 @@ impl Store {
             self.owned.remove(&(owner, object.uid));
         }
     }
-}
-
-/// Checks the whole Cfg of an object against a catalog.
-pub(super) fn check_cfg(catalog: &Catalog, object: &Object) -> Result<(), Refusal> {
-    let kind = kind_of(catalog, &object.key)?;
-    check_namespace(kind, &object.key)?;
-    for (path, value) in object.cfg.iter() {
-        let fits = match kind.schema.rule(path) {
-            Some((rule, _)) => rule.value_type.check(value),
-            None => kind.schema.check_set(path, value),
-        };
-        fits.map_err(|why| invalid(&object.key, path, why))?;
-    }
-    Ok(())
-}
-
-fn kind_of<'a>(catalog: &'a Catalog, key: &ObjectRef) -> Result<&'a KindCatalog, Refusal> {
-    catalog.kind(&key.kind).ok_or_else(|| Refusal::Invalid {
-        object: key.clone(),
-        path: "kind".to_owned(),
-        why: format!("no extension declares objects of kind {}", key.kind),
-    })
-}
-
-/// Checks that names of a kind live where the kind has them live.
-fn check_namespace(kind: &KindCatalog, key: &ObjectRef) -> Result<(), Refusal> {
-    let why = match (kind.namespaced, key.namespace.is_some()) {
-        (true, true) | (false, false) => return Ok(()),
-        (true, false) => format!("objects of kind {} live in a namespace; name one", key.kind),
-        (false, true) => format!("objects of kind {} live in no namespace", key.kind),
-    };
-    Err(Refusal::Invalid { object: key.clone(), path: "namespace".to_owned(), why })
-}
-
-fn check_set(kind: &KindCatalog, key: &ObjectRef, cfg: &State) -> Result<(), Refusal> {
-    for (path, value) in cfg.iter() {
-        kind.schema.check_set(path, value).map_err(|why| invalid(key, path, why))?;
-    }
-    Ok(())
-}
-
-fn check_labels(object: &Object) -> Result<(), Refusal> {
-    let limit = |what: &str, limit: usize| {
-        let what = what.to_owned();
-        Refusal::Limit { what, limit: limit as u64 }
-    };
-    if object.labels.len() > LABELS_MAX {
-        return Err(limit("the number of labels", LABELS_MAX));
-    }
-    if object.labels.values().any(|value| value.len() > LABEL_BYTES_MAX) {
-        return Err(limit("the length of a label value in bytes", LABEL_BYTES_MAX));
-    }
-    Ok(())
-}
-
-fn is_decision(kind: &KindCatalog, path: &Path) -> bool {
-    kind.schema.rule(path).is_some_and(|(rule, _)| matches!(rule.set_by, SetBy::Module(_)))
-}
-
-fn invalid(object: &ObjectRef, path: &Path, why: String) -> Refusal {
-    Refusal::Invalid { object: object.clone(), path: path.to_string(), why }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::{
     Freeze, Store, is_level_first, level_first,
+    programs::Packages,
     requests::{CachedOutcome, Requests},
 };
 use crate::{
@@ -18,6 +19,7 @@ use crate::{
         id::{AttemptId, ClusterId, Epoch, Revision, Uid},
         manifest::Manifest,
         object::Object,
+        security::Security,
         time::Millis,
     },
     plan::catalog::Catalog,
@@ -50,6 +52,10 @@ pub(super) struct Stored {
     /// Absent in what older releases wrote.
     #[serde(default)]
     ledger: Ledger,
+    #[serde(default)]
+    security: Arc<Security>,
+    #[serde(default)]
+    packages: Packages,
 }
 
 /// The same as it is written: from the store itself, of which nothing is copied for it.
@@ -75,6 +81,10 @@ struct Writing<'a> {
     request_times: &'a Requests,
     added: &'a BTreeSet<String>,
     ledger: &'a Ledger,
+    #[serde(skip_serializing_if = "Security::is_unused")]
+    security: &'a Security,
+    #[serde(skip_serializing_if = "Packages::is_empty")]
+    packages: &'a Packages,
 }
 
 impl Serialize for Store {
@@ -93,6 +103,8 @@ impl Serialize for Store {
             request_times: &self.requests,
             added: &self.added,
             ledger: self.rules.ledger(),
+            security: &self.security,
+            packages: &self.packages,
         };
         writing.serialize(serializer)
     }
@@ -143,7 +155,7 @@ impl TryFrom<Stored> for Store {
             epoch: stored.epoch,
             level: stored.level,
             revision: stored.revision,
-            keys: stored.objects.iter().map(|object| (object.key.clone(), object.uid)).collect(),
+            keys: stored.objects.iter().map(|object| (&object.key, object.uid)).collect(),
             objects: stored.objects.into_iter().map(|object| (object.uid, object)).collect(),
             manifests: by(stored.manifests, |manifest| manifest.module.clone()).into(),
             catalog: Arc::new(catalog),
@@ -153,6 +165,9 @@ impl TryFrom<Stored> for Store {
             added: stored.added,
             owned,
             rules: Arc::default(),
+            security: stored.security,
+            packages: stored.packages.into(),
+            view: None,
         };
         store.restore_policies(stored.ledger);
         Ok(store)

@@ -14,6 +14,8 @@ use crate::{
 
 /// Where the token of a boot is in the machine.
 pub const TOKEN_FILE: &str = "/kraken.token";
+/// Where the answer to a claim has the hash of the CA, beside the files, if the cluster has one.
+pub const CA_FIELD: &str = "ca";
 
 /// Spends the token of a boot.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -22,6 +24,8 @@ pub struct Claim {
     /// The token.
     pub token: String,
     /// A random text, by which a repeated request is told from a second use.
+    ///
+    /// It is the public half of a join token that the machine has made for its agent.
     pub nonce: String,
     /// The image that the machine has booted.
     pub image: String,

@@ -17,11 +17,13 @@ use kraken_engine::{
 };
 
 use super::{
-    Archive, Boot, files,
+    Archive, Boot,
+    enrolment::{attest, invite},
+    files,
     listener::{self, Answer, Request, json, whole},
     mac::Mac,
     machines::Owner,
-    protocol::{Claim, Progress, TOKEN_FILE},
+    protocol::{CA_FIELD, Claim, Progress, TOKEN_FILE},
     record::{self, System},
     script::{self, Script},
     servers::{Servers, is_address},
@@ -169,7 +171,12 @@ impl Boot {
     async fn claim(&self, node: &Object, mac: Mac, claim: &Claim) -> Answer {
         let record = self.record(node).await?;
         match record::spend(node, record.as_deref(), mac, claim, self.api.clock.wall()) {
-            Ok(Some(txn)) => self.commit(txn).await?,
+            Ok(Some(txn)) => {
+                if let Err(why) = attest(&self.attest, node, mac, claim).await {
+                    return Err(self.reject(node, format!("{mac} is not attested: {why}")).await);
+                }
+                self.commit(txn).await?;
+            }
             Ok(None) => {}
             Err(why) => {
                 return Err(self
@@ -177,10 +184,18 @@ impl Boot {
                     .await);
             }
         }
+        let ca = match invite(&self.api, node, claim).await {
+            Err(Problem::SecurityRefused(why)) => return Err(self.reject(node, why).await),
+            ca => ca?,
+        };
         self.reached(node.uid, "IMAGE", None).await;
         // Nothing is changed on a frozen node.
         let files = Path::constant("/files");
-        Ok(json(&nest(node.cfg.under(&files).filter(|_| node.frozen.is_none()))))
+        let mut answer = nest(node.cfg.under(&files).filter(|_| node.frozen.is_none()));
+        if let Some(ca) = ca {
+            answer[CA_FIELD] = ca.to_string().into();
+        }
+        Ok(json(&answer))
     }
 
     async fn progress(&self, node: &Object, progress: Progress) {

@@ -17,7 +17,7 @@ pub async fn advertise(state: StateHandle, address: String) {
     while let Ok(own) = state.read(|fleet| fleet.node(fleet.me()).map(|own| own.uid)).await {
         if let Some(own) = own {
             let seen = vec![(Path::constant(SERVER), Some(address.as_str().into()))];
-            state.see(own, state.stamps().next(), seen).await;
+            state.observe_one(own, state.stamps().next(), seen).await;
         }
         tokio::time::sleep(ADVERTISE_INTERVAL).await;
     }

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
-use super::url::Base;
+use super::{connector::Untrusted, url::Base};
 use crate::problem::ProblemBody;
 
 /// A request did not get the answer that it was sent for.
@@ -126,8 +126,11 @@ pub(super) enum Broken {
     Unreachable(String),
     /// The connection broke; whether the request was carried out is not known.
     Cut(String),
+    Untrusted(String),
     /// No answer in time.
-    Slow { after: Duration },
+    Slow {
+        after: Duration,
+    },
     /// What answers is no member.
     Foreign(String),
     /// The server answered with a problem.
@@ -138,9 +141,14 @@ pub(super) enum Broken {
 
 /// Codes with which a server passes a request on: another one, or a later moment, may serve it.
 const PASSED_ON: [&str; 3] = ["unavailable", "overloaded", "timeout"];
+/// What a failure begins with whose server could not prove who it is.
+pub const UNTRUSTED: &str = "not trusted: ";
 
 impl Broken {
     pub(super) fn unreachable(error: &(dyn StdError + 'static)) -> Self {
+        if error.source().is_some_and(<dyn StdError>::is::<Untrusted>) {
+            return Self::Untrusted(root(error));
+        }
         Self::Unreachable(root(error))
     }
 
@@ -156,7 +164,11 @@ impl Broken {
         match self {
             Self::Problem(problem) => !PASSED_ON.contains(&problem.code.as_ref()),
             Self::Unsendable(_) => true,
-            Self::Unreachable(_) | Self::Cut(_) | Self::Slow { .. } | Self::Foreign(_) => false,
+            Self::Unreachable(_)
+            | Self::Cut(_)
+            | Self::Untrusted(_)
+            | Self::Slow { .. }
+            | Self::Foreign(_) => false,
         }
     }
 
@@ -165,6 +177,7 @@ impl Broken {
             Self::Unreachable(why) => {
                 (Trouble::Unreachable, None, format!("cannot be reached ({why})"))
             }
+            Self::Untrusted(why) => (Trouble::Foreign, None, format!("{UNTRUSTED}{why}")),
             Self::Cut(why) => (Trouble::Cut, None, format!("the connection broke ({why})")),
             Self::Slow { after } => (Trouble::Slow, None, format!("no answer within {after:.1?}")),
             Self::Foreign(why) => (Trouble::Foreign, None, format!("no Kraken server: {why}")),
@@ -181,7 +194,11 @@ impl Broken {
         match self {
             Self::Problem(problem) => Error::Problem { server: base.as_str().to_owned(), problem },
             Self::Unsendable(why) => Error::Unsendable(why),
-            Self::Unreachable(_) | Self::Cut(_) | Self::Slow { .. } | Self::Foreign(_) => {
+            Self::Unreachable(_)
+            | Self::Cut(_)
+            | Self::Untrusted(_)
+            | Self::Slow { .. }
+            | Self::Foreign(_) => {
                 Error::Exhausted { failures: vec![self.into_failure(base)], after: Duration::ZERO }
             }
         }
@@ -189,7 +206,7 @@ impl Broken {
 }
 
 /// The first cause of an error: the layers above it only say that a request failed.
-fn root(error: &(dyn StdError + 'static)) -> String {
+pub(crate) fn root(error: &(dyn StdError + 'static)) -> String {
     let mut cause = error;
     while let Some(deeper) = cause.source() {
         cause = deeper;

@@ -6,13 +6,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream::BoxStream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
-    Method, Request,
+    Method,
     body::{Frame, Incoming},
 };
-use hyper_util::{
-    client::legacy::{Client as Pool, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper_util::{client::legacy::Client as Pool, rt::TokioExecutor};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -94,14 +91,14 @@ impl Client {
     ) -> Result<Bytes, Broken> {
         type Pieces = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
         let pieces = ReceiverStream::new(pieces).map(|piece| Ok(Frame::data(piece)));
-        let request = Request::builder()
+        let request = self
+            .request()
             .method(Method::POST)
             .uri(base.join("/v1/cluster/snapshot"))
             .header("content-type", "application/octet-stream")
             .body(StreamBody::new(pieces.boxed()))
             .map_err(|error| Broken::Unsendable(error.to_string()))?;
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(self.settings().connect_timeout));
+        let connector = self.inner.connector.clone();
         let pool: Pool<_, Pieces> = Pool::builder(TokioExecutor::new()).build(connector);
         let response = pool.request(request).await.map_err(|error| {
             if error.is_connect() { Broken::unreachable(&error) } else { Broken::cut(&error) }

@@ -10,14 +10,21 @@ impl Base {
     /// Reads an address; without a scheme it is HTTP.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         let wrong = |why: &str| Error::BadServer { url: text.to_owned(), why: why.to_owned() };
+        if text.starts_with("unix:") && text.contains('/') {
+            return Ok(Self(text.to_owned()));
+        }
         let text_with_scheme =
             if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
         let uri: hyper::Uri =
             text_with_scheme.parse().map_err(|_| wrong("write it as http://host:port"))?;
         match (uri.scheme_str(), uri.authority(), uri.path()) {
-            (Some("http"), Some(authority), "/" | "") => Ok(Self(format!("http://{authority}"))),
-            (Some("http"), Some(_), _) => Err(wrong("it has a path; write it as http://host:port")),
-            _ => Err(wrong("only http is spoken; write it as http://host:port")),
+            (Some(scheme @ ("http" | "https")), Some(authority), "/" | "") => {
+                Ok(Self(format!("{scheme}://{authority}")))
+            }
+            (Some("http" | "https"), Some(_), _) => {
+                Err(wrong("it has a path; write it as http://host:port"))
+            }
+            _ => Err(wrong("write it as http://host:port, https://host:port or unix:/path")),
         }
     }
 
@@ -26,8 +33,18 @@ impl Base {
     }
 
     pub(super) fn join(&self, path: &str) -> String {
-        format!("{}{path}", self.0)
+        format!("{}{path}", self.socket().map_or(self.as_str(), |_| "http://localhost"))
     }
+
+    /// The path, if it is a Unix socket.
+    pub(super) fn socket(&self) -> Option<&str> {
+        self.0.strip_prefix("unix:")
+    }
+}
+
+/// The same server with TLS: one port takes both.
+pub(crate) fn with_tls(url: &str) -> String {
+    url.strip_prefix("http://").map_or_else(|| url.to_owned(), |rest| format!("https://{rest}"))
 }
 
 const HEX: [&str; 16] =
@@ -63,7 +80,7 @@ mod tests {
         for text in ["http://127.0.0.1:3141", "127.0.0.1:3141", "http://127.0.0.1:3141/"] {
             assert_eq!(Base::parse(text).unwrap().as_str(), "http://127.0.0.1:3141", "{text}");
         }
-        for text in ["https://x:1", "http://x:1/v1", "ftp://x", "", "http://"] {
+        for text in ["http://x:1/v1", "ftp://x", "", "http://"] {
             assert!(Base::parse(text).is_err(), "{text}");
         }
     }

@@ -260,7 +260,10 @@ impl Reader<'_> {
             }
             // Null says nothing of a path: nothing is asked there.
             (Node::Empty | Node::Null, _) => {}
-            (node, Some(path)) => {
+            (mut node, Some(path)) => {
+                if path.as_str().ends_with("/manifest") {
+                    super::nested::encode_mappings(&mut node);
+                }
                 let text = match &node {
                     Node::Scalar(scalar) => scalar.typed.clone(),
                     Node::Empty | Node::Null | Node::List(_) | Node::Map(_) => None,

@@ -12,6 +12,7 @@ use kraken_engine::{
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
         path::Path,
+        security::By,
         state::State,
         value::Value,
     },
@@ -349,6 +350,7 @@ fn check_guests(store: &Store, object: &Object) -> Result<(), Problem> {
     let txn = Txn { preconditions: Vec::new(), ops, note: None };
     let proposal = Proposal {
         request: None,
+        by: Some(By::engine(&object.key.name)),
         author: String::new(),
         at: object.created,
         command: Command::Txn(txn),

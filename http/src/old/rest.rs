@@ -45,7 +45,8 @@ pub(super) fn routes(shared: &Arc<Shared>) -> Routes {
 
 /// Whether a GET of this path changes something: then a HEAD is none.
 pub(crate) fn acts(path: &str) -> bool {
-    matches!(path.strip_suffix('/').unwrap_or(path), "/sme/freeze" | "/sme/thaw")
+    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
+    matches!((segments.next(), segments.next()), (Some("sme"), Some("freeze" | "thaw")))
 }
 
 async fn enumerables_of(call: Call) -> Result<Response, Problem> {

@@ -24,6 +24,7 @@ use warp::{
 
 use super::news::{Lagged, News, Notice, Topic};
 use crate::{
+    access::Caller,
     api::Shared,
     metrics::Alive,
     problem::Problem,
@@ -44,7 +45,10 @@ const TRY_AGAIN: u16 = 1_013;
 pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     let open = {
         let shared = shared.clone();
-        warp::path!("ws").and(warp::ws()).map(move |ws| named("old.stream", open(ws, &shared)))
+        warp::path!("ws")
+            .and(warp::ws())
+            .and(warp::ext::get())
+            .map(move |ws, caller| named("old.stream", open(ws, caller, &shared)))
     };
     let plain = warp::path!("ws").and(warp::get()).map(|| {
         let why = "ask for a WebSocket: `upgrade: websocket`".to_owned();
@@ -54,7 +58,7 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     or_unknown(open.or(plain).unify().boxed())
 }
 
-fn open(ws: Ws, shared: &Arc<Shared>) -> Result<Response, Problem> {
+fn open(ws: Ws, caller: Arc<Caller>, shared: &Arc<Shared>) -> Result<Response, Problem> {
     let permit = shared.streams.clone().try_acquire_owned().map_err(|_| {
         let max = shared.limits.streams_max;
         Problem::Overloaded(format!("{max} streams are open, which is the limit"))
@@ -62,7 +66,14 @@ fn open(ws: Ws, shared: &Arc<Shared>) -> Result<Response, Problem> {
     let shared = shared.clone();
     let ws = ws.max_message_size(MESSAGE_BYTES_MAX).max_frame_size(MESSAGE_BYTES_MAX);
     let ws = ws.max_write_buffer_size(WRITE_BYTES_MAX);
-    Ok(ws.on_upgrade(move |socket| Client::serve(socket, shared, permit)).into_response())
+    let ends = caller.until_changed(&shared);
+    let serve = move |socket| async move {
+        tokio::select! {
+            () = Client::serve(socket, shared, permit) => {}
+            () = ends => {}
+        }
+    };
+    Ok(ws.on_upgrade(serve).into_response())
 }
 
 /// What a client may say; what else it says is let be.

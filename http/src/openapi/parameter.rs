@@ -5,7 +5,9 @@ use serde_json::{Value as Json, json};
 use crate::{
     call::{AUTHOR_BYTES_MAX, AUTHOR_HEADER, REQUEST_BYTES_MAX, REQUEST_HEADER},
     fields::FIELDS_BYTES_MAX,
-    routes::{EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX, LIST_ITEMS_MAX, NOTE_BYTES_MAX},
+    routes::{
+        AUDIT_ENTRIES_MAX, EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX, LIST_ITEMS_MAX, NOTE_BYTES_MAX,
+    },
 };
 
 /// Something that a request takes.
@@ -285,3 +287,20 @@ pub(super) const LAST_EVENT_ID: Parameter = Parameter::header(
     "The last event that a browser got, which sends it when it connects again: the stream goes on \
      from there, whatever the query says.",
 );
+
+pub(crate) const CAN_VERB: Parameter =
+    Parameter::query("verb", Form::Text, "A verb of roles.").needed().like("read");
+pub(crate) const CAN_OBJECT: Parameter =
+    Parameter::query("object", Form::Text, "An object or a secret; everything if absent.")
+        .called("canObject");
+pub(crate) const CAN_PATH: Parameter =
+    Parameter::query("path", Form::Text, "A path of that object.").called("canPath");
+pub(crate) const AUDIT_BY: Parameter = Parameter::query("by", Form::Text, "Only of this subject.");
+pub(crate) const AUDIT_LIMIT: Parameter =
+    Parameter::query("limit", Form::UpTo(AUDIT_ENTRIES_MAX), "Most entries; 100 if absent.")
+        .called("auditLimit");
+pub(crate) const LOCAL: Parameter =
+    Parameter::query("local", Form::Flag, "Only what this member knows by itself.");
+pub(crate) const CODE: Parameter = Parameter::query("code", Form::Text, "What works once.");
+pub(crate) const STATE: Parameter =
+    Parameter::query("state", Form::Text, "What the login was begun with.");

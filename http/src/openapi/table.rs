@@ -6,6 +6,7 @@ mod fleet;
 mod images;
 mod objects;
 mod quorum;
+mod security;
 
 use std::collections::BTreeSet;
 
@@ -101,6 +102,11 @@ pub(super) const ANY: &[&str] = &[
     "overloaded",
     "internal",
     "unavailable",
+    "unauthenticated",
+    "forbidden",
+    "wrong_host",
+    "tls_required",
+    "too_many_logins",
 ];
 /// What may go wrong where the quorum is asked.
 pub(super) const ASKED: &[&str] = &["timeout"];
@@ -149,7 +155,7 @@ pub(super) const fn write(
 /// Every route.
 pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
     let rest = fleet::OPERATIONS.iter().chain(images::OPERATIONS).chain(quorum::OPERATIONS);
-    objects::OPERATIONS.iter().chain(rest)
+    objects::OPERATIONS.iter().chain(rest).chain(security::OPERATIONS)
 }
 
 /// The routes at a path of a request, one for each method; all of them for `*`, by which a request

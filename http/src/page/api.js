@@ -4,6 +4,14 @@
 const ANSWER_MS_MAX = 20_000;
 const AUTHOR_KEY = 'kraken.author';
 
+/** What writes carry in a browser session. */
+let csrf = null;
+
+/** @param {?string} token */
+export function setCsrf(token) {
+  csrf = token;
+}
+
 /** What went wrong, in the server's words where it had any. */
 export class Problem extends Error {
   constructor(status, code, detail, faults = []) {
@@ -45,7 +53,9 @@ export async function send(method, path, body) {
     'kraken-author': author().replace(/[^\x21-\x7e ]/g, '') || 'page',
     'kraken-request-id': Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join(''),
   };
-  return (await request(method, path, { headers, body: JSON.stringify(body) })).json();
+  if (csrf) headers['kraken-csrf'] = csrf;
+  const response = await request(method, path, { headers, body: JSON.stringify(body) });
+  return response.status === 204 ? null : response.json();
 }
 
 const hex = (byte) => byte.toString(16).padStart(2, '0');
@@ -61,6 +71,7 @@ async function request(method, path, more = {}) {
       : new Problem(0, 'unreachable', 'This member does not answer.');
   }
   if (response.ok) return response;
+  if (response.status === 401) dispatchEvent(new Event('unauthenticated'));
   const told = await response.json().catch(() => ({}));
   throw new Problem(response.status, told.code ?? `http_${response.status}`,
     told.detail ?? told.title ?? response.statusText, told.faults ?? []);

@@ -4,14 +4,16 @@ import { get } from './api.js';
 import { setText } from './dom.js';
 import { place } from './hash.js';
 import { Live } from './live.js';
+import { identify } from './login.js';
 import { showConnection, showLeaderless } from './notice.js';
 import { NEEDS_HELP, count } from './words.js';
 import * as events from './events.js';
 import * as fleet from './fleet.js';
 import * as node from './node.js';
 import * as quorum from './quorum.js';
+import * as work from './work.js';
 
-const VIEWS = { fleet, node, quorum, events };
+const VIEWS = { fleet, node, workloads: work, quorum, events };
 /** How often the quorum is looked at for the header. */
 const QUORUM_MS = 5_000;
 
@@ -90,7 +92,9 @@ document.addEventListener('keydown', (event) => {
   }
 });
 document.getElementById('skip').addEventListener('click', () => main.focus());
-addEventListener('hashchange', route);
-setInterval(() => document.hidden || lookAtQuorum(), QUORUM_MS);
-route();
-live.start();
+if (await identify(main)) {
+  addEventListener('hashchange', route);
+  setInterval(() => document.hidden || lookAtQuorum(), QUORUM_MS);
+  route();
+  live.start();
+}

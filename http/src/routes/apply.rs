@@ -5,10 +5,7 @@ use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     explain::change::CHANGE_OPS_MAX,
-    model::{
-        command::{OPS_MAX, Txn},
-        manifest::Manifest,
-    },
+    model::command::{OPS_MAX, Txn},
     plan::catalog::Catalog,
     store::Store,
 };
@@ -22,6 +19,7 @@ use super::{
 };
 use crate::{
     call::Call,
+    declaration::declarations,
     document::{self, Defaults, Document, Whole},
     dry_run::Declares,
     offload::offload,
@@ -44,22 +42,30 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let txn = old::applied(&call, tree.clone()).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
-    let Whole { sources, documents } = offload(move || document::read_all(trees)).await??;
+    let Whole { sources, mut documents } = offload(move || document::read_all(trees)).await??;
     if sources.is_empty() {
         check(&call, &documents).await?;
+        let catalog = call.read(Consistency::Stale, |store| store.catalog().clone()).await?;
+        for document in &mut documents {
+            document.default_namespace(&catalog);
+        }
         let txn = txn(documents, options.is_dry()).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
     let catalog = vet(&call, &sources).await?;
     let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning };
+    for document in &mut documents {
+        document.default_namespace(&catalog);
+    }
     let faults = faults(sense, &documents);
     if !faults.is_empty() {
         return Err(Problem::Invalid(faults));
     }
     let mut txn = txn(documents, options.is_dry()).await?;
-    let manifests: Vec<Manifest> = sources.into_iter().map(|source| source.manifest).collect();
+    let modules = declarations(sources)?;
+    let manifests = &modules.manifests;
     if options.is_dry() {
-        return options.plan(&call, manifests, txn).await;
+        return options.plan(&call, modules, txn).await;
     }
     // Of a request that comes again nobody knows what was new the first time.
     options.declared = manifests.iter().map(|manifest| manifest.module.clone()).collect();
@@ -70,11 +76,11 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     call.part = "";
     options.pin(&call, &mut txn).await?;
     if call.earlier().await?.is_none() {
-        let news = |store: &Store| Declares::of(store, &manifests);
+        let news = |store: &Store| Declares::of(store, manifests);
         let news = call.read(Consistency::Linearizable, news).await?;
         options.declared = news.into_iter().map(|news| news.module).collect();
     }
-    let declared = declare(&call, manifests).await?;
+    let declared = declare(&call, modules).await?;
     if txn.ops.is_empty() {
         return options.written(declared, StatusCode::OK);
     }

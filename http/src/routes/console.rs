@@ -33,14 +33,25 @@ pub(super) fn routes(handlers: &mut Handlers) {
 async fn console(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let name = Name::new(call.name()).map_err(|_| Problem::NoSuchThing("such node".to_owned()))?;
-    let plug = |store: &Store| Name::new(store.node(&name)?.cfg.get("/power/plug")?.as_str()?).ok();
-    let plug = call.read(Consistency::Stale, plug).await?.unwrap_or_else(|| name.clone());
+    let plug = |store: &Store| {
+        let named =
+            store.node(&name).and_then(|it| Name::new(it.cfg.get("/power/plug")?.as_str()?).ok());
+        let plug = named.unwrap_or_else(|| name.clone());
+        (store.shows_all() || store.node(&name).and(store.node(&plug)).is_some()).then_some(plug)
+    };
+    let plug = call.read(Consistency::Stale, plug).await?;
     let missing = || {
         Problem::NoSuchThing(format!(
             "console of {name}: a machine has one once the driver qemu has run it"
         ))
     };
-    let folder = call.shared.api.consoles.as_ref().ok_or_else(missing)?.join(plug.as_str());
+    let folder = call
+        .shared
+        .api
+        .consoles
+        .as_ref()
+        .ok_or_else(missing)?
+        .join(plug.ok_or_else(missing)?.as_str());
     let text = offload(move || tail(&folder.join("console"))).await?.map_err(|_| missing())?;
     json(&ConsoleView { text })
 }

@@ -57,6 +57,8 @@ struct Filtered {
     kind: Option<EventKind>,
     /// Of another server's stream: those before that time are not.
     since: Option<Millis>,
+    /// The store as the reader sees it, if that is not all of it.
+    narrowed: Option<Store>,
 }
 
 #[derive(Debug)]
@@ -78,7 +80,11 @@ impl Filtered {
             }),
         };
         let kind = self.kind.is_none_or(|kind| event.kind == kind);
-        object && kind && self.since.is_none_or(|since| event.time >= since)
+        let is_seen = |store: &Store| event.uid.is_some_and(|uid| store.object(uid).is_some());
+        object
+            && kind
+            && self.narrowed.as_ref().is_none_or(is_seen)
+            && self.since.is_none_or(|since| event.time >= since)
     }
 
     /// Whether events are gone that came after a number and before the first that is still kept.
@@ -108,6 +114,7 @@ async fn events(
     let kind = call.query.take("kind").map(|kind| EventKind::named(&kind)).transpose();
     filter.kind = kind.map_err(|error| Problem::query("kind", error.to_string()))?;
     std::mem::take(&mut call.query).done()?;
+    filter.narrowed = call.shared.narrowed(&call.caller).await?;
     let series = Series { node: call.shared.api.node.clone(), boot: call.shared.boot };
     let wrong = || Problem::query("after", "give the cursor of an event, as it was answered");
     let after = match (last, after) {
@@ -116,7 +123,7 @@ async fn events(
         (None, None) => None,
     };
     if follow {
-        let (lines, response) = open(&call.shared, &call.headers, socket)?;
+        let (lines, response) = open(&call, socket).await?;
         let follower = Follower { shared: call.shared.clone(), series, filter, lines };
         let shutdown = call.shared.shutdown.clone();
         tokio::spawn(async move {
@@ -247,6 +254,7 @@ impl Follower {
         loop {
             let state = &self.shared.api.state;
             let page = state.events_since(after, EVENTS_PAGE_MAX).await.map_err(|_| Gone)?;
+            self.filter.narrowed = self.lines.narrowed().await?;
             if page.first().is_some_and(|(first, event)| self.filter.misses(after, *first, event)) {
                 self.lines.write(None, &json!({ "type": "BOOKMARK", "lagged": true })).await?;
             }

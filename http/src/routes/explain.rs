@@ -71,10 +71,18 @@ async fn plan(mut call: Call) -> Result<Response, Problem> {
     let (family, name) = Family::with_object(&call)?;
     let (object, scene) = scene(&family, &name, &mut call).await?;
     let revision = scene.store.revision();
+    let (members, now) = (crate::dry_run::members(&call), call.shared.api.clock.moment());
     let plan = move || ObjectPlan {
         object: reference(&object.key),
         revision: object.revision.get(),
-        plan: PlanView::of(&explain::plan(scene.subject(&object), &mut Planner::new())),
+        plan: PlanView {
+            moves: scene
+                .moves([&*object].into_iter(), &members, now)
+                .into_values()
+                .flatten()
+                .collect(),
+            ..PlanView::of(&explain::plan(scene.subject(&object), &mut Planner::new()))
+        },
     };
     Ok(with_revision(json(&offload(plan).await?)?, revision))
 }

@@ -5,10 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::{Buf, Bytes};
 use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use kraken_engine::model::security::Proof;
 use warp::{Filter, reply::Response, ws::Ws};
 
 use super::{Routes, named};
 use crate::{
+    access::{Need, redact},
     api::Shared,
     call::{Call, Origin, call},
     openapi::table::Operation,
@@ -102,12 +104,21 @@ impl Handlers {
             .then(move |Found(operation), socket, mut call: Call, body| {
                 call.names = operation.named_in(call.path());
                 let handler = handlers.get(operation.name);
+                let is_redacted = call.caller.by.proof != Proof::Owner
+                    && Need::of(operation.name) == Need::Objects;
+                let reader = is_redacted.then(|| (call.shared.clone(), call.caller.clone()));
                 let answer = handler.map(|handler| handler(Input { socket, call, body }));
                 async move {
                     let none = || Problem::NoSuchRoute(operation.name.to_owned());
                     let answer = match answer {
                         Some(answer) => answer.await,
                         None => Err(none()),
+                    };
+                    let answer = match (answer, reader) {
+                        (Ok(answer), Some((shared, caller))) => {
+                            redact::answer(answer, &caller, &shared).await
+                        }
+                        (answer, _) => answer,
                     };
                     named(operation.name, answer)
                 }

@@ -44,6 +44,9 @@ async fn ready(mut call: Call) -> Result<Response, Problem> {
         let why = "the members have not declared their modules yet";
         return Err(Problem::Unavailable(why.to_owned()));
     }
+    if api.registrar.tls().is_founding() {
+        return Err(Problem::Unavailable("the CA is being made".to_owned()));
+    }
     if call.shared.shutdown.is_cancelled() {
         return Err(Problem::Unavailable("the server is stopping".to_owned()));
     }

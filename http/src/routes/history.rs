@@ -79,7 +79,10 @@ impl Time {
     }
 
     /// The same from as far back as is remembered, and how far that is.
-    async fn all(consistency: Consistency, call: &Call) -> Result<(Self, Revision), Problem> {
+    pub(super) async fn all(
+        consistency: Consistency,
+        call: &Call,
+    ) -> Result<(Self, Revision), Problem> {
         let store = call.read(consistency, Store::clone).await?;
         let quorum = &call.shared.api.quorum;
         let mut horizon = Revision::default();
@@ -94,10 +97,17 @@ impl Time {
         Err(Problem::Unavailable("the history moves on too fast".to_owned()))
     }
 
-    fn each(&self, mut see: impl FnMut(Record) -> ControlFlow<()>) -> Result<(), Problem> {
+    pub(super) fn each(
+        &self,
+        mut see: impl FnMut(Record) -> ControlFlow<()>,
+    ) -> Result<(), Problem> {
         let last = self.store.revision();
         let seen = &mut |record: Record| {
-            if record.revision > last { ControlFlow::Break(()) } else { see(record) }
+            if record.revision > last {
+                ControlFlow::Break(())
+            } else {
+                self.store.shown_of(record).map_or(ControlFlow::Continue(()), &mut see)
+            }
         };
         Ok(self.records.each(seen)?)
     }

@@ -1,7 +1,7 @@
 //! Images of machines: which there are and who has them, and their files, which clients bring and
 //! members fetch from each other, piece by piece.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -22,16 +22,12 @@ use super::handlers::Handlers;
 use crate::{
     blobs::{Blob, Digest, Refused},
     call::Call,
-    client::{Client, Settings},
     images::{IMAGE_KIND, Image},
     offload::offload,
     problem::{Fault, Problem},
     reply::{json, typed, with_revision},
     view::List,
 };
-
-/// How long another member may take to say what it has.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An image, and where it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -112,17 +108,12 @@ async fn held_by(member: &Member, call: &Call) -> BTreeSet<String> {
     if member.name == call.shared.api.node {
         return ours(call).await.unwrap_or_default().into_iter().collect();
     }
-    let settings = Settings {
-        connect_timeout: MEMBER_TIMEOUT,
-        timeout: MEMBER_TIMEOUT,
-        patience: Duration::ZERO,
-        ..Settings::default()
-    };
-    let asked = async {
-        let answer = Client::with(&[&member.http], settings)?.raw_get("/v1/blobs").await?;
-        answer.json::<BlobsView>()
-    };
-    asked.await.map(|held| held.items.into_iter().collect()).unwrap_or_default()
+    call.shared
+        .api
+        .ask_member::<BlobsView>(member, "/v1/blobs")
+        .await
+        .map(|held| held.items.into_iter().collect())
+        .unwrap_or_default()
 }
 
 async fn ours(call: &Call) -> Result<Vec<String>, Problem> {

@@ -6,9 +6,11 @@ use kraken_actors::state::{StateHandle, Stopped};
 use kraken_engine::{
     fleet::Fleet,
     model::{
-        id::Uid,
+        dsc::Dsc,
+        id::{Name, Uid},
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
+        program::module_at,
         status::{PhaseName, Status},
     },
 };
@@ -24,6 +26,11 @@ const NO_PHASE: &str = "None";
 const PAGE: usize = 4_096;
 /// The media type of the answer.
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const OF_MODULES: &str =
+    "# HELP kraken_module_metric What a module measures\n# TYPE kraken_module_metric gauge\n";
+
+/// Gauges belong to the process: each answer is to show those that it has set.
+static RENDERING: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("metrics", render);
@@ -32,8 +39,9 @@ pub(super) fn routes(handlers: &mut Handlers) {
 async fn render(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let api = &call.shared.api;
-    gauge_quorum(&call);
     let fleet = Counts::all(&api.state).await?;
+    let _turn = RENDERING.lock();
+    gauge_quorum(&call);
     gauge!("kraken_objects").set(float(fleet.objects));
     gauge!("kraken_nodes_attached").set(float(fleet.attached));
     // Also those that nothing is in any more.
@@ -42,8 +50,12 @@ async fn render(mut call: Call) -> Result<Response, Problem> {
         gauge!("kraken_objects_in_phase", "phase" => phase).set(float(count));
     }
     gauge!("kraken_events_arrived").set(float(*api.state.arrivals().borrow()));
+    if let Some(left) = api.registrar.tls().keyring().seconds_left() {
+        gauge!("kraken_certificate_seconds_left").set(float(left));
+    }
     call.shared.metrics.run_upkeep();
-    Ok(typed(call.shared.metrics.render().into_bytes(), TEXT))
+    let head = if fleet.of_modules.is_empty() { "" } else { OF_MODULES };
+    Ok(typed((call.shared.metrics.render() + head + &fleet.of_modules).into_bytes(), TEXT))
 }
 
 fn gauge_quorum(call: &Call) {
@@ -71,6 +83,8 @@ struct Counts {
     attached: u64,
     phases: BTreeMap<&'static str, u64>,
     last: Option<Uid>,
+    /// The metrics of modules, as lines. No recorder has them, as they go with their nodes.
+    of_modules: String,
 }
 
 impl Counts {
@@ -94,10 +108,28 @@ impl Counts {
             let link = dsc.filter(|_| is_node).and_then(|dsc| dsc.value(LINK_PATH)?.as_str());
             let phase = dsc.and_then(Status::phase_of).map_or(NO_PHASE, PhaseName::as_str);
             self.objects += 1;
+            if let Some(dsc) = dsc.filter(|_| link != Some(Link::Down.as_str()) && is_node) {
+                self.of_modules.extend(of_modules(&object.key.name, dsc));
+            }
             self.attached += u64::from(link == Some(Link::Up.as_str()));
             *self.phases.entry(phase).or_default() += 1;
             self.last = Some(object.uid);
         }
         self
     }
+}
+
+/// Names and segments of paths have nothing that a label would have to escape.
+fn of_modules(node: &Name, dsc: &Dsc) -> impl Iterator<Item = String> {
+    let fresh = dsc.iter().filter(|(_, seen)| !seen.is_remembered());
+    let lists = fresh.filter_map(|(path, seen)| {
+        Some((module_at(path, "metrics")?, seen.value.as_ref()?.as_list()?))
+    });
+    let lines = lists.flat_map(|(module, lines)| lines.iter().map(move |line| (module, line)));
+    lines.filter_map(move |(module, line)| {
+        let (name, value) = line.as_str()?.split_once(' ')?;
+        let (name, value) = (Name::new(name).ok()?, value.parse::<f64>().ok()?);
+        let labels = format!(r#"node="{node}",module="{module}",name="{name}""#);
+        Some(format!("kraken_module_metric{{{labels}}} {value}\n"))
+    })
 }

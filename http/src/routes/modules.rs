@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    model::{command::Command, manifest::Manifest},
+    model::{command::Command, manifest::Manifest, program::Declarations, workload::is_workload},
     plan::{
-        catalog::Catalog,
+        catalog::{Catalog, yielding::displaces_workloads},
         check::{Finding, Severity, Source, check},
     },
     store::Store,
@@ -42,11 +42,18 @@ impl Declared {
         Self(store.manifests().values().cloned().map(Source::from).collect())
     }
 
+    fn make_way(&mut self, sources: &[Source]) {
+        let held: Vec<Manifest> = self.0.iter().map(|it| it.manifest.clone()).collect();
+        let yields = sources.iter().any(|it| displaces_workloads(&it.manifest, &held));
+        self.0.retain(|held| {
+            !(yields && is_workload(&held.manifest)
+                || sources.iter().any(|it| it.manifest.module == held.manifest.module))
+        });
+    }
+
     /// What is found once these are declared too, in place of those of the same module.
     pub(super) fn with(mut self, sources: Vec<Source>) -> Vec<Finding> {
-        let is_new =
-            |held: &Source| sources.iter().any(|s| s.manifest.module == held.manifest.module);
-        self.0.retain(|held| !is_new(held));
+        self.make_way(&sources);
         self.0.extend(sources);
         check(&self.0)
     }
@@ -54,7 +61,7 @@ impl Declared {
     /// The catalog of all of them together; fails with what is wrong.
     fn catalog(mut self, sources: &[Source]) -> Result<Catalog, Problem> {
         let manifests: Vec<Manifest> = sources.iter().map(|s| s.manifest.clone()).collect();
-        self.0.retain(|held| !manifests.iter().any(|m| m.module == held.manifest.module));
+        self.make_way(sources);
         let held = self.0.into_iter().map(|source| source.manifest);
         let all: Vec<Manifest> = held.chain(manifests).collect();
         Catalog::build(&all).map_err(|problems| {
@@ -82,18 +89,21 @@ pub(super) async fn vet(call: &Call, sources: &[Source]) -> Result<Catalog, Prob
 }
 
 /// Declares modules.
-pub(super) async fn declare(call: &Call, manifests: Vec<Manifest>) -> Result<Done, Problem> {
-    call.propose(Command::Add { manifests }).await
+pub(super) async fn declare(call: &Call, declared: Declarations) -> Result<Done, Problem> {
+    if !declared.packages.is_empty() {
+        call.read(Consistency::Linearizable, Store::check_programs_level).await??;
+    }
+    call.propose(declared.into()).await
 }
 
 async fn add(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
-    let sources = sources(&body)?;
+    let sources = offload(move || sources(&body)).await??;
     if sources.is_empty() {
         return Err(Problem::body("send at least one document of kind module or extension"));
     }
     vet(&call, &sources).await?;
-    let done = declare(&call, sources.into_iter().map(|source| source.manifest).collect()).await?;
+    let done = declare(&call, declaration::declarations(sources)?).await?;
     written(done, StatusCode::OK)
 }
 

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     call::{Call, Done},
-    document::{self, Defaults, Document, parse_reference, typed},
+    document::{self, Defaults, Document, nested, parse_reference, typed},
     fields::{Chosen, Fields},
     json::{Patch, flatten},
     offload::offload,
@@ -37,7 +37,7 @@ use crate::{
     query::Which,
     reply::{digest, json, tag_of, tagged, unchanged, with_revision},
     tags::are_held,
-    view::{List, ObjectView, Setting, Shown},
+    view::{List, ObjectView, Setting, Shown, owner_in},
 };
 
 /// Most items of one page of a list; also how many there are unless `limit` says less.
@@ -66,11 +66,11 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn of(store: &Store, objects: Vec<Arc<Object>>) -> Self {
-        let owners = objects.iter().filter_map(|object| store.object(object.owner?));
+        let owners = objects.iter().filter_map(|object| owner_in(store, object.owner?));
         Self {
             revision: store.revision(),
             catalog: store.catalog().clone(),
-            owners: owners.map(|owner| (owner.uid, owner.key.clone())).collect(),
+            owners: owners.collect(),
             objects,
         }
     }
@@ -331,7 +331,7 @@ fn merge_patch(body: &Bytes) -> Result<Patch, Problem> {
 
 /// Reads a merge patch of Cfg; where it is typed, each text as the type of its path says.
 async fn read_patch(
-    family: &Family,
+    (family, name): (&Family, Option<&str>),
     call: &Call,
     body: &Bytes,
     typed: bool,
@@ -340,15 +340,30 @@ async fn read_patch(
     if !typed {
         return Ok(patch);
     }
-    let catalog = call.read(Consistency::Stale, |store| store.catalog().clone()).await?;
-    let mut set = State::new();
+    let held = |store: &Store| {
+        (
+            store.catalog().clone(),
+            name.and_then(|name| family.find(store, name)).map(|it| it.cfg.clone()),
+        )
+    };
+    // The types of a template are those of the kind that it names.
+    let is_nested = patch.set.below("/template/cfg/").next().is_some();
+    let (catalog, cfg) = call
+        .read(if is_nested { Consistency::Linearizable } else { Consistency::Stale }, held)
+        .await?;
+    let (cfg, mut set) = (
+        cfg.as_ref().filter(|_| patch.set.get("/template/kind").is_none()).unwrap_or(&patch.set),
+        State::new(),
+    );
     for (path, value) in patch.set.iter() {
-        let rule = catalog.kind(&family.kind).and_then(|kind| kind.schema.rule_at(path));
-        let read = match (value.as_str(), rule) {
-            (Some(text), Some(rule)) => rule.value_type.read(text),
-            (Some(text), None) => Value::from_text(text),
-            (None, _) => value.clone(),
+        let typed = |text| {
+            nested::resolve(&catalog, &family.kind, cfg, path)
+                .and_then(|(schema, path)| nested::read(schema, &path, text))
         };
+        let read = value.as_str().map_or_else(
+            || value.clone(),
+            |text| typed(text).unwrap_or_else(|| Value::from_text(text)),
+        );
         set.set(path.clone(), read).map_err(|error| Problem::body(error.to_string()))?;
     }
     Ok(Patch { set, ..patch })
@@ -364,7 +379,7 @@ async fn patch(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let options = WriteOptions::take(&mut call)?;
     let typed = call.query.flag("typed")?;
     std::mem::take(&mut call.query).done()?;
-    let patch = read_patch(&family, &call, &body, typed).await?;
+    let patch = read_patch((&family, Some(&name)), &call, &body, typed).await?;
     let key = key_of(&family, &name, &call).await?;
     let preconditions = matched(&call, &key).await?;
     let txn = Txn { preconditions, ops: vec![merge(Target::One(key), &patch)], note: None };
@@ -390,7 +405,7 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let which = call.query.which()?;
     let typed = call.query.flag("typed")?;
     std::mem::take(&mut call.query).done()?;
-    let patch = read_patch(&family, &call, &body, typed).await?;
+    let patch = read_patch((&family, None), &call, &body, typed).await?;
     let targets = match which {
         Which::All => {
             let why = "say which objects are meant, by a selector or by names";

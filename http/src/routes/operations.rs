@@ -91,8 +91,17 @@ async fn operate(
 async fn freezes(mut call: Call) -> Result<Response, Problem> {
     let consistency = call.consistency()?;
     std::mem::take(&mut call.query).done()?;
-    let held =
-        |store: &Store| (store.revision(), store.freezes().iter().map(FreezeView::of).collect());
+    let held = |store: &Store| {
+        (
+            store.revision(),
+            store
+                .freezes()
+                .iter()
+                .filter(|it| store.shows_freeze(it))
+                .map(FreezeView::of)
+                .collect(),
+        )
+    };
     let (revision, items) = call.read(consistency, held).await?;
     let list: List<FreezeView> = List { revision: revision.get(), items, r#continue: None };
     Ok(with_revision(json(&list)?, revision))

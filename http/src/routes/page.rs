@@ -33,7 +33,7 @@ macro_rules! file {
 }
 
 /// Every file of the page.
-const FILES: [(&str, &str); 27] = [
+const FILES: [(&str, &str); 29] = [
     file!("index.html"),
     file!("icon.svg"),
     file!("theme.css"),
@@ -54,6 +54,7 @@ const FILES: [(&str, &str); 27] = [
     file!("history.js"),
     file!("list.js"),
     file!("live.js"),
+    file!("login.js"),
     file!("node.js"),
     file!("nodeset.js"),
     file!("notice.js"),
@@ -61,6 +62,7 @@ const FILES: [(&str, &str); 27] = [
     file!("quorum.js"),
     file!("stream.js"),
     file!("words.js"),
+    file!("work.js"),
 ];
 
 pub(super) fn routes() -> Routes {

@@ -22,7 +22,7 @@ use kraken_engine::{
         selector::Selector,
     },
     plan::catalog::Catalog,
-    store::{Change, history::Replayed},
+    store::{Change, Store, history::Replayed},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -38,7 +38,7 @@ use crate::{
     query::Which,
     socket,
     stream::{Gone, Lines, open},
-    view::{ObjectView, Setting, Shown},
+    view::{ObjectView, Setting, Shown, owner_in},
 };
 
 /// Most commits that are written to one client at a time.
@@ -165,7 +165,7 @@ async fn watch(socket: Option<Ws>, mut call: Call) -> Result<Response, Problem> 
         begun => (begun?, false),
     };
     let Beginning { position, revision, missed } = beginning;
-    let (lines, response) = open(&call.shared, &call.headers, socket)?;
+    let (lines, response) = open(&call, socket).await?;
     let shared = call.shared.clone();
     let shutdown = shared.shutdown.clone();
     let mut watcher = Watcher { shared, wanted, lines, dirty, position, revision, epoch };
@@ -218,6 +218,14 @@ struct Watcher {
     position: Position,
     revision: Revision,
     epoch: Epoch,
+}
+
+/// A change as a reader sees it: what leaves their view is removed.
+fn shown(change: &Change, narrowed: Option<&Store>) -> Option<Change> {
+    let Some(store) = narrowed.filter(|store| !store.shows(change.object())) else {
+        return Some(change.clone());
+    };
+    change.before().filter(|before| store.shows(before)).cloned().map(Change::Removed)
 }
 
 impl Watcher {
@@ -333,12 +341,17 @@ impl Watcher {
         if !self.wanted.cfg {
             return Ok(());
         }
-        let changes = changes.iter().filter(|c| self.wanted.takes(c.object()));
-        let changes: Vec<&Change> = changes.collect();
+        let narrowed = self.lines.narrowed().await?;
+        let changes = changes.iter().filter_map(|change| shown(change, narrowed.as_ref()));
+        let changes: Vec<Change> = changes.filter(|c| self.wanted.takes(c.object())).collect();
         if changes.is_empty() {
             return Ok(());
         }
-        let owners = self.owners(changes.iter().filter_map(|c| c.object().owner)).await?;
+        let owners = changes.iter().filter_map(|c| c.object().owner);
+        let owners = match &narrowed {
+            Some(store) => owners.filter_map(|owner| owner_in(store, owner)).collect(),
+            None => self.owners(owners).await?,
+        };
         let nothing = (Catalog::default(), Dsc::new());
         let now = self.shared.api.clock.moment();
         let setting = Setting { catalog: &nothing.0, shown: Shown::Cfg, now };
@@ -388,8 +401,11 @@ impl Watcher {
             let (catalog, seen) = self.shared.api.state.read(look).await.map_err(|_| Gone)?;
             let now = self.shared.api.clock.moment();
             let setting = Setting { catalog: &catalog, shown: Shown::Dsc, now };
+            let narrowed = self.lines.narrowed().await?;
             for (object, dsc) in &seen {
-                if !self.wanted.takes(object) {
+                let is_hidden =
+                    narrowed.as_ref().is_some_and(|it| !it.shows(object) || it.hides(object.uid));
+                if is_hidden || !self.wanted.takes(object) {
                     continue;
                 }
                 let view = ObjectView::of(object, None, dsc, setting);

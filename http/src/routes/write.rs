@@ -7,8 +7,8 @@ use kraken_engine::{
     model::{
         command::{Command, Condition, Op, Precondition, Target, Txn},
         id::Revision,
-        manifest::Manifest,
         object::ObjectRef,
+        program::Declarations,
     },
     store::Store,
 };
@@ -83,7 +83,7 @@ impl WriteOptions {
     pub(super) async fn plan(
         self,
         call: &Call,
-        declared: Vec<Manifest>,
+        declared: Declarations,
         mut txn: Txn,
     ) -> Result<Response, Problem> {
         txn.note = txn.note.or(self.note);
@@ -119,7 +119,7 @@ impl WriteOptions {
     ) -> Result<Response, Problem> {
         super::images::guard(call, &mut txn).await?;
         if self.dry {
-            return self.plan(call, Vec::new(), txn).await;
+            return self.plan(call, Declarations::default(), txn).await;
         }
         txn.note = txn.note.take().or_else(|| self.note.clone());
         if self.expect.is_some()

@@ -9,7 +9,7 @@ use std::{
 
 use boon::{Compiler, Schemas};
 use kraken_actors::quorum::QuorumError;
-use kraken_engine::model::id::Revision;
+use kraken_engine::model::{command::Command, id::Revision};
 use serde_json::{Value as Json, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -23,7 +23,7 @@ use crate::{
     problem::Problem,
     routes,
     server::Limits,
-    testing::{BACKUP, Fixture},
+    testing::{BACKUP, Fixture, proposal},
 };
 
 /// The document as those have it who have no server at hand.
@@ -388,12 +388,61 @@ async fn ask_at_the_beginning(contract: &mut Contract) {
     }
 }
 
+async fn ask_security(contract: &mut Contract) {
+    let ((fixture, _client), none) = (fleet().await, Json::Null);
+    fixture.quorum.apply(&proposal(Command::Raise { level: 2 }));
+    let issuer = json!({ "url": "http://127.0.0.1:1", "clientId": "kraken" });
+    for (line, body, status) in [
+        ("POST /v1/security/tokens", json!({ "for": "leaf" }), 409),
+        ("PUT /v1/security/mode", json!({ "mode": "enabled" }), 204),
+        ("POST /v1/security/ca/rotate", json!({}), 204),
+        ("PUT /v1/security/roles/x", json!({ "rules": [{ "verbs": ["read"] }] }), 204),
+        ("PUT /v1/security/bindings/x", json!({ "role": "x", "subjects": ["user/ann"] }), 204),
+        ("PUT /v1/security/issuers/x", issuer, 204),
+        ("POST /v1/security/nodes/n1/revoke", none.clone(), 204),
+        ("POST /v1/security/nodes/n1/reset", none.clone(), 204),
+        ("POST /v1/security/revoke", json!({ "subject": "user/ann" }), 204),
+        ("DELETE /v1/login", none.clone(), 204),
+    ] {
+        contract.ask(&fixture, line, &body, status).await;
+    }
+    for path in
+        ["whoami", "can?verb=read", "audit", "login", "security", "security/ca", "security/keys"]
+    {
+        contract.ask(&fixture, &format!("GET /v1/{path}"), &none, 200).await;
+    }
+    let seal = "PUT /v1/security/secrets/x";
+    contract.check(seal, b"", &exchange(&fixture, seal, &[], "hush").await);
+    let key = contract.ask(&fixture, "POST /v1/security/ca/recovery-key", &none, 200).await.json();
+    contract.ask(&fixture, "POST /v1/security/ca/recover", &key, 204).await;
+    let link = contract.ask(&fixture, "POST /v1/login/link", &none, 200).await.json();
+    let (_, code) = link["url"].as_str().unwrap().split_once('?').unwrap();
+    contract.ask(&fixture, &format!("GET /v1/login/link?{code}"), &none, 200).await;
+
+    let program = json!({ "for": "program", "name": "x" });
+    let token = contract.ask(&fixture, "POST /v1/security/tokens", &program, 201).await.json();
+    let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+    let (line, headers) = ("GET /v1/cluster", [("authorization", bearer.as_str())]);
+    contract.ask_with(&fixture, (line, &headers), &none, 403).await;
+    for what in ["bindings", "roles", "issuers", "secrets", "tokens"] {
+        contract.ask(&fixture, &format!("GET /v1/security/{what}"), &none, 200).await;
+        contract.ask(&fixture, &format!("DELETE /v1/security/{what}/x"), &none, 204).await;
+    }
+    for _ in 0..200 {
+        contract.check(line, b"", &exchange(&fixture, line, &headers, "").await);
+    }
+    contract.ask_with(&fixture, (line, &[("host", "evil.example")]), &none, 421).await;
+}
+
+/// What takes an issuer or a second machine; `tests/cluster` has them.
+const NEEDS_A_PEER: [&str; 4] = ["login.begin", "login.callback", "login.key", "keys.accept"];
+
 /// What takes two members; `tests/cluster` has them.
 const NEEDS_TWO_MEMBERS: [&str; 2] = ["cluster.join", "cluster.remove"];
 /// Codes that no request of a client comes to: of defects, of leaders that no longer lead, and of
-/// what must never run twice, which takes a decider; and those of no operation.
-const NOT_ASKED_FOR: [&str; 5] =
-    ["internal", "stale_term", "has_guest", "no_such_route", "method_not_allowed"];
+/// what must never run twice, which takes a decider; of no operation; and of other machines.
+const NOT_ASKED_FOR: [&str; 6] =
+    ["tls_required", "internal", "stale_term", "has_guest", "no_such_route", "method_not_allowed"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_operation_and_every_error_is_as_the_document_says() {
@@ -415,6 +464,7 @@ async fn every_operation_and_every_error_is_as_the_document_says() {
     ask_amiss(&mut contract, &fixture).await;
     ask_slowly(&mut contract).await;
     ask_at_the_beginning(&mut contract).await;
+    ask_security(&mut contract).await;
     check_covered(&contract);
 }
 
@@ -431,7 +481,7 @@ fn check_covered(contract: &Contract) {
     }
     missed.retain(|(name, status)| {
         let is_retried = name == "namespaced.retry" || NEEDS_TWO_MEMBERS.contains(&name.as_str());
-        !(is_retried && *status == 200)
+        !(is_retried && *status == 200 || NEEDS_A_PEER.contains(&name.as_str()))
     });
     assert_eq!(missed, [], "operations that were not asked");
     let every = problems::every();

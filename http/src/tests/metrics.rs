@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use kraken_engine::model::{command::Command, security::By};
+
 use super::kit::fleet;
+use crate::testing::proposal;
 
 const PAGE: &str = include_str!("../../../docs/metrics.md");
 /// What the rows of a histogram end in beside its name.
@@ -43,7 +46,12 @@ fn given(answer: &str) -> Metrics {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_tells_of_each_metric_that_is_given_and_of_no_other() {
-    let (_fixture, client) = fleet().await;
+    let (fixture, client) = fleet().await;
+    let registrar = &fixture.api.registrar;
+    fixture.quorum.apply(&proposal(Command::Raise { level: 2 }));
+    registrar.enable(&By::engine(&fixture.api.node)).await.unwrap();
+    tokio::spawn(registrar.clone().keep());
+    registrar.tls().keyrings().wait_for(|keyring| keyring.is_certified()).await.unwrap();
     // The first answer is counted when it has been given.
     client.raw_get("/metrics").await.unwrap();
     let answer = client.raw_get("/metrics").await.unwrap();

@@ -40,7 +40,7 @@ impl Answer {
 }
 
 async fn member_with(limits: Limits) -> Fixture {
-    let fixture = Fixture::start_with(limits).await.unwrap();
+    let fixture = Fixture::start_with(Limits { old_insecure: true, ..limits }).await.unwrap();
     fixture.quorum.found();
     fixture.declare(manifests()).await;
     fixture

@@ -325,7 +325,7 @@ impl RevisionList {
 
 impl RevisionItem {
     fn of(record: &Record) -> Self {
-        let Record { revision, at, author, note, changes } = record;
+        let Record { revision, at, author, note, changes, .. } = record;
         Self::new(*revision, *at, author, note.as_deref(), changes.len())
     }
 

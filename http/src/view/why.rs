@@ -100,6 +100,9 @@ pub struct PlanView {
     pub waits_for: Vec<String>,
     /// The parts that cannot be reached.
     pub blocked: Vec<BlockedView>,
+    /// Of a group or an application: what would be done with its members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<String>,
 }
 
 /// A part of a goal that cannot be reached.
@@ -200,6 +203,7 @@ impl PlanView {
             cost_ms: plan.cost_ms,
             waits_for: plan.waits_for.clone(),
             blocked: plan.blocked.iter().map(BlockedView::of).collect(),
+            moves: Vec::new(),
         }
     }
 }

@@ -37,6 +37,8 @@ pub(super) struct Calls {
     /// Does it.
     pub(super) apply: Option<Vec<String>>,
     env: BTreeMap<String, String>,
+    /// The names of secrets by their variables.
+    pub(super) secrets: BTreeMap<String, String>,
     folder: PathBuf,
 }
 
@@ -87,6 +89,7 @@ impl Reader<'_> {
         Ok(Calls {
             check: command("check")?,
             apply: command("apply")?,
+            secrets: asked.secrets(),
             env,
             folder: folder.map_or_else(|| self.data.into(), |folder| self.data.join(folder)),
         })

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView, Reporter};
+use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView, Reporter, secrets::Secrets};
 use kraken_engine::model::{
     id::{Name, Uid},
     path::Path,
@@ -37,6 +37,7 @@ use super::{
 };
 use crate::{
     command::{self, Finished},
+    secrets,
     shim::{self, call::Call},
     spec_reader,
 };
@@ -64,6 +65,7 @@ pub(super) struct Runner {
 struct Slot {
     name: Name,
     folder: Folder,
+    secrets: Secrets,
     desired: Mutex<DesiredSpec>,
     /// A look at it waits or runs: another would find no more.
     is_looked_at: AtomicBool,
@@ -217,6 +219,9 @@ impl Runner {
         ask: &Mutate,
     ) -> Outcome {
         let calls = desired.calls.as_ref().map_err(MutateError::permanent)?;
+        let opened = secrets::variables(&calls.secrets, &slot.secrets, Duration::ZERO)
+            .await
+            .map_err(MutateError::transient)?;
         check(slot, desired, known).await;
         match (known.checked(desired), &known.past) {
             (Some(Checked::Passed), _) => return Ok(()),
@@ -238,7 +243,7 @@ impl Runner {
         ask.reporter.progress(&ask.attempt, format!("{} begun", apply.join(" "))).await;
         let mut call = calls.call(apply);
         call.env.insert(RUN_VARIABLE.to_owned(), slot.folder.run(&record.nonce));
-        let mut end = ended(run(&call, desired.limit).await);
+        let mut end = ended(run(call, &opened, desired.limit).await);
         if end.failure.is_none() && calls.check.is_some() {
             check(slot, desired, known).await;
             end.failure = still_to_do(known.checked(desired));
@@ -297,6 +302,7 @@ impl Runner {
         let slot = Arc::new(Slot {
             name: name.clone(),
             folder,
+            secrets: self.reporter.secrets().clone(),
             desired: Mutex::new(desired),
             is_looked_at: AtomicBool::new(false),
             known: tokio::sync::Mutex::new(known),
@@ -329,21 +335,41 @@ async fn check(slot: &Slot, desired: &DesiredSpec, known: &mut ExecState) {
         known.past = slot.folder.past();
     }
     if let (Ok(calls), Some(words)) = (&desired.calls, desired.check()) {
-        let checked = run_check(slot, &calls.call(words), desired.check_limit()).await;
+        let checked =
+            match secrets::variables(&calls.secrets, &slot.secrets, secrets::AGE_FOR_LOOKS).await {
+                Ok(opened) => {
+                    run_check(slot, calls.call(words), &opened, desired.check_limit()).await
+                }
+                Err(error) => Checked::Unclear(Failure::told(error.to_string())),
+            };
         known.checked = Some((desired.digest.clone(), checked));
     }
 }
 
 /// Runs a command without what the agent was given by who has started it.
-async fn run(call: &Call, limit: Duration) -> Result<Finished, command::Error> {
-    command::run(call, shim::offered().as_deref(), limit).await
+async fn run(
+    mut call: Call,
+    opened: &BTreeMap<String, String>,
+    limit: Duration,
+) -> Result<Finished, command::Error> {
+    call.env.extend(opened.clone());
+    let mut ran = command::run(&call, shim::offered().as_deref(), limit).await;
+    if let Ok(Finished { output, .. }) | Err(command::Error::TimedOut { output, .. }) = &mut ran {
+        secrets::redact(output, opened);
+    }
+    ran
 }
 
-async fn run_check(slot: &Slot, call: &Call, limit: Duration) -> Checked {
+async fn run_check(
+    slot: &Slot,
+    call: Call,
+    opened: &BTreeMap<String, String>,
+    limit: Duration,
+) -> Checked {
     if let Err(error) = slot.folder.create() {
         return Checked::Unclear(Failure::told(error.to_string()));
     }
-    match run(call, limit).await {
+    match run(call, opened, limit).await {
         Ok(finished) if finished.status.success() => Checked::Passed,
         Ok(finished) => {
             let failure = failure_of(&finished, "the check");

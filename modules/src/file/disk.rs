@@ -295,7 +295,7 @@ fn digest_of_record(path: &Path) -> Option<String> {
 
 impl Record {
     fn new(written: Wanted, had: Option<Access>) -> Self {
-        Self { version: RECORD_VERSION, written, had, unfinished: false }
+        Self { version: RECORD_VERSION, written: written.for_record(), had, unfinished: false }
     }
 }
 

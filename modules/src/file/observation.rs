@@ -72,6 +72,14 @@ impl Observation {
         };
         let Some(difference) = difference(found, wanted) else { return present(&wanted.spec) };
         match written {
+            // Its secret has a new version, which the spec does not show.
+            Some(written)
+                if wanted.secret.is_some()
+                    && written.spec == wanted.spec
+                    && self::difference(found, written).is_none() =>
+            {
+                Self::unfinished(at)
+            }
             Some(written) if self::difference(found, written).is_none() => present(&written.spec),
             None if *found == Found::Nothing => Self::of_state(State::Absent, at),
             Some(_) | None => Self::drifted(at, difference),
@@ -87,7 +95,10 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
         Found::File(file) => file,
     };
     let mut differences = Vec::new();
-    if file.bytes != wanted.content.as_bytes() {
+    let differs = !wanted.is_content(&file.bytes);
+    if differs && wanted.secret.is_some() {
+        differences.push("its content is not its secret".to_owned());
+    } else if differs {
         let (has, should) = (file.length, wanted.content.len());
         differences.push(format!("its content differs ({has} bytes, not the {should} asked for)"));
     }
@@ -113,6 +124,7 @@ mod tests {
             at: "/x".into(),
             content: content.to_owned(),
             mode: 0o644,
+            secret: None,
             mode_asked: true,
             uid: None,
             gid: Some(0),

@@ -5,8 +5,9 @@ use std::path::{Component, Path, PathBuf};
 use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
 use nix::unistd::{Gid, Group, Uid, User};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
-use super::{SPEC_INPUTS, TOP};
+use super::{OPENED, SPEC_INPUTS, TOP};
 use crate::{
     mounts::{Unanswered, ask_names},
     spec_reader::{SpecReader, UnknownVariable},
@@ -14,6 +15,8 @@ use crate::{
 
 /// The permissions of a new file of which nothing else is said.
 const MODE_DEFAULT: u32 = 0o644;
+/// The mode of one that holds a secret.
+const MODE_OF_SECRETS: u32 = 0o600;
 
 /// What Cfg asks for cannot be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,6 +24,12 @@ pub(super) enum Error {
     /// The mode.
     #[error("mode {0:?} is not three or four octal digits, as \"0644\"")]
     Mode(String),
+    /// Two sources of one content.
+    #[error("it has both content and secret; unset one of them")]
+    Both,
+    /// Only the agent opens secrets.
+    #[error("its secret is not opened")]
+    Sealed,
     /// The path would lead out of its folder.
     #[error("path {0:?} must not hold `..`")]
     Climbs(String),
@@ -57,6 +66,9 @@ pub(super) struct Wanted {
     pub(super) at: PathBuf,
     /// The bytes.
     pub(super) content: String,
+    /// Whether that is a secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) secret: Option<SecretAs>,
     /// The permissions; of a new file only, where they are not looked at.
     pub(super) mode: u32,
     /// Whether the permissions are looked at. What was written before that could be chosen has no
@@ -69,6 +81,37 @@ pub(super) struct Wanted {
     pub(super) gid: Option<u32>,
     /// The digest of the Cfg that asks for it.
     pub(super) spec: String,
+}
+
+/// How a secret stands in the content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum SecretAs {
+    Itself,
+    Sha256,
+}
+
+impl Wanted {
+    /// As it is kept on record: of a secret only its hash.
+    pub(super) fn for_record(self) -> Self {
+        if self.secret != Some(SecretAs::Itself) {
+            return self;
+        }
+        Self { content: self.hash(self.content.as_bytes()), secret: Some(SecretAs::Sha256), ..self }
+    }
+
+    /// Whether these bytes are its content.
+    pub(super) fn is_content(&self, bytes: &[u8]) -> bool {
+        if self.secret == Some(SecretAs::Sha256) {
+            self.hash(bytes) == self.content
+        } else {
+            bytes == self.content.as_bytes()
+        }
+    }
+
+    fn hash(&self, bytes: &[u8]) -> String {
+        format!("{:x}", Sha256::new_with_prefix(&self.spec).chain_update(bytes).finalize())
+    }
 }
 
 fn always() -> bool {
@@ -84,11 +127,20 @@ fn is_so(asked: &bool) -> bool {
 pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<Wanted, Error> {
     let asked = asked(name, cfg);
     let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
+    let secret = asked.text("secret").map(|_| SecretAs::Itself);
+    let content = match (secret, asked.text("content")) {
+        (None, content) => content.unwrap_or_default(),
+        (Some(_), None) => asked.text(OPENED).ok_or(Error::Sealed)?,
+        (Some(_), Some(_)) => return Err(Error::Both),
+    };
     Ok(Wanted {
         at: place(node, name, cfg, root)?,
-        content: asked.text("content").unwrap_or_default().to_owned(),
-        mode: asked.text("mode").map_or(Ok(MODE_DEFAULT), mode)?,
-        mode_asked: asked.text("mode").is_some(),
+        content: content.to_owned(),
+        secret,
+        mode: asked
+            .text("mode")
+            .map_or(Ok(secret.map_or(MODE_DEFAULT, |_| MODE_OF_SECRETS)), mode)?,
+        mode_asked: asked.text("mode").is_some() || secret.is_some(),
         uid,
         gid,
         spec: spec(name, cfg),

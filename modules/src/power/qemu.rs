@@ -9,6 +9,8 @@
 //! QMP: one JSON object a line; a greeting, a handshake, then commands with answers, and events
 //! between them (docs/interop/qmp-spec of QEMU).
 
+mod tagged;
+
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -90,7 +92,7 @@ impl Qemu {
     }
 
     /// The folder of machines that end with the member.
-    pub(super) fn ends(&self) -> Option<PathBuf> {
+    pub(crate) fn ends(&self) -> Option<PathBuf> {
         (self.on_shutdown == OnShutdown::Stop).then(|| self.folder.clone())
     }
 }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use kraken_actors::module::{Mutate, MutateError, ObjectView, Reporter};
 use kraken_engine::model::{
     boot::STAGE,
@@ -23,7 +24,7 @@ use super::{
     ADDRESS, BMC, BOOT_MAX, ENDED_BOOT, ERROR, EXCHANGE_MAX, GRACE, GRACE_MAX, GRACE_MS, LIGHT,
     OBEYED_WITHIN, PLUG, SECRET,
     config::Config,
-    driver::{Driver, Drivers, Failure, Machine, Order, Reading, drivers, lock},
+    driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret, drivers, lock},
     measured::Measured,
     observation::{self, Values, values},
     tracked::Tracked,
@@ -31,6 +32,7 @@ use super::{
 use crate::{
     base::{DRIVER, PHYS, RUN},
     command::after_colon,
+    secrets::AGE_FOR_LOOKS,
 };
 
 /// Exchanges of one member at once; others wait for their turn.
@@ -106,12 +108,26 @@ impl Switch {
         tracked
     }
 
-    fn line<'a>(&'a self, object: &'a Arc<ObjectView>) -> Result<Line<'a>, Failure> {
+    /// The member's own configuration comes first, then the secrets of the cluster.
+    async fn secret(&self, name: &str) -> Result<Secret, String> {
+        let why = match self.config.secret(name) {
+            Err(why) if !self.config.secrets.contains_key(name) => why,
+            configured => return configured,
+        };
+        let text = self.reporter.secrets().text(name, AGE_FOR_LOOKS).await;
+        let text = text.map_err(|error| format!("{why}, and {error}"))?;
+        let pair = text.lines().next().and_then(|line| line.split_once(':'));
+        let (user, password) = pair.ok_or(format!("the secret {name} is not USER:PASSWORD"))?;
+        Ok(Secret { name: name.to_owned(), user: user.to_owned(), password: password.to_owned() })
+    }
+
+    async fn line<'a>(&'a self, object: &'a Arc<ObjectView>) -> Result<Line<'a>, Failure> {
         let text = |path: &str| object.cfg_text(path).unwrap_or_default().to_owned();
         let name = text(DRIVER);
         let driver = self.drivers.get(name.as_str()).cloned();
         let driver = driver.ok_or_else(|| Failure::Failed(format!("no driver {name:?} here")))?;
-        let secret = object.cfg_text(SECRET).map(|name| self.config.secret(name));
+        let secret =
+            OptionFuture::from(object.cfg_text(SECRET).map(|name| self.secret(name))).await;
         let secret = secret.transpose().map_err(Failure::Failed)?;
         let node = object.key.name.clone();
         let plug = object.cfg_text(PLUG).unwrap_or(node.as_str()).to_owned();
@@ -152,7 +168,7 @@ impl Switch {
 
     /// Reads the power and tells all that is to be seen.
     async fn look(&self, object: &Arc<ObjectView>) -> Result<(), Failure> {
-        let line = match self.line(object) {
+        let line = match self.line(object).await {
             Ok(line) => line,
             Err(failure) => {
                 self.saw(object, values([(ERROR, Some(failure.to_string().into()))])).await;
@@ -171,7 +187,7 @@ impl Switch {
 
     /// Reads the sensors of a machine, once a while. One whose BMC tells nothing has none.
     async fn measure(&self, object: &Arc<ObjectView>) -> Result<(), Failure> {
-        let line = self.line(object)?;
+        let line = self.line(object).await?;
         if !line.tracked.is_to_be_measured() {
             return Ok(());
         }
@@ -193,7 +209,7 @@ impl Switch {
 
     /// Carries a mutation out.
     pub(super) async fn mutate(&self, ask: &Mutate) -> Result<(), MutateError> {
-        let line = self.line(&ask.object).map_err(MutateError::transient)?;
+        let line = self.line(&ask.object).await.map_err(MutateError::transient)?;
         let outcome = match ask.mutation.as_str() {
             "Look" | "LookInside" => self.look(&ask.object).await,
             "PowerOn" => line.start(Order::On).await,

@@ -23,6 +23,7 @@ use super::{
     cgroup::Group,
     process::Identity,
     record::{self, Folder, RUN_VARIABLE, Record},
+    spawn::SECRET_PREFIX,
 };
 use crate::shim::{SHIM_FAILED, fresh};
 
@@ -72,11 +73,15 @@ fn become_service() -> Result<Infallible, Error> {
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     fresh::become_fresh(record.launch.user.as_ref())?;
     let launch = record.launch;
+    let secrets = env::vars_os().filter_map(|(variable, text)| {
+        Some((variable.to_str()?.strip_prefix(SECRET_PREFIX)?.to_owned(), text))
+    });
     let source = Command::new(&launch.program)
         .arg0(&launch.name)
         .args(&launch.args)
         .env_clear()
         .envs(&launch.env)
+        .envs(secrets)
         .env(RUN_VARIABLE, &run)
         .current_dir(&launch.folder)
         .stdin(Stdio::null())

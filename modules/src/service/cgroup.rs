@@ -20,7 +20,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::limits::Limits;
+use super::limits::{Limit, Limits};
 use crate::{mounts::table::unescaped, processes};
 
 /// The group beside those of the services, for the agent itself.
@@ -32,7 +32,7 @@ const MOVES_MAX: usize = 10;
 
 /// Where the agent makes groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(crate) struct Place {
     base: PathBuf,
     /// Nothing is above it that could have a say: its processes may be moved.
     is_topmost: bool,
@@ -40,11 +40,11 @@ pub(super) struct Place {
 
 /// The control group of one run of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Group(PathBuf);
+pub(crate) struct Group(PathBuf);
 
 /// A limit cannot be held.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     /// The kernel's controller is not given to the group.
     #[error("{key} is not held: {}", why_not(controller, source))]
     NoController {
@@ -83,7 +83,7 @@ fn why_not(controller: &str, error: &io::Error) -> String {
 impl Place {
     /// The place beside or below this process; `None` where there is no version 2, or this process
     /// is in none of its groups that can be seen.
-    pub(super) fn find() -> Option<Self> {
+    pub(crate) fn find() -> Option<Self> {
         let read = |name: &str| fs::read(Path::new("/proc/self").join(name)).ok();
         Self::of(&read("cgroup")?, &read("mountinfo")?)
     }
@@ -107,13 +107,19 @@ impl Place {
     }
 
     /// Makes the group for one run of a service; `None` where that is not allowed.
-    pub(super) fn make(&self, service: &str, nonce: &str) -> Option<Group> {
+    pub(crate) fn make(&self, service: &str, nonce: &str) -> Option<Group> {
         let path = self.base.join(format!("{PREFIX}{service}-{nonce}"));
         if let Err(error) = fs::create_dir(&path) {
             tracing::debug!(?path, %error, "cannot make a control group");
             return None;
         }
         Some(Group(path))
+    }
+
+    /// The same, or the group of that name that an earlier agent has left.
+    pub(crate) fn keep(&self, name: &str, nonce: &str) -> Option<Group> {
+        let left = self.base.join(format!("{PREFIX}{name}-{nonce}"));
+        if left.is_dir() { Some(Group(left)) } else { self.make(name, nonce) }
     }
 
     /// Has the kernel hand a controller on to the groups that are made here.
@@ -149,29 +155,29 @@ impl Place {
 
 impl Group {
     /// The group at a path that was on record.
-    pub(super) fn at(path: PathBuf) -> Option<Self> {
+    pub(crate) fn at(path: PathBuf) -> Option<Self> {
         let name = path.file_name()?.as_bytes();
         (path.is_absolute() && name.starts_with(PREFIX.as_bytes()) && name != DAEMON.as_bytes())
             .then_some(Self(path))
     }
 
     /// Where it is.
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
     /// The file by which processes enter.
-    pub(super) fn entry(&self) -> PathBuf {
+    pub(crate) fn entry(&self) -> PathBuf {
         self.0.join("cgroup.procs")
     }
 
     /// Puts this very process into it, and so all that comes of it.
-    pub(super) fn enter(&self) -> io::Result<()> {
+    pub(crate) fn enter(&self) -> io::Result<()> {
         write_to(&self.entry(), "0")
     }
 
     /// The processes in it and in groups below. Those of other namespaces cannot be named.
-    pub(super) fn pids(&self) -> Vec<i32> {
+    pub(crate) fn pids(&self) -> Vec<i32> {
         let mut pids = Vec::new();
         for folder in self.folders() {
             pids.extend(members(&folder).into_iter().filter(|pid| *pid > 0));
@@ -180,13 +186,13 @@ impl Group {
     }
 
     /// Whether anything runs in it or below.
-    pub(super) fn is_populated(&self) -> bool {
+    pub(crate) fn is_populated(&self) -> bool {
         let events = fs::read(self.0.join("cgroup.events")).unwrap_or_default();
         events.split(|byte| *byte == b'\n').any(|line| line == b"populated 1")
     }
 
     /// Kills all that is in it and below, at one stroke: what forks meanwhile does not escape.
-    pub(super) fn kill(&self) {
+    pub(crate) fn kill(&self) {
         if !self.is_populated() || write_to(&self.0.join("cgroup.kill"), "1").is_ok() {
             return;
         }
@@ -200,7 +206,7 @@ impl Group {
     }
 
     /// Removes it with the groups below, if nothing runs there.
-    pub(super) fn remove(&self) {
+    pub(crate) fn remove(&self) {
         for folder in self.folders().iter().rev() {
             if let Err(error) = fs::remove_dir(folder) {
                 tracing::debug!(?folder, %error, "a control group stays");
@@ -209,8 +215,17 @@ impl Group {
     }
 
     /// Holds what is in it to these limits from now on, and to none where none is asked for.
-    pub(super) fn hold(&self, limits: &Limits, place: Option<&Place>) -> Result<(), Error> {
-        for limit in limits.each() {
+    pub(crate) fn hold(&self, limits: &Limits, place: Option<&Place>) -> Result<(), Error> {
+        self.hold_each(limits.each(), place)
+    }
+
+    /// The same of single limits.
+    pub(crate) fn hold_each(
+        &self,
+        limits: impl IntoIterator<Item = Limit>,
+        place: Option<&Place>,
+    ) -> Result<(), Error> {
+        for limit in limits {
             let file = self.0.join(limit.file);
             let value = limit.value.map(|value| value.to_string());
             if value.is_some() && !file.exists() {

@@ -6,6 +6,7 @@
 
 mod adoption;
 mod following;
+mod task;
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +37,10 @@ use super::{
     stop_all::LOG_MAX,
     writer,
 };
-use crate::{processes, shim, spec_reader::names};
+use crate::{
+    processes, secrets, shim,
+    spec_reader::{SpecReader, names},
+};
 
 /// How long a service without a probe must live to count as running: what fails at once is a
 /// failed start and not a restart.
@@ -51,7 +55,7 @@ const NO_GROUP: &str = "its limits are not held, as it has no control group of i
                         delegated; what an earlier release has started gets one with a restart";
 
 /// The services of one node.
-pub(super) struct Keeper {
+pub(crate) struct Keeper {
     node: Name,
     data: PathBuf,
     shim: Vec<String>,
@@ -61,6 +65,8 @@ pub(super) struct Keeper {
     /// The node's object; unknown until the first poll.
     uid: Mutex<Option<Uid>>,
     slots: Mutex<BTreeMap<Name, Arc<Slot>>>,
+    /// Whether it keeps one task, and not the services of a node.
+    is_task: bool,
 }
 
 /// Why a start or a stop did not come to its end.
@@ -83,6 +89,7 @@ impl Keeper {
             reporter: kit.reporter,
             uid: Mutex::default(),
             slots: Mutex::default(),
+            is_task: false,
         })
     }
 
@@ -252,7 +259,9 @@ impl Keeper {
             return Ok(());
         }
         if up.gone.is_cancelled() {
-            return Err(MutateError::transient(ending::early_end(slot)));
+            let mut why = ending::early_end(slot);
+            secrets::redact(&mut why, &secrets_of(slot, ask, secrets::AGE_FOR_LOOKS).await?);
+            return Err(MutateError::transient(why));
         }
         // The attempt's token may be cancelled already; what it began is ended all the same.
         ending::end(&up, &desired.stop, &CancellationToken::new()).await?;
@@ -313,10 +322,11 @@ impl Keeper {
         launch: &Launch,
         ask: &Mutate,
     ) -> Result<Arc<Up>, MutateError> {
+        let opened = secrets_of(slot, ask, Duration::ZERO).await?;
         ending::end_earlier(slot).await?;
         // Before it begins: what changes while it reads is taken up once more.
         let taken = desired.follows.now(self.modules());
-        let found = spawn::spawn(slot, desired, launch, &self.shim, self.place.as_ref());
+        let found = spawn::spawn(slot, desired, (launch, &opened), &self.shim, self.place.as_ref());
         let found = found.map_err(MutateError::transient)?;
         let (up, gate) = match found {
             Spawned::Found(up) => return Ok(self.watch(slot, up)),
@@ -425,7 +435,7 @@ impl Keeper {
         let mut slots = lock(&self.slots);
         let fresh = || {
             let folder = Folder::new(&self.data, name);
-            Arc::new(Slot::new(name.clone(), folder, cfg))
+            Arc::new(Slot::new(name.clone(), folder, cfg).of_task(self.is_task))
         };
         slots.entry(name.clone()).or_insert_with(fresh).clone()
     }
@@ -453,4 +463,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The folder of a module's data, for those who have no keeper.
 pub(super) fn folders(data: &Path) -> io::Result<Vec<(Name, Folder)>> {
     Ok(Folder::all(&data.canonicalize()?))
+}
+
+/// The variables of a service that hold secrets.
+async fn secrets_of(
+    slot: &Slot,
+    ask: &Mutate,
+    age: Duration,
+) -> Result<BTreeMap<String, String>, MutateError> {
+    let asked = SpecReader { cfg: &ask.object.cfg, top: "/services", name: slot.name.as_str() };
+    secrets::variables(&asked.secrets(), ask.reporter.secrets(), age)
+        .await
+        .map_err(MutateError::transient)
 }

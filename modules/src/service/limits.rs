@@ -4,35 +4,35 @@ use crate::spec_reader::SpecReader;
 
 /// What a service may take of the machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(crate) struct Limits {
     /// The digest of what is asked; empty where nothing is.
-    pub(super) digest: String,
+    pub(crate) digest: String,
     /// Bytes of memory.
-    pub(super) memory_max: Option<u64>,
+    pub(crate) memory_max: Option<u64>,
     /// The weight beside others when processors are short.
-    pub(super) cpu_weight: Option<u64>,
+    pub(crate) cpu_weight: Option<u64>,
     /// Processes and threads.
-    pub(super) tasks_max: Option<u64>,
+    pub(crate) tasks_max: Option<u64>,
 }
 
 /// One limit, as the kernel is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Limit {
+pub(crate) struct Limit {
     /// The path below the service.
-    pub(super) key: &'static str,
+    pub(crate) key: &'static str,
     /// The controller of control groups.
-    pub(super) controller: &'static str,
+    pub(crate) controller: &'static str,
     /// Its file.
-    pub(super) file: &'static str,
+    pub(crate) file: &'static str,
     /// What stands there where nothing is asked.
-    pub(super) none: &'static str,
+    pub(crate) none: &'static str,
     /// What is asked.
-    pub(super) value: Option<u64>,
+    pub(crate) value: Option<u64>,
 }
 
 impl Limits {
     /// What Cfg asks for, with its digest where it asks for anything.
-    pub(super) fn read(asked: &SpecReader<'_>, digest: impl FnOnce() -> String) -> Self {
+    pub(crate) fn read(asked: &SpecReader<'_>, digest: impl FnOnce() -> String) -> Self {
         let limits = Self {
             digest: String::new(),
             memory_max: asked.count("memoryMaxBytes"),
@@ -43,7 +43,7 @@ impl Limits {
     }
 
     /// All limits, asked for or not.
-    pub(super) fn each(&self) -> [Limit; 3] {
+    pub(crate) fn each(&self) -> [Limit; 3] {
         let limit = |key, file: &'static str, none, value| {
             let controller = file.split('.').next().unwrap_or_default();
             Limit { key, controller, file, none, value }

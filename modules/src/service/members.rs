@@ -27,13 +27,13 @@ use super::{
 use crate::processes::{self, Stat};
 
 /// How long the kernel may take to end what was killed.
-pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
+pub(crate) const KILL_MAX: Duration = Duration::from_secs(5);
 /// How often is looked whether all have ended.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The processes of one run of a service.
 #[derive(Debug)]
-pub(super) struct Members {
+pub(crate) struct Members {
     main: Identity,
     marker: String,
     group: Option<Group>,
@@ -51,27 +51,31 @@ struct LastFound {
 impl Members {
     /// Those of a run that is on record; `main` is its process.
     pub(super) fn of(folder: &Folder, record: &Record, main: Identity) -> Self {
+        Self::marked(main, folder.marker(), record.cgroup.clone().and_then(Group::at))
+    }
+
+    /// Those of a process that has a variable beginning with `marker`, and perhaps a control group.
+    pub(crate) fn marked(main: Identity, marker: String, group: Option<Group>) -> Self {
         let mut known = LastFound::default();
         // Of a session whose leader has long ended the number may be another's.
         if main.is_there() {
             known.sessions.insert(main.pid, main.start_time);
         }
-        let group = record.cgroup.clone().and_then(Group::at);
-        Self { main, marker: folder.marker(), group, known: Mutex::new(known) }
+        Self { main, marker, group, known: Mutex::new(known) }
     }
 
     /// The control group that they are in, if they are in one.
-    pub(super) fn group(&self) -> Option<&Group> {
+    pub(crate) fn group(&self) -> Option<&Group> {
         self.group.as_ref().filter(|_| self.main.is_of_this_boot())
     }
 
     /// Keeps in mind what came of those that are known, of all that runs on the machine.
-    pub(super) fn remember(&self, running: &[Stat]) {
+    pub(crate) fn remember(&self, running: &[Stat]) {
         self.find(running, |_| false);
     }
 
     /// Looks for all of them.
-    pub(super) fn look(&self) -> BTreeSet<i32> {
+    pub(crate) fn look(&self) -> BTreeSet<i32> {
         if !self.main.is_of_this_boot() {
             return BTreeSet::new();
         }
@@ -95,13 +99,13 @@ impl Members {
     }
 
     /// Whether none of them runs any more.
-    pub(super) fn are_gone(&self) -> bool {
+    pub(crate) fn are_gone(&self) -> bool {
         self.look().is_empty() && !self.group().is_some_and(Group::is_populated)
     }
 
     /// Kills those that are left and waits until none runs; tells how many there were, or of an
     /// error how many there still are.
-    pub(super) async fn end(&self) -> Result<usize, usize> {
+    pub(crate) async fn end(&self) -> Result<usize, usize> {
         let deadline = Instant::now() + KILL_MAX;
         let found = self.signal(Signal::SIGKILL);
         while !self.are_gone() {
@@ -118,7 +122,7 @@ impl Members {
     }
 
     /// Sends a signal to all of them; tells how many there were.
-    pub(super) fn signal(&self, signal: Signal) -> usize {
+    pub(crate) fn signal(&self, signal: Signal) -> usize {
         let pids = self.look();
         if let Some(group) = self.group().filter(|_| signal == Signal::SIGKILL) {
             group.kill();

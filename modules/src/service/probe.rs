@@ -51,7 +51,11 @@ pub(super) async fn attempt(
     tried.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
 }
 
-async fn exec(words: &[String], subject: &Subject<'_>, limit: Duration) -> Result<(), String> {
+pub(super) async fn exec(
+    words: &[String],
+    subject: &Subject<'_>,
+    limit: Duration,
+) -> Result<(), String> {
     let launch = subject.launch;
     let mut env = launch.env.clone();
     env.insert(RUN_VARIABLE.to_owned(), subject.run.clone());

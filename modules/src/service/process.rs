@@ -23,18 +23,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// One process for all time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// The process id.
-    pub(super) pid: i32,
+    pub(crate) pid: i32,
     /// When it started, in clock ticks since boot: field 22 of `/proc/<pid>/stat`.
-    pub(super) start_time: u64,
+    pub(crate) start_time: u64,
     /// The boot during which it started.
-    pub(super) boot_id: String,
+    pub(crate) boot_id: String,
 }
 
 /// How a process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exit {
+pub(crate) enum Exit {
     /// By itself, with this code.
     Code(i32),
     /// By this signal.
@@ -45,28 +45,28 @@ pub(super) enum Exit {
 
 impl Identity {
     /// The identity of the process that has this pid now; `None` if there is none.
-    pub(super) fn of(pid: i32) -> Option<Self> {
+    pub(crate) fn of(pid: i32) -> Option<Self> {
         let stat = processes::stat(pid)?;
         Some(Self { pid, start_time: stat.start_time, boot_id: boot_id().to_owned() })
     }
 
     /// Whether the process still runs. One that only waits to be reaped does not.
-    pub(super) fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.stat().is_some_and(|stat| stat.runs)
     }
 
     /// Whether it runs or waits to be reaped.
-    pub(super) fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         self.stat().is_some()
     }
 
     /// Whether it is of the boot that the machine is in.
-    pub(super) fn is_of_this_boot(&self) -> bool {
+    pub(crate) fn is_of_this_boot(&self) -> bool {
         self.boot_id == boot_id()
     }
 
     /// Waits until the process has ended, and tells how. Cancel-safe.
-    pub(super) async fn ended(&self) -> Exit {
+    pub(crate) async fn ended(&self) -> Exit {
         match self.pidfd() {
             Some(fd) if self.is_alive() => {
                 // An error of the wait means that the runtime ends; what is seen then is as good.
@@ -83,7 +83,7 @@ impl Identity {
     }
 
     /// Takes the exit status of an ended child from the kernel; `Unknown` for what is no child.
-    pub(super) fn reap(&self) -> Exit {
+    pub(crate) fn reap(&self) -> Exit {
         if self.stat().is_none() {
             return Exit::Unknown;
         }
@@ -112,7 +112,7 @@ impl Identity {
 
 impl Exit {
     /// Whether the process said that all was well.
-    pub(super) fn is_success(self) -> bool {
+    pub(crate) fn is_success(self) -> bool {
         self == Self::Code(0)
     }
 }
@@ -128,7 +128,7 @@ impl fmt::Display for Exit {
 }
 
 /// The live process that carries `marker` and leads its session, where a record of it was lost.
-pub(super) fn find_marked(marker: &str) -> Option<Identity> {
+pub(crate) fn find_marked(marker: &str) -> Option<Identity> {
     let leads = |stat: &Stat| stat.session == stat.pid;
     let is_marked = |stat: &Stat| {
         processes::has_variable(stat.pid, |variable| variable.starts_with(marker.as_bytes()))

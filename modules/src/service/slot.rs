@@ -6,7 +6,9 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use kraken_engine::model::{id::Name, path::Path, state::State, value::Value};
+use kraken_engine::model::{
+    id::Name, path::Path, state::State, value::Value, workload::kinds::OTHER,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -30,6 +32,7 @@ pub(super) struct Slot {
     /// Held by whoever starts or stops it.
     pub(super) gate: tokio::sync::Mutex<()>,
     inner: Mutex<Inner>,
+    is_task: bool,
 }
 
 struct Inner {
@@ -113,7 +116,17 @@ impl Slot {
             held_to: None,
             told_limits: false,
         };
-        Self { name, folder, gate: tokio::sync::Mutex::default(), inner: Mutex::new(inner) }
+        Self {
+            name,
+            folder,
+            gate: tokio::sync::Mutex::default(),
+            inner: Mutex::new(inner),
+            is_task: false,
+        }
+    }
+
+    pub(super) fn of_task(self, is_task: bool) -> Self {
+        Self { is_task, ..self }
     }
 
     /// Takes what Cfg asks of the service now.
@@ -275,7 +288,8 @@ impl Slot {
         let limits = inner.limits();
         let had_limits = std::mem::replace(&mut inner.told_limits, limits.is_some());
         let limits = (had_limits || limits.is_some()).then_some(("limits", limits));
-        let values = values.chain(limits);
+        let values =
+            values.chain(limits).chain(self.is_task.then(|| ("specDigest", inner.whole())));
         let values = values.filter_map(|(key, value)| Some((self.path(key)?, value)));
         (values.collect(), std::mem::take(&mut inner.news))
     }
@@ -293,7 +307,11 @@ impl Slot {
     }
 
     fn path(&self, key: &str) -> Option<Path> {
-        Path::new(format!("/services/{}/{key}", self.name)).ok()
+        match key {
+            _ if !self.is_task => Path::new(format!("/services/{}/{key}", self.name)).ok(),
+            "spec" | "restarted" | "limits" => None,
+            _ => Path::new(format!("/{key}")).ok(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -302,6 +320,16 @@ impl Slot {
 }
 
 impl Inner {
+    /// The digest of a task that runs.
+    fn whole(&self) -> Option<Value> {
+        let is_current = matches!(&self.phase, Phase::Up(up)
+            if up.spec == self.desired.digest && up.ready.load(Ordering::Acquire))
+            && !self.is_restart_asked()
+            && self.held_to.as_ref() == Some(&self.desired.limits);
+        Some(self.desired.whole.as_deref().filter(|_| is_current).unwrap_or(OTHER).into())
+            .filter(|_| matches!(self.state(), "RUN" | "INIT"))
+    }
+
     fn state(&self) -> &'static str {
         match (&self.phase, self.shown) {
             (Phase::Up(up), _) if up.ready.load(Ordering::Acquire) => match self.standing.lag {

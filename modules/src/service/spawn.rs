@@ -33,6 +33,9 @@ use super::{
 const SHIM_MAX: Duration = Duration::from_secs(10);
 /// Longest text of the shim's error in bytes.
 const SHIM_ERROR_BYTES_MAX: u64 = 4_096;
+/// Secrets reach the shim in its environment, as its record is on disk. The prefix keeps them from
+/// meaning anything to the shim itself.
+pub(super) const SECRET_PREFIX: &str = "KRAKEN_SECRET_";
 
 /// A process of a service.
 pub(super) enum Spawned {
@@ -63,7 +66,7 @@ impl From<io::ErrorKind> for Error {
 pub(super) fn spawn(
     slot: &Slot,
     desired: &DesiredSpec,
-    launch: &Launch,
+    (launch, secrets): (&Launch, &BTreeMap<String, String>),
     shim: &[String],
     place: Option<&Place>,
 ) -> Result<Spawned, Error> {
@@ -93,6 +96,7 @@ pub(super) fn spawn(
     let child = Command::new(program)
         .args(args)
         .env_clear()
+        .envs(secrets.iter().map(|(variable, text)| (format!("{SECRET_PREFIX}{variable}"), text)))
         .env(RUN_VARIABLE, folder.run(&record.nonce))
         .current_dir("/")
         .stdin(writer)

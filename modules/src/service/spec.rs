@@ -25,7 +25,8 @@ use crate::{
 };
 
 /// Where programs are looked for unless the service's environment says otherwise.
-const PATH_DEFAULT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(crate) const PATH_DEFAULT: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Why a service cannot be started as Cfg says.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -130,6 +131,8 @@ pub(super) struct DesiredSpec {
     pub(super) follows: Follows,
     /// What it may take of the machine.
     pub(super) limits: Limits,
+    /// Of a task: what it shows once it runs as all this says.
+    pub(super) whole: Option<String>,
 }
 
 /// What to do with a service that has ended by itself.
@@ -253,6 +256,7 @@ impl DesiredSpec {
                 files: count("log/files", LOG_FILES_DEFAULT),
             },
             follows: Follows::read(service, cfg),
+            whole: asked.text("specDigest").map(str::to_owned),
             limits: Limits::read(&asked, || digest(&LIMITS)),
         }
     }
@@ -266,6 +270,7 @@ impl DesiredSpec {
             log: LogRule { bytes_max: LOG_BYTES_DEFAULT, files: LOG_FILES_DEFAULT },
             follows: Follows::default(),
             limits: Limits::default(),
+            whole: None,
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kraken_engine::model::id::{ClusterId, MemberId};
+use kraken_tls::EnrolError;
 use tokio::time::Instant;
 
 use super::{
@@ -171,7 +172,15 @@ impl Core {
         let mut why = "no address was given".to_owned();
         loop {
             for address in via {
-                let link = stranger(address, cluster, from);
+                match self.options.tls.prepare(address).await {
+                    Ok(()) => {}
+                    Err(error @ (EnrolError::NoTls | EnrolError::Unavailable(_))) => {
+                        why = format!("{address}: {error}");
+                        continue;
+                    }
+                    Err(error) => return Err(MembershipError::Refused { why: error.to_string() }),
+                }
+                let link = stranger(address, cluster, from, self.options.tls.clone());
                 match ask(&link, request, deadline).await {
                     JoinOutcome::Reply(Reply::Refused(why)) => {
                         return Err(MembershipError::Refused { why });

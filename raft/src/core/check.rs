@@ -111,7 +111,7 @@ mod tests {
 
     async fn mark(member: &Handle) {
         let (author, at) = ("test".to_owned(), Millis::ZERO);
-        let proposal = Proposal { request: None, author, at, command: Command::Mark };
+        let proposal = Proposal { request: None, by: None, author, at, command: Command::Mark };
         member.propose(proposal).await.unwrap();
     }
 

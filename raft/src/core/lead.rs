@@ -70,8 +70,13 @@ impl Node {
     async fn lead_join(&self, peer: Peer) -> Result<Reply, Reply> {
         check_peer(&self.lead_metrics()?, None, &peer)?;
         self.check_level(&peer)?;
-        let proposal =
-            Proposal { request: None, author: peer.name, at: Millis::ZERO, command: Command::Mark };
+        let proposal = Proposal {
+            request: None,
+            by: None,
+            author: peer.name,
+            at: Millis::ZERO,
+            command: Command::Mark,
+        };
         let data = prepare(proposal).map_err(|error| refused(error.to_string()))?;
         match self.raft.client_write(data).await {
             Ok(response) => {

@@ -4,21 +4,18 @@
 use std::{sync::Arc, time::Duration};
 
 use kraken_engine::model::command::{Outcome, PROPOSAL_BYTES_MAX, Proposal};
-use openraft::{
-    RaftMetrics,
-    errors::{ClientWriteError, RaftError},
-};
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Core, Node};
 use crate::{
     entropy,
     transport::{Channel, LinkError, Reply, Request, decode, encoded},
-    types::{Data, Types},
+    types::Data,
 };
 
 /// Time for the leader to answer before it is asked, or looked for, again.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// First pause before another attempt; it doubles up to the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -56,6 +53,10 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
+    pub(crate) fn stopped() -> Self {
+        Self::Timeout { why: "this member has stopped".to_owned() }
+    }
+
     /// Whether the same proposal may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {
@@ -66,6 +67,7 @@ impl ProposeError {
 }
 
 /// An attempt without outcome.
+#[derive(Clone)]
 pub(super) struct Missed {
     /// Whether it may be applied all the same.
     pub(super) unknown: bool,
@@ -83,6 +85,10 @@ impl Missed {
         Self { unknown: true, ..Self::clean(why) }
     }
 
+    pub(super) fn unanswered() -> Self {
+        Self::unknown("the quorum did not answer")
+    }
+
     pub(super) fn full(why: impl Into<String>) -> Self {
         Self { full: true, ..Self::clean(why) }
     }
@@ -95,7 +101,7 @@ impl Missed {
     }
 
     /// A reply that is no outcome.
-    fn reply(reply: &Reply) -> Self {
+    pub(super) fn reply(reply: &Reply) -> Self {
         match reply {
             Reply::Unknown(why) => Self::unknown(why.as_str()),
             Reply::Overloaded => Self::full(describe(reply)),
@@ -150,11 +156,15 @@ impl Core {
                 Ok(outcome) => return Ok(outcome),
                 Err(missed) => missed,
             };
+            if self.ended.is_cancelled() {
+                return Err(ProposeError::stopped());
+            }
             unknown |= missed.unknown;
             if missed.full && !unknown {
                 return Err(ProposeError::Overloaded);
             }
-            if !pauses.wait(deadline).await {
+            // An attempt without time would make a certain failure an uncertain one.
+            if !pauses.wait(deadline).await || Instant::now() + PAUSE_MAX >= deadline {
                 let why = missed.why;
                 return Err(if unknown {
                     ProposeError::Timeout { why }
@@ -167,40 +177,22 @@ impl Core {
 
     async fn propose_once(&self, data: &Data, deadline: Instant) -> Result<Outcome, Missed> {
         let node = self.node().ok_or_else(|| Missed::clean("this is no member yet"))?;
-        match node.leader() {
-            Some(leader) if leader == node.member => node.write(data.clone(), deadline).await,
-            Some(leader) => node.forward(leader, data, deadline).await,
-            None => Err(Missed::clean("no leader is known")),
-        }
+        let leader = node.leader().ok_or_else(|| Missed::clean("no leader is known"))?;
+        let queue = if leader == node.member { &node.appends } else { &node.forwards };
+        let answer = timeout_at(deadline, queue.submit(data.clone())).await;
+        answer.unwrap_or_else(|_| Err(Missed::unanswered()))
     }
 }
 
 impl Node {
-    /// Writes as the leader.
-    pub(super) async fn write(&self, data: Data, deadline: Instant) -> Result<Outcome, Missed> {
-        let written = timeout_at(deadline, self.raft.client_write(data)).await;
-        match written.map_err(|_| Missed::unknown("the quorum did not answer"))? {
-            Ok(response) => {
-                response.data.0.ok_or_else(|| Missed::clean("the entry was no proposal"))
+    /// Waits until another leader is known.
+    pub(super) async fn replaced(&self, leader: u64) {
+        // These change with roles, the others with every write.
+        let mut server = self.raft.server_metrics();
+        while server.borrow_and_update().current_leader.is_none_or(|now| now == leader) {
+            if server.changed().await.is_err() {
+                return;
             }
-            Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
-                Err(Missed::unknown("the leader changed"))
-            }
-            Err(RaftError::APIError(error)) => Err(Missed::clean(error.to_string())),
-            Err(RaftError::Fatal(error)) => Err(Missed::unknown(error.to_string())),
-        }
-    }
-
-    async fn forward(
-        &self,
-        leader: u64,
-        data: &Data,
-        deadline: Instant,
-    ) -> Result<Outcome, Missed> {
-        let request = Request::Propose(data.clone());
-        match self.ask_leader(leader, &request, deadline).await? {
-            Reply::Outcome(outcome) => Ok(outcome),
-            other => Err(Missed::reply(&other)),
         }
     }
 
@@ -213,13 +205,9 @@ impl Node {
         deadline: Instant,
     ) -> Result<Reply, Missed> {
         let limit = FORWARD_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
-        let is_replaced =
-            |now: &RaftMetrics<Types>| now.current_leader.is_some_and(|another| another != leader);
         tokio::select! {
             reply = self.ask(leader, Channel::Forward, request, limit) => reply,
-            Some(_) = self.until(deadline, is_replaced) => {
-                Err(Missed::unknown("the leader changed"))
-            }
+            () = self.replaced(leader) => Err(Missed::unknown("the leader changed")),
         }
     }
 

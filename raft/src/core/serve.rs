@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{Core, Node, propose::Missed};
 use crate::{
     machine::{Image, Incoming},
-    transport::{Channel, Greeting, Hello, Reply, Request, Service, VERSION},
+    transport::{Caller, Channel, Greeting, Hello, Reply, Request, Service, VERSION},
     types::{SnapshotMeta, Vote},
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct Session {
 impl Service for Core {
     type Session = Session;
 
-    fn greet(&self, hello: &Hello) -> Greeting {
+    fn greet(&self, hello: &Hello, proved: Option<&kraken_tls::Node>) -> Greeting {
         let refuse = |why: String| Greeting::Refused(why);
         if hello.version != VERSION {
             return refuse(format!("protocol {} is not spoken, {VERSION} is", hello.version));
@@ -50,22 +50,24 @@ impl Service for Core {
         if hello.from == 0 && !joining {
             return refuse("a member says which one it is".to_owned());
         }
-        Greeting::Welcome
+        let checked = proved.map_or(Ok(()), |proved| self.check_key(node, hello, proved));
+        checked.map_or_else(refuse, |()| Greeting::Welcome)
     }
 
     async fn serve(
         self: Arc<Self>,
-        from: Arc<Hello>,
+        caller: Arc<Caller>,
         request: Request,
         session: Option<&mut Session>,
     ) -> Reply {
         let Some(node) = self.node().cloned() else {
             return Reply::Unavailable("this is no member yet".to_owned());
         };
-        if !request.fits(from.channel) || (from.from == 0 && !request.is_open()) {
+        let from = &caller.hello;
+        if !caller.may_ask(&request) {
             return Reply::Refused("this connection is not for that".to_owned());
         }
-        let deadline = Instant::now() + self.options.timers.request;
+        // In boxes, so that the future of each forwarded proposal is not as large as the largest.
         match request {
             Request::Propose(data) if data.bytes().len() > PROPOSAL_BYTES_MAX => {
                 Reply::Refused("the proposal is too large".to_owned())
@@ -74,7 +76,7 @@ impl Service for Core {
                 let Ok(_permit) = self.forwarded.try_acquire() else {
                     return Reply::Overloaded;
                 };
-                match node.write(data, deadline).await {
+                match node.appends.submit(data).await {
                     Ok(outcome) => Reply::Outcome(outcome),
                     Err(missed) => reply_missed(missed),
                 }
@@ -88,7 +90,7 @@ impl Service for Core {
                     leader => Reply::NotLeader(leader),
                 }
             }
-            Request::ReadIndex { lease, .. } => match node.confirm(lease).await {
+            Request::ReadIndex { lease, .. } => match Box::pin(node.confirm(lease)).await {
                 Ok(next) => Reply::ReadIndex(next),
                 Err(missed) => reply_missed(missed),
             },
@@ -102,9 +104,9 @@ impl Service for Core {
                 let deadline = Instant::now() + self.options.timers.membership;
                 // A member asks its leader and no further; a stranger asks anybody.
                 if from.to != 0 {
-                    return node.lead_change(request, deadline).await;
+                    return Box::pin(node.lead_change(request, deadline)).await;
                 }
-                match self.ask_leader(request, deadline).await {
+                match Box::pin(self.ask_leader(request, deadline)).await {
                     Ok(reply) => reply,
                     Err(missed) => reply_missed(missed),
                 }
@@ -112,13 +114,53 @@ impl Service for Core {
             request @ (Request::SnapshotBegin { .. }
             | Request::SnapshotPart(_)
             | Request::SnapshotEnd) => match session {
-                Some(session) => node.take_snapshot(request, session).await,
+                Some(session) => Box::pin(node.take_snapshot(request, session)).await,
                 None => Reply::Refused("snapshots have a connection of their own".to_owned()),
             },
             Request::Append(_) | Request::Vote(_) | Request::PreVote(_) | Request::Transfer(_) => {
-                node.consent(request).await
+                Box::pin(node.consent(request)).await
             }
         }
+    }
+}
+
+impl Core {
+    fn check_key(
+        &self,
+        node: &Node,
+        hello: &Hello,
+        proved: &kraken_tls::Node,
+    ) -> Result<(), String> {
+        let (metrics, from, name) = (node.metrics(), hello.from, &proved.name);
+        if let Some(known) = metrics.membership_config.get_node(&from)
+            && known.name != name.as_str()
+        {
+            return Err(format!("member {from} is {}, and this key is of {name}", known.name));
+        }
+        // A key that only the CA vouches for may be of a leader that joined while this one was
+        // away.
+        let may_lead = !matches!(hello.channel, Channel::Forward | Channel::Membership)
+            && node.standing_leader(&metrics).is_none_or(|leader| leader == from);
+        let is_pinned = self.options.tls.anchors().pins.contains_key(&proved.key);
+        if is_pinned || may_lead {
+            Ok(())
+        } else {
+            Err(format!("the key of {name} is not known yet"))
+        }
+    }
+}
+
+impl Caller {
+    fn may_ask(&self, request: &Request) -> bool {
+        let Self { hello, proved } = self;
+        let is_of_itself = match (request, proved) {
+            // With `to`, a member passes on what it was asked.
+            (Request::Join(peer) | Request::Admit { peer, .. }, Some(proved)) if hello.to == 0 => {
+                peer.name == proved.name.as_str()
+            }
+            _ => true,
+        };
+        request.fits(hello.channel) && (hello.from != 0 || request.is_open()) && is_of_itself
     }
 }
 

@@ -138,7 +138,7 @@ impl Core {
         if bytes >= limits.snapshot_bytes && bytes >= last() {
             return true;
         }
-        let objects = || self.shared.with(|store| store.objects().count() as u64).unwrap_or(0);
+        let objects = || self.shared.with(|store| store.size() as u64).unwrap_or(0);
         entries >= limits.snapshot_entries && entries >= objects()
     }
 }
@@ -259,7 +259,7 @@ impl Node {
         }
         let author = self.address(self.member).unwrap_or_default();
         let command = Command::Raise { level };
-        let proposal = Proposal { request: None, author, at: Millis::ZERO, command };
+        let proposal = Proposal { request: None, by: None, author, at: Millis::ZERO, command };
         let Ok(data) = prepare(proposal) else { return };
         // Where it is not written it is looked at again.
         if let Ok(Ok(_)) = timeout(LOOK_EVERY * 10, self.raft.client_write(data)).await {

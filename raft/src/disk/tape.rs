@@ -185,7 +185,8 @@ impl Tape {
             }
         }
         disk.lose_power(unsynced);
-        let folder = TempDir::new().unwrap();
+        // Thousands are recovered, and the tape alone says what is durable: no disk need sync.
+        let folder = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
         for (name, file) in &disk.names {
             fs::write(folder.path().join(name), &disk.contents[file]).unwrap();
         }

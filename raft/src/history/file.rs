@@ -21,6 +21,7 @@ use kraken_engine::{
 
 use super::{Retention, Shelf};
 use crate::folder::sync_folder;
+use crate::transport::encode;
 
 const MAGIC: &[u8; 8] = b"KRAKPAST";
 const VERSION: u32 = 1;
@@ -242,7 +243,7 @@ impl Files {
     pub(super) fn mark(&mut self, upto: Revision) -> io::Result<()> {
         let at = self.volumes.last().map(|volume| volume.newest_at).unwrap_or_default();
         let (author, changes) = (String::new(), Vec::new());
-        self.append(&Record { revision: upto, at, author, note: None, changes })
+        self.append(&Record { revision: upto, at, author, by: None, note: None, changes })
     }
 
     /// Begins the next file where the last one is full.
@@ -260,7 +261,7 @@ impl Files {
     }
 
     fn put(&mut self, record: &Record) -> io::Result<()> {
-        let body = rmp_serde::to_vec_named(record).map_err(io::Error::other)?;
+        let body = encode(record).map_err(io::Error::other)?;
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
         self.buffer.put_u32_le(length);
         self.buffer.put_u32_le(crc32fast::hash(&body));

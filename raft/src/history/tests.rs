@@ -4,8 +4,7 @@ use std::{fmt::Write, fs, path::Path, sync::Arc};
 
 use kraken_engine::model::{
     id::{Name, Uid},
-    object::Tenure,
-    object::{Labels, Object, ObjectRef},
+    object::{Labels, Object, ObjectRef, Tenure},
     state::State,
     time::Millis,
 };
@@ -40,6 +39,7 @@ fn record(revision: u64) -> Record {
         tenure: Tenure::default(),
     };
     Record {
+        by: None,
         revision: Revision::new(revision),
         at: Millis::new(revision * 1_000),
         author: format!("author {revision}"),

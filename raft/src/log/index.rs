@@ -17,6 +17,10 @@ use crate::types::{Entry, LogId, Payload, Vote, log_id};
 
 /// Bytes of entries that are kept in memory for replication and apply.
 pub(crate) const CACHE_BYTES_MAX: u64 = 32 << 20;
+/// Bytes that are kept even if they are committed, for the slower follower.
+const CACHE_BYTES_MIN: u64 = 4 << 20;
+/// Committed entries that may not be applied yet, and stay as long as there is room.
+const RECENT_ENTRIES: u64 = 32;
 
 /// What an entry costs in memory beside its proposal.
 const ENTRY_OVERHEAD_BYTES: u64 = 512;
@@ -139,10 +143,12 @@ impl Index {
     }
 
     fn evict(&mut self) {
-        while self.cache_bytes > CACHE_BYTES_MAX {
+        while self.cache_bytes > CACHE_BYTES_MIN {
             let at = self.slots.len() - self.cache.len();
             let written = self.slots.get(at).is_some_and(|slot| slot.place.segment != 0);
-            if !written {
+            let index = self.base + at as u64;
+            let is_done = self.committed.is_some_and(|it| index + RECENT_ENTRIES <= it.index);
+            if !written || !is_done && self.cache_bytes <= CACHE_BYTES_MAX {
                 return;
             }
             self.drop_oldest_cached();

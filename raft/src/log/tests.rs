@@ -55,6 +55,7 @@ fn open(folder: &Path) -> Result<(Log, WriterThread), LogError> {
 fn data(text: &str, size: usize) -> Data {
     Data::encode(Proposal {
         request: Some(RequestId("r".repeat(size).into())),
+        by: None,
         author: text.to_owned(),
         at: Millis::new(1),
         command: Command::Mark,

@@ -13,11 +13,9 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
+use kraken_tls::{Protocol, Stream, Tls};
 use tokio::{
-    net::{
-        TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
+    io::{ReadHalf, WriteHalf},
     sync::{mpsc, oneshot},
     time::{Instant, timeout},
 };
@@ -113,6 +111,7 @@ pub(crate) type Answer = oneshot::Receiver<BytesMut>;
 pub(crate) struct Link {
     address: String,
     hello: Hello,
+    tls: Tls,
     state: tokio::sync::Mutex<State>,
 }
 
@@ -125,8 +124,8 @@ struct State {
 
 impl Link {
     /// A link that is not connected yet.
-    pub(crate) fn new(address: String, hello: Hello) -> Self {
-        Self { address, hello, state: tokio::sync::Mutex::default() }
+    pub(crate) fn new(address: String, hello: Hello, tls: Tls) -> Self {
+        Self { address, hello, tls, state: tokio::sync::Mutex::default() }
     }
 
     /// The address that it connects to.
@@ -168,7 +167,7 @@ impl Link {
         if state.retry_at.is_some_and(|at| Instant::now() < at) {
             return Err(LinkError::Backoff { address: self.address.clone() });
         }
-        match self.connect().await {
+        match Box::pin(self.connect()).await {
             Ok(connection) => {
                 *state = State { connection: Some(Arc::clone(&connection)), ..State::default() };
                 Ok(connection)
@@ -185,9 +184,8 @@ impl Link {
     async fn connect(&self) -> Result<Arc<Connection>, LinkError> {
         let failed = |source| LinkError::Connect { address: self.address.clone(), source };
         let greet = async {
-            let stream = TcpStream::connect(&self.address).await?;
-            stream.set_nodelay(true)?;
-            let (read, write) = stream.into_split();
+            let stream = self.tls.dial(&self.address, Protocol::Raft, None).await?;
+            let (read, write) = tokio::io::split(stream);
             let mut read = FramedRead::new(read, codec(HELLO_BYTES_MAX));
             let mut write = FramedWrite::new(write, codec(FRAME_BYTES_MAX));
             write.send(encode(&self.hello).map_err(io::Error::other)?).await?;
@@ -240,8 +238,8 @@ pub(crate) struct Connection {
 
 impl Connection {
     fn start(
-        read: FramedRead<OwnedReadHalf, tokio_util::codec::LengthDelimitedCodec>,
-        write: FramedWrite<OwnedWriteHalf, tokio_util::codec::LengthDelimitedCodec>,
+        read: FramedRead<ReadHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>,
+        write: FramedWrite<WriteHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>,
     ) -> Arc<Self> {
         let (outgoing, waiting) = mpsc::channel(IN_FLIGHT_MAX);
         let connection = Self {
@@ -304,7 +302,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 async fn receive(
-    mut read: FramedRead<OwnedReadHalf, tokio_util::codec::LengthDelimitedCodec>,
+    mut read: FramedRead<ReadHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>,
     pending: &Mutex<Pending>,
     heard: &Mutex<Instant>,
 ) {
@@ -320,7 +318,7 @@ async fn receive(
 }
 
 async fn send(
-    mut write: FramedWrite<OwnedWriteHalf, tokio_util::codec::LengthDelimitedCodec>,
+    mut write: FramedWrite<WriteHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>,
     mut waiting: mpsc::Receiver<Bytes>,
 ) -> Option<()> {
     while let Some(frame) = waiting.recv().await {

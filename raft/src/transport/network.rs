@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use kraken_tls::Tls;
 use openraft::{
     RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     alias::SnapshotOf,
@@ -42,14 +43,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// All links of this member.
 pub(crate) struct Links {
+    tls: Tls,
     cluster: u64,
     member: u64,
     links: Mutex<BTreeMap<(u64, Channel), Arc<Link>>>,
 }
 
 impl Links {
-    pub(crate) fn new(cluster: u64, member: u64) -> Self {
-        Self { cluster, member, links: Mutex::default() }
+    pub(crate) fn new(cluster: u64, member: u64, tls: Tls) -> Self {
+        Self { tls, cluster, member, links: Mutex::default() }
     }
 
     /// The link to a member for a purpose; the same one as long as its address is the same.
@@ -62,7 +64,7 @@ impl Links {
         }
         let (cluster, from) = (self.cluster, self.member);
         let hello = Hello { version: VERSION, cluster, from, to: member, channel };
-        let link = Arc::new(Link::new(address.to_owned(), hello));
+        let link = Arc::new(Link::new(address.to_owned(), hello, self.tls.clone()));
         links.insert((member, channel), Arc::clone(&link));
         link
     }
@@ -347,10 +349,10 @@ async fn read_part(image: Image, offset: u64) -> Rpc<Vec<u8>> {
 }
 
 /// A link for somebody who has no id yet, to whoever is at the address.
-pub(crate) fn stranger(address: &str, cluster: u64, from: u64) -> Link {
+pub(crate) fn stranger(address: &str, cluster: u64, from: u64, tls: Tls) -> Link {
     let channel = Channel::Membership;
     let hello = Hello { version: VERSION, cluster, from, to: 0, channel };
-    Link::new(address.to_owned(), hello)
+    Link::new(address.to_owned(), hello, tls)
 }
 
 /// Encodes a request for a link.

@@ -4,8 +4,10 @@ use std::{future::Future, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use kraken_tls::{Node, Port, Stream};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    io::{ReadHalf, WriteHalf},
+    net::TcpListener,
     sync::Semaphore,
     time::timeout,
 };
@@ -18,15 +20,24 @@ use super::wire::{
     self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, codec,
     decode, encode,
 };
+use crate::runtime::{QUICK_BYTES_MAX, blocking_if};
 
 /// Connections that are served at a time.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
 /// Requests of one connection that are served at a time; then no more are read.
-const SERVED_MAX: usize = 256;
+const SERVED_MAX: usize = super::link::IN_FLIGHT_MAX;
 /// Time for a peer to say who it is.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a connection could not be accepted, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Who has connected.
+pub(crate) struct Caller {
+    /// What it has said.
+    pub(crate) hello: Hello,
+    /// The member whose key it has proved; none without TLS.
+    pub(crate) proved: Option<Node>,
+}
 
 /// What answers requests.
 pub(crate) trait Service: Send + Sync + 'static {
@@ -34,13 +45,13 @@ pub(crate) trait Service: Send + Sync + 'static {
     type Session: Default + Send;
 
     /// Says whether a peer may connect. The one place where a connection becomes an identity.
-    fn greet(&self, hello: &Hello) -> Greeting;
+    fn greet(&self, hello: &Hello, proved: Option<&Node>) -> Greeting;
 
     /// Answers one request of the peer that said `from`. `session` is there where requests are
     /// served one after the other.
     fn serve(
         self: Arc<Self>,
-        from: Arc<Hello>,
+        from: Arc<Caller>,
         request: Request,
         session: Option<&mut Self::Session>,
     ) -> impl Future<Output = Reply> + Send;
@@ -48,13 +59,12 @@ pub(crate) trait Service: Send + Sync + 'static {
 
 /// Accepts connections until it is told to end.
 pub(crate) async fn accept<S: Service>(
-    listener: TcpListener,
+    (listener, port): (TcpListener, Port),
     service: Arc<S>,
     ended: CancellationToken,
 ) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = ended.cancelled() => return,
@@ -62,7 +72,11 @@ pub(crate) async fn accept<S: Service>(
         match accepted {
             Ok((stream, peer)) => {
                 let (service, ended) = (Arc::clone(&service), ended.clone());
+                let (port, places) = (port.clone(), Arc::clone(&places));
                 tokio::spawn(async move {
+                    let Some(stream) = port.accept(stream, HELLO_TIMEOUT).await else { return };
+                    // Taken only now, so that strangers keep no member out.
+                    let Ok(place) = places.try_acquire() else { return };
                     if let Some(Err(error)) =
                         ended.run_until_cancelled(converse(stream, service)).await
                     {
@@ -79,34 +93,34 @@ pub(crate) async fn accept<S: Service>(
     }
 }
 
-async fn converse<S: Service>(stream: TcpStream, service: Arc<S>) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let (read, write) = stream.into_split();
+async fn converse<S: Service>(stream: Stream, service: Arc<S>) -> io::Result<()> {
+    let proved = stream.peer().node.clone();
+    let (read, write) = tokio::io::split(stream);
     let mut read = FramedRead::new(read, codec(HELLO_BYTES_MAX));
     let mut write = FramedWrite::new(write, codec(FRAME_BYTES_MAX));
     let first = timeout(HELLO_TIMEOUT, read.next()).await.map_err(|_| io::ErrorKind::TimedOut)?;
     let Some(first) = first else { return Ok(()) };
     let hello: Hello = decode(&first?).map_err(io::Error::other)?;
-    let greeting = service.greet(&hello);
+    let greeting = service.greet(&hello, proved.as_ref());
     write.send(encode(&greeting).map_err(io::Error::other)?).await?;
     if let Greeting::Refused(why) = greeting {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
     read.decoder_mut().set_max_frame_length(FRAME_BYTES_MAX);
     if hello.channel == Channel::Snapshot {
-        one_by_one(read, write, (service, Arc::new(hello))).await
+        one_by_one(read, write, (service, Arc::new(Caller { hello, proved }))).await
     } else {
-        side_by_side(read, write, (service, Arc::new(hello))).await
+        side_by_side(read, write, (service, Arc::new(Caller { hello, proved }))).await
     }
 }
 
-type Read = FramedRead<tokio::net::tcp::OwnedReadHalf, tokio_util::codec::LengthDelimitedCodec>;
-type Write = FramedWrite<tokio::net::tcp::OwnedWriteHalf, tokio_util::codec::LengthDelimitedCodec>;
+type Read = FramedRead<ReadHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>;
+type Write = FramedWrite<WriteHalf<Stream>, tokio_util::codec::LengthDelimitedCodec>;
 
 async fn one_by_one<S: Service>(
     mut read: Read,
     mut write: Write,
-    (service, from): (Arc<S>, Arc<Hello>),
+    (service, from): (Arc<S>, Arc<Caller>),
 ) -> io::Result<()> {
     let mut session = S::Session::default();
     while let Some(frame) = read.next().await {
@@ -121,7 +135,7 @@ async fn one_by_one<S: Service>(
 async fn side_by_side<S: Service>(
     mut read: Read,
     mut write: Write,
-    (service, from): (Arc<S>, Arc<Hello>),
+    (service, from): (Arc<S>, Arc<Caller>),
 ) -> io::Result<()> {
     let mut served: FuturesUnordered<BoxFuture<'static, (u64, Reply)>> = FuturesUnordered::new();
     loop {
@@ -153,7 +167,8 @@ async fn side_by_side<S: Service>(
 
 fn parse(frame: &[u8]) -> io::Result<(u64, Request)> {
     let (sequence, body) = wire::split(frame).ok_or(io::ErrorKind::InvalidData)?;
-    Ok((sequence, decode(body).map_err(io::Error::other)?))
+    let request = blocking_if(body.len() > QUICK_BYTES_MAX, || decode(body));
+    Ok((sequence, request.map_err(io::Error::other)?))
 }
 
 fn answer(sequence: u64, reply: &Reply) -> io::Result<Bytes> {

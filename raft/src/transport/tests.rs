@@ -18,8 +18,9 @@ use tokio_util::codec::Framed;
 
 use super::{
     link::{Link, LinkError},
-    wire::{Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION},
-    wire::{codec, decode, encode},
+    wire::{
+        Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION, codec, decode, encode,
+    },
 };
 use crate::{
     Bootstrap, Handle, Options,
@@ -44,13 +45,13 @@ fn hello(handle: &Handle, from: u64, channel: Channel) -> Hello {
 }
 
 async fn call(handle: &Handle, hello: Hello, request: &Request) -> Result<Reply, LinkError> {
-    let link = Link::new(handle.local_addr().to_string(), hello);
+    let link = Link::new(handle.local_addr().to_string(), hello, <_>::default());
     link.call(encode(request).unwrap(), LIMIT).await.map(|reply| decode(&reply).unwrap())
 }
 
 fn data() -> Data {
     let (author, at, command) = ("test".to_owned(), Millis::ZERO, Command::Mark);
-    Data::encode(Proposal { request: None, author, at, command }).unwrap()
+    Data::encode(Proposal { request: None, by: None, author, at, command }).unwrap()
 }
 
 #[tokio::test]
@@ -118,7 +119,11 @@ async fn a_connection_carries_only_what_it_is_for() {
 #[tokio::test]
 async fn a_snapshot_that_does_not_decode_stops_nobody() {
     let (_folder, handle) = founder().await;
-    let link = Link::new(handle.local_addr().to_string(), hello(&handle, 9, Channel::Snapshot));
+    let link = Link::new(
+        handle.local_addr().to_string(),
+        hello(&handle, 9, Channel::Snapshot),
+        <_>::default(),
+    );
     let begin = Request::SnapshotBegin {
         vote: Vote::new_committed(99, 9),
         meta: openraft::SnapshotMeta::default(),
@@ -168,7 +173,7 @@ async fn a_link_backs_off_from_where_nobody_is() {
     let (_folder, handle) = founder().await;
     let (address, hello) = (handle.local_addr(), hello(&handle, 9, Channel::Forward));
     handle.shutdown().await;
-    let link = Link::new(address.to_string(), hello);
+    let link = Link::new(address.to_string(), hello, <_>::default());
     let body = encode(&Request::ReadIndex { lease: false, standings: false }).unwrap();
     let first = link.call(body.clone(), LIMIT).await.unwrap_err();
     assert!(matches!(first, LinkError::Connect { .. }) && first.is_unsent(), "{first}");

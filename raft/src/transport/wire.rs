@@ -174,7 +174,9 @@ pub(crate) fn codec(frame_bytes_max: usize) -> LengthDelimitedCodec {
 
 /// Encodes what has no number.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Bytes, rmp_serde::encode::Error> {
-    rmp_serde::to_vec_named(message).map(Bytes::from)
+    let mut bytes = Vec::with_capacity(1_024);
+    rmp_serde::encode::write_named(&mut bytes, message)?;
+    Ok(bytes.into())
 }
 
 /// Decodes what has no number.

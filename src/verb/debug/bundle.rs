@@ -51,7 +51,7 @@ impl Args {
         bundle.json("events.json", events.and_then(|answer| answer.json()))?;
         for member in &quorum.members {
             // One that does not answer is what somebody may be looking for: that is told, too.
-            let asked = Client::with(&[&member.http], client.settings().clone());
+            let asked = client.like(&[&member.http], client.settings().clone());
             bundle.member(&member.name, asked).await?;
         }
         console.print(folder.display().to_string())?;

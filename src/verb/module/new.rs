@@ -1,40 +1,42 @@
 //! `kraken module new`: a package with a module that runs and is tested, to begin one's own with.
 //! It is `examples/skeleton.rs`, which is compiled and tested with the rest, under another name.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-use crate::{console::Console, exit::Failure};
+use crate::{
+    console::Console,
+    exit::Failure,
+    package::template::{self, LOCK, Language},
+};
 
 /// The module that is copied.
 const SKELETON: &str = include_str!("../../../examples/skeleton.rs");
-/// The versions that this release is built and tested with.
-const LOCK: &str = include_str!("../../../Cargo.lock");
 /// By what a folder is known as the source of Kraken.
 const MARK: &str = "actors/src/module.rs";
 /// Longest name of a module that is made, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Makes a package with a module of your own, with its tests
+/// Makes a folder with a module of your own that works, and its tests
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Its name: lower case letters, digits and `-`
     #[arg(value_parser = read_name)]
     name: String,
+    /// The language of its program [default: none, but an actor that is compiled into Kraken]
+    #[arg(long, conflicts_with = "sdk")]
+    lang: Option<Language>,
     /// The folder in which it is made, as one of its name
     #[arg(long = "in", value_name = "FOLDER", default_value = ".")]
     parent: PathBuf,
-    /// The source of Kraken, which it is built with [default: the one that FOLDER lies in]
+    /// The source of Kraken, for an actor [default: the one that FOLDER lies in]
     #[arg(long, value_name = "FOLDER")]
     sdk: Option<PathBuf>,
 }
 
 /// A name that is one of a package, of a module and, in capitals, of a type.
-fn read_name(text: &str) -> Result<String, String> {
+pub(in crate::verb) fn read_name(text: &str) -> Result<String, String> {
     let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase());
     let is_name = begins && text.bytes().all(is_inner) && !text.ends_with('-');
@@ -42,7 +44,8 @@ fn read_name(text: &str) -> Result<String, String> {
         return Err("start with a lower case letter, then letters, digits and single -".to_owned());
     }
     let brought = [kraken_modules::builtin(), kraken_modules::on_request()].concat();
-    let taken = brought.iter().any(|module| module.manifest().module == text);
+    let taken = brought.iter().any(|module| module.manifest().module == text)
+        || ["modules", "programs", "node", "engine"].contains(&text);
     if taken {
         Err("the release brings a module of that name".to_owned())
     } else {
@@ -53,29 +56,34 @@ fn read_name(text: &str) -> Result<String, String> {
 impl Args {
     /// Makes it.
     pub(super) fn run(self, console: &Console) -> Result<(), Failure> {
-        let sdk = self.sdk()?;
+        let name = &self.name;
+        let (files, next) = if let Some(language) = self.lang {
+            (
+                template::files(name, language),
+                "kraken module test\nthen run it in a fleet: kraken up --module .".to_owned(),
+            )
+        } else {
+            let files = [
+                ("Cargo.toml", manifest(name, &self.sdk()?)),
+                ("Cargo.lock", LOCK.to_owned()),
+                ("src/main.rs", source(name)),
+            ];
+            let next = format!(
+                "cargo test\n\
+                 it is a whole kraken with the module {name} beside the others: cargo run -- up"
+            );
+            (files.map(|(path, text)| (path.to_owned(), text)).into(), next)
+        };
         let folder = self.parent.join(&self.name);
         if folder.exists() {
             let words = format!("{} is there already", folder.display());
             return Err(Failure::failed(words).hint("give another name, or another folder by --in"));
         }
-        let named = || format!("cannot write to {}", folder.display());
-        fs::create_dir_all(folder.join("src")).with_context(named)?;
-        for (file, text) in [
-            ("Cargo.toml", manifest(&self.name, &sdk)),
-            // Cargo leaves out of it what the package does not need, and adds the package.
-            ("Cargo.lock", LOCK.to_owned()),
-            ("src/main.rs", source(&self.name)),
-        ] {
-            fs::write(folder.join(file), text).with_context(named)?;
+        template::write(&folder, &files)?;
+        for (file, _) in &files {
             console.print(folder.join(file).display().to_string())?;
         }
-        console.note(format!(
-            "now: cd {} && cargo test\n\
-             it is a whole kraken with the module {} beside the others: cargo run -- up",
-            folder.display(),
-            self.name
-        ));
+        console.note(format!("now: cd {} && {next}", folder.display()));
         Ok(())
     }
 
@@ -95,7 +103,7 @@ impl Args {
         let found = parent.ancestors().find(|folder| is_source(folder));
         found.map(Path::to_owned).ok_or_else(|| {
             Failure::usage(format!("{} does not lie in the source of Kraken", parent.display()))
-                .hint("say where that is: --sdk FOLDER")
+                .hint("say where that is: --sdk FOLDER; or write a program: --lang python")
         })
     }
 }

@@ -105,7 +105,7 @@ fn counts(state: &State) -> Line<'static> {
     for node in state.all() {
         *phases.entry(phase(node)).or_default() += 1;
     }
-    let mut spans = vec![Span::raw(format!("{} nodes", state.all().len()))];
+    let mut spans = vec![Span::raw(format!("{} {}s", state.all().len(), state.kind))];
     for (phase, count) in phases {
         let word = if phase.is_empty() { "undecided" } else { phase };
         spans.push(Span::raw("   "));

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use kraken_http::client::{Client, Error, ListQuery, WatchKind, WatchQuery};
+use kraken_http::{
+    client::{Client, Error, ListQuery, WatchKind, WatchQuery},
+    view::{List, ObjectView},
+};
 use tokio::{
     sync::{Mutex, mpsc},
     task::JoinHandle,
@@ -25,6 +28,7 @@ const FAILED_WAIT: Duration = Duration::from_secs(1);
 /// Whoever fetches.
 pub(super) struct Feed {
     client: Client,
+    kind: String,
     inputs: mpsc::Sender<Input>,
     tasks: [JoinHandle<()>; 2],
     /// Held by the one question that is under way.
@@ -33,18 +37,29 @@ pub(super) struct Feed {
 
 impl Feed {
     /// Begins to fetch.
-    pub(super) fn start(client: Client, query: ListQuery, inputs: mpsc::Sender<Input>) -> Self {
-        let nodes = tokio::spawn(nodes(client.clone(), query, inputs.clone()));
+    pub(super) fn start(
+        client: Client,
+        kind: &str,
+        query: ListQuery,
+        inputs: mpsc::Sender<Input>,
+    ) -> Self {
+        let nodes = tokio::spawn(nodes(client.clone(), kind.to_owned(), query, inputs.clone()));
         let quorum = tokio::spawn(quorum(client.clone(), inputs.clone()));
-        Self { client, inputs, tasks: [nodes, quorum], asking: Arc::default() }
+        Self {
+            client,
+            kind: kind.to_owned(),
+            inputs,
+            tasks: [nodes, quorum],
+            asking: Arc::default(),
+        }
     }
 
     /// Asks about one node, unless an earlier question is still open.
     pub(super) fn why(&self, name: String) {
         let Ok(asking) = self.asking.clone().try_lock_owned() else { return };
-        let (client, inputs) = (self.client.clone(), self.inputs.clone());
+        let (client, kind, inputs) = (self.client.clone(), self.kind.clone(), self.inputs.clone());
         tokio::spawn(async move {
-            let why = client.why("node", &name).await.map(Box::new).map_err(words);
+            let why = client.why(&kind, &name).await.map(Box::new).map_err(words);
             // Who has left wants no answer.
             drop(inputs.send(Input::Why(name, why)).await);
             drop(asking);
@@ -65,9 +80,9 @@ fn words(error: Error) -> String {
 }
 
 /// Lists the nodes whenever something has changed, and tells when they cannot be listed.
-async fn nodes(client: Client, query: ListQuery, inputs: mpsc::Sender<Input>) {
+async fn nodes(client: Client, kind: String, query: ListQuery, inputs: mpsc::Sender<Input>) {
     let mut watch = client.watch(WatchQuery {
-        kinds: Some("node".to_owned()),
+        kinds: Some(kind.clone()),
         names: query.names.clone(),
         ..WatchQuery::default()
     });
@@ -85,7 +100,7 @@ async fn nodes(client: Client, query: ListQuery, inputs: mpsc::Sender<Input>) {
             },
             _ = clock.tick(), if is_stale || listed.elapsed() >= QUORUM_INTERVAL => {
                 let begun = Instant::now();
-                let list = client.get_nodes(&query).await;
+                let list = client.get_objects(&kind, &query).await.map(qualified);
                 sleep(begun.elapsed() * LIST_SHARE).await;
                 (is_stale, listed) = (false, Instant::now());
                 match list {
@@ -120,4 +135,12 @@ async fn quorum(client: Client, inputs: mpsc::Sender<Input>) {
             return;
         }
     }
+}
+
+/// Objects under the names by which they are asked for.
+pub(super) fn qualified(mut list: List<ObjectView>) -> List<ObjectView> {
+    for object in &mut list.items {
+        object.name = crate::fleet::called(object);
+    }
+    list
 }

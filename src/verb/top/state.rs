@@ -80,6 +80,8 @@ pub(super) struct Looked {
 /// What is shown.
 #[derive(Debug, Clone)]
 pub(super) struct State {
+    /// The kind that is shown.
+    pub(super) kind: String,
     /// Whether it may be coloured.
     pub(super) look: Look,
     pub(super) view: View,
@@ -106,6 +108,7 @@ impl State {
     /// Before anything is known.
     pub(super) fn new(look: Look) -> Self {
         Self {
+            kind: "node".to_owned(),
             look,
             view: View::Fleet,
             quorum: None,

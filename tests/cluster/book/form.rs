@@ -11,29 +11,36 @@ use regex::Regex;
 use crate::{KRAKEN, edge, quorum};
 
 /// Why a test does not run a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 26] = [
+const NOT_RUN: [(&str, &str); 33] = [
     (".ci/run", "it runs this test"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
     ("cargo bench --bench edge", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench quorum", "tests/cluster/bench.rs runs it in small"),
+    ("cargo bench --bench kube", "it takes minutes; tests/cluster/applications.rs does the same"),
+    ("packaging/build", ".ci/run installs the package"),
     ("cargo build", "whoever runs the tests has done it"),
     ("cargo install", "whoever runs the tests has done it"),
     ("cargo run --release -p kraken-testkit --bin kraken-keep", "it needs an earlier release"),
     ("cargo run --release -p kraken-testkit --bin kraken-worlds", "tests/sim runs worlds"),
     ("cargo test", "it runs this test"),
-    ("export KRAKEN_SERVER=http://10.", "those are other machines"),
+    ("export KRAKEN_SERVER=https://10.", "those are other machines"),
+    ("export KRAKEN_SERVER=unix:/var", "it needs a member that is installed"),
     ("git clone", "whoever runs the tests has done it"),
     ("install ", "it changes the machine"),
     ("kraken accept", "tests/golden/machines.rs does it"),
+    ("kraken bench groups", "tests/golden/bench.rs runs it in small"),
+    ("kraken bench module", "tests/cluster/programs.rs runs it"),
     ("kraken bench machines", "tests/cluster/bench.rs runs it in small"),
     ("kraken label 'c[", "tests/cluster/bmcs.rs does it"),
     ("kraken apply -f c1.yaml", "it needs a machine"),
     ("kraken debug bundle", "docs/cli.md has it run"),
     ("kraken image", "tests/cluster/machines.rs boots one"),
+    ("kraken issuer set", "it needs an OIDC provider"),
     ("kraken server --name m1 --data data", "it needs a file of 100,000 nodes"),
     ("kraken man /usr", "it changes the machine"),
     ("kraken set q1", "tests/cluster/machines.rs does it"),
+    ("kraken token create", "docs/security.md has it run"),
     ("kraken up --machines", "tests/cluster/machines.rs does it"),
     ("target/release/kraken-load", "tests/cluster/fanout.rs runs it in small"),
     ("target/release/kraken-page", "tests/cluster/page.rs opens the page"),
@@ -41,14 +48,15 @@ const NOT_RUN: [(&str, &str); 26] = [
 ];
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
-/// Programs that are not ours.
-const FOREIGN: [&str; 11] = [
+/// Programs whose options are not checked.
+const FOREIGN: [&str; 12] = [
     ".ci/run",
     "apt-get",
     "export",
     "git",
     "head",
     "install",
+    "packaging/build",
     "perf",
     "source",
     "strip",
@@ -99,7 +107,7 @@ pub(super) fn hold(line: &str) -> Result<()> {
 
 fn one(words: &[&str]) -> Result<()> {
     match words {
-        [] => Ok(()),
+        [] | ["cargo", "bench", "--bench", "kube"] => Ok(()),
         // What a command writes to.
         [file] if file.starts_with('/') => Ok(()),
         ["kraken", args @ ..] | ["cargo", "run", "--", args @ ..] => verb(args),

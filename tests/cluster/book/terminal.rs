@@ -42,8 +42,19 @@ const SHOWN_MAX: Duration = Duration::from_secs(20);
 const PORTS: &str = r"(?-u:\b)3[1-9]4[1-9](?-u:\b)";
 /// Verbs that only look. What they look for may come a moment later, so that they are asked again
 /// until they show what the page shows.
-const LOOKS: [&str; 9] =
-    ["get", "describe", "why", "plan", "events", "history", "cluster status", "diff", "graph"];
+const LOOKS: [&str; 11] = [
+    "get",
+    "describe",
+    "why",
+    "plan",
+    "events",
+    "history",
+    "cluster status",
+    "diff",
+    "graph",
+    "module list",
+    "module logs",
+];
 /// What builds or installs, which whoever runs the tests has done.
 const BUILT: [&str; 5] = ["apt-get", "cargo build", "cargo test", "cargo install", "git clone"];
 
@@ -66,7 +77,15 @@ impl Terminal {
     /// An empty folder, and a shell that finds `kraken`. With `server` the first member of a fleet
     /// is where a page says that it is unless one says otherwise.
     pub(super) fn set(has_server: bool) -> Result<Self> {
-        let lock = Lock::take()?;
+        Self::with(Lock::share()?, has_server)
+    }
+
+    /// One that has the machine to itself.
+    pub(super) fn alone() -> Result<Self> {
+        Self::with(Lock::take()?, false)
+    }
+
+    fn with(lock: Lock, has_server: bool) -> Result<Self> {
         let place = tempfile::Builder::new().prefix("kraken-book-").tempdir()?;
         for folder in ["desk", "home", "tmp", "said"] {
             fs::create_dir(place.path().join(folder))?;

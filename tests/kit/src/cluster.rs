@@ -3,6 +3,7 @@
 
 mod config;
 mod members;
+mod seen;
 
 use std::{
     collections::BTreeMap,
@@ -22,6 +23,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use self::config::{Come, lab_of, leaf_config, member_config, member_name, relay_config};
+pub use self::seen::{services, text};
 use crate::{
     cli::Cli,
     clock::FakedClocks,
@@ -75,6 +77,10 @@ pub struct Shape {
     pub raft: String,
     /// Whether each member has a network of its own, with cables that can be cut. Needs root.
     pub apart: bool,
+    /// Whether no other cluster may run beside it.
+    pub alone: bool,
+    /// Whether the members say `insecure` also on loopback, so that there is no TLS.
+    pub insecure: bool,
     /// More of a node's configuration, by node: whole tables.
     pub config: BTreeMap<String, String>,
     /// How politely the nodes ask for a processor, as `nice` counts.
@@ -85,6 +91,17 @@ impl Shape {
     /// So many members and leaves.
     pub fn of(members: usize, leaves: usize) -> Self {
         Self { members, leaves, ..Self::default() }
+    }
+
+    /// The same with the machine to itself, for what is timed.
+    pub fn alone(&self) -> Self {
+        Self { alone: true, ..self.clone() }
+    }
+
+    /// The same for a measurement. Without optimisation that only shows that it runs.
+    #[must_use]
+    pub fn measured(&self) -> Self {
+        Self { alone: !cfg!(debug_assertions), ..self.clone() }
     }
 
     /// The same with nodes whose power, boot and draining are simulated.
@@ -156,7 +173,7 @@ impl TestCluster {
 
     /// The same, with nothing started yet.
     pub fn prepare(program: &str, shape: &Shape) -> Result<Self> {
-        let lock = Lock::take()?;
+        let lock = if shape.alone || shape.apart { Lock::take() } else { Lock::share() }?;
         let folder = tempfile::Builder::new().prefix("kraken-cluster-").tempdir()?;
         let lab = shape.apart.then(|| lab_of(shape.members)).transpose()?;
         let addresses = (0..shape.members).map(|index| match &lab {
@@ -180,7 +197,10 @@ impl TestCluster {
                 None => Come::Found,
                 Some(founder) => Come::Join(founder.raft),
             };
-            let config = member_config(*member, &come, &shape.raft) + &shape.more;
+            let mut config = member_config(*member, &come, &shape.raft) + &shape.more;
+            if shape.insecure {
+                config = config.replace("insecure = false", "insecure = true");
+            }
             cluster.add(&member_name(index), "server", &config, shape)?;
         }
         let mut parents: Vec<SocketAddr> = addresses.iter().map(|member| member.sync).collect();
@@ -450,34 +470,6 @@ impl TestCluster {
         }
         self.passed = true;
         Ok(())
-    }
-}
-
-/// The managed processes that nodes tell of, by node and service, each read from the machine.
-pub fn services(
-    nodes: &BTreeMap<String, ObjectView>,
-) -> Result<BTreeMap<(String, String), Process>> {
-    let mut found = BTreeMap::new();
-    for (node, view) in nodes {
-        let services = view.dsc.as_ref().and_then(|dsc| dsc.get("services")?.as_object());
-        for (service, seen) in services.into_iter().flatten() {
-            let Some(pid) = seen.get("pid").and_then(serde_json::Value::as_i64) else { continue };
-            let process = Process::of(i32::try_from(pid)?);
-            let process =
-                process.with_context(|| format!("{service} of {node}: no process {pid}"))?;
-            found.insert((node.clone(), service.clone()), process);
-        }
-    }
-    Ok(found)
-}
-
-/// What was seen of a node at a path, as text; empty where it is unknown.
-pub fn text(view: &ObjectView, path: &str) -> String {
-    let seen = view.dsc.as_ref().and_then(|dsc| dsc.pointer(path));
-    match seen {
-        Some(serde_json::Value::String(text)) => text.clone(),
-        Some(other) => other.to_string(),
-        None => String::new(),
     }
 }
 

@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result};
 use kraken_http::{
-    client::{Call, Client, ClusterView, Error, EventsQuery, ListQuery, Settings, WriteQuery},
+    client::{
+        Call, Client, ClusterView, Credentials, Error, EventsQuery, ListQuery, Settings, WriteQuery,
+    },
     view::{EventView, ObjectView},
 };
 use serde_json::Value as Json;
@@ -56,6 +58,15 @@ impl Edge {
             ..Settings::default()
         };
         Ok(Self { client: Client::with(urls, settings)? })
+    }
+
+    /// The same members by HTTPS.
+    pub fn with_tls(&self, credentials: Credentials) -> Result<Self> {
+        let urls: Vec<String> =
+            self.client.servers().iter().map(|url| url.replace("http:", "https:")).collect();
+        Ok(Self {
+            client: Client::with_credentials(&urls, self.client.settings().clone(), credentials)?,
+        })
     }
 
     /// The client itself.

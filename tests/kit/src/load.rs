@@ -8,6 +8,7 @@ mod agents;
 mod change;
 mod crew;
 mod echo;
+mod enrol;
 mod figure;
 mod idle;
 mod leaf;
@@ -124,7 +125,7 @@ impl Load {
         }
         note(&"all attach");
         let since = now();
-        crew.attach(leaves, &system.parents()?, &self.labels()?).await?;
+        crew.attach(leaves, &system.parents()?, &self.labels()?, None).await?;
         let report = crew.attached(leaves, |_| true).await?;
         let took = micros_between(since, report.attached_at);
         let per_s = float(leaves) / took * 1e6;

@@ -1,4 +1,4 @@
-//! One cluster at a time: two at once on a small machine would measure each other.
+//! Who has the machine. Clusters share it, unless they are timed or need fixed addresses.
 
 use std::{env, fs::File, path::PathBuf};
 
@@ -11,12 +11,21 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Waits for its turn, however long the others take.
+    /// Waits until it is alone, however long the others take.
     pub fn take() -> Result<Self> {
+        Self::by(File::lock)
+    }
+
+    /// Waits only for those that must be alone.
+    pub fn share() -> Result<Self> {
+        Self::by(File::lock_shared)
+    }
+
+    fn by(lock: fn(&File) -> std::io::Result<()>) -> Result<Self> {
         let path = file();
         let named = || format!("cannot lock {}", path.display());
         let file = File::options().create(true).append(true).open(&path).with_context(named)?;
-        file.lock().with_context(named)?;
+        lock(&file).with_context(named)?;
         Ok(Self { _file: file })
     }
 }
@@ -33,7 +42,7 @@ mod tests {
     fn a_second_cluster_waits_for_the_first() {
         let lock = Lock::take().unwrap();
         let second = File::options().append(true).open(file()).unwrap();
-        assert!(second.try_lock().is_err());
+        assert!(second.try_lock_shared().is_err());
         drop(lock);
     }
 }

@@ -92,6 +92,10 @@ impl Driver {
             Err(refused) => return self.session.turn_away(&below, refused),
         };
         let node = below.hello.node.clone();
+        // Its key may have ended while it waited.
+        if let Err(refused) = admission::check_key(&below.hello, &self.options) {
+            return self.session.turn_away(&below, refused);
+        }
         if let Some(connection) = &self.connection {
             let session = (&node, below.hello.epoch);
             let open = self.options.orders.connections();
@@ -103,6 +107,7 @@ impl Driver {
         self.options.state.set_attached(node, true).await;
         let effects = self.session.admit(&below, admitted.uid, admitted.welcome);
         self.offers.subscriptions.add(below.hello.node.clone(), admitted.uid);
+        self.keys.admitted(&below.hello, false);
         self.remember(*below);
         // Its Cfg goes with that of all that are let in meanwhile.
         self.dirty.mark([admitted.uid]);
@@ -112,6 +117,7 @@ impl Driver {
     /// A node is below the child no longer.
     pub(super) async fn has_left(&mut self, left: Left) {
         self.told.remove(&left.node);
+        self.keys.has_left(&left.node);
         self.offers.subscriptions.remove(&left.node);
         let Some(by) = self.connection.as_ref().map(|open| open.id) else { return };
         if !self.options.orders.connections().child_below_gone(&left.node, by) {

@@ -22,7 +22,7 @@ impl Driver {
         while more.len() < ORDERS_FRAME_MAX
             && let Some(down) = self.connection.as_mut().and_then(|open| open.taken.try_recv().ok())
         {
-            more.push(down);
+            more.push(*down);
         }
         let Ok(catalog) = self.options.state.read(|fleet| fleet.catalog().clone()).await else {
             return Vec::new();

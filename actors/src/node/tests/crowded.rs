@@ -17,7 +17,8 @@ async fn knock(parent: &str, number: usize) -> (Frame, (FrameReader, FrameWriter
     let node = name(&format!("mute-{number}"));
     let identity = Identity { node, role: ChildRole::Leaf, labels: Labels::new() };
     let mut child = Child::new(identity, ClusterId::default(), Vec::new());
-    let (mut reader, writer) = wire::split(TcpStream::connect(parent).await.unwrap());
+    let (mut reader, writer) =
+        wire::split(kraken_tls::Stream::plain(TcpStream::connect(parent).await.unwrap()).unwrap());
     for effect in child.connected(Clock::new().wall()) {
         let Effect::Send(hello) = effect else { panic!("{effect:?}") };
         writer.send(&hello).unwrap();

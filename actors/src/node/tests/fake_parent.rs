@@ -13,8 +13,7 @@ use kraken_engine::{
     model::{
         dsc::Observed,
         id::{AttemptId, ClusterId, Epoch, Revision, Term, Uid},
-        object::Tenure,
-        object::{Frozen, Object},
+        object::{Frozen, Object, Tenure},
         time::Millis,
     },
 };
@@ -72,7 +71,7 @@ fn said(count: u64, said: Said) -> Answer {
 /// Takes the leaf's connection, as a parent that holds what the leaf has said up to a moment.
 async fn greet(listener: &TcpListener, spoken_ms: u64) -> (FrameReader, FrameWriter) {
     let (stream, _) = timeout(BOUND, listener.accept()).await.unwrap().unwrap();
-    let (mut reader, writer) = wire::split(stream);
+    let (mut reader, writer) = wire::split(kraken_tls::Stream::plain(stream).unwrap());
     let Ok(Some((Frame::Hello(hello), _))) = reader.next().await else { panic!("no Hello") };
     assert!(hello.takes_orders);
     let welcome = Welcome {
@@ -83,6 +82,7 @@ async fn greet(listener: &TcpListener, spoken_ms: u64) -> (FrameReader, FrameWri
         spoken_ms,
         cfg_epoch: Epoch::FIRST,
         takes_beats: false,
+        takes_calls: false,
     };
     writer.send(&Frame::Welcome(welcome)).unwrap();
     let objects = vec![ObjectDelta::Whole(Arc::new(n1(5)))];

@@ -83,7 +83,7 @@ impl World {
     /// Appends an entry: it is on a majority of disks now.
     pub(super) fn commit(&mut self, command: Command, acknowledge: bool) -> Applied {
         let (at, term) = (Millis::new(self.now), self.quorum.term);
-        let proposal = Proposal { request: None, author: "ann".to_owned(), at, command };
+        let proposal = Proposal { request: None, by: None, author: "ann".to_owned(), at, command };
         self.quorum.log.push((term, proposal.clone()));
         let applied = self.quorum.store.apply(index(self.quorum.log.len()), term, &proposal);
         let revision = self.quorum.store.revision();

@@ -75,8 +75,9 @@ pub fn by_member(
     }
     let named = fleet.node(node).map(|object| Step::Admit(object.uid));
     let Some(uid) = hello.uid else { return Ok(named.unwrap_or(Step::Register)) };
+    // Its name is proved, the uid only claimed: that of another object gets it nothing.
     if fleet.object(uid).is_some() {
-        return Ok(Step::Admit(uid));
+        return Ok(named.unwrap_or(Step::Register));
     }
     match committed {
         None => Ok(Step::Confirm(uid)),
@@ -139,6 +140,7 @@ pub fn welcome(
         hybrid_ms,
         takes_answers: true,
         takes_beats: true,
+        takes_calls: true,
         spoken_ms: fleet.spoken_ms(&hello.node),
         cfg_epoch: here.epoch,
     })

@@ -45,7 +45,7 @@ use super::{
     views::ViewDelta,
 };
 use crate::{
-    fleet::order::{Answer, Holds, LookAt, Order, Recall},
+    fleet::order::{Holds, LookAt, Order, Recall},
     model::{
         dsc::Sighting,
         event::Event,
@@ -274,19 +274,6 @@ impl Child {
         self.orders.lease_until().filter(|_| self.is_attached())
     }
 
-    /// Answers about orders, to be sent; those that a session loses go again with the next.
-    pub fn answer(&mut self, answers: Vec<Answer>, now: Millis) -> Vec<Effect> {
-        self.orders.answer(answers);
-        self.tell_answers(now)
-    }
-
-    /// Passes on what a node below has in hand; where nobody is attached to, it says so again
-    /// later.
-    pub fn pass_on(&self, holds: Holds) -> Vec<Effect> {
-        let open = self.is_attached() && self.answers;
-        open.then_some(Effect::Send(Frame::Holds(holds))).into_iter().collect()
-    }
-
     /// A node said Hello to this relay, or is attached to it: asks the parent about it. Nothing to
     /// be done: nobody can be asked.
     pub fn arrives(&self, below: Below) -> Vec<Effect> {
@@ -324,6 +311,8 @@ impl Child {
             declared: self.manifests.as_ref().map(|held| digests(held.values())),
             pace: self.pace,
             installation: self.installation,
+            anchors: None,
+            key: None,
         }))]
     }
 
@@ -470,6 +459,9 @@ impl Child {
             }
             Frame::ViewAck { .. }
             | Frame::Beat(..)
+            | Frame::Anchors(_)
+            | Frame::Call(..)
+            | Frame::Return(..)
             | Frame::Below(_)
             | Frame::Left(_)
             | Frame::Admitted(_)

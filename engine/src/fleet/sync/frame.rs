@@ -12,6 +12,8 @@ use crate::{
         id::{ClusterId, Epoch, Name, Revision, SessionEpoch, Uid},
         installation::Installation,
         object::Labels,
+        reach::{Call, ReachError, Response},
+        security::{Anchors, Class, Fingerprint},
     },
     plan::{
         catalog::declared::{Declared, Digests},
@@ -79,9 +81,20 @@ pub enum Frame {
     Admitted(Box<Admitted>),
     /// Relay to parent: a node is attached to me no longer.
     Left(Left),
+    /// Parent to a child that said which it holds: newer trust anchors.
+    Anchors(Box<Anchors>),
+    /// Child to a parent that takes it: a request for a module, with its number in the session.
+    Call(u64, Box<Call>),
+    /// Parent to child: the answer to the call of that number.
+    Return(u64, Box<Result<Response, ReachError>>),
 }
 
 impl Frame {
+    /// Says that a parent lives, and no more: it echoes no heartbeat, so it renews no lease.
+    pub const PARENT_KEEPALIVE: Self = Self::Echo(0, None);
+    /// The same of a child: it acknowledges nothing.
+    pub const CHILD_KEEPALIVE: Self = Self::ViewAck { seq: 0 };
+
     /// Whether it is a child's heartbeat.
     pub fn is_heartbeat(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Beat(..))
@@ -164,6 +177,12 @@ pub struct Hello {
     /// Where it is installed, by which it is told from another of its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installation: Option<Installation>,
+    /// The version of the trust anchors that it holds; absent if it takes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchors: Option<u64>,
+    /// The key that it has proved. Its parent sets this, whatever the child has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Fingerprint>,
 }
 
 /// What a child is.
@@ -179,6 +198,15 @@ pub enum Role {
 }
 
 impl Role {
+    /// The class of key that it needs.
+    pub fn class(self) -> Class {
+        match self {
+            Self::Leaf => Class::Leaf,
+            Self::Member => Class::Member,
+            Self::Relay => Class::Relay,
+        }
+    }
+
     /// Whether it lives on what its parent tells it, and knows no quorum of its own.
     pub fn is_below(self) -> bool {
         match self {
@@ -209,6 +237,9 @@ pub struct Welcome {
     /// Whether the parent takes Beats.
     #[serde(default, skip_serializing_if = "is_false")]
     pub takes_beats: bool,
+    /// Whether the parent takes Calls. A relay that does not know this drops it.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub takes_calls: bool,
 }
 
 /// What a parent answers to a Hello that it does not accept.

@@ -64,7 +64,8 @@ impl Pace {
 }
 
 /// How long the other end has been silent. Time in which this end did not listen counts as one
-/// heartbeat at most: what came meanwhile waits to be read.
+/// heartbeat at most: what came meanwhile waits to be read. The first look may be half a heartbeat
+/// later, so that none is needed between two that are on time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Silence {
     since: Millis,
@@ -80,7 +81,9 @@ impl Silence {
 
     /// Time has passed; says whether the other end counts as lost.
     pub(super) fn is_over(&mut self, now: Millis, pace: Pace) -> bool {
-        let missed = now.since_ms(self.looked).saturating_sub(pace.heartbeat_ms());
+        let (gap, heartbeat) = (now.since_ms(self.looked), pace.heartbeat_ms());
+        let is_put_off = self.looked == self.since && gap <= heartbeat * 3 / 2;
+        let missed = if is_put_off { 0 } else { gap.saturating_sub(heartbeat) };
         self.since = self.since.after_ms(missed);
         self.looked = now;
         now >= self.since.after_ms(pace.dead_after_ms())

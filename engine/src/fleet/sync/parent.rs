@@ -118,6 +118,8 @@ pub struct Session {
     hello: Option<Hello>,
     /// What the child holds once it has acknowledged all.
     sent: BTreeMap<Uid, Arc<Object>>,
+    /// Their kinds, each once: every heartbeat asks for them, and a relay has many objects.
+    kinds: Vec<Name>,
     /// What it may still speak of until it has acknowledged that it is gone.
     leaving: BTreeSet<Uid>,
     sequence: u64,
@@ -164,6 +166,7 @@ impl Session {
             phase: Phase::Expecting { since: now },
             hello: None,
             sent: BTreeMap::new(),
+            kinds: Vec::new(),
             leaving: BTreeSet::new(),
             sequence: 0,
             acknowledged: 0,
@@ -274,7 +277,7 @@ impl Session {
     /// Whether the child hosts something for which it must know how the quorum is: then its Cfg is
     /// offered before a heartbeat of it is received.
     pub fn is_on_lease(&self, catalog: &Catalog) -> bool {
-        let mut kinds = self.sent.values().map(|object| catalog.kind(&object.key.kind));
+        let mut kinds = self.kinds.iter().map(|kind| catalog.kind(kind));
         kinds.any(|kind| kind.is_some_and(|kind| kind.singleton.is_some()))
     }
 
@@ -416,6 +419,9 @@ impl Session {
             | Frame::DscAck { .. }
             | Frame::Resync
             | Frame::Ping
+            | Frame::Anchors(_)
+            | Frame::Call(..)
+            | Frame::Return(..)
             | Frame::Echo(..)
             | Frame::Dispatch(_)
             | Frame::Cancel(_)

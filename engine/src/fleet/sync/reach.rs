@@ -1,6 +1,6 @@
 //! Through which child each node is reached: itself, or a relay that it is below.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::frame::Role;
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Reach<T> {
     attached: BTreeMap<Name, Child<T>>,
+    members: BTreeSet<Name>,
     below: BTreeMap<Name, Below>,
 }
 
@@ -38,7 +39,7 @@ struct Below {
 
 impl<T> Default for Reach<T> {
     fn default() -> Self {
-        Self { attached: BTreeMap::new(), below: BTreeMap::new() }
+        Self { attached: BTreeMap::new(), members: BTreeSet::new(), below: BTreeMap::new() }
     }
 }
 
@@ -46,6 +47,11 @@ impl<T> Reach<T> {
     /// A child is attached; this session takes the place of an older one, which is returned.
     pub fn attach(&mut self, node: &Name, child: Child<T>) -> Option<Child<T>> {
         self.below.remove(node);
+        if child.role == Role::Member {
+            self.members.insert(node.clone());
+        } else {
+            self.members.remove(node);
+        }
         self.attached.insert(node.clone(), child)
     }
 
@@ -54,6 +60,7 @@ impl<T> Reach<T> {
         let is_newest = self.child(node).is_some_and(|child| child.connection == connection);
         if is_newest {
             self.attached.remove(node);
+            self.members.remove(node);
         }
         is_newest
     }
@@ -87,9 +94,9 @@ impl<T> Reach<T> {
         self.attached.get(node)
     }
 
-    /// All such children.
-    pub fn children(&self) -> impl Iterator<Item = (&Name, &Child<T>)> {
-        self.attached.iter()
+    /// Those of them that are members.
+    pub fn members(&self) -> &BTreeSet<Name> {
+        &self.members
     }
 
     /// The child through which a node is reached, which may be the node itself. Of a node that is

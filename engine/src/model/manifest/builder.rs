@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    COST_MS_DEFAULT, ChangeSpec, Context, Extension, From, GoalSpec, KindSpec, Manifest,
+    CODE, COST_MS_DEFAULT, ChangeSpec, Context, Extension, From, GoalSpec, KindSpec, Manifest,
     MutationSpec, PathSpec, Retry, SeenBy, SetBy, TIMEOUT_MS_DEFAULT, To, Type, node_kind,
 };
 use crate::model::{time::whole_ms, value::Value};
@@ -170,6 +170,15 @@ impl PathSpec {
     pub fn remedy(mut self, remedy: &str) -> Self {
         self.doc = format!("{}{REMEDY}{remedy}", self.told().0);
         self
+    }
+
+    /// Marks a path that says what runs, or as whom: roles need the verb `run` to write it. Like a
+    /// remedy it is kept in the doc.
+    pub fn code(self) -> Self {
+        let doc = self.told().0;
+        let doc = format!("{} {CODE}", doc.strip_suffix(CODE).unwrap_or(doc).trim_end());
+        let remedy = self.told().1.map(|remedy| format!("{REMEDY}{remedy}")).unwrap_or_default();
+        Self { doc: format!("{}{remedy}", doc.trim_start()), ..self }
     }
 
     /// The doc without the remedy, and the remedy.

@@ -5,6 +5,7 @@ use super::overlap;
 use crate::model::{
     manifest::{Extension, Manifest, NODE_KIND},
     path::Pattern,
+    workload::is_workload,
 };
 
 /// Support for real machines, which is there whole or not at all: its modules, and its extensions
@@ -46,6 +47,15 @@ pub fn displaces(theirs: &Manifest, ours: &[Manifest]) -> bool {
         MODULES.contains(&theirs.module.as_str())
             || theirs.extensions.iter().any(|other| collide(one, other))
     })
+}
+
+/// Whether a manifest of somebody else has a name that groups and applications need.
+pub fn displaces_workloads(theirs: &Manifest, ours: &[Manifest]) -> bool {
+    let has_kind = |kind: &str| theirs.extensions.iter().any(|it| it.kind == kind);
+    let is_hit = |one: &Manifest| {
+        one.module == theirs.module || one.kinds.iter().any(|it| has_kind(&it.name))
+    };
+    !is_workload(theirs) && ours.iter().filter(|it| is_workload(it)).any(is_hit)
 }
 
 /// The manifests of a release without support for machines.

@@ -9,6 +9,7 @@ use crate::{
         manifest::SetBy,
         object::{Object, ObjectRef, OnDelete},
         state::State,
+        workload::is_managed,
     },
     plan::catalog::Catalog,
     store::Store,
@@ -39,7 +40,7 @@ pub fn rollback(
     for key in past.changed() {
         let now = store.find(key);
         let then = past.object(key, now);
-        if !now.or(then.as_ref()).is_some_and(|object| wanted(object)) {
+        if !now.or(then.as_ref()).is_some_and(|object| wanted(object) && !is_managed(object)) {
             continue;
         }
         let ops = restore(key, now, then.as_ref(), store);
@@ -78,7 +79,8 @@ fn restore(
     let put = (!same).then_some(Op::Put { object, labels, owner: None, cfg });
     // An owner that is gone does not come back by its uid.
     let owner = then.owner.filter(|owner| store.object(*owner).is_some());
-    let own = (owned != (owner, then.on_delete)).then(|| Op::Own {
+    let is_hidden = then.owner.into_iter().chain(owned.0).any(|owner| store.hides(owner));
+    let own = (owned != (owner, then.on_delete) && !is_hidden).then(|| Op::Own {
         object: key.clone(),
         owner: owner.and_then(|owner| store.object(owner)).map(|owner| owner.key.clone()),
         on_delete: then.on_delete,

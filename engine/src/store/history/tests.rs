@@ -76,12 +76,12 @@ impl Book {
         self.index += 1;
         let (at, author) = (Millis::new(self.index), format!("author {}", self.index));
         let note = Some(format!("note {}", self.index));
-        let proposal = Proposal { request: None, author: author.clone(), at, command };
+        let proposal = Proposal { request: None, by: None, author: author.clone(), at, command };
         let revision = Revision::new(self.index);
         let applied = self.store.apply(revision, Term::new(1), &proposal);
         let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
         if !changes.is_empty() {
-            self.records.push(Record { revision, at, author, note, changes });
+            self.records.push(Record { revision, at, author, by: None, note, changes });
             self.told.push(Replayed { revision, changes: applied.changes });
         }
         self.copies.insert(revision, self.store.clone());

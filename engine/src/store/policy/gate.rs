@@ -6,6 +6,8 @@
 //! goes first, and not who asked first. The order is drawn from the seed of the policy and stays
 //! the same for a rollout.
 
+pub(super) mod moves;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -422,7 +424,14 @@ impl Gate {
         let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
         let ledger = self.rules.ledger();
         let ours = |uid: &Uid| ledger.has_begun(policy.uid, base, *uid);
-        let holding = self.recent.iter().filter(|(uid, recent)| ours(uid) && recent.holds(now));
+        // A stage with a failure is not over, unless the policy says how many may fail.
+        let stops = |recent: &Recent| {
+            policy.limits.max_failed.is_none() && recent.standing == Some(Standing::Failed)
+        };
+        let holding = self
+            .recent
+            .iter()
+            .filter(|(uid, recent)| ours(uid) && (recent.holds(now) || stops(recent)));
         let pending = self.granted.iter().filter(|(uid, grant)| !ours(uid) && of(&grant.under));
         let facts = Facts {
             total: self.rules.total(policy.uid),

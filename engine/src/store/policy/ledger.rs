@@ -21,6 +21,8 @@ pub const OPENED_MAX: usize = 65_536;
 pub const PLACE_HELD_MS: u64 = 3_600_000;
 /// Over what span of time rates are counted, in milliseconds.
 pub const RATE_SPAN_MS: u64 = 60_000;
+/// How the attempt begins by which a group retires a member.
+pub(super) const RETIREMENT: &str = "kraken.retirement";
 
 /// Intents under policies, and what rollouts have begun with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +119,11 @@ impl Ledger {
 
     /// Forgets what was removed: an object, or a policy.
     pub(super) fn remove(&mut self, uid: Uid) {
+        // Its removal is the very disruption that rates and stages count.
+        if self.opened.iter().any(|it| it.uid == uid && it.attempt.as_str().starts_with(RETIREMENT))
+        {
+            return;
+        }
         self.opened.retain(|opened| opened.uid != uid);
         self.begun.remove(&uid);
         for begun in self.begun.values_mut().filter(|begun| begun.uids.contains(&uid)) {

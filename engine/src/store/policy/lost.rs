@@ -38,7 +38,7 @@ pub const LOST_LEAST: u32 = 3;
 
 /// The links of the nodes that a leader decides for.
 #[derive(Debug, Default)]
-pub(super) struct Lost {
+pub(crate) struct Lost {
     linked: BTreeSet<Uid>,
     down: BTreeMap<Uid, Down>,
 }
@@ -72,11 +72,24 @@ impl Lost {
         true
     }
 
+    /// Takes a node that is reached, or has not been since a moment.
+    pub(crate) fn set(&mut self, node: &Object, since: Option<Millis>, rules: &Rules) {
+        self.linked.insert(node.uid);
+        self.down.extend(since.map(|since| {
+            (node.uid, Down { since, generation: node.generation, under: rules.covering(node) })
+        }));
+    }
+
+    /// Whether too many were lost together with a node.
+    pub(crate) fn with_many(&self, rules: &Rules, uid: Uid) -> Option<Hold> {
+        self.together(rules, self.down.get(&uid)?)
+    }
+
     pub(super) fn is_down(&self, uid: Uid) -> bool {
         self.down.contains_key(&uid)
     }
 
-    pub(super) fn forget(&mut self, uid: Uid) {
+    pub(crate) fn forget(&mut self, uid: Uid) {
         self.linked.remove(&uid);
         self.down.remove(&uid);
     }

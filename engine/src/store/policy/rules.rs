@@ -20,6 +20,8 @@ use crate::model::{
 
 /// Most policies of a fleet.
 pub const POLICIES_MAX: usize = 1_000;
+/// The revision of a candidate that is part of no rollout.
+pub(super) const NO_ROLLOUT: Revision = Revision::new(u64::MAX);
 
 /// All policies, and what they count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -254,7 +256,7 @@ impl Admission<'_> {
         for cover in &under {
             let base =
                 self.rules.policy(cover.policy).and_then(|p| Some(p.position.as_ref()?.base));
-            if let Some(base) = base {
+            if let Some(base) = base.filter(|_| object.revision != NO_ROLLOUT) {
                 self.rules.ledger.begin(cover.policy, base, intent.uid);
             }
         }

@@ -201,7 +201,7 @@ impl Check<'_> {
 
     fn canary(&self) -> Result<(), Hold> {
         let canary = &self.policy.limits.canary;
-        if canary.is_empty() {
+        if canary.is_empty() || self.candidate.revision == super::rules::NO_ROLLOUT {
             return Ok(());
         }
         let Some(position) = &self.policy.position else {

@@ -83,7 +83,7 @@ impl Fleet {
     pub(super) fn ask(&mut self, request: Option<RequestId>, command: Command) -> Applied {
         self.index += 1;
         let at = Millis::new(self.index);
-        let proposal = Proposal { request, author: "ann".to_owned(), at, command };
+        let proposal = Proposal { request, by: None, author: "ann".to_owned(), at, command };
         let before = self.store.digest_of_objects();
         let applied = self.store.apply(Revision::new(self.index), self.term, &proposal);
         let counted = before ^ digest_of_changes(&applied.changes);

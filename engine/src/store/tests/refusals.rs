@@ -30,6 +30,13 @@ fn variant(refusal: &Refusal) -> &'static str {
         Refusal::InUse { .. } => "InUse",
         Refusal::BuiltIn(_) => "BuiltIn",
         Refusal::NoSuchModule(_) => "NoSuchModule",
+        // The tests of access and security come upon these.
+        Refusal::Unauthenticated
+        | Refusal::Forbidden(_)
+        | Refusal::Denied(_)
+        | Refusal::Security(_)
+        | Refusal::Unfit(_)
+        | Refusal::NoSuchThing(_) => "of security",
     }
 }
 

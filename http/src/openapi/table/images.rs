@@ -17,10 +17,10 @@ use crate::{
 };
 
 /// The media type of a piece.
-const BYTES: &str = "application/octet-stream";
+pub(super) const BYTES: &str = "application/octet-stream";
 
 /// Any bytes.
-fn bytes(_: &mut SchemaGenerator) -> Schema {
+pub(super) fn bytes(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "format": "binary" })
 }
 

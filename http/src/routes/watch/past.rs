@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_actors::quorum::{Consistency, QuorumError};
+use kraken_actors::quorum::{Consistency, QuorumError, read};
 use kraken_engine::{
     model::{
         id::{Revision, Uid},
@@ -47,8 +47,9 @@ pub(super) async fn since(
     };
     // A member that has started holds in its history what its store is yet to apply again.
     call.shared.hub.reached(until).await;
+    // All objects are replayed; the watcher leaves out what its reader does not see.
     // The store before the rest of the history, which then holds all that the store has.
-    let (revision, now) = call.read(Consistency::Stale, find).await?;
+    let (revision, now) = read(&**quorum, Consistency::Stale, find).await?;
     if revision < until {
         let why = format!("this member has started and comes to revision {until} again");
         return Err(QuorumError::Unavailable(why).into());

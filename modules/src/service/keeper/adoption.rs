@@ -19,7 +19,7 @@ impl Keeper {
     /// the runtime.
     pub(in crate::service) fn adopt(self: &Arc<Self>) {
         for (name, folder) in Folder::all(&self.data) {
-            let slot = Arc::new(Slot::new(name, folder, &State::new()));
+            let slot = Arc::new(Slot::new(name, folder, &State::new()).of_task(self.is_task));
             lock(&self.slots).insert(slot.name.clone(), slot.clone());
             match spawn::find_record(&slot.folder) {
                 Ok(Some(record)) => self.adopt_run(&slot, record),

@@ -66,7 +66,7 @@ impl Fleet {
     fn write(&mut self, command: Command) {
         self.index += 1;
         let (author, at) = ("me".to_owned(), Millis::new(self.index));
-        let proposal = Proposal { request: None, author, at, command };
+        let proposal = Proposal { request: None, by: None, author, at, command };
         let applied = self.store.apply(Revision::new(self.index), Term::new(1), &proposal);
         assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{:?}", applied.outcome);
     }

@@ -34,6 +34,9 @@ struct Args {
     /// That many real agents in place of light leaves
     #[arg(long, conflicts_with_all = ["leaves", "relays", "bulk", "ones", "plots"])]
     agents: Option<usize>,
+    /// Instead, have so many leaves enrol with a token and attach with TLS
+    #[arg(long, conflicts_with_all = ["leaves", "agents", "ones", "alls", "plots", "alone"])]
+    enrol: Option<usize>,
     /// Without watchers of etcd beside, which are measured too where etcd is installed, leaves are
     /// at most 10,000, and there are no relays
     #[arg(long)]
@@ -95,7 +98,11 @@ async fn measure(args: Args) -> Result<()> {
             print(&lines(&all.figures)?);
         }
     }
-    let fleets = if args.agents.is_none() { args.leaves } else { Vec::new() };
+    let fleets = if args.agents.is_none() {
+        args.enrol.map_or(args.leaves, |leaves| vec![leaves])
+    } else {
+        Vec::new()
+    };
     for leaves in fleets {
         let load = Load {
             program: program.clone(),
@@ -109,7 +116,11 @@ async fn measure(args: Args) -> Result<()> {
             alls,
             time,
         };
-        let outcome = load.run(|what| note(&format_args!("{leaves}: {what}"))).await?;
+        let outcome = if args.enrol.is_some() {
+            load.enrol().await?
+        } else {
+            load.run(|what| note(&format_args!("{leaves}: {what}"))).await?
+        };
         if args.json {
             print(&lines(&outcome.figures)?);
         }

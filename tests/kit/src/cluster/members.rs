@@ -5,12 +5,18 @@ use std::{fs, io::ErrorKind, net::SocketAddr, path::PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use super::{
-    Addresses, Shape, TestCluster,
+    Addresses, READY_MAX, Shape, TestCluster,
     config::{Come, member_config},
 };
-use crate::{cli::Cli, clock};
+use crate::{cli::Cli, clock, shell::Shell, wait_calmly};
 
 impl TestCluster {
+    /// Requires security, as soon as nobody would be shut out.
+    pub async fn require_security(&self) -> Result<()> {
+        let require = async || self.cli().run(&["security", "require"]).await.map(drop);
+        wait_calmly("security can be required", READY_MAX, require).await
+    }
+
     /// Adds a member, which joins through another one once it is started.
     pub fn add_member(&mut self, via: &str) -> Result<String> {
         let number = self.members().iter().filter_map(|name| name[1..].parse::<u32>().ok()).max();
@@ -77,6 +83,19 @@ impl TestCluster {
     /// The command line of a person who speaks to one member.
     pub fn cli_of(&self, member: &str) -> Result<Cli> {
         Ok(Cli::new(&self.program, &[self.url(member)?]))
+    }
+
+    /// A shell in the folder of all. `$HTTP`, `$RAFT` and `$SYNC` are the addresses of m1, and curl
+    /// trusts its CA.
+    pub fn shell(&self) -> Result<Shell> {
+        let Addresses { http, raft, sync } = self.addresses("m1")?;
+        let shell =
+            Shell::new(&self.program, self.folder())?.with("KRAKEN_SERVER", self.urls().join(","));
+        let shell = shell.with("CURL_CA_BUNDLE", self.data("m1")?.join("identity/ca.pem"));
+        Ok(shell
+            .with("HTTP", http.to_string())
+            .with("RAFT", raft.to_string())
+            .with("SYNC", sync.to_string()))
     }
 
     fn addresses(&self, member: &str) -> Result<Addresses> {

@@ -64,7 +64,7 @@ impl Agents {
         }
         note(&"three members and all agents start");
         let since = Instant::now();
-        let cluster = TestCluster::start(&self.program, &shape).await?;
+        let cluster = TestCluster::start(&self.program, &shape.measured()).await?;
         let named = size(self.leaves);
         let mut fleet = Fleet { plan: self, cluster, named, outcome: Outcome::default() };
         fleet.add("start", since.elapsed().as_secs_f64(), "s", self.leaves);

@@ -107,8 +107,13 @@ impl Crew {
         leaves: usize,
         parents: &[SocketAddr],
         labels: &Labels,
+        token: Option<&str>,
     ) -> Result<()> {
-        let attach = |share| Order::Attach { share, labels: labels.clone() };
+        let attach = |share| Order::Attach {
+            share,
+            labels: labels.clone(),
+            token: token.map(str::to_owned),
+        };
         self.part(leaves, parents, attach).await
     }
 

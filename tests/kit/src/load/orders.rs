@@ -17,7 +17,7 @@ use tokio::{
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Order {
     /// Attach leaves with these labels.
-    Attach { share: Share, labels: Labels },
+    Attach { share: Share, labels: Labels, token: Option<String> },
     /// Say when so many leaves have this word in their Cfg.
     Expect { word: i64, leaves: usize },
     /// Have so many leaves see something new in a second; 0 ends that.

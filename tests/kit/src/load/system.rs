@@ -54,7 +54,7 @@ impl System {
             let relays = (1..=load.relays).map(|number| (format!("r{number}"), labels.clone()));
             shape.config.extend(relays);
         }
-        let cluster = TestCluster::start(&load.program, &shape).await?;
+        let cluster = TestCluster::start(&load.program, &shape.measured()).await?;
         let client = cluster.edge()?.client().clone();
         let system = Self { cluster, client };
         system.client.add_modules(module().to_string()).await.context("the module of the load")?;
@@ -91,6 +91,11 @@ impl System {
     /// The names of the members that run.
     pub(super) fn members(&self) -> Vec<String> {
         self.cluster.members()
+    }
+
+    /// Has the members take nobody without TLS.
+    pub(super) async fn require_security(&self) -> Result<()> {
+        self.cluster.require_security().await
     }
 
     /// A client of one member.

@@ -5,7 +5,11 @@ use std::{cell::Cell, net::SocketAddr, ops::Range, rc::Rc, sync::Arc, time::Dura
 
 use anyhow::{Context as _, Result};
 use kraken_actors::uplink::line::Traffic;
-use kraken_engine::{fleet::sync::parents::Parent, model::object::Labels};
+use kraken_engine::{
+    fleet::sync::parents::Parent,
+    model::{object::Labels, security::Class},
+};
+use kraken_tls::{Options, Tls, TokenSource};
 use tokio::{
     net::TcpStream,
     runtime::Builder,
@@ -16,7 +20,7 @@ use tokio::{
 
 use super::{
     echo,
-    leaf::{Hub, Leaf, address},
+    leaf::{Hub, Leaf, address, name},
     orders::{Order, Report, Share, WorkerReport, halves},
     peer,
 };
@@ -82,7 +86,9 @@ async fn due(churn: &mut Option<(Interval, usize)>) {
 impl Worker {
     async fn obey(&mut self, order: Order) -> Result<Option<WorkerReport>> {
         match order {
-            Order::Attach { share, labels } => self.attach(&share, &labels)?,
+            Order::Attach { share, labels, token } => {
+                self.attach(&share, &labels, token.as_deref())?;
+            }
             Order::Expect { word, leaves } => self.hub.expect(word, leaves),
             Order::Churn { per_second } => self.churn = churn(per_second),
             Order::Watch { share } => self.watch(&share)?,
@@ -100,7 +106,7 @@ impl Worker {
         Ok(None)
     }
 
-    fn attach(&mut self, share: &Share, labels: &Labels) -> Result<()> {
+    fn attach(&mut self, share: &Share, labels: &Labels, token: Option<&str>) -> Result<()> {
         let parents: Vec<Parent> = share.parents.iter().map(Parent::at).collect();
         let gate = Arc::new(Semaphore::new(DIALS_MAX));
         let mut lines = Vec::with_capacity(share.count);
@@ -115,7 +121,16 @@ impl Worker {
             )?;
             self.traffic.push(traffic);
             self.nudges.push(nudge);
-            lines.push(line);
+            lines.push(match token {
+                None => line,
+                Some(token) => {
+                    let token = TokenSource::Given(token.parse()?);
+                    line.with_tls(Tls::open(Options {
+                        token,
+                        ..Options::new(name(number), Class::Leaf)
+                    })?)
+                }
+            });
         }
         for (mut line, gate) in lines.into_iter().zip(std::iter::repeat(gate)) {
             self.tasks.spawn_local(async move {

@@ -3,13 +3,26 @@
 use super::{Child, Effect};
 use crate::{
     fleet::{
-        order::{Answer, Order, Said},
+        order::{Answer, Holds, Order, Said},
         sync::{frame::Frame, orders::Take},
     },
     model::{id::SessionEpoch, time::Millis},
 };
 
 impl Child {
+    /// Answers about orders, to be sent; those that a session loses go again with the next.
+    pub fn answer(&mut self, answers: Vec<Answer>, now: Millis) -> Vec<Effect> {
+        self.orders.answer(answers);
+        self.tell_answers(now)
+    }
+
+    /// Passes on what a node below has in hand; where nobody is attached to, it says so again
+    /// later.
+    pub fn pass_on(&self, holds: Holds) -> Vec<Effect> {
+        let open = self.is_attached() && self.answers;
+        open.then_some(Effect::Send(Frame::Holds(holds))).into_iter().collect()
+    }
+
     pub(super) fn tell_answers(&mut self, now: Millis) -> Vec<Effect> {
         let mut effects = Vec::new();
         if self.is_attached() && self.answers {

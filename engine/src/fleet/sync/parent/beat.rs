@@ -42,6 +42,12 @@ impl Session {
         (!self.is_on_lease(catalog)).then(|| catalog.clone())
     }
 
+    /// Whether the child is to stay while the parent is too busy to answer. One with a lease to
+    /// renew is better off elsewhere.
+    pub fn keeps_alive(&self) -> bool {
+        self.is_attached() && self.catalog.as_ref().is_none_or(|it| !self.is_on_lease(it))
+    }
+
     /// What the parent knew of the quorum when it was last asked.
     pub fn contacts(&self) -> QuorumContacts {
         self.contacts

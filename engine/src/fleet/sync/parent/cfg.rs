@@ -90,10 +90,16 @@ impl Session {
             if let Some(object) = object {
                 let held = self.sent.get(&uid).map(Arc::as_ref).filter(|held| !is_complete(held));
                 objects.extend(delta::between(held, &object));
+                if !self.kinds.contains(&object.key.kind) {
+                    self.kinds.push(object.key.kind.clone());
+                }
                 self.sent.insert(uid, object);
             } else if self.sent.remove(&uid).is_some() {
                 self.leaving.insert(uid);
             }
+        }
+        if !self.leaving.is_empty() {
+            self.kinds.retain(|kind| self.sent.values().any(|it| it.key.kind == *kind));
         }
         objects.extend(self.leaving.iter().map(|uid| ObjectDelta::Gone(*uid)));
         // The first is sent even if it is empty: the child may hold what is no longer its own.

@@ -17,7 +17,7 @@ use crate::{
         object::Object,
         path::Path,
     },
-    plan::catalog::Catalog,
+    plan::catalog::{Catalog, is_engine_path},
 };
 
 impl Session {
@@ -116,7 +116,14 @@ impl Session {
             }
             return Verdict::Refused(format!("{node} reports of {uid}, which is not its own"));
         };
-        if may_see(writer, object, path, authority.catalog) {
+        // What a module has seen is taken back after its declaration is gone.
+        let kind = authority.catalog.kind(&object.key.kind);
+        let is_withdrawn = || {
+            !is_engine_path(path) && kind.is_some_and(|kind| kind.schema.rule_at(path).is_none())
+        };
+        if observed.value.is_none() && is_withdrawn() {
+            Verdict::TooLate
+        } else if may_see(writer, object, path, authority.catalog) {
             Verdict::Accepted
         } else {
             Verdict::Refused(format!("{node} reports {path}, which it does not discover"))

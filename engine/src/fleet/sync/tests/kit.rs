@@ -18,8 +18,7 @@ use crate::{
         event::{Event, EventId, EventKind},
         id::{AttemptId, ClusterId, Epoch, Name, Revision, SessionEpoch, Term, Uid},
         manifest::{Context, Extension, From, Manifest, MutationSpec, PathSpec, SeenBy, To, Type},
-        object::Tenure,
-        object::{Labels, Object, ObjectRef},
+        object::{Labels, Object, ObjectRef, Tenure},
         path::Path,
         state::State,
         time::Millis,
@@ -135,6 +134,8 @@ pub(super) fn hello(role: Role) -> Hello {
         declared: None,
         pace: Pace::NORMAL,
         installation: None,
+        anchors: None,
+        key: None,
     }
 }
 
@@ -147,6 +148,7 @@ pub(super) fn welcome() -> Welcome {
         spoken_ms: 0,
         cfg_epoch: Epoch::FIRST,
         takes_beats: false,
+        takes_calls: false,
     }
 }
 

@@ -172,6 +172,17 @@ fn time_in_which_an_end_did_not_listen_is_no_silence_of_the_other() {
 }
 
 #[test]
+fn a_first_look_that_is_put_off_delays_no_loss() {
+    for pace in Pace::ALL {
+        let (mut session, dead) = (session(pace), pace.dead_after_ms());
+        for ms in [pace.heartbeat_ms() * 3 / 2, pace.heartbeat_ms() * 2, dead - 1] {
+            assert!(session.tick(at(ms)).is_empty());
+        }
+        assert!(matches!(&session.tick(at(dead))[..], [parent::Effect::Close(_)]));
+    }
+}
+
+#[test]
 fn who_is_assured_of_the_quorum_goes_on_to_be() {
     let mut child = one_of_many();
     let assurance = Some(QuorumContact { ago_ms: 5, revision: Revision::new(5) });

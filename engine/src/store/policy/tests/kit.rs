@@ -153,7 +153,7 @@ impl Yard {
     ) -> Result<ChangePlan, Unplanned> {
         let (store, dsc) = (&self.store, self.fleet.all_dsc());
         let at = Millis::new(self.now);
-        plan_change(Proposed { store, dsc, declared: Vec::new(), txn, at }, told)
+        plan_change(Proposed { store, dsc, declared: <_>::default(), txn, at }, told)
     }
 
     /// Sets the clock by which people go.
@@ -190,7 +190,7 @@ impl Yard {
         let author = "ann".to_owned();
         let opens = matches!(command, Command::OpenIntents { .. });
         let at = self.ahead.day(Millis::new(self.now));
-        let proposal = Proposal { request: None, author, at, command };
+        let proposal = Proposal { request: None, by: None, author, at, command };
         let applied = self.store.apply(index, Term::new(self.term), &proposal);
         for change in &applied.changes {
             self.fleet.set_object(change.object().clone());

@@ -1,0 +1,38 @@
+//! Passes on what the modules of a child, or of nodes below it, ask of the quorum.
+
+use std::rc::Rc;
+
+use kraken_engine::{
+    fleet::sync::{frame::Frame, parent::Effect},
+    model::reach::Call,
+};
+
+use super::Driver;
+use crate::{
+    upstream::{CALLS_MAX, unavailable},
+    wire::FrameWriter,
+};
+
+impl Driver {
+    /// The answer is sent beside the session, which waits for nothing.
+    pub(super) fn call(&self, number: u64, call: Call, writer: &FrameWriter) -> Vec<Effect> {
+        let Some(child) =
+            self.attached.as_ref().filter(|_| Rc::strong_count(&self.calls) <= CALLS_MAX)
+        else {
+            return vec![Effect::Close("a call out of turn".to_owned())];
+        };
+        let is_its = child.node == call.node || self.keys.is_below(&call.node);
+        let (upstream, writer, counted) =
+            (self.options.upstream.clone(), writer.clone(), self.calls.clone());
+        actix_rt::spawn(async move {
+            let answer = if is_its {
+                upstream.pass(call).await
+            } else {
+                Err(unavailable("that node is not attached here"))
+            };
+            drop(writer.send_in_turn(&Frame::Return(number, Box::new(answer))).await);
+            drop(counted);
+        });
+        Vec::new()
+    }
+}

@@ -1,0 +1,107 @@
+//! The secrets that the modules of a node have opened. They are in memory only.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use kraken_engine::model::id::Name;
+use kraken_tls::{EnrolError, Tls};
+use tokio::time::{Instant, timeout};
+
+/// How long an answer is waited for if there is one from before.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The bytes of a secret. Its `Debug` does not show them.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(Arc<[u8]>);
+
+/// Why a secret cannot be had now.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot open the secret {name}: {why}")]
+pub struct SecretError {
+    name: String,
+    why: String,
+}
+
+type Slot = tokio::sync::Mutex<Option<(Instant, Result<Secret, String>)>>;
+
+/// Where modules get secrets. The default has none.
+#[derive(Debug, Clone, Default)]
+pub struct Secrets {
+    tls: Tls,
+    slots: Arc<Mutex<BTreeMap<Name, Arc<Slot>>>>,
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+impl Secret {
+    /// What was set.
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Secrets {
+    pub(crate) fn of(tls: Tls) -> Self {
+        Self { tls, slots: Arc::default() }
+    }
+
+    /// These secrets and no others, for tests.
+    pub fn fixed(texts: &BTreeMap<Name, String>) -> Self {
+        let slot =
+            |text: &String| Slot::new(Some((Instant::now(), Ok(Secret(text.as_bytes().into())))));
+        let slots = texts.iter().map(|(name, text)| (name.clone(), Arc::new(slot(text))));
+        Self { tls: Tls::default(), slots: Arc::new(Mutex::new(slots.collect())) }
+    }
+
+    /// Opens a secret that an object of this node names at a path `../secret` or `../secrets/*`.
+    ///
+    /// A member is asked unless it has answered within `age`. While none can be reached, its last
+    /// answer stands.
+    pub async fn open(&self, name: &str, age: Duration) -> Result<Secret, SecretError> {
+        let failed = |why: String| SecretError { name: name.to_owned(), why };
+        let name = Name::new(name).map_err(|error| failed(error.to_string()))?;
+        let slot = self
+            .slots
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(name.clone())
+            .or_default()
+            .clone();
+        let asked = Instant::now();
+        let mut slot = slot.lock().await;
+        let held = match slot.clone() {
+            Some((at, Ok(held))) if at + age > asked => return Ok(held),
+            // Who has waited for the same question does not ask it again.
+            Some((at, Err(why))) if at > asked => return Err(failed(why)),
+            held => held.and_then(|(_, held)| held.ok()),
+        };
+        let patience = if held.is_some() { REFRESH_TIMEOUT } else { 10 * REFRESH_TIMEOUT };
+        let answer = match timeout(patience, Box::pin(self.tls.secret(&name))).await {
+            Ok(Ok(bytes)) => Ok(Secret(bytes.into())),
+            Ok(Err(error @ (EnrolError::Refused(_) | EnrolError::Denied(_)))) => {
+                Err(error.to_string())
+            }
+            Ok(Err(error)) => held.ok_or(error.to_string()),
+            Err(_) => held.ok_or("no member answers".to_owned()),
+        };
+        *slot = Some((Instant::now(), answer.clone()));
+        answer.map_err(failed)
+    }
+
+    /// Likewise, of one that is text.
+    pub async fn text(&self, name: &str, age: Duration) -> Result<String, SecretError> {
+        let text = String::from_utf8(self.open(name, age).await?.bytes().to_vec());
+        text.ok().filter(|text| !text.contains('\0')).ok_or_else(|| SecretError {
+            name: name.to_owned(),
+            why: "it is no text; set it encoded, as with base64".to_owned(),
+        })
+    }
+}

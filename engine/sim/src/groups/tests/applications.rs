@@ -1,0 +1,138 @@
+//! Each rule of placing and moving.
+
+use super::*;
+
+pub(super) const SHOP: &str = "application/shop";
+const GREEN: &str = "metric/green";
+
+/// Two clusters, and the application on the greener.
+pub(super) fn shop(more: &str) -> Fleet {
+    let mut fleet = Fleet::of(6).unwrap();
+    for (cluster, location) in [("cluster/east", "DE"), ("cluster/west", "SK")] {
+        fleet.write(cluster, &format!("secret=k; @location={location}")).unwrap();
+        fleet.link(cluster, true);
+    }
+    fleet.write(GREEN, "values/east=0.8; values/west=0.2").unwrap();
+    fleet.set(SHOP, &format!("manifest=[x]; metrics/green=1; {more}"), 3);
+    fleet
+}
+
+#[test]
+fn it_moves_for_what_is_better_by_more_than_the_stickiness_and_not_too_soon() {
+    let mut fleet = shop("");
+    fleet.says(
+        SHOP,
+        "READY on default/east; chose default/east; scores: default/east 0.73, default/west 0.18",
+    );
+    fleet.set(GREEN, "values/west=1", 30);
+    fleet.says(SHOP, "default/west is better; it moves in 2");
+    fleet.set(GREEN, "values/west=0.89", 100);
+    fleet.set(SHOP, "manifest=[y]", 5);
+    fleet.says(SHOP, "Converged: READY on default/east");
+    fleet.set(GREEN, "values/west=0.91", 5);
+    fleet.says(SHOP, "Converged: READY on default/west");
+    fleet.set(SHOP, "constraints/labels=[location is DE]", 5);
+    fleet.says(SHOP, "Converged: READY on default/east");
+}
+
+#[test]
+fn where_nothing_fits_it_runs_on_and_says_what_was_left_out() {
+    for (change, expected) in [
+        ("constraints/labels=[location in (FR)]", "2 without location in (FR)"),
+        ("constraints/resources=[a.example.org]", "2 without a.example.org"),
+        ("constraints/metrics=[green > 0.9]", "2 at 0.8, not green > 0.9"),
+        ("needs/cpu=5", "2 without room"),
+        ("constraints/metrics=[load < 1]", "Converged"),
+        ("constraints/labels=[location = SK]; migration=OFF", "Converged"),
+    ] {
+        let mut fleet = shop("");
+        fleet.set(SHOP, change, 100);
+        fleet.says(SHOP, expected);
+        assert_eq!(fleet.all("placement", "/cluster"), "default/east");
+    }
+    shop("constraints/metrics=[load < 1]")
+        .says(SHOP, "PENDING; no place fits; left out: 2 with load unknown");
+}
+
+#[test]
+fn what_one_round_gives_away_is_taken() {
+    let mut fleet = shop("needs/cpu=2");
+    fleet
+        .write_all((0..5).map(|it| {
+            (format!("application/a{it}"), "manifest=[x]; metrics/green=1; needs/cpu=2".to_owned())
+        }))
+        .unwrap();
+    fleet.run(3);
+    assert_eq!(fleet.all("placement", "/cluster").replace("default/", ""), "east east west west");
+}
+
+#[test]
+fn a_lost_cluster_is_unknown_and_only_make_first_leaves_it() {
+    for (migration, then) in
+        [("MAKE_FIRST", "READY on default/west"), ("BREAK_FIRST", "UNKNOWN"), ("OFF", "UNKNOWN")]
+    {
+        let mut fleet = shop(&format!("migration={migration}; stickiness=9"));
+        fleet.link("cluster/east", false);
+        fleet.run(61);
+        fleet.says(SHOP, "not heard of for 61 s, and was READY");
+        fleet.run(250);
+        fleet.says(SHOP, then);
+        fleet.link("cluster/east", true);
+        fleet.run(3);
+        assert!(fleet.has_converged() && fleet.store.of_kind("placement").count() == 1);
+    }
+}
+
+#[test]
+fn a_move_that_fails_strands_nothing() {
+    let mut fleet = shop("rescheduleMs=0");
+    let before = fleet.live("placement");
+    fleet.broken.insert(Name::constant("west"));
+    fleet.set(GREEN, "values/west=1", 10);
+    fleet.says(SHOP, "3 tries: exit 1; again in");
+    assert_eq!(fleet.live("placement"), before);
+    assert!(fleet.delete(key("cluster/east")).is_err());
+}
+
+#[test]
+fn a_metric_that_has_expired_moves_nothing() {
+    let mut fleet = shop("rescheduleMs=0");
+    fleet.write("metricsProvider/p", "url=http://p").unwrap();
+    fleet.write("metric/sun", "provider=p; query=sun; ttlMs=20000").unwrap();
+    fleet.see(
+        &key("metric/sun"),
+        &format!("samples=[0 east|1 west]; fetchedMs={}", fleet.now.get()),
+    );
+    fleet.set(SHOP, "metrics/sun=2", 100);
+    fleet.says(SHOP, "Converged: READY on default/west");
+    fleet.set("application/new", "manifest=[x]; constraints/metrics=[sun > 0]", 1);
+    fleet.says("application/new", "2 with sun unknown");
+}
+
+#[test]
+fn tasks_go_together() {
+    let mut fleet = Fleet::of(3).unwrap();
+    fleet.set(SHOP, "tasks/a/command=x; tasks/b/command=y; constraints/labels=[rack = r1]", 3);
+    fleet.delete(fleet.live("task")[0].key.clone()).unwrap();
+    fleet.run(3);
+    assert_eq!(fleet.all("task", "/host"), "n1 n1");
+    fleet.set(SHOP, "tasks/b/command=z; constraints/labels=[rack = r2]", 8);
+    assert_eq!([fleet.all("task", "/host"), fleet.all("task", "/command")], ["n2 n2", "x z"]);
+    fleet.delete(key(SHOP)).unwrap();
+    fleet.run(1);
+    assert_eq!(fleet.store.objects().count(), 3);
+}
+
+#[test]
+fn a_new_copy_that_has_drifted_has_its_grace_to_be_repaired() {
+    let mut fleet = shop("steadyMs=60000; graceMs=30000");
+    let (before, copy) = (fleet.live("placement"), fleet.store.of_kind("placement").next());
+    let copy = copy.unwrap().clone();
+    fleet.broken.insert(copy.key.name.clone());
+    fleet.host(&copy);
+    fleet.see(&copy.key, "presence=DRIFTED");
+    fleet.run(25);
+    assert_eq!(fleet.live("placement"), before);
+    fleet.run(10);
+    fleet.says(SHOP, "READY on default/west");
+}

@@ -1,0 +1,260 @@
+//! How a member is, and since when.
+
+use std::sync::Arc;
+
+use super::Group;
+use crate::{
+    decide::steward::{Sites, World},
+    model::{
+        id::Uid,
+        object::{Object, ObjectRef, OnDelete},
+        status::{PhaseName, Status},
+        time::Millis,
+        value::Value,
+        workload::{
+            APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
+            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL, site_of,
+        },
+    },
+    store::{
+        policy::Standing,
+        workload::{parts_of, spec::Spec},
+    },
+};
+
+/// How long a member must be well until its last illness is forgotten, in milliseconds: one that
+/// crashes again and again is well for moments.
+const RECOVERY_MS: u64 = 10_000;
+
+/// From good to bad.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::decide) enum Health {
+    /// It has converged, and its check passes.
+    Well,
+    /// It is on its way, or nothing can be said.
+    Pending(String),
+    /// It has converged, and does not serve.
+    Unready(String),
+    Failed(String),
+    /// Its node or cluster is not heard of.
+    Lost,
+}
+
+#[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, kept beside each other")]
+pub(in crate::decide) struct Member {
+    pub(in crate::decide) object: Arc<Object>,
+    pub(in crate::decide) site: Option<ObjectRef>,
+    pub(in crate::decide) health: Health,
+    /// Since when its health is of this sort.
+    pub(super) since: Millis,
+    pub(super) unwell_since: Option<Millis>,
+    /// It was never steady.
+    is_new: bool,
+    /// It was well when it was last heard of.
+    pub(super) was_well: bool,
+    /// It is of a template. What else a group owns counts only for its health.
+    pub(super) is_counted: bool,
+    pub(super) is_leaving: bool,
+    pub(super) is_outdated: bool,
+    pub(super) lacks_parts: bool,
+    pub(super) replaces: Option<Uid>,
+    /// Why it is left alone.
+    pub(super) spared: Option<&'static str>,
+    /// Why it cannot stay where it is.
+    pub(in crate::decide) eviction: Option<String>,
+    /// Of itself and its parts, what is deleted and has nobody to see that it is absent.
+    pub(super) stranded: Vec<Arc<Object>>,
+}
+
+impl Health {
+    pub(in crate::decide) fn why(&self) -> &str {
+        match self {
+            Self::Well => "it is well",
+            Self::Pending(why) | Self::Unready(why) | Self::Failed(why) => why,
+            Self::Lost => "it is not heard of",
+        }
+    }
+
+    pub(super) fn is_unwell(&self) -> bool {
+        matches!(self, Self::Unready(_) | Self::Failed(_))
+    }
+
+    /// Of an object with its parts.
+    fn of(world: &World<'_>, sites: &Sites, object: &Object, site: Option<&ObjectRef>) -> Self {
+        let kind = object.key.kind.as_str();
+        match site.filter(|site| !sites.is_up(site)) {
+            Some(provider) if kind == MACHINE => {
+                return Self::Pending(format!("{provider} is away"));
+            }
+            Some(_) => return Self::Lost,
+            None if !matches!(kind, MACHINE | PLACEMENT) => return Self::own(world, object),
+            None => {}
+        }
+        let own =
+            if object.cfg.get("/node").is_some() { Self::Well } else { Self::own(world, object) };
+        if own != Self::Well {
+            return own;
+        }
+        let of_part = |part: &Arc<Object>| match &part.key {
+            key if !key.is_node() => Self::own(world, part),
+            key if sites.is_up(key) => Self::Well,
+            key => Self::Unready(format!("{key} is not attached")),
+        };
+        parts(world, object).map(of_part).max().unwrap_or(own)
+    }
+
+    fn own(world: &World<'_>, object: &Object) -> Self {
+        let (dsc, kind) = (world.dsc(object.uid), world.store.workload_kind(&object.key));
+        let text = |path| dsc.value(path).and_then(Value::as_str);
+        let status = Status::of_object(object, dsc).filter(|it| it.revision >= object.revision);
+        let Some(Status { phase, last_error, reason, step, .. }) = status else {
+            return Self::Pending("it has not answered yet".to_owned());
+        };
+        let has_failed = last_error.is_some()
+            || matches!(phase, PhaseName::Stuck | PhaseName::Quarantined | PhaseName::BackingOff);
+        let why = || last_error.or(reason).or(step).unwrap_or_else(|| phase.to_string());
+        let is_checked = || match kind {
+            Some(TASK | SOLO) => {
+                text("/state") == Some("RUN") && object.cfg.below("/health/").next().is_some()
+            }
+            Some(MACHINE | PLACEMENT) => text(PRESENCE) == Some("PRESENT"),
+            _ => false,
+        };
+        match phase {
+            PhaseName::Converged if is_checked() && text(CHECK) != Some(PASS) => {
+                Self::Unready(text(CHECK).unwrap_or("it is not checked yet").to_owned())
+            }
+            PhaseName::Converged => Self::Well,
+            // These heal themselves.
+            _ if matches!(kind, Some(GROUP | APPLICATION)) => Self::Pending(why()),
+            _ if text(PRESENCE) == Some("UNSURE") => {
+                Self::Pending("looking for what an attempt has left".to_owned())
+            }
+            // Another writer is no sign that it cannot run here: it has its time to be repaired.
+            _ if has_failed && phase != PhaseName::Frozen && text(PRESENCE) == Some("DRIFTED") => {
+                Self::Unready(why())
+            }
+            _ if has_failed && phase != PhaseName::Frozen => Self::Failed(why()),
+            _ => Self::Pending(why()),
+        }
+    }
+}
+
+fn parts<'a>(
+    world: &World<'a>,
+    object: &Object,
+) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
+    world.store.owned_by(object.uid).filter(|it| it.label(PART_LABEL).is_some())
+}
+
+fn stranded(world: &World<'_>, object: &Arc<Object>, site: Option<&ObjectRef>) -> Vec<Arc<Object>> {
+    if site.is_some_and(|site| world.store.find(site).is_none()) {
+        // An owner goes with the last of its parts.
+        let parts: Vec<_> = parts(world, object).cloned().collect();
+        return if parts.is_empty() { vec![object.clone()] } else { parts };
+    }
+    let is_destroyed =
+        world.dsc(object.uid).value(PRESENCE).and_then(Value::as_str) == Some("ABSENT");
+    parts(world, object).filter(|part| is_destroyed && part.key.is_node()).cloned().collect()
+}
+
+impl Member {
+    /// A member as it is now. `is_new`: for one that was not known before.
+    pub(in crate::decide) fn observe(
+        (world, sites): (&World<'_>, &Sites),
+        group: &Group,
+        object: &Arc<Object>,
+        before: Option<&Self>,
+        is_new: bool,
+    ) -> Self {
+        let (now, spec, template) = (world.now.steady, &group.spec, object.label(TEMPLATE_LABEL));
+        let site = site_of(object.key.kind.as_str(), &object.cfg);
+        let lacks_parts = !object.deleting
+            && parts_of(object)
+                .is_some_and(|all| all.iter().any(|(key, ..)| world.store.find(key).is_none()));
+        let incomplete = if lacks_parts {
+            Health::Pending("a part of it is missing".to_owned())
+        } else {
+            Health::Well
+        };
+        let health = Health::of(world, sites, object, site.as_ref()).max(incomplete);
+        let alike = before.filter(|it| {
+            std::mem::discriminant(&it.health) == std::mem::discriminant(&health)
+                && it.object.generation == object.generation
+        });
+        let has_recovered = |it: &&Self| {
+            it.health == Health::Well && now >= it.since.after_ms(RECOVERY_MS.min(spec.grace_ms))
+        };
+        let unwell_since = before
+            .filter(|it| !has_recovered(it) && it.object.generation == object.generation)
+            .and_then(|it| it.unwell_since);
+        let is_frozen =
+            object.frozen.is_some() || site.as_ref().is_some_and(|site| sites.is_frozen(site));
+        Self {
+            since: alike.map_or(now, |it| it.since),
+            unwell_since: unwell_since
+                .or(health.is_unwell().then_some(now))
+                .filter(|_| health != Health::Lost),
+            is_new: before.map_or(is_new && object.on_delete == OnDelete::Cascade, |it| {
+                it.is_new
+                    && !it.is_steady(spec, now)
+                    && (!it.was_well || it.object.generation == object.generation)
+            }),
+            was_well: health == Health::Well
+                || !health.is_unwell() && before.is_some_and(|it| it.was_well),
+            is_counted: template.is_some(),
+            is_leaving: object.deleting,
+            is_outdated: template != group.object.cfg.text(DIGEST),
+            replaces: object.label(REPLACES_LABEL).and_then(|uid| uid.parse().ok()),
+            spared: is_frozen
+                .then_some("is frozen")
+                .or((object.label("protect") == Some("true")).then_some("is protected")),
+            stranded: if object.deleting {
+                stranded(world, object, site.as_ref())
+            } else {
+                Vec::new()
+            },
+            eviction: None,
+            lacks_parts,
+            object: object.clone(),
+            site,
+            health,
+        }
+    }
+
+    pub(super) fn is_steady(&self, spec: &Spec, now: Millis) -> bool {
+        self.health == Health::Well && now >= self.since.after_ms(spec.steady_ms)
+    }
+
+    /// When it is replaced, if it stays as it is.
+    pub(super) fn due(&self, spec: &Spec) -> Option<Millis> {
+        match self.health {
+            Health::Lost => Some(self.since.after_ms(spec.unreachable_ms)),
+            Health::Unready(_) | Health::Failed(_) => {
+                Some(self.unwell_since?.after_ms(spec.grace_ms))
+            }
+            Health::Well | Health::Pending(_) => None,
+        }
+    }
+
+    pub(super) fn is_overdue(&self, spec: &Spec, now: Millis) -> bool {
+        self.due(spec).is_some_and(|due| now >= due)
+    }
+
+    pub(super) fn has_failed_to_come(&self, spec: &Spec, now: Millis) -> bool {
+        self.is_new
+            && (matches!(self.health, Health::Failed(_))
+                || self.health.is_unwell() && self.is_overdue(spec, now))
+    }
+
+    /// Where it stands for policies, unless it is settled.
+    pub(in crate::decide) fn standing(&self, spec: &Spec, now: Millis) -> Option<Standing> {
+        match self.health {
+            Health::Lost => Some(Standing::Parted),
+            Health::Failed(_) => Some(Standing::Failed),
+            _ if self.is_overdue(spec, now) => Some(Standing::Failed),
+            _ => (self.is_leaving || !self.is_steady(spec, now)).then_some(Standing::UnderWay),
+        }
+    }
+}

@@ -1,0 +1,385 @@
+//! The declarations of these kinds. They stand here, and not with their modules, as the store and
+//! the leader go by their paths.
+
+use std::time::Duration;
+
+use super::{
+    ADOPTS, APPLICATION, CHECK, CLUSTER, DIGEST, DIGEST_REVISION, EXTENSION, FLAVOUR, GROUP,
+    GROUPS_MODULE, MACHINE, METRIC, METRICS_PROVIDER, ONCE, PLACEMENT, PRESENCE, PROVIDER, QUOTA,
+    SIZE_MAX, SOLO, TASK,
+};
+use crate::model::{
+    manifest::{
+        Context, Extension, From, KindSpec, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To,
+        Type::{self, Bool, Float, Text, Texts},
+    },
+    state::State,
+    time::whole_ms,
+};
+
+/// How often providers, clusters and tasks are looked at.
+pub const POLL: Duration = Duration::from_secs(2);
+/// The digest of a task that runs otherwise than it is asked to.
+pub const OTHER: &str = "other";
+const COUNT: Type = Type::count();
+const SPAN: Type = Type::Int { min: 0, max: 30 * 86_400_000 };
+
+/// How late a listing may show a new machine unless its provider says otherwise, in milliseconds.
+pub const SETTLE_MS: u64 = 10_000;
+/// Likewise, how often machines are listed.
+pub const LIST_MS: u64 = 10_000;
+
+/// After how long a provider's listing is sure to show a change, in milliseconds.
+pub fn listing_lag_ms(provider: &State) -> u64 {
+    provider.count("/settleMs").unwrap_or(SETTLE_MS)
+        + provider.count("/listMs").unwrap_or(LIST_MS)
+        + 2 * whole_ms(POLL)
+}
+
+fn up_to_size(min: i64) -> Type {
+    Type::Int { min, max: SIZE_MAX.try_into().unwrap_or_default() }
+}
+
+fn input(path: &str, of: Type, doc: &str) -> PathSpec {
+    PathSpec::input(path, of).doc(doc)
+}
+
+fn choice<const N: usize>(path: &str, of: [&str; N], doc: &str) -> PathSpec {
+    input(path, Type::enum_of(of), doc)
+}
+
+fn decided(path: &str, of: Type, doc: &str) -> PathSpec {
+    input(path, of, doc).set_by(SetBy::Module(GROUPS_MODULE.to_owned()))
+}
+
+fn counted(path: &str, of: Type, doc: &str) -> PathSpec {
+    PathSpec::fact(path, of).doc(doc).seen_by(SeenBy::Control)
+}
+
+fn seen(path: &str, of: Type, doc: &str) -> PathSpec {
+    PathSpec::fact(path, of).doc(doc).seen_by(SeenBy::Parent)
+}
+
+fn digest(by: SeenBy) -> PathSpec {
+    decided(DIGEST, Text, "The digest of what is asked.").seen_by(by).flaps_max(u32::MAX)
+}
+
+fn check() -> PathSpec {
+    seen(CHECK, Text, "PASS, or why it does not serve.")
+}
+
+fn presence<const N: usize>(of: [&str; N]) -> PathSpec {
+    choice(PRESENCE, of, "Whether it is there.").seen_by(SeenBy::Parent).absent("ABSENT")
+}
+
+fn via() -> PathSpec {
+    input("/via", Text, "The node that reaches it; a member by default.")
+}
+
+fn needs() -> Vec<PathSpec> {
+    vec![
+        input("/needs/cpu", Float, "The processors that are reserved for it."),
+        input("/needs/memoryBytes", COUNT, "The memory that is reserved for it."),
+    ]
+}
+
+fn placing() -> Vec<PathSpec> {
+    vec![
+        input("/constraints/labels", Texts, "What the labels of its place must meet."),
+        input("/constraints/metrics", Texts, "What the metrics of its place must meet."),
+        input("/metrics/*", Float, "The weight of a metric in the score of a place."),
+        input("/onMembers", Bool, "Whether members of the quorum are places too."),
+    ]
+}
+
+/// Copies of the paths of the object through which another is reached.
+fn inherited(from: &[PathSpec]) -> Vec<PathSpec> {
+    let asked = from.iter().filter(|it| it.set_by == SetBy::User);
+    let path = |it: &PathSpec| {
+        if it.path == "/via" { it.path.clone() } else { format!("/access{}", it.path) }
+    };
+    asked
+        .map(|it| decided(&path(it), it.value_type.clone(), "As it is asked of what reaches it."))
+        .collect()
+}
+
+fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest {
+    let paths = paths.concat();
+    for spec in paths.iter().filter(|it| it.seen_by != SeenBy::Nobody) {
+        if !manifest.discovers.contains(&spec.path) {
+            manifest.discovers.push(spec.path.clone());
+        }
+    }
+    let spec = KindSpec {
+        name: kind.to_owned(),
+        namespaced: ![PROVIDER, QUOTA].contains(&kind),
+        singleton_lease_ms: (kind == SOLO).then_some(15_000),
+    };
+    manifest.extension(Extension { paths, ..Extension::new(EXTENSION).kind(kind) }).kind(spec)
+}
+
+fn remote(kind: &str, name: &str) -> MutationSpec {
+    MutationSpec::new(name)
+        .kind(kind)
+        .context(Context::Parent)
+        .timeout(Duration::from_mins(15))
+        .cancellable()
+}
+
+fn taking(mutation: MutationSpec) -> MutationSpec {
+    mutation.changes(DIGEST, From::Any, To::Cfg)
+}
+
+/// On the way the digest shows what differs, which is no reason to give up.
+fn update(kind: &str) -> MutationSpec {
+    MutationSpec { cancellable: false, ..taking(remote(kind, "Update")) }
+}
+
+fn steered() -> Vec<PathSpec> {
+    vec![
+        input("/graceMs", SPAN, "How long a member may be unwell."),
+        input("/steadyMs", SPAN, "How long a new member must be well before the next step."),
+        input("/triesMax", up_to_size(1), "Failed creations in a row, before it backs off."),
+        digest(SeenBy::Nobody),
+        decided(DIGEST_REVISION, COUNT, "The revision at which that has changed."),
+        decided("/tries/count", COUNT, "Failed creations in a row."),
+        decided("/tries/atMs", COUNT, "When the last has failed."),
+        decided("/tries/error", Text, "Why."),
+        decided("/tries/places", Texts, "Where creations have failed."),
+        decided("/tries/generation", COUNT, "Up to which generation all that counts."),
+    ]
+}
+
+fn group() -> Vec<PathSpec> {
+    vec![
+        input("/template/kind", Text, "The kind of its members."),
+        input("/template/labels/*", Text, "A label of its members."),
+        input("/flavours", Texts, "What is laid over template/cfg, in order."),
+        input("/size", up_to_size(0), "How many members it has."),
+        input("/sizeMin", up_to_size(0), "The least size, however it comes about."),
+        input("/sizeMax", up_to_size(0), "The greatest."),
+        input("/schedule/*/window", Text, "When another size holds: Mon-Fri 08:00-18:00 UTC."),
+        input("/schedule/*/size", up_to_size(0), "That size."),
+        input("/track/metric", Text, "The metric that the size follows."),
+        input("/track/perMember", Float, "How much of it one member takes."),
+        input("/spread", Texts, "Labels of nodes over whose values members are spread."),
+        choice("/replace", ["NEW_FIRST", "OLD_FIRST"], "In which order a member is replaced."),
+        choice("/update", ["IN_PLACE", "REPLACE"], "How members get a new template."),
+        input("/surge", up_to_size(1), "How many are replaced or updated at a time."),
+        input("/suspend", Texts, "What is not done: raise, retire, heal, roll, scale."),
+        input("/unreachableMs", SPAN, "How long a member may not be heard of."),
+        choice("/members", ["DELETE", "KEEP"], "What becomes of them when it is deleted."),
+        choice("/orphans", ["KEEP", "ADOPT", "DELETE"], "What becomes of stray resources."),
+        decided("/target", COUNT, "The size in force."),
+        decided("/onceDone", Texts, "The command that a member has run for all."),
+        counted("/counts/*", COUNT, "Its members: all, well, outdated, leaving; its orphans."),
+    ]
+}
+
+fn kubernetes_inputs() -> Vec<PathSpec> {
+    vec![
+        input("/manifest", Texts, "Its objects of Kubernetes, each as JSON.").code(),
+        input("/leave", Texts, "Fields that others may change, as spec.replicas."),
+        input("/adopt", Bool, "Whether it takes over objects that exist.").code(),
+    ]
+}
+
+/// The kinds that only the leader acts on.
+pub fn groups() -> Manifest {
+    let application = vec![
+        input("/constraints/resources", Texts, "Custom resources that its cluster must serve."),
+        choice("/migration", ["MAKE_FIRST", "BREAK_FIRST", "OFF"], "How it moves."),
+        input("/stickiness", Float, "The weight of being at a place already."),
+        input("/rescheduleMs", SPAN, "How long it stays before it moves to a better place."),
+        input("/lostMs", SPAN, "How long its place may not be heard of."),
+        decided("/placed/why", Text, "The scores when its place was chosen."),
+        decided("/placed/by", Text, "The digest of the constraints and weights then."),
+        counted("/state", Type::enum_of(["PENDING", "READY", "UNWELL", "UNKNOWN"]), "How it is."),
+        counted("/place", Text, "Where it is."),
+    ];
+    let quota = vec![
+        input("/kinds/*", COUNT, "The most objects of a kind."),
+        input("/providers/*", COUNT, "The most machines at a provider."),
+        input("/nodes", Text, "The nodes on which its tasks are placed, by label."),
+        input("/clusters", Text, "The clusters on which its applications are placed."),
+        input("/user", Text, "The user that its tasks must run as."),
+    ];
+    let manifest =
+        Manifest::new(GROUPS_MODULE).doc("Keeps groups at size, and places applications.");
+    let manifest = with(manifest, GROUP, &[group(), steered(), placing()]);
+    let manifest = with(
+        manifest,
+        APPLICATION,
+        &[application, kubernetes_inputs(), needs(), steered(), placing()],
+    );
+    with(with(manifest, FLAVOUR, &[vec![digest(SeenBy::Nobody)]]), QUOTA, &[quota])
+}
+
+/// Tasks, with the paths that say what a process is.
+pub fn tasks(process: &[PathSpec]) -> Manifest {
+    let up = "/state in {RUN, INIT}";
+    let fact = |path, of, doc| PathSpec::fact(path, of).doc(doc);
+    let own = vec![
+        input("/host", Text, "Its node; chosen by the scheduler by default."),
+        choice("/state", ["RUN", "STOP", "INIT", "DONE", "FAILED"], "RUN by default.")
+            .seen_by(SeenBy::Itself)
+            .absent("STOP")
+            .flaps_max(u32::MAX),
+        input("/health/exec", Texts, "It is well while this command ends with 0.").code(),
+        input("/health/tcp", Text, "It is well while this host:port takes connections.").code(),
+        input("/health/http", Text, "It is well while this URL answers below 400.").code(),
+        digest(SeenBy::Itself).known_while(up),
+        check().seen_by(SeenBy::Itself).known_while("/state = RUN"),
+        fact("/pid", COUNT, "The id of its process.").known_while(up),
+        fact("/sinceMs", COUNT, "When it was started, since the Unix epoch.").known_while(up),
+        fact("/restarts", COUNT, "Starts after ends of its own."),
+        fact("/held", Bool, "Whether it has ended and is left as it is."),
+        fact("/exit", Text, "How its last process ended."),
+        fact("/error", Text, "Why it is FAILED.").known_while("/state = FAILED"),
+    ];
+    let slow = vec![
+        input("/drain/exec", Texts, "A command that runs before it is stopped.").code(),
+        input(ONCE, Texts, "A command that runs once, when it is ready.").code(),
+    ];
+    let mut manifest =
+        Manifest::new("tasks").doc("Keeps the processes of tasks running.").poll(POLL);
+    // The next host of a solo waits for all that the last one may still be doing.
+    for (kind, seconds, more) in [(TASK, 600, slow), (SOLO, 20, Vec::new())] {
+        let step = |name| {
+            MutationSpec::new(name).kind(kind).timeout(Duration::from_secs(seconds)).cancellable()
+        };
+        let start = step("Start").changes(
+            "/state",
+            From::one_of(["STOP", "INIT", "DONE", "FAILED"]),
+            "RUN",
+        );
+        manifest = with(manifest, kind, &[own.clone(), process.to_vec(), needs(), placing(), more])
+            .mutation(taking(start).via(DIGEST, OTHER).excludes("/held = true"))
+            .mutation(taking(step("Update")).via(DIGEST, OTHER).requires("/state = RUN"))
+            .mutation(step("Stop").changes(
+                "/state",
+                From::one_of(["RUN", "INIT", "DONE", "FAILED"]),
+                "STOP",
+            ))
+            .mutation(step("Look").changes("/state", From::Unknown, "STOP"));
+    }
+    manifest
+}
+
+/// Providers and their machines.
+pub fn machines() -> Manifest {
+    let access = vec![
+        choice("/module", ["command", "qemu"], "What makes its machines."),
+        input("/command", Texts, "The script of the module command.").code(),
+        input("/secret", Text, "The secret that the script is given."),
+        input("/settleMs", SPAN, "How late a listing may show a new machine."),
+        input("/listMs", SPAN, "How often its machines are listed."),
+        via(),
+    ];
+    let provider = vec![
+        input("/zones", Texts, "The zones over which groups spread their machines."),
+        digest(SeenBy::Parent),
+        check(),
+        seen("/resources/*", Texts, "Some of the resources that have a tag: the tag, and the id."),
+    ];
+    let machine = vec![
+        input("/provider", Text, "Its provider."),
+        input("/image", Text, "What it boots."),
+        input("/size", Text, "How large it is, in the provider's words."),
+        input("/zone", Text, "Where it is."),
+        input("/params/*", Text, "What can be changed while it runs."),
+        input(ADOPTS, Text, "The id of a resource that exists, and is to be this machine."),
+        decided("/tag", Text, "What its resource is known by."),
+        decided("/destroys", Bool, "Whether it stands for an orphan that is to go."),
+        decided("/keepsDrift", Bool, "Whether its group has suspended healing."),
+        presence(["ABSENT", "PRESENT", "UNSURE", "UNTAGGED", "DOUBLE"]).flaps_max(u32::MAX),
+        digest(SeenBy::Parent).known_while("/presence = PRESENT"),
+        check(),
+        seen("/resourceId", Text, "What its provider calls it."),
+        seen("/address", Text, "Where it is reached."),
+    ];
+    let step = |name, from: From, to: &str| remote(MACHINE, name).changes(PRESENCE, from, to);
+    let manifest = Manifest::new("machines").doc("Has providers make machines.").poll(POLL);
+    with(with(manifest, MACHINE, &[machine, inherited(&access)]), PROVIDER, &[access, provider])
+        .mutation(taking(remote(PROVIDER, "List")))
+        .mutation(step("Look", From::Unknown, "ABSENT"))
+        .mutation(
+            step("Create", From::one_of(["ABSENT", "UNSURE"]), "PRESENT")
+                .via(PRESENCE, "UNSURE")
+                .via(PRESENCE, "ABSENT"),
+        )
+        .mutation(step("Adopt", "UNTAGGED".into(), "PRESENT"))
+        .mutation(step("Trim", "DOUBLE".into(), "PRESENT"))
+        .mutation(step(
+            "Destroy",
+            From::one_of(["PRESENT", "UNSURE", "UNTAGGED", "DOUBLE"]),
+            "ABSENT",
+        ))
+        .mutation(update(MACHINE).requires("/presence = PRESENT").excludes("/keepsDrift = true"))
+}
+
+/// Clusters, and what is placed on them or on nodes.
+pub fn kubernetes() -> Manifest {
+    let access = vec![input("/secret", Text, "The secret that holds its kubeconfig."), via()];
+    let cluster = vec![
+        input("/metrics/*", Float, "The weight of a metric in its score."),
+        input("/drain", Bool, "Whether applications are to leave it."),
+        digest(SeenBy::Parent),
+        check(),
+        seen("/capacity/cpu", Float, "The processors that its nodes offer."),
+        seen("/capacity/memoryBytes", Float, "The memory that they offer."),
+        seen("/resources", Texts, "The custom resources that it serves."),
+    ];
+    let placement = vec![
+        input("/node", Text, "The node of its tasks."),
+        input("/cluster", Text, "The cluster of its manifest."),
+        presence(["ABSENT", "PARTIAL", "PRESENT", "DRIFTED"]),
+        digest(SeenBy::Parent).known_while("/presence = PRESENT"),
+        check(),
+        seen("/error", Text, "What has drifted, and who has changed it."),
+    ];
+    let step = |name, from: From, to: &str| remote(PLACEMENT, name).changes(PRESENCE, from, to);
+    let manifest = Manifest::new("kubernetes")
+        .doc("Deploys applications, and repairs their drift.")
+        .poll(POLL);
+    with(
+        with(manifest, PLACEMENT, &[placement, kubernetes_inputs(), needs(), inherited(&access)]),
+        CLUSTER,
+        &[access, cluster],
+    )
+    .mutation(taking(remote(CLUSTER, "Connect")))
+    .mutation(step("Look", From::Unknown, "ABSENT"))
+    .mutation(
+        taking(step("Deploy", From::one_of(["ABSENT", "PARTIAL"]), "PRESENT"))
+            .via(PRESENCE, "PARTIAL"),
+    )
+    .mutation(taking(step("Repair", "DRIFTED".into(), "PRESENT")).timeout(Duration::from_mins(1)))
+    .mutation(update(PLACEMENT).requires("/presence = PRESENT"))
+    .mutation(step("Undeploy", From::one_of(["PARTIAL", "PRESENT", "DRIFTED"]), "ABSENT"))
+}
+
+/// Metrics, and where they come from.
+pub fn metrics() -> Manifest {
+    let access = vec![
+        input("/url", Text, "Where its Prometheus is."),
+        input("/secret", Text, "The secret that holds a bearer token."),
+        via(),
+    ];
+    let metric = vec![
+        input("/value", Float, "Its value at places that have no other."),
+        input("/values/*", Float, "Its value at a node or a cluster."),
+        input("/min", Float, "The value that scores 0."),
+        input("/max", Float, "The value that scores 1; it may be the lower."),
+        input("/provider", Text, "The metricsProvider that is asked."),
+        input("/query", Text, "What it is asked, in PromQL."),
+        input("/by", Text, "The label of a series that names its place."),
+        input("/intervalMs", SPAN, "How often it is asked."),
+        input("/ttlMs", SPAN, "How long an answer holds."),
+        digest(SeenBy::Parent),
+        seen("/samples", Texts, "The last answer: a value each, and its place."),
+        seen("/fetchedMs", COUNT, "When it was given, since the Unix epoch."),
+    ];
+    let manifest = Manifest::new("metrics").doc("Fetches metrics from Prometheus.").poll(POLL);
+    with(with(manifest, METRIC, &[metric, inherited(&access)]), METRICS_PROVIDER, &[access])
+        .mutation(taking(remote(METRIC, "Fetch")))
+}

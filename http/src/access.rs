@@ -1,0 +1,135 @@
+//! What every request passes before its route: may it come this way, who is it, may they ask that.
+//!
+//! Routes about objects are open to all who are known: they read through the caller's view, and
+//! apply judges what they write.
+
+mod authenticate;
+mod browsers;
+mod caller;
+mod needs;
+pub(crate) mod oidc;
+pub(crate) mod redact;
+pub(crate) mod session;
+mod tally;
+
+use std::sync::Arc;
+
+use hyper::{Method, Request, StatusCode, http::request::Parts};
+use kraken_engine::model::security::{Mode, Proof};
+use kraken_tls::{Peer, Protocol};
+use warp::reply::Response;
+
+pub(crate) use self::{browsers::allow_old_origin, caller::Caller, needs::Need};
+use self::{
+    oidc::Providers,
+    session::Links,
+    tally::{Failures, Tolerated},
+};
+use crate::{api::Shared, old, problem::Problem, routes::Found};
+
+/// What a server remembers of those who ask.
+#[derive(Default)]
+pub(crate) struct Access {
+    failures: Failures,
+    pub(crate) tolerated: Tolerated,
+    pub(crate) links: Links,
+    pub(crate) providers: Providers,
+}
+
+/// The connection that a request came by.
+#[derive(Debug, Clone)]
+pub(crate) struct Connection {
+    pub(crate) peer: Arc<Peer>,
+    /// Whether it is to the WebSocket port of the old surface.
+    pub(crate) is_old: bool,
+}
+
+/// What the audit says of a request, in the place of its line; of a refusal, why.
+#[derive(Debug, Clone)]
+pub(crate) struct Noted(pub(crate) String);
+
+impl Connection {
+    /// Refuses plain HTTP from where it is not taken, and names that are not ours.
+    pub(crate) fn check<B>(&self, request: &Request<B>, shared: &Shared) -> Result<(), Problem> {
+        let tls = shared.api.registrar.tls();
+        let is_insecure =
+            if self.is_old { shared.limits.old_insecure } else { tls.is_insecure(Protocol::Http) };
+        // A port that is `insecure` answers to any name, as its clients have always given theirs.
+        if is_insecure && tls.mode() != Mode::Required {
+            return Ok(());
+        }
+        if !self.peer.is_tls && !self.peer.is_loopback {
+            return Err(Problem::TlsRequired);
+        }
+        browsers::check_host(request.headers(), shared)
+    }
+
+    /// Finds out who asks and whether they may. Without a [`Caller`] among its extensions a request
+    /// reaches only the files of the page.
+    pub(crate) async fn admit(&self, head: &mut Parts, shared: &Shared) -> Result<(), Problem> {
+        let need = match head.extensions.get::<Found>() {
+            _ if self.is_old || shared.old.is_some() && old::is_its(head.uri.path()) => {
+                browsers::check_old(head, self.is_old, shared)?;
+                if head.method == Method::OPTIONS { Need::Nothing } else { Need::Old }
+            }
+            Some(Found(operation)) => Need::of(operation.name),
+            None => return Ok(()),
+        };
+        let caller = Arc::new(match need {
+            Need::Nothing => Caller::anonymous(&self.peer, Proof::Local),
+            _ => authenticate::caller(head, &self.peer, need, shared).await?,
+        });
+        head.extensions.insert(caller.clone());
+        let line = || format!("{} {}", head.method, head.uri.path());
+        if need != Need::Nothing
+            && !self.peer.is_tls
+            && !self.peer.is_loopback
+            && caller.by.proof != Proof::Plain
+        {
+            shared.tolerate(&caller, format!("{} without TLS", line()));
+        }
+        if let Err(problem) = need.check(&caller, shared, line) {
+            // A binding may be newer than what this member has applied.
+            shared.catch_up().await.map_err(|_| problem)?;
+            need.check(&caller, shared, line)?;
+        }
+        Ok(())
+    }
+}
+
+/// A request as the audit would name it.
+pub(crate) struct Audited {
+    caller: Option<Arc<Caller>>,
+    line: (Method, hyper::Uri),
+    is_noted: bool,
+}
+
+impl Audited {
+    pub(crate) fn of(head: &Parts) -> Self {
+        let is_noted = head.extensions.get().is_some_and(|Found(it)| needs::is_audited(it));
+        let line = (head.method.clone(), head.uri.clone());
+        Self { caller: head.extensions.get().cloned(), line, is_noted }
+    }
+
+    /// Notes refusals, and what leaves no trace in the history of objects.
+    pub(crate) fn note(
+        self,
+        response: &Response,
+        shared: &Shared,
+    ) -> impl Future<Output = ()> + use<> {
+        let Self { caller, line: (method, uri), is_noted } = self;
+        let (status, noted) = (response.status(), response.extensions().get::<Noted>());
+        let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        let is_done = status.is_success() && (is_noted || noted.is_some());
+        let entry = caller.filter(|_| is_refused || is_done).map(|caller| {
+            let (line, noted) = (format!("{method} {}", uri.path()), noted.map(|it| it.0.clone()));
+            let told = if is_refused { (line, noted) } else { (noted.unwrap_or(line), None) };
+            (shared.api.registrar.clone(), caller, told)
+        });
+        async move {
+            if let Some((registrar, caller, (action, refused))) = entry {
+                registrar.audit().note(&caller.by.subject, caller.from, &action, refused).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Who asks, and what they see at a given moment.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use kraken_engine::{
+    model::{
+        security::{By, Fingerprint, Proof, Security, View},
+        time::Millis,
+    },
+    store::Store,
+};
+use kraken_tls::Peer;
+use tokio::time::{sleep, timeout};
+
+use crate::{api::Shared, call::ANONYMOUS, problem::Problem};
+
+/// Least and most time between two looks at the rights of who holds a stream.
+const RECHECK_MIN: Duration = Duration::from_millis(100);
+const RECHECK_MAX: Duration = Duration::from_secs(5);
+
+/// An authenticated caller.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) by: By,
+    pub(crate) from: IpAddr,
+    /// When a browser session or an ID token began, and when it ends.
+    pub(crate) lasts: Option<(Millis, Millis)>,
+    /// Of a browser session: what its writes must carry, and the root key that has sealed it.
+    pub(crate) session: Option<(String, Fingerprint)>,
+}
+
+impl Caller {
+    pub(crate) fn new(by: By, peer: &Peer) -> Self {
+        Self { by, from: peer.address.ip(), lasts: None, session: None }
+    }
+
+    pub(crate) fn anonymous(peer: &Peer, proof: Proof) -> Self {
+        Self::new(By::new(ANONYMOUS, proof), peer)
+    }
+
+    /// What roles grant them, unless their credential has ended.
+    pub(crate) fn rights(&self, security: &Security, now: Millis) -> Result<Arc<View>, Problem> {
+        let revoked = security.logouts.get(&self.by.subject);
+        let is_current = |(since, until)| now < until && revoked.is_none_or(|at| *at < since);
+        let counts = self.lasts.is_none_or(is_current)
+            && self.session.as_ref().is_none_or(|(_, root)| Some(*root) == security.root);
+        let view = security.view(&self.by, now).filter(|_| counts);
+        view.ok_or_else(|| Problem::unauthenticated("the credential has expired or was revoked"))
+    }
+
+    /// The view through which they read; none if nothing is kept from them.
+    pub(crate) fn view(
+        &self,
+        security: &Security,
+        now: Millis,
+    ) -> Result<Option<Arc<View>>, Problem> {
+        if self.lasts.is_none() && security.exempts(&self.by) {
+            return Ok(None);
+        }
+        Ok(Some(self.rights(security, now)?).filter(|view| !view.is_admin()))
+    }
+
+    /// Reads a store as they see it.
+    pub(crate) fn read<R>(
+        &self,
+        store: &Store,
+        now: Millis,
+        read: impl FnOnce(&Store) -> R,
+    ) -> Result<R, Problem> {
+        Ok(match self.view(store.security(), now)? {
+            Some(view) => read(&store.seen_by(view)),
+            None => read(store),
+        })
+    }
+
+    /// Ends when their rights are no longer what they are now. A stream ends with it, and its
+    /// client asks anew.
+    pub(crate) fn until_changed(
+        self: Arc<Self>,
+        shared: &Shared,
+    ) -> impl Future<Output = ()> + use<> {
+        let (tls, clock) = (shared.api.registrar.tls().clone(), shared.api.clock);
+        let mut registries = tls.registries();
+        let look = move || self.view(&tls.registry(), clock.wall()).ok();
+        let first = look();
+        async move {
+            while first.is_some() && look() == first {
+                sleep(RECHECK_MIN).await;
+                drop(timeout(RECHECK_MAX, registries.changed()).await);
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+# shellcheck shell=bash
+# Write a module for Kraken: source this file, define `discover` and `mutate`, and call `serve`.
+# It needs Bash 4.4 and jq, and takes one object of one request at a time.
+#
+#   discover   calls `see PATH VALUE` for what it finds; `see PATH VALUE json` for a number
+#   mutate     carries out $MUTATION; fails with `fail WHY`, `fail WHY permanent` or any command
+#   start      if there is one, runs before all else
+#
+# They have $NODE, $DATA, $NAME, ${BINDINGS[0]}, ${CONFIG[key]}, ${CFG[/path]}, ${DSC[/path]} and
+# ${TO[/path]}. Each runs in a subshell with `set -e`; what it prints goes to the log.
+# shellcheck disable=SC2016,SC2034
+
+declare -A CONFIG CFG DSC TO
+
+see() { jq -cn --arg path "$1" "--arg${3:-}" value "$2" '{($path): $value}' >&"$_result"; }
+
+fail() {
+  jq -cn --arg why "$1" --arg how "${2:-}" '{error: $why, permanent: ($how != "")}' >&"$_result"
+  exit 1
+}
+
+# Waits so many seconds, and ends the attempt if it is cancelled or late. While a request is open,
+# `cancel` is all that the agent sends.
+pause() {
+  read -r -t "$1" -u "$_input" _ || { [[ $? -gt 128 ]] && return; }
+  fail cancelled
+}
+
+# Sets variables from JSON. Each value is quoted by jq, so none is ever run.
+_load() {
+  eval "$(jq -r 'def table: "(\([to_entries[]? | @sh "[\(.key)]=\(.value | tostring)"] | join(" ")))";
+    def object: @sh "NAME=\(.name)", "CFG=\(.cfg | table)", "DSC=\(.dsc | table)";'"$2" <<<"$1")"
+}
+
+# Runs a function of the module. What it says by `see` or `fail` is then in $_said.
+_call() {
+  _said=$(
+    exec {_result}>&1 >&2
+    set -e
+    "$1"
+  )
+  _code=$?
+}
+
+_discover() {
+  local object
+  while read -r object; do
+    _load "$object" object
+    _call discover </dev/null
+    if [[ $_code -eq 0 ]]; then jq -s 'add // {}' <<<"$_said"; else
+      echo "cannot look at $NAME: code $_code $_said" >&2
+      echo null
+    fi
+  done < <(jq -c '.params.objects[]' <<<"$1") | jq -cs '{seen: .}'
+}
+
+_mutate() {
+  _load "$1" '.params | @sh "MUTATION=\(.mutation)",
+    (.items[0] | @sh "BINDINGS=(\(.bindings))", "TO=\(.to | table)", (.object | object))'
+  _call mutate
+  jq -cs --argjson code "$_code" '{ended: [if $code == 0 then {}
+    else map(select(.error))[0] // {error: "a command ended with \($code)"} end]}' <<<"$_said"
+}
+
+serve() {
+  local line result _id _method
+  set +e
+  exec {_input}<&0 </dev/null
+  while IFS= read -r -u "$_input" line; do
+    _load "$line" '@sh "_id=\(.id) _method=\(.method)", (.params |
+      (select(.config) | "CONFIG=\(.config | table)"),
+      (select(.node) | @sh "NODE=\(.node) DATA=\(.data)"))'
+    case $_method in
+      initialize)
+        _code=0 result='{"protocol":1}'
+        if declare -F start >/dev/null; then _call start; fi
+        [[ $_code -eq 0 ]] || { echo "start has failed $_said" >&2 && exit "$_code"; }
+        ;;
+      discover) result=$(_discover "$line") ;;
+      mutate) result=$(_mutate "$line") ;;
+      *) result='{}' ;;
+    esac
+    [[ $_id == null ]] || printf '{"jsonrpc":"2.0","id":%s,"result":%s}\n' "$_id" "$result"
+  done
+}

@@ -1,0 +1,230 @@
+//! Requests to one API server, and the paths at which it has objects.
+
+use std::{cell::RefCell, collections::BTreeMap, rc::Weak, time::Duration};
+
+use hyper::{
+    Method, Request, Response,
+    body::Incoming,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
+};
+use serde_json::Value as Json;
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use super::{config::Config, object::text, watch::Watch};
+use crate::web::{self, Web, escaped};
+
+/// A little more than the server gives an apply with its admission webhooks.
+const TIMEOUT: Duration = Duration::from_secs(40);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests to one server at a time.
+const REQUESTS_MAX: usize = 16;
+/// How often a request is repeated that is answered with `Retry-After`.
+const RETRIES_MAX: usize = 5;
+pub(super) const JSON: &str = "application/json";
+
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub(super) struct Error {
+    /// 0 if the server has not answered.
+    pub(super) status: u16,
+    pub(super) text: String,
+}
+
+pub(super) struct Api {
+    web: Web,
+    server: String,
+    token: Option<String>,
+    /// The name of the secret, for messages.
+    secret: String,
+    namespace: String,
+    /// By version and kind: the plural, and whether it has namespaces.
+    kinds: RefCell<BTreeMap<(String, String), (String, bool)>>,
+    /// By the path of their collection.
+    pub(super) watches: RefCell<BTreeMap<String, Weak<Watch>>>,
+    requests: Semaphore,
+}
+
+impl From<String> for Error {
+    fn from(text: String) -> Self {
+        Self { status: 0, text }
+    }
+}
+
+impl Error {
+    /// Whether the same will be refused again.
+    pub(super) fn is_invalid(&self) -> bool {
+        matches!(self.status, 400 | 413 | 422)
+    }
+
+    pub(super) fn of(self, what: &str) -> Self {
+        Self { text: format!("{what}: {}", self.text), ..self }
+    }
+}
+
+/// `None` for an answer with one of these statuses.
+pub(super) fn unless<T>(statuses: &[u16], answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(why) if statuses.contains(&why.status) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    timeout(limit, work).await.map_err(|_| format!("no answer within {limit:?}"))?
+}
+
+impl Api {
+    pub(super) fn new(
+        Config { server, namespace, token, trust }: Config,
+        secret: &str,
+    ) -> Result<Self, String> {
+        let web = web::client(trust).map_err(|why| why.to_string())?;
+        Ok(Self {
+            web,
+            server,
+            token,
+            secret: secret.to_owned(),
+            namespace,
+            kinds: RefCell::default(),
+            watches: RefCell::default(),
+            requests: Semaphore::new(REQUESTS_MAX),
+        })
+    }
+
+    /// An answer that is no error, of which the body is still to come.
+    pub(super) async fn open(
+        &self,
+        method: Method,
+        path: &str,
+        accept: &str,
+        body: Option<&Json>,
+    ) -> Result<Response<Incoming>, Error> {
+        let (sent, mut retries) = (
+            if method == Method::PATCH { "application/apply-patch+yaml" } else { JSON },
+            0..RETRIES_MAX,
+        );
+        loop {
+            let request = Request::builder()
+                .method(&method)
+                .uri(format!("{}{path}", self.server))
+                .header(USER_AGENT, "kraken")
+                .header(ACCEPT, accept)
+                .header(CONTENT_TYPE, sent);
+            let request = self.token.iter().fold(request, |request, token| {
+                request.header(AUTHORIZATION, format!("Bearer {token}"))
+            });
+            let answer = web::open(
+                &self.web,
+                request.body(body.map(Json::to_string).unwrap_or_default().into()),
+            )
+            .await?;
+            let (status, pause) = (
+                answer.status(),
+                answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok()),
+            );
+            if status.is_success() {
+                return Ok(answer);
+            }
+            let has_id = answer.headers().contains_key("audit-id");
+            let said: Json =
+                serde_json::from_slice(&web::read(answer.into_body()).await?).unwrap_or_default();
+            let text = match (status.as_u16(), pause.zip(retries.next())) {
+                (429 | 500.., Some((seconds, _))) => {
+                    sleep(Duration::from_secs(seconds)).await;
+                    continue;
+                }
+                (401, _) => format!("401; set the secret {} anew", self.secret),
+                (code, _) => format!("{code} {:.512}", text(&said["message"])),
+            };
+            // A 404 of a proxy does not say that an object is absent.
+            let is_of_server = said["kind"] == "Status" || has_id;
+            return Err(Error { status: if is_of_server { status.as_u16() } else { 0 }, text });
+        }
+    }
+
+    pub(super) async fn ask(
+        &self,
+        method: Method,
+        path: &str,
+        accept: &str,
+        body: Option<&Json>,
+    ) -> Result<Json, Error> {
+        let _turn = self.requests.acquire().await;
+        within(TIMEOUT, async {
+            let bytes = web::read(self.open(method, path, accept, body).await?.into_body()).await?;
+            Ok(serde_json::from_slice(&bytes).map_err(|_| "the answer is not JSON".to_owned())?)
+        })
+        .await
+    }
+
+    /// Whether the server is ready, and takes the credentials.
+    pub(super) async fn ping(&self) -> Result<(), Error> {
+        within(PING_TIMEOUT, async {
+            Ok(web::read(self.open(Method::GET, "/readyz", "*/*", None).await?.into_body())
+                .await
+                .map(drop)?)
+        })
+        .await
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Option<Json>, Error> {
+        unless(&[404], self.ask(Method::GET, path, JSON, None).await)
+    }
+
+    /// The object as it is afterwards, or as it would be.
+    pub(super) async fn apply(
+        &self,
+        path: &str,
+        object: &Json,
+        is_dry: bool,
+    ) -> Result<Json, Error> {
+        let path = format!(
+            "{path}?fieldManager=kraken&force=true{}",
+            if is_dry { "&dryRun=All" } else { "" }
+        );
+        self.ask(Method::PATCH, &path, JSON, Some(object)).await
+    }
+
+    /// Where an object is; `None` if the server has no such kind.
+    pub(super) async fn path_of(&self, object: &Json) -> Result<Option<String>, Error> {
+        let (version, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
+        let top = match version.split_once('/') {
+            Some((group, version)) => format!("/apis/{}/{}", escaped(group), escaped(version)),
+            None => format!("/api/{}", escaped(version)),
+        };
+        let key = (version.to_owned(), kind.to_owned());
+        if !self.kinds.borrow().contains_key(&key) {
+            let listed = self.get(&top).await?.unwrap_or_default();
+            let found = listed["resources"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .find(|it| it["kind"] == kind && !text(&it["name"]).contains('/'));
+            self.kinds.borrow_mut().extend(
+                found.map(|it| {
+                    (key.clone(), (escaped(text(&it["name"])), it["namespaced"] == true))
+                }),
+            );
+        }
+        let (name, namespace) = (
+            escaped(text(&object["metadata"]["name"])),
+            object["metadata"]["namespace"]
+                .as_str()
+                .filter(|it| !it.is_empty())
+                .unwrap_or(&self.namespace),
+        );
+        Ok(self.kinds.borrow().get(&key).map(|(plural, has_namespaces)| {
+            if *has_namespaces {
+                format!("{top}/namespaces/{}/{plural}/{name}", escaped(namespace))
+            } else {
+                format!("{top}/{plural}/{name}")
+            }
+        }))
+    }
+}

@@ -1,0 +1,257 @@
+//! Objects of Kubernetes as data: their order, when one is ready, and what has drifted.
+
+use serde_json::Value as Json;
+
+/// The label that has the uid of the placement.
+pub(super) const LABEL: &str = "kraken/placement";
+/// Kinds in the order in which they are applied; all others follow.
+const ORDER: [&str; 22] = [
+    "Namespace",
+    "CustomResourceDefinition",
+    "PriorityClass",
+    "NetworkPolicy",
+    "ResourceQuota",
+    "ServiceAccount",
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "Role",
+    "RoleBinding",
+    "Secret",
+    "ConfigMap",
+    "StorageClass",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "Service",
+    "DaemonSet",
+    "Pod",
+    "Deployment",
+    "StatefulSet",
+    "Job",
+    "CronJob",
+];
+
+pub(super) fn text(value: &Json) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(super) fn called(object: &Json) -> String {
+    format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"]))
+}
+
+/// The objects of a manifest, in the order in which they are applied.
+pub(crate) fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Json>, String> {
+    let (mut objects, mut names) = (Vec::new(), std::collections::BTreeSet::new());
+    for (number, item) in (1..).zip(texts) {
+        let object: Json =
+            serde_json::from_str(item).map_err(|_| format!("item {number} is no mapping"))?;
+        let meta = &object["metadata"];
+        for (key, value) in [
+            ("apiVersion", &object["apiVersion"]),
+            ("kind", &object["kind"]),
+            ("metadata.name", &meta["name"]),
+        ] {
+            if matches!(text(value), "" | "." | "..") {
+                return Err(format!("item {number} needs a text at {key}"));
+            }
+        }
+        if !meta["labels"].is_object() && !meta["labels"].is_null() {
+            return Err(format!("item {number} needs a mapping at metadata.labels"));
+        }
+        if !names.insert((
+            object["apiVersion"].to_string(),
+            meta["namespace"].to_string(),
+            called(&object),
+        )) {
+            return Err(format!("{} stands here twice", called(&object)));
+        }
+        objects.push(object);
+    }
+    objects
+        .sort_by_key(|it| ORDER.iter().position(|kind| it["kind"] == *kind).unwrap_or(ORDER.len()));
+    Ok(objects)
+}
+
+fn pointer(field: &str) -> String {
+    format!("/{}", field.replace('/', "~1").replace('.', "/"))
+}
+
+/// An object as it is sent: the fields that are left to others have the values that they have now.
+pub(super) fn leaving<'a>(
+    object: &Json,
+    live: Option<&Json>,
+    fields: impl Iterator<Item = &'a str>,
+) -> Json {
+    let mut sent = object.clone();
+    for pointer in fields.map(pointer) {
+        if let Some((ours, theirs)) =
+            sent.pointer_mut(&pointer).zip(live.and_then(|it| it.pointer(&pointer)))
+        {
+            *ours = theirs.clone();
+        }
+    }
+    sent
+}
+
+/// The same on condition that nobody has written since, whose values it would take back.
+pub(super) fn leaving_unchanged<'a>(
+    object: &Json,
+    live: Option<&Json>,
+    fields: impl Iterator<Item = &'a str>,
+) -> Json {
+    let fields: Vec<_> = fields.filter(|it| object.pointer(&pointer(it)).is_some()).collect();
+    let mut sent = leaving(object, live, fields.iter().copied());
+    if let Some(live) = live.filter(|_| !fields.is_empty()) {
+        sent["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
+    }
+    sent
+}
+
+/// An object without what the server changes by itself.
+pub(super) fn essence(object: &Json) -> Json {
+    let mut essence = object.clone();
+    if let Some(top) = essence.as_object_mut() {
+        top.remove("status");
+        top.get_mut("metadata").and_then(Json::as_object_mut).into_iter().for_each(|meta| {
+            meta.retain(|key, _| {
+                !["managedFields", "resourceVersion", "generation"].contains(&key.as_str())
+            });
+        });
+    }
+    essence
+}
+
+/// The first field in which two objects differ. Its values may be secret, and are not told.
+pub(super) fn difference(one: &Json, other: &Json) -> Option<String> {
+    match (one, other) {
+        _ if one == other => None,
+        (Json::Object(keys), Json::Object(more)) => keys
+            .keys()
+            .chain(more.keys())
+            .find_map(|key| Some(format!(".{key}{}", difference(&one[key], &other[key])?))),
+        (Json::Array(items), Json::Array(more)) if items.len() == more.len() => (0..items.len())
+            .find_map(|at| Some(format!(".{at}{}", difference(&one[at], &other[at])?))),
+        _ => Some(String::new()),
+    }
+}
+
+/// Who would lose fields by an apply, and so has changed them.
+pub(super) fn other_writer<'a>(live: &'a Json, applied: &Json) -> &'a str {
+    let keeps = |entry: &Json| {
+        applied["metadata"]["managedFields"].as_array().is_some_and(|all| all.contains(entry))
+    };
+    let mut entries = live["metadata"]["managedFields"].as_array().into_iter().flatten();
+    entries
+        .find(|it| it["manager"] != "kraken" && !keeps(it))
+        .map_or("somebody", |it| text(&it["manager"]))
+}
+
+/// Why an object is not ready.
+pub(super) fn unready(object: &Json) -> Option<String> {
+    let (spec, status) = (&object["spec"], &object["status"]);
+    let count = |key: &str| status[key].as_u64().unwrap_or_default();
+    let conditions = || status["conditions"].as_array().into_iter().flatten();
+    let lacks = |sort: &str| {
+        (!conditions().any(|it| it["type"] == sort && it["status"] == "True"))
+            .then(|| format!("not {sort}"))
+    };
+    let rolled = |wanted: u64, ready: &str, updated: &str| {
+        // Under these strategies some pods stay as they are.
+        let strategy = &spec["updateStrategy"];
+        let kept = if strategy["type"] == "OnDelete" {
+            wanted
+        } else {
+            strategy["rollingUpdate"]["partition"].as_u64().unwrap_or_default()
+        };
+        let is_observed =
+            status["observedGeneration"].as_u64() >= object["metadata"]["generation"].as_u64();
+        let is_done = is_observed
+            && count(ready) >= wanted
+            && count(updated) + kept >= wanted.max(count("replicas"));
+        (!is_done)
+            .then(|| format!("{} of {wanted} are ready, {} updated", count(ready), count(updated)))
+    };
+    let replicas = spec["replicas"].as_u64().unwrap_or(1);
+    let why = match (text(&object["apiVersion"]), text(&object["kind"])) {
+        _ if object["metadata"]["deletionTimestamp"].is_string() => {
+            Some("it is being deleted".to_owned())
+        }
+        ("apps/v1", "Deployment") => rolled(replicas, "availableReplicas", "updatedReplicas"),
+        ("apps/v1", "StatefulSet") => rolled(replicas, "readyReplicas", "updatedReplicas"),
+        ("apps/v1", "DaemonSet") => {
+            rolled(count("desiredNumberScheduled"), "numberAvailable", "updatedNumberScheduled")
+        }
+        ("batch/v1", "Job") => lacks("Complete"),
+        ("v1", "Pod") if status["phase"] != "Succeeded" => lacks("Ready"),
+        (_, "CustomResourceDefinition") => lacks("Established"),
+        _ => None,
+    }?;
+    let failure = conditions().find(|it| {
+        matches!(
+            (text(&it["type"]), text(&it["status"])),
+            ("Failed" | "ReplicaFailure", "True") | ("Progressing" | "PodScheduled", "False")
+        )
+    });
+    Some(
+        failure
+            .map(|it| text(&it["message"]))
+            .or(waiting(object))
+            .into_iter()
+            .fold(why, |why, cause| format!("{why} ({cause:.256})")),
+    )
+}
+
+/// Why a container of a pod does not run, as `ImagePullBackOff`.
+pub(super) fn waiting(pod: &Json) -> Option<&str> {
+    let lists = ["initContainerStatuses", "containerStatuses"]
+        .into_iter()
+        .filter_map(|key| pod["status"][key].as_array());
+    lists.flatten().find_map(|it| it["state"]["waiting"]["reason"].as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_values_of_others_are_sent_with_the_version_that_had_them() {
+        let ours = json!({ "spec": { "replicas": 2 } });
+        let live = json!({ "metadata": { "resourceVersion": "7" }, "spec": { "replicas": 5 } });
+        let sent = |live, field| leaving_unchanged(&ours, live, [field].into_iter());
+        assert_eq!(sent(Some(&live), "spec.replicas"), live);
+        assert_eq!(sent(Some(&live), "spec.paused"), ours);
+        assert_eq!(sent(None, "spec.replicas"), ours);
+    }
+
+    #[test]
+    fn a_workload_is_ready_when_it_is_observed_and_rolled_out() {
+        let yaml = |text: &str| serde_saphyr::from_str::<Json>(&format!("{{{text}}}")).unwrap();
+        for (kind, status, is_ready) in [
+            ("Deployment", "observedGeneration: 2, availableReplicas: 1, updatedReplicas: 1", true),
+            (
+                "Deployment",
+                "observedGeneration: 1, availableReplicas: 1, updatedReplicas: 1",
+                false,
+            ),
+            ("Deployment", "observedGeneration: 2, availableReplicas: 1, replicas: 2", false),
+            ("StatefulSet", "observedGeneration: 2, readyReplicas: 1, updatedReplicas: 1", true),
+            ("DaemonSet", "observedGeneration: 2, desiredNumberScheduled: 2", false),
+            ("Job", "conditions: [{type: Complete, status: 'True'}]", true),
+            ("Job", "conditions: [{type: Failed, status: 'True'}]", false),
+            ("Pod", "phase: Running", false),
+            ("Pod", "phase: Succeeded", true),
+            ("Service", "", true),
+        ] {
+            let version = match kind {
+                "Job" => "batch/v1",
+                "Pod" | "Service" => "v1",
+                _ => "apps/v1",
+            };
+            let mut object =
+                yaml(&format!("apiVersion: {version}, kind: {kind}, metadata: {{generation: 2}}"));
+            object["status"] = yaml(status);
+            assert_eq!(unready(&object).is_none(), is_ready, "{object}");
+        }
+    }
+}

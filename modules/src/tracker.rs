@@ -1,0 +1,162 @@
+//! The actor of the modules that look after many objects, each by itself: one that is slow to
+//! answer holds up no other.
+
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
+
+use actix::{Actor, Context, Handler, ResponseFuture};
+use kraken_actors::module::{
+    ConfigureError, Kit, Look, Module, Mutate, MutateError, ObjectView, Poll, Stopping,
+};
+use kraken_engine::model::{
+    id::Uid, manifest::Manifest, path::Path, value::Value, workload::DIGEST,
+};
+use serde::de::DeserializeOwned;
+use tokio::{sync::Notify, time::Instant};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// An object is not here any more when it has been in no poll for so long, and for so many polls:
+/// time alone passes also while the agent is stopped.
+const GONE_AFTER: (Duration, u64) = (Duration::from_secs(15), 3);
+
+/// What such a module does.
+pub(crate) trait Backend: Sized + 'static {
+    type Config: DeserializeOwned + Default + Send + 'static;
+    /// What it keeps of each object.
+    type State: Default + 'static;
+
+    fn manifest() -> Manifest;
+    fn new(config: Self::Config, kit: Kit) -> Self;
+    async fn look(&self, object: &Tracked<Self::State>);
+    /// It is dropped when the attempt is cancelled.
+    async fn mutate(&self, object: &Tracked<Self::State>, ask: &Mutate) -> Result<(), MutateError>;
+    /// The object has gone, or is in the charge of another node.
+    async fn forget(&self, _: &Tracked<Self::State>) {}
+    /// The node stops.
+    async fn shut_down(&self, _: Vec<Rc<Tracked<Self::State>>>) {}
+}
+
+pub(crate) struct Tracked<S> {
+    view: RefCell<Arc<ObjectView>>,
+    pub(crate) since: Instant,
+    /// Has it looked at again.
+    pub(crate) wake: Rc<Notify>,
+    pub(crate) state: S,
+}
+
+struct Entry<S> {
+    tracked: Rc<Tracked<S>>,
+    polled: (Instant, u64),
+    _looks: DropGuard,
+}
+
+pub(crate) struct Tracker<B: Backend> {
+    backend: Rc<B>,
+    entries: BTreeMap<Uid, Entry<B::State>>,
+    polls: u64,
+}
+
+impl<S> Tracked<S> {
+    pub(crate) fn view(&self) -> Arc<ObjectView> {
+        self.view.borrow().clone()
+    }
+}
+
+/// Reports values by the texts of their paths.
+pub(crate) async fn report(
+    look: &Look,
+    uid: Uid,
+    values: impl IntoIterator<Item = (impl AsRef<str>, Option<Value>)>,
+) {
+    look.saw(
+        uid,
+        values.into_iter().filter_map(|(path, value)| Some((Path::new(path).ok()?, value))),
+    )
+    .await;
+}
+
+impl<B: Backend> Tracker<B> {
+    fn track(&mut self, view: &Arc<ObjectView>) -> Rc<Tracked<B::State>> {
+        let polled = (Instant::now(), self.polls);
+        let entry = self.entries.entry(view.uid).or_insert_with(|| {
+            let tracked = Rc::new(Tracked {
+                view: RefCell::new(view.clone()),
+                since: polled.0,
+                wake: Rc::default(),
+                state: <_>::default(),
+            });
+            let (backend, own, end) =
+                (self.backend.clone(), tracked.clone(), CancellationToken::new());
+            actix::spawn(end.clone().run_until_cancelled_owned(async move {
+                loop {
+                    own.wake.notified().await;
+                    Box::pin(backend.look(&own)).await;
+                }
+            }));
+            Entry { tracked, polled, _looks: end.drop_guard() }
+        });
+        entry.polled = polled;
+        entry.tracked.view.replace(view.clone());
+        entry.tracked.clone()
+    }
+}
+
+impl<B: Backend> Module for Tracker<B> {
+    type Config = B::Config;
+
+    fn manifest() -> Manifest {
+        B::manifest()
+    }
+
+    fn build(config: B::Config, kit: Kit) -> Result<Self, ConfigureError> {
+        Ok(Self { backend: Rc::new(B::new(config, kit)), entries: BTreeMap::new(), polls: 0 })
+    }
+
+    fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
+        let (backend, all) = (
+            self.backend.clone(),
+            std::mem::take(&mut self.entries).into_values().map(|it| it.tracked).collect(),
+        );
+        Box::pin(async move {
+            if why == Stopping::Node {
+                backend.shut_down(all).await;
+            }
+        })
+    }
+}
+
+impl<B: Backend> Actor for Tracker<B> {
+    type Context = Context<Self>;
+}
+
+impl<B: Backend> Handler<Poll> for Tracker<B> {
+    type Result = ();
+
+    fn handle(&mut self, poll: Poll, _: &mut Context<Self>) {
+        self.polls += 1;
+        // Without the digest it is of a user's kind that has the same name.
+        for view in poll.objects.iter().filter(|view| view.cfg(DIGEST).is_some()) {
+            self.track(view).wake.notify_one();
+        }
+        let is_gone = |_: &Uid, it: &mut Entry<_>| {
+            self.polls - it.polled.1 > GONE_AFTER.1 && it.polled.0.elapsed() > GONE_AFTER.0
+        };
+        for (_, Entry { tracked, .. }) in self.entries.extract_if(.., is_gone) {
+            let backend = self.backend.clone();
+            actix::spawn(async move { backend.forget(&tracked).await });
+        }
+    }
+}
+
+impl<B: Backend> Handler<Mutate> for Tracker<B> {
+    type Result = ResponseFuture<Result<(), MutateError>>;
+
+    fn handle(&mut self, ask: Mutate, _: &mut Context<Self>) -> Self::Result {
+        let (backend, tracked) = (self.backend.clone(), self.track(&ask.object));
+        Box::pin(async move {
+            ask.cancel
+                .run_until_cancelled(Box::pin(backend.mutate(&tracked, &ask)))
+                .await
+                .unwrap_or(Err(MutateError::Cancelled))
+        })
+    }
+}

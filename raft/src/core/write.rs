@@ -1,0 +1,96 @@
+//! What becomes of a batch of proposals: the leader appends it, any other member forwards it.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use openraft::errors::ClientWriteError;
+use tokio::time::timeout;
+
+use super::{
+    Core, Node,
+    batch::{Batch, Batcher},
+    propose::{FORWARD_TIMEOUT, Missed},
+};
+use crate::transport::{Channel, Connection, Link, Reply, Request, decode, encoded};
+
+impl Core {
+    /// Serves the queues of a member until it ends.
+    pub(super) fn write_batches(&self, node: &Arc<Node>, appends: Batcher, forwards: Batcher) {
+        let (node, limit) = (Arc::clone(node), self.options.timers.request);
+        tokio::spawn(self.ended.clone().run_until_cancelled_owned(async move {
+            tokio::join!(
+                appends.run(|batch| timeout(limit, node.append(batch))),
+                forwards.run(|batch| timeout(FORWARD_TIMEOUT, node.forward(batch))),
+            )
+        }));
+    }
+}
+
+/// Tells all that their proposals were not sent.
+fn reject(batch: Batch, missed: &Missed) {
+    for (_, proposer) in batch {
+        drop(proposer.send(Err(missed.clone())));
+    }
+}
+
+impl Node {
+    async fn append(&self, batch: Batch) -> Option<()> {
+        let (entries, proposers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+        let mut results = self.raft.client_write_many(entries).await.ok()?;
+        for proposer in proposers {
+            let result = match results.next().await?.ok()? {
+                Ok(written) => {
+                    written.response.0.ok_or_else(|| Missed::clean("the entry was no proposal"))
+                }
+                Err(ClientWriteError::LogEntryDiscarded(_)) => {
+                    Err(Missed::unknown("the leader changed"))
+                }
+                Err(error) => Err(Missed::clean(error.to_string())),
+            };
+            // Who asked may have given up.
+            drop(proposer.send(result));
+        }
+        Some(())
+    }
+
+    async fn forward(&self, batch: Batch) {
+        let leader = self.leader().filter(|leader| *leader != self.member);
+        let Some((leader, address)) = leader.and_then(|it| Some((it, self.address(it)?))) else {
+            return reject(batch, &Missed::clean("the leader changed"));
+        };
+        let link = self.links.get(leader, &address, Channel::Forward);
+        let pass = async {
+            match link.connection().await {
+                Ok(connection) => pass_on(batch, &link, &connection).await,
+                Err(error) => reject(batch, &Missed::link(&error)),
+            }
+        };
+        tokio::select! {
+            () = pass => {}
+            () = self.replaced(leader) => {}
+        }
+    }
+}
+
+async fn pass_on(batch: Batch, link: &Link, connection: &Connection) {
+    let send = |(data, proposer)| {
+        let body = encoded(&Request::Propose(data));
+        (body.and_then(|body| connection.enqueue(&body).ok_or_else(|| link.full())), proposer)
+    };
+    let mut sent = Vec::with_capacity(batch.len());
+    for (answer, proposer) in batch.into_iter().map(send) {
+        match answer {
+            Ok(answer) => sent.push((answer, proposer)),
+            Err(error) => drop(proposer.send(Err(Missed::link(&error)))),
+        }
+    }
+    for (answer, proposer) in sent {
+        let result = match answer.await.map(|reply| decode(&reply)) {
+            Ok(Ok(Reply::Outcome(outcome))) => Ok(outcome),
+            Ok(Ok(other)) => Err(Missed::reply(&other)),
+            Ok(Err(error)) => Err(Missed::unknown(error.to_string())),
+            Err(_) => Err(Missed::link(&link.closed())),
+        };
+        drop(proposer.send(result));
+    }
+}

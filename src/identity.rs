@@ -1,0 +1,89 @@
+//! The identity of a daemon, as its configuration describes it.
+
+use std::net::IpAddr;
+
+use anyhow::Context as _;
+use kraken_actors::registrar::IDENTITY_FOLDER;
+use kraken_engine::model::security::Class;
+use kraken_tls::{Options, Protocol, Tls, TokenSource, web::Certificate};
+
+use crate::{
+    config::{Config, Listener, host_name},
+    daemon::Daemon,
+    exit::Failure,
+    paths,
+};
+
+fn listeners(config: &Config) -> [(Protocol, &Listener); 3] {
+    [
+        (Protocol::Http, &config.http.listener),
+        (Protocol::Raft, &config.raft.listener),
+        (Protocol::Sync, &config.sync),
+    ]
+}
+
+/// Opens it, and keeps it up for as long as the process runs.
+pub(crate) fn open(daemon: &Daemon, class: Class) -> Result<Tls, Failure> {
+    let config = &daemon.config;
+    let (key, file) = match class {
+        Class::Member => ("cluster.token_file", &config.cluster.token_file),
+        _ => ("agent.token_file", &config.agent.token_file),
+    };
+    let token = match file {
+        Some(file) if file.as_os_str() == "-" => TokenSource::Given(
+            paths::input()?.parse().map_err(|why| Failure::usage(why).within(key))?,
+        ),
+        file => file.clone().map_or(TokenSource::None, TokenSource::File),
+    };
+    let insecure = listeners(config).into_iter().filter(|(_, listener)| listener.insecure);
+    let options = Options {
+        labels: config.node.labels.clone(),
+        folder: Some(config.node.data.join(IDENTITY_FOLDER)),
+        token: token.clone(),
+        insecure: insecure.map(|(protocol, _)| protocol).collect(),
+        ..Options::new(daemon.name.as_str(), class)
+    };
+    let tls = Tls::open(options).context("cannot read this node's identity")?;
+    if tls.keyring().key().is_none() {
+        let hint = "write a token into that file: kraken token create, on a member";
+        token.read().map_err(|why| Failure::usage(why).within(key).hint(hint))?;
+    }
+    tokio::spawn(tls.clone().keep());
+    Ok(tls)
+}
+
+/// Whether a cluster that this member founds has security enabled.
+pub(crate) fn is_secure(config: &Config) -> bool {
+    let (all, needs_tls) =
+        (listeners(config), |it: &Listener| !it.insecure && !it.listen.ip().is_loopback());
+    all.iter().all(|(_, it)| !it.insecure) || all.iter().any(|(_, it)| needs_tls(it))
+}
+
+/// Whether only this machine can reach the member.
+pub(crate) fn is_local(config: &Config) -> bool {
+    listeners(config).iter().all(|(_, listener)| listener.listen.ip().is_loopback())
+}
+
+/// The names and addresses at which clients may ask a member.
+pub(crate) fn hosts(daemon: &Daemon) -> Vec<String> {
+    let config = &daemon.config;
+    let mut hosts: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
+    hosts.extend([daemon.name.clone()].into_iter().chain(host_name()).map(String::from));
+    hosts.extend(config.http.hosts.iter().cloned());
+    let own = listeners(config).map(|(_, listener)| listener);
+    let listening = own.iter().map(|listener| listener.listen.ip());
+    hosts.extend(listening.filter(|ip| !ip.is_unspecified()).map(|ip: IpAddr| ip.to_string()));
+    let advertised = own.iter().map(|listener| &listener.advertise).chain([&config.old.advertise]);
+    let advertised = advertised.flatten().filter_map(|address| address.rsplit_once(':'));
+    hosts.extend(advertised.map(|(host, _)| host.trim_matches(['[', ']']).to_owned()));
+    hosts.sort();
+    hosts.dedup();
+    hosts
+}
+
+/// The certificate from elsewhere that clients are shown, if there is one.
+pub(crate) fn certificate(config: &Config) -> Result<Option<Certificate>, Failure> {
+    let files = config.http.certificate.as_ref().zip(config.http.key.as_ref());
+    let read = files.map(|(chain, key)| Certificate::read(chain, key)).transpose();
+    read.map_err(|why| Failure::usage(why).within("http.certificate"))
+}

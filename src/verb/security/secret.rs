@@ -1,0 +1,43 @@
+//! `kraken secret`: seals what only the nodes that need it are to open.
+
+use std::io::{IsTerminal as _, Read as _, stdin};
+
+use anyhow::Context as _;
+use hyper::Method;
+use kraken_engine::model::security::SECRET_BYTES_MAX;
+
+use super::{Named, Session, call};
+use crate::{exit::Failure, output::Output};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Verb {
+    /// Seals standard input as the next version of a secret
+    Set(Named),
+    /// Lists names and versions; nothing shows a secret
+    List(Output),
+    /// Deletes a secret
+    Delete(Named),
+}
+
+impl Verb {
+    pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Set(Named { name }) if stdin().is_terminal() => Err(Failure::usage(
+                "a secret comes from a file or a pipe, so that no screen shows it",
+            )
+            .hint(format!("kraken secret set {name} < FILE"))),
+            Self::Set(Named { name }) => {
+                let (mut input, mut bytes) =
+                    (stdin().take(SECRET_BYTES_MAX as u64 + 1), Vec::new());
+                input.read_to_end(&mut bytes).context("cannot read standard input")?;
+                let put = call(Method::PUT, &format!("secrets/{name}"));
+                at.client.send(put.body("application/octet-stream", bytes)).await?;
+                at.say(format!("secret {name} is set"))
+            }
+            Self::List(output) => {
+                at.list("secret", output, [("NAME", "name"), ("VERSION", "version")]).await
+            }
+            Self::Delete(named) => at.delete("secret", named).await,
+        }
+    }
+}

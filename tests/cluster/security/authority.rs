@@ -1,0 +1,59 @@
+//! The CA is rotated, replaced and recovered, and nobody is locked out.
+
+use anyhow::Result;
+use kraken_testkit::{cluster::Shape, shell::Shell};
+
+use super::{has_clients, required, user};
+
+/// Has n1 open the secret anew.
+async fn opens_secret(shell: &Shell, file: &str) -> Result<()> {
+    let paths = format!("files/{file}/{{state=PRESENT,secret=db,path=$PWD/{file}}}");
+    shell.soon(&format!("kraken set n1 {paths}"), "").await?;
+    shell.soon(&format!("cat {file}"), "hush").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_and_logins_follow_a_new_ca_also_if_they_were_away() -> Result<()> {
+    if !has_clients()? {
+        return Ok(());
+    }
+    let (mut cluster, shell) = required(&Shape { relays: 1, ..Shape::of(3, 2) }).await?;
+    shell.run("echo hush | kraken secret set db").await?;
+    let ann = user(&shell, "ann", "viewer").await?;
+    for (file, option, old_counts) in [("planned", "", true), ("urgent", "--compromised", false)] {
+        cluster.kill9("n1")?;
+        shell
+            .run(&format!(
+                "kraken ca show > old.pem; kraken ca rotate {option}; kraken ca show > new.pem"
+            ))
+            .await?;
+        let verify = "openssl verify -CAfile new.pem";
+        shell.soon(&format!("{verify} {{m?,r1,n2}}/data/identity/certificate.pem"), "").await?;
+        cluster.start_node("n1")?;
+        shell.soon(&format!("{verify} n1/data/identity/certificate.pem"), "").await?;
+        let by_old = shell.run("curl -fsS --cacert old.pem https://$HTTP/healthz").await;
+        assert_eq!(by_old.is_ok(), old_counts, "{by_old:?}");
+        ann.says("kraken get nodes", "n2").await?;
+        opens_secret(&shell, file).await?;
+    }
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_and_the_recovery_key_bring_back_nodes_and_secrets() -> Result<()> {
+    let (mut cluster, shell) = required(&Shape::of(1, 1)).await?;
+    shell.run("echo hush | kraken secret set db; kraken ca recovery-key > key").await?;
+    shell.fails("kraken ca recovery-key", "shown").await?;
+    shell.run("kraken cluster snapshot save backup").await?;
+    shell.fails("grep -F -e hush -f key backup", "").await?;
+    cluster.kill9("m1")?;
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken cluster snapshot restore backup", "").await?;
+    shell.soon("kraken security status", "m1 does not have the root key").await?;
+    shell.fails("echo guess | kraken ca recover", "not the recovery key").await?;
+    shell.run("kraken ca recover < key").await?;
+    opens_secret(&shell, "restored").await?;
+    cluster.pass()
+}

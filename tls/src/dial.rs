@@ -1,0 +1,146 @@
+//! Makes a connection: with TLS wherever both ends can, and never back from it.
+
+use std::{
+    io::{self, ErrorKind},
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, atomic::Ordering},
+};
+
+use kraken_engine::model::security::{Class, Mode};
+use kraken_identity::{
+    ca::MEMBER_NAME,
+    verdict::{self, Distrust},
+};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+
+use crate::{
+    EnrolError, Peer, Protocol, Stream, Tls, TokenSource,
+    config::{self, Verifier},
+    lock, now,
+};
+
+pub(crate) async fn connect(address: &str, from: Option<IpAddr>) -> io::Result<TcpStream> {
+    let Some(from) = from else { return TcpStream::connect(address).await };
+    let fits = |address: &SocketAddr| address.is_ipv4() == from.is_ipv4();
+    let address = lookup_host(address).await?.find(fits).ok_or(ErrorKind::AddrNotAvailable)?;
+    let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.bind(SocketAddr::new(from, 0))?;
+    socket.connect(address).await
+}
+
+impl Tls {
+    /// Gets a certificate from where it is about to dial, if one is due. An error says that
+    /// dialling is of no use.
+    pub async fn prepare(&self, address: &str) -> Result<(), EnrolError> {
+        let is_in_doubt = self.0.is_in_doubt.swap(false, Ordering::AcqRel);
+        if self.options().is_none() || !is_in_doubt && !self.keyring().is_due() {
+            return Ok(());
+        }
+        match self.enrol(address).await {
+            // The cluster does without keys, and this one would only be refused.
+            Err(EnrolError::Denied(_)) if self.is_open() => {
+                self.change(|keyring| keyring.state.certificate = None);
+                Ok(())
+            }
+
+            // An old certificate is good enough for who knows the key.
+            Err(_) if self.keyring().is_certified() => Ok(()),
+            Err(EnrolError::NoTls) if self.is_open() => Ok(()),
+            enrolled => enrolled,
+        }
+    }
+
+    /// Whether nothing says that the cluster has TLS, or it has said that it does without.
+    pub(crate) fn is_open(&self) -> bool {
+        let has_token = self.options().is_some_and(|it| !matches!(it.token, TokenSource::None));
+        self.mode() == Mode::Open && !(has_token && self.anchors().ca.is_empty())
+    }
+
+    /// Connects to a member or a relay, from a given address if there is one.
+    pub async fn dial(
+        &self,
+        address: &str,
+        protocol: Protocol,
+        from: Option<IpAddr>,
+    ) -> io::Result<Stream> {
+        let mut tcp = connect(address, from).await?;
+        // Members get their certificates one after the other, and need each other meanwhile.
+        let may_be_plain = protocol != Protocol::Http
+            && (self.is_open()
+                || self.is_member()
+                    && self.mode() == Mode::Enabled
+                    && self.takes_plain(protocol, &Peer::of(&tcp)?)
+                    && !self.keyring().state.spoken.contains(address));
+        if self.keyring().is_certified() {
+            match self.secure(tcp, address, protocol).await {
+                Ok(stream) => return Ok(self.dialled(stream, address, protocol)),
+                Err(EnrolError::NoTls) if may_be_plain => tcp = connect(address, from).await?,
+                Err(error) => {
+                    self.doubt();
+                    let is_distrust = matches!(error, EnrolError::Distrust(_));
+                    return Err(io::Error::new(
+                        if is_distrust { ErrorKind::InvalidData } else { ErrorKind::Other },
+                        error,
+                    ));
+                }
+            }
+        } else if !may_be_plain {
+            return Err(io::Error::other("there is no certificate here yet"));
+        }
+        let stream = self.dialled(Stream::plain(tcp)?, address, protocol);
+        self.0.wake.notify_one();
+        Ok(stream)
+    }
+
+    fn dialled(&self, stream: Stream, address: &str, protocol: Protocol) -> Stream {
+        *lock(&self.0.parent) = Some(address.to_owned());
+        self.track(stream, protocol, Some(address))
+    }
+
+    /// Shakes hands with a server that the anchors know.
+    pub(crate) async fn secure(
+        &self,
+        tcp: TcpStream,
+        address: &str,
+        protocol: Protocol,
+    ) -> Result<Stream, EnrolError> {
+        let anchors = self.anchors();
+        let is_below =
+            self.options().is_some_and(|it| matches!(it.class, Class::Leaf | Class::Relay));
+        let verifier = Verifier::of(move |chain| {
+            let node = verdict::on_server(chain, &anchors, now())?;
+            let fits = is_below || node.class == Class::Member;
+            if fits { Ok(node) } else { Err(Distrust::WrongClass(node.class)) }
+        });
+        let stream = self.shake(tcp, protocol, verifier).await?;
+        let is_link = self.is_member() && matches!(protocol, Protocol::Raft | Protocol::Sync);
+        if is_link && !self.keyring().state.spoken.contains(address) {
+            self.change(|keyring| keyring.state.spoken.extend([address.to_owned()]));
+        }
+        Ok(stream)
+    }
+
+    pub(crate) async fn shake(
+        &self,
+        tcp: TcpStream,
+        protocol: Protocol,
+        verifier: Arc<Verifier>,
+    ) -> Result<Stream, EnrolError> {
+        tcp.set_nodelay(true)?;
+        let peer = Peer::of(&tcp)?;
+        let config = config::client(protocol, self.keyring().shown(false), verifier.clone())?;
+        let name = MEMBER_NAME.try_into().map_err(io::Error::other)?;
+        // Boxed, as it is large and would stay part of whoever waits for it.
+        let shaken = Box::pin(TlsConnector::from(config).connect(name, tcp)).await;
+        match (shaken, verifier.verdict.get().cloned()) {
+            (Ok(secured), Some(Ok(node))) => {
+                let (key, node) = (Some(node.key), Some(node));
+                Ok(Stream::new(secured, Peer { is_tls: true, key, node, ..peer }))
+            }
+            (_, Some(Err(distrust))) => Err(distrust.into()),
+            (Err(error), Some(Ok(_))) => Err(error.into()),
+            (_, None) => Err(EnrolError::NoTls),
+        }
+    }
+}
