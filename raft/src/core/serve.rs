@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use kraken_engine::model::command::PROPOSAL_BYTES_MAX;
+use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, security::Mode};
 use openraft::{
     Snapshot,
     errors::RaftError,
@@ -66,6 +66,11 @@ impl Service for Core {
         let from = &caller.hello;
         if !caller.may_ask(&request) {
             return Reply::Refused("this connection is not for that".to_owned());
+        }
+        if caller.joins_without_key(&request) && self.options.tls.mode() != Mode::Open {
+            // Its name would be taken by then, and it could never enrol.
+            let why = "members cannot enrol here yet; after a restore, see kraken ca recover";
+            return Reply::Unavailable(why.to_owned());
         }
         // In boxes, so that the future of each forwarded proposal is not as large as the largest.
         match request {
@@ -151,6 +156,10 @@ impl Core {
 }
 
 impl Caller {
+    fn joins_without_key(&self, request: &Request) -> bool {
+        matches!(request, Request::Join(_)) && self.hello.to == 0 && self.proved.is_none()
+    }
+
     fn may_ask(&self, request: &Request) -> bool {
         let Self { hello, proved } = self;
         let is_of_itself = match (request, proved) {

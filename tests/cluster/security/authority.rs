@@ -1,9 +1,13 @@
 //! The CA is rotated, replaced and recovered, and nobody is locked out.
 
 use anyhow::Result;
-use kraken_testkit::{cluster::Shape, shell::Shell};
+use kraken_testkit::{
+    cluster::{Shape, TestCluster},
+    shell::Shell,
+};
 
 use super::{has_clients, required, user};
+use crate::KRAKEN;
 
 /// Has n1 open the secret anew.
 async fn opens_secret(shell: &Shell, file: &str) -> Result<()> {
@@ -36,6 +40,26 @@ async fn nodes_and_logins_follow_a_new_ca_also_if_they_were_away() -> Result<()>
         ann.says("kraken get nodes", "n2").await?;
         opens_secret(&shell, file).await?;
     }
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_joins_a_restored_quorum_only_once_it_can_enrol() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(2, 0)).await?;
+    let shell = cluster.shell()?.with("KRAKEN_SERVER", cluster.url("m1")?);
+    shell.run("kraken ca recovery-key > key; kraken cluster snapshot save backup").await?;
+    for member in cluster.members() {
+        cluster.kill9(&member)?;
+        cluster.wipe(&member)?;
+    }
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken cluster snapshot restore backup", "").await?;
+    cluster.start_node("m2")?;
+    shell.soon(&format!("kraken --server {} cluster status", cluster.url("m2")?), "").await?;
+    shell.fails("timeout 3 sh -c 'until kraken cluster status | grep m2; do :; done'", "").await?;
+    shell.run("kraken ca recover < key").await?;
+    cluster.ready().await?;
     cluster.pass()
 }
 
