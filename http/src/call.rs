@@ -104,8 +104,14 @@ impl Call {
     ) -> Result<R, Problem> {
         let quorum = &self.shared.api.quorum;
         let (caller, clock) = (&self.caller, self.shared.api.clock);
-        let reading =
-            read(quorum.as_ref(), consistency, |store| caller.read(store, clock.wall(), answer));
+        let only_reads = self.line.starts_with("GET ");
+        let reading = read(quorum.as_ref(), consistency, |store| {
+            // A plan is judged by the view too. Who only reads, and may read all, needs no copy.
+            Ok(match caller.view(store.security(), clock.wall())? {
+                Some(view) if !(only_reads && view.may(Verb::Read)) => answer(&store.seen_by(view)),
+                _ => answer(store),
+            })
+        });
         match tokio::time::timeout(self.shared.limits.quorum_timeout, reading).await {
             Ok(answer) => answer?,
             Err(_) => Err(Problem::Unavailable("the quorum did not answer in time".to_owned())),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kraken_engine::{
     model::{
         id::Name,
-        security::{By, FormerCa, Mode, NewCa, Operation, Secret, Security},
+        security::{By, Class, FormerCa, Mode, NewCa, Operation, Secret, Security},
     },
     store::Store,
 };
@@ -53,7 +53,15 @@ impl Registrar {
             Err(error) => return Err(error),
             Ok(_) => {}
         }
-        self.replace_ca(by, &store, rotation).await
+        self.replace_ca(by, &store, rotation).await?;
+        // Who has enrolled as a member and not joined yet would be given the new root key.
+        let pins = store.security().anchors.pins.iter().filter(|_| rotation != Rotation::Planned);
+        for (key, (name, class)) in pins {
+            if *class == Class::Member && !self.is_in_quorum(name.as_str()) {
+                self.change(&self.engine(), Operation::Retire(*key)).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn replace_ca(

@@ -11,9 +11,9 @@ use crate::model::{
     command::{Proposal, Refusal},
     id::{Name, Revision},
     security::{
-        Anchors, Binding, By, Class, DEFINITIONS_MAX, Grant, Mode, NewCa, Operation, Proof,
-        Purpose, Role, SECRETS_BYTES_MAX, SECURITY_LEVEL, Secret, Security, TOKEN_MS_MAX,
-        TOKENS_MAX, Token, Verb, View,
+        Anchors, Binding, By, Class, DEFINITIONS_MAX, Grant, Identity, Issuer, Mode, NewCa,
+        Operation, Proof, Purpose, Role, SECRETS_BYTES_MAX, SECURITY_LEVEL, Secret, Security,
+        TOKEN_MS_MAX, TOKENS_MAX, Token, Verb, View,
     },
     time::Millis,
 };
@@ -86,7 +86,7 @@ impl Store {
             Operation::Role(name, role) => next.set_role(name, role.clone())?,
             Operation::Binding(name, binding) => next.set_binding(name, binding.clone())?,
             Operation::Issuer(name, issuer) => {
-                put("issuer", &mut next.issuers, name, issuer.clone())?;
+                next.set_issuer(name, issuer.clone(), proposal.at)?;
             }
             Operation::Secret(name, secret) => next.set_secret(name, secret.as_ref())?,
         }
@@ -192,6 +192,7 @@ impl Security {
             }
             let kept = new.secrets.clone().into_iter();
             self.secrets = kept.filter_map(|(name, new)| Some((name, Arc::new(new?)))).collect();
+            self.drop_tokens(|token| matches!(token.purpose, Purpose::Join { .. }));
             self.is_recovery_key_shown = false;
             self.revocation = self.version;
         }
@@ -245,19 +246,35 @@ impl Security {
         }
     }
 
-    fn revoke_user(&mut self, subject: &str, now: Millis) {
-        let name = subject.strip_prefix("user/");
+    fn retire_users(&mut self, is_meant: impl Fn(&Identity) -> bool) {
         for (key, of) in &self.keys.clone() {
-            if of.class == Class::User && Some(of.name.as_str()) == name {
+            if of.class == Class::User && is_meant(of) {
                 self.retire(*key);
             }
         }
+    }
+
+    fn revoke_user(&mut self, subject: &str, now: Millis) {
+        let name = subject.strip_prefix("user/");
+        self.retire_users(|user| Some(user.name.as_str()) == name);
         self.drop_tokens(|token| {
             let is_for = matches!(&token.purpose, Purpose::Join { class: Class::User, names, .. }
                 if names.iter().any(|named| Some(named.as_str()) == name));
             is_for || token.maker.subject == subject
         });
         self.logouts.insert(subject.to_owned(), now);
+    }
+
+    /// Under the same name, another provider has other users.
+    fn set_issuer(&mut self, name: &Name, new: Option<Issuer>, now: Millis) -> Result<(), Refusal> {
+        let url = new.as_ref().map(|new| &new.url);
+        if self.issuers.get(name).is_some_and(|held| Some(&held.url) != url) {
+            let users = format!("user/{name}:");
+            self.retire_users(|user| user.vouched.as_ref().is_some_and(|(by, _)| by == name));
+            self.drop_tokens(|token| token.maker.subject.starts_with(&users));
+            self.logouts.insert(Self::issuer_subject(name), now);
+        }
+        put("issuer", &mut self.issuers, name, new)
     }
 
     fn set_role(&mut self, name: &Name, role: Option<Role>) -> Result<(), Refusal> {

@@ -2,12 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use kraken_engine::{
-    model::{
-        security::{By, Fingerprint, Proof, Security, View},
-        time::Millis,
-    },
-    store::Store,
+use kraken_engine::model::{
+    security::{By, Fingerprint, Proof, Security, View},
+    time::Millis,
 };
 use kraken_tls::Peer;
 use tokio::time::{sleep, timeout};
@@ -40,8 +37,7 @@ impl Caller {
 
     /// What roles grant them, unless their credential has ended.
     pub(crate) fn rights(&self, security: &Security, now: Millis) -> Result<Arc<View>, Problem> {
-        let revoked = security.logouts.get(&self.by.subject);
-        let is_current = |(since, until)| now < until && revoked.is_none_or(|at| *at < since);
+        let is_current = |(since, until)| now < until && !security.is_logged_out(&self.by, since);
         let counts = self.lasts.is_none_or(is_current)
             && self.session.as_ref().is_none_or(|(_, root)| Some(*root) == security.root);
         let view = security.view(&self.by, now).filter(|_| counts);
@@ -58,19 +54,6 @@ impl Caller {
             return Ok(None);
         }
         Ok(Some(self.rights(security, now)?).filter(|view| !view.is_admin()))
-    }
-
-    /// Reads a store as they see it.
-    pub(crate) fn read<R>(
-        &self,
-        store: &Store,
-        now: Millis,
-        read: impl FnOnce(&Store) -> R,
-    ) -> Result<R, Problem> {
-        Ok(match self.view(store.security(), now)? {
-            Some(view) => read(&store.seen_by(view)),
-            None => read(store),
-        })
     }
 
     /// Ends when their rights are no longer what they are now. A stream ends with it, and its

@@ -61,6 +61,10 @@ impl Handlers {
     {
         let whole = move |Input { call, body, .. }| async move {
             let body = call.collect(body, Origin::Ours).await?;
+            // The body may have taken long, and apply does not know when a login began.
+            if call.caller.lasts.is_some() {
+                call.rights(&call.shared.api.registrar.tls().registry())?;
+            }
             handler(call, body).await
         };
         self.0.insert(route, Box::new(move |input| whole(input).boxed()));

@@ -34,7 +34,7 @@ pub struct Security {
     pub retired: OrdSet<Fingerprint>,
     /// The nodes that have or had a key.
     pub nodes: OrdMap<Name, NodeKey>,
-    /// When subjects were revoked: their browser sessions from before then are over.
+    /// When subjects or issuers were revoked: their sessions and ID tokens from before are over.
     pub logouts: OrdMap<String, Millis>,
     /// Join tokens and API tokens.
     pub tokens: OrdMap<Name, Arc<Token>>,
@@ -247,18 +247,22 @@ impl Security {
             }
             Proof::Token(name, hash) => {
                 token = self.tokens.get(name).filter(|held| held.hash == *hash);
-                self.is_valid(token?, now)
+                matches!(token?.purpose, Purpose::Api { .. }) && now < token?.expires
             }
         };
         let make = || token.map_or_else(|| self.bound(by), |token| self.delegated(by, token));
         counts.then(|| self.views.get(self.version, by, make))
     }
 
-    fn is_valid(&self, token: &Token, now: Millis) -> bool {
-        let issuer = token.maker.subject.strip_prefix("user/").and_then(|it| it.split_once(':'));
-        matches!(token.purpose, Purpose::Api { .. })
-            && now < token.expires
-            && issuer.is_none_or(|(issuer, _)| self.issuers.keys().any(|it| it.as_str() == issuer))
+    /// Whether a browser session or an ID token that began at a moment was ended since.
+    pub fn is_logged_out(&self, by: &By, since: Millis) -> bool {
+        let has_ended = |subject: &str| self.logouts.get(subject).is_some_and(|at| *at >= since);
+        has_ended(&by.subject)
+            || matches!(&by.proof, Proof::Issuer(name) if has_ended(&Self::issuer_subject(name)))
+    }
+
+    pub(crate) fn issuer_subject(issuer: &Name) -> String {
+        format!("issuer/{issuer}")
     }
 
     /// The rights of a token. What its maker has lost since, it has lost too.

@@ -8,9 +8,8 @@ use crate::{
         command::{Command, Op, Outcome, Proposal, Refusal},
         id::{Epoch, Revision},
         security::{
-            Authority, Binding, By, Class, DEFINITIONS_MAX, Denial, Enrolment, Fingerprint, Issuer,
-            Mode, NewCa, Operation, Proof, Purpose, SECURITY_LEVEL, Secret, TOKEN_MS_MAX, Token,
-            Verb,
+            Authority, Binding, By, Class, DEFINITIONS_MAX, Denial, Enrolment, Fingerprint, Mode,
+            NewCa, Operation, Proof, Purpose, SECURITY_LEVEL, Secret, TOKEN_MS_MAX, Token, Verb,
         },
         time::Millis,
     },
@@ -124,6 +123,11 @@ fn role(called: &str, rules: serde_json::Value) -> Operation {
 fn binding(who: &str, role: &str) -> Operation {
     let binding = Binding { role: name(role), subjects: vec![user(who).subject], namespace: None };
     Operation::Binding(name(who), Some(binding))
+}
+
+fn issuer(url: Option<&str>) -> Operation {
+    let issuer = |url| serde_json::from_value(json!({ "url": url, "clientId": "" })).unwrap();
+    Operation::Issuer(name("corp"), url.map(issuer))
 }
 
 #[test]
@@ -301,11 +305,10 @@ fn an_api_token_loses_what_its_maker_loses() {
         (given("admin"), Some([true, true, false])),
         (given("viewer"), Some([true, false, false])),
         (Operation::RevokeUser(maker.subject.clone()), None),
-        (Operation::Issuer(name("corp"), None), None),
+        (issuer(None), None),
     ] {
         let mut fleet = Fleet::secured();
-        let issuer: Issuer = serde_json::from_value(json!({ "url": "", "clientId": "" })).unwrap();
-        fleet.secure(Operation::Issuer(name("corp"), Some(issuer))).unwrap();
+        fleet.secure(issuer(Some("here"))).unwrap();
         fleet.secure(given("admin")).unwrap();
         let purpose = Purpose::Api { role: Some(name("operator")), namespace: None };
         let token = Token { hash: key(5), expires: LATER, maker: maker.clone(), purpose };
@@ -318,6 +321,39 @@ fn an_api_token_loses_what_its_maker_loses() {
             verbs
         );
         assert_eq!(view(LATER), None);
+    }
+}
+
+#[test]
+fn join_tokens_end_with_the_root_key_and_not_with_the_ca() {
+    let mut fleet = Fleet::secured();
+    fleet.secure(Operation::Token(name("t"), Some(join_token(&[], 9)))).unwrap();
+    fleet.secure(Operation::Ca(NewCa { root: key(1), ..ca(&[1], 2) })).unwrap();
+    assert_eq!(fleet.enrol(by_token("n1", 1)), "");
+    fleet.secure(Operation::Ca(ca(&[2], 3))).unwrap();
+    assert_eq!(fleet.enrol(by_token("n2", 2)), "token_spent");
+}
+
+#[test]
+fn what_an_issuer_vouched_for_does_not_return_with_its_name() {
+    let (ann, corp) = (user("corp:ann"), name("corp"));
+    for (between, counts) in [(Some("here"), true), (Some("elsewhere"), false), (None, false)] {
+        let mut fleet = Fleet::secured();
+        fleet.secure(issuer(Some("here"))).unwrap();
+        let vouched = Authority::Issuer { issuer: corp.clone(), groups: vec![], expires: LATER };
+        fleet.enrol(enrolment("corp:ann", Class::User, 1, vouched));
+        let purpose = Purpose::Api { role: None, namespace: None };
+        let token = Token { hash: key(5), expires: LATER, maker: ann.clone(), purpose };
+        fleet.secure(Operation::Token(name("ci"), Some(token))).unwrap();
+        let since = Millis::new(fleet.index);
+        fleet.secure(issuer(between)).unwrap();
+        fleet.secure(issuer(Some("here"))).unwrap();
+
+        let (security, with) = (fleet.store.security(), |proof| By { proof, ..ann.clone() });
+        for proof in [Proof::Key(key(1)), Proof::Token(name("ci"), key(5))] {
+            assert_eq!(security.view(&with(proof), since).is_some(), counts, "{between:?}");
+        }
+        assert_eq!(!security.is_logged_out(&with(Proof::Issuer(corp.clone())), since), counts);
     }
 }
 
