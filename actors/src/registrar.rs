@@ -104,7 +104,7 @@ fn root_file(id: Fingerprint) -> String {
 impl Registrar {
     /// One that does nothing by itself until it is told to [`keep`](Self::keep).
     pub fn new(options: RegistrarOptions) -> Arc<Self> {
-        let audit = Audit::at(options.data.join(AUDIT_FOLDER), options.clock);
+        let audit = Audit::at(&options.data.join(AUDIT_FOLDER), options.clock);
         Arc::new(Self { options, audit, root: Mutex::default(), opened: Mutex::default() })
     }
 

@@ -71,8 +71,12 @@ const ROWS: [(&str, &str, &str); 81] = [
     ("size of all secrets", "engine/src/model/security.rs", "SECRETS_BYTES_MAX"),
     ("failed logins of an address in a second", "http/src/access/tally.rs", "FAILURES_PER_S_MAX"),
     ("audit entries in one answer", "http/src/routes/security/audit.rs", "ENTRIES_MAX"),
-    ("audit files of a member; the oldest is dropped", "actors/src/audit.rs", "FILES_MAX"),
-    ("size of an audit file", "actors/src/audit.rs", "FILE_BYTES_MAX"),
+    (
+        "audit files of a member for refusals, and for the rest; the oldest is dropped",
+        "actors/src/audit/ring.rs",
+        "FILES_MAX",
+    ),
+    ("size of an audit file", "actors/src/audit/ring.rs", "FILE_BYTES_MAX"),
     ("refusals noted in a second; more are counted", "actors/src/audit.rs", "REFUSALS_PER_S_MAX"),
     ("programs of a fleet", "engine/src/model/program.rs", "PROGRAMS_MAX"),
     (
