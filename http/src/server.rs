@@ -20,7 +20,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use kraken_tls::{Port, Protocol, Stream, web::Certificate};
+use kraken_tls::{Places, Port, Protocol, Stream, web::Certificate};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Semaphore,
@@ -230,7 +230,7 @@ async fn accept(listener: TcpListener, local: Option<unix::Socket>, acceptor: Ac
     loop {
         let accepted = tokio::select! {
             () = shutdown.cancelled() => break,
-            accepted = listener.accept() => accepted.map(|(stream, _)| acceptor.admit(stream)),
+            accepted = listener.accept() => accepted.map(|(it, from)| acceptor.admit(it, from)),
             accepted = unix::accept(local.as_ref()) => accepted.map(|it| acceptor.admit_local(it)),
         };
         if let Err(error) = accepted {
@@ -258,6 +258,7 @@ struct Acceptor {
     /// Cancelled when nothing may go on any longer.
     cut: CancellationToken,
     permits: Arc<Semaphore>,
+    addresses: Places,
     shared: Arc<Shared>,
 }
 
@@ -275,13 +276,23 @@ impl Acceptor {
             connections: TaskTracker::new(),
             cut: CancellationToken::new(),
             permits: permits.clone(),
+            addresses: Places::new(shared.limits.connections_max),
             shared: shared.clone(),
         }
     }
 
-    fn admit(&self, stream: TcpStream) {
+    fn admit(&self, stream: TcpStream, from: SocketAddr) {
+        let from = from.ip();
         let Ok(permit) = self.permits.clone().try_acquire_owned() else { return refuse(&stream) };
-        let (acceptor, held) = (self.clone(), (permit, Alive::new("kraken_http_connections")));
+        // Behind one address that is trusted there may be a proxy, with all clients.
+        let is_trusted = from.to_canonical().is_loopback()
+            || self.shared.api.registrar.tls().is_insecure(Protocol::Http);
+        let place = self.addresses.take(from);
+        if place.is_none() && !is_trusted {
+            return refuse(&stream);
+        }
+        let (acceptor, held) =
+            (self.clone(), (permit, place, Alive::new("kraken_http_connections")));
         self.connections.spawn(async move {
             let Shared { limits, shutdown, .. } = &*acceptor.shared;
             let accepted = acceptor.port.accept(stream, limits.head_timeout);

@@ -1,11 +1,9 @@
 //! Takes a connection: the first byte says whether it is TLS, and the handshake who it is.
 
 use std::{
-    collections::BTreeMap,
     io::{self, ErrorKind},
-    net::IpAddr,
     pin::pin,
-    sync::{Arc, LazyLock, Mutex},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -27,9 +25,9 @@ use tokio_rustls::{
 };
 
 use crate::{
-    Peer, Protocol, Stream, Tls,
+    Peer, Places, Protocol, Stream, Tls,
     config::{self, Verifier},
-    local, lock, now,
+    local, now,
     web::Certificate,
 };
 
@@ -62,35 +60,8 @@ pub struct Port {
     public: Option<Certificate>,
     turns: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
-    strangers: Arc<Mutex<Strangers>>,
-}
-
-/// How many connections have not said yet who they are: in all, and by address.
-type Strangers = (usize, BTreeMap<IpAddr, usize>);
-
-/// The place of one of them.
-struct Place<'a>(&'a Mutex<Strangers>, IpAddr);
-
-impl<'a> Place<'a> {
-    fn take(strangers: &'a Mutex<Strangers>, from: IpAddr) -> io::Result<Self> {
-        let (all, each) = &mut *lock(strangers);
-        if *all >= STRANGERS_MAX || each.get(&from) >= Some(&WAITING_MAX) {
-            return Err(io::Error::other("too many connections are in their handshake"));
-        }
-        *all += 1;
-        *each.entry(from).or_default() += 1;
-        Ok(Self(strangers, from))
-    }
-}
-
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        let (all, each) = &mut *lock(self.0);
-        *all -= 1;
-        if let Some(count @ 2..) = each.remove(&self.1) {
-            each.insert(self.1, count - 1);
-        }
-    }
+    /// Connections that have not said yet who they are.
+    strangers: Places,
 }
 
 impl Tls {
@@ -109,7 +80,7 @@ impl Port {
     /// A port for a protocol, with a certificate for clients that do not know the cluster's CA.
     pub fn new(tls: Tls, protocol: Protocol, public: Option<Certificate>) -> Self {
         let [turns, waiting] = [HANDSHAKES_MAX, WAITING_MAX].map(Semaphore::new).map(Arc::new);
-        Self { tls, protocol, public, turns, waiting, strangers: Arc::default() }
+        Self { tls, protocol, public, turns, waiting, strangers: Places::new(STRANGERS_MAX) }
     }
 
     /// Finds out who has connected, waiting `patience` for the first byte. `None` if it is refused,
@@ -130,8 +101,9 @@ impl Port {
         let (mut peer, mut first) = (Peer::of(&tcp)?, [0]);
         // The HTTP server counts its connections itself.
         let is_counted = self.protocol != Protocol::Http;
-        let _place =
-            is_counted.then(|| Place::take(&self.strangers, peer.address.ip())).transpose()?;
+        let full = || io::Error::other("too many connections are in their handshake");
+        let place = is_counted.then(|| self.strangers.take(peer.address.ip()).ok_or_else(full));
+        let _place = place.transpose()?;
         if self.protocol == Protocol::Http && peer.is_loopback {
             peer.uid = local::uid_of(peer.address, tcp.local_addr()?).await;
         }

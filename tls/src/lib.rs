@@ -10,6 +10,7 @@ mod dial;
 mod enrol;
 mod keyring;
 mod local;
+mod places;
 mod stream;
 mod upkeep;
 pub mod web;
@@ -40,6 +41,7 @@ pub use self::{
     enrol::{EnrolError, Responder},
     keyring::{Keyring, write_private},
     local::short_path,
+    places::{Place, Places},
     stream::{Peer, Stream},
 };
 
