@@ -56,7 +56,9 @@ impl Members {
         let at = |name: &String| (name.clone(), folder.path().join(name));
         let data: BTreeMap<_, _> = names.iter().map(at).collect();
         let shape = Shape { data, insecure: security == Security::None, ..Shape::of(MEMBERS, 0) };
-        let cluster = TestCluster::start(program, &shape.alone()).await?;
+        // The other two stand beside each other.
+        let shape = Shape { alone: security == Security::Default, ..shape };
+        let cluster = TestCluster::start(program, &shape).await?;
         let address = |name: &String| {
             let url = cluster.url(name)?;
             Ok(url.trim_start_matches("http://").parse()?)

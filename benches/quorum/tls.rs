@@ -16,35 +16,32 @@ const OBJECTS: u64 = 1_000;
 const ROWS: [(&str, Ask); 2] =
     [("tls.put.64", Ask::Put), ("tls.read_linearizable.64", Ask::Read(Read::Linearizable))];
 
-/// Each run has new members, first of the one kind and then of the other.
+/// Both stand all the time, and one is measured while the other rests, by turns.
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<()> {
     let rows: Vec<_> =
         ROWS.into_iter().filter(|(name, _)| bench.wants(&[(*name).to_owned()])).collect();
-    let mut rates = vec![[Vec::new(), Vec::new()]; rows.len()];
-    for _ in (0..bench.runs()).filter(|_| !rows.is_empty()) {
-        for (side, security) in [Security::Required, Security::None].into_iter().enumerate() {
-            let system = System::Kraken(Box::new(
-                Members::start(bench.program, &bench.args.folder, security).await?,
-            ));
-            system.all_serve().await?;
-            load::fill(&system, OBJECTS).await?;
-            for ((_, ask), rates) in rows.iter().zip(&mut rates) {
-                let plan = Plan {
-                    ask: *ask,
-                    clients: CLIENTS,
-                    objects: OBJECTS,
-                    time: bench.time(),
-                    rate: None,
-                };
-                rates[side].push(load::run(&system, plan).await?.per_s);
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let mut systems = Vec::new();
+    for security in [Security::Required, Security::None] {
+        let members = Members::start(bench.program, &bench.args.folder, security).await?;
+        let system = System::Kraken(Box::new(members));
+        system.all_serve().await?;
+        load::fill(&system, OBJECTS).await?;
+        systems.push(system);
+    }
+    for (name, ask) in rows {
+        let plan = Plan { ask, clients: CLIENTS, objects: OBJECTS, time: bench.time(), rate: None };
+        let mut rates = [Vec::new(), Vec::new()];
+        for _ in 0..bench.runs() {
+            for (system, rates) in systems.iter().zip(&mut rates) {
+                rates.push(load::run(system, plan).await?.per_s);
             }
-            system.end()?;
         }
+        let [secured, plain] = rates;
+        let figure = Figure::of(format!("quorum.{name}"), "per_s", None, secured);
+        bench.take(vec![figure.beside("plain", plain)]);
     }
-    for ((name, _), [secured, plain]) in rows.into_iter().zip(rates) {
-        bench.take(vec![
-            Figure::of(format!("quorum.{name}"), "per_s", None, secured).beside("plain", plain),
-        ]);
-    }
-    Ok(())
+    systems.into_iter().try_for_each(System::end)
 }

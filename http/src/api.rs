@@ -125,6 +125,10 @@ impl Shared {
     /// The store as a caller sees it, if that is not all of it.
     pub(crate) async fn narrowed(&self, caller: &Caller) -> Result<Option<Store>, Problem> {
         let now = self.api.clock.wall();
+        let view = caller.view(&self.api.registrar.tls().registry(), now)?;
+        if view.is_none_or(|view| view.may(Verb::Read)) {
+            return Ok(None);
+        }
         let look = |store: &Store| {
             let view = caller.view(store.security(), now)?;
             Ok(view.filter(|view| !view.may(Verb::Read)).map(|view| store.seen_by(view)))

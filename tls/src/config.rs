@@ -187,6 +187,7 @@ pub(crate) fn server(
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     config.alpn_protocols = vec![protocol.name().into()];
+    config.ignore_client_order = true;
     // A resumed session would skip the verifier, and with it revocation.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

@@ -1,6 +1,6 @@
 //! Whether a caller may make the changes that a transaction has staged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
     HIDDEN, forbidden,
@@ -219,19 +219,20 @@ impl Write<'_> {
         let (key, all) =
             (&after.key, || self.both().flat_map(|it| it.cfg.iter()).map(|(path, _)| path));
         let held = |path: &Path| before.and_then(|before| before.cfg.get(path.as_str()));
-        let changed: BTreeSet<&Path> =
-            all().filter(|path| held(path) != after.cfg.get(path.as_str())).collect();
-        changed.iter().try_for_each(|path| self.need(self.verb(), path.as_str()))?;
+        let is_changed = |path: &&Path| held(path) != after.cfg.get(path.as_str());
+        all().filter(is_changed).try_for_each(|path| self.need(self.verb(), path.as_str()))?;
 
         // What is moved is written anew where it goes.
-        let is_moved = changed.iter().any(|path| [HOST_PATH, VIA_PATH].contains(&path.as_str()));
-        let written: BTreeSet<&Path> = if is_moved { all().collect() } else { changed };
-        let code: Vec<_> = written.iter().filter(|path| store.needs_run(key, path)).collect();
+        let is_moved =
+            all().any(|path| [HOST_PATH, VIA_PATH].contains(&path.as_str()) && is_changed(&path));
+        let is_written = |path: &&Path| is_moved || is_changed(path);
+        let code: Vec<_> =
+            all().filter(|path| is_written(path) && store.needs_run(key, path)).collect();
         code.iter().try_for_each(|path| self.need(Verb::Run, path.as_str()))?;
         if let Some(path) = code.first().filter(|_| store.is_on_member(after)) {
             return Err(format!("write {path} of {key}: on a member only an admin may"));
         }
-        let machine = written.iter().find(|path| names_machine(key, path));
+        let machine = all().find(|path| names_machine(key, path) && is_written(path));
         if let Some(path) = machine.filter(|_| !view.may(Verb::Manage)) {
             return Err(format!("write {path} of {key} without manage"));
         }
@@ -251,7 +252,7 @@ impl Write<'_> {
         {
             let is_exposed =
                 if names_machine(key, path) { machine.is_some() } else { !code.is_empty() };
-            if is_exposed || written.contains(path) {
+            if is_exposed || is_written(&path) {
                 view.on_secret(Verb::Use, secret.as_str().unwrap_or_default())
                     .ok_or_else(|| format!("use the secret {secret}"))?;
             }

@@ -20,7 +20,7 @@ fn rule<'a>(catalog: &'a Catalog, key: &ObjectRef, path: &Path) -> Option<&'a Pa
 ///
 /// The built-in modules are listed by what is harmless, so that a new path of theirs is not.
 pub(super) fn is_code(catalog: &Catalog, key: &ObjectRef, path: &Path) -> bool {
-    let segments: Vec<&str> = path.segments().collect();
+    let segments: Vec<&str> = if key.is_node() { path.segments().collect() } else { Vec::new() };
     let is_built_in = match segments.as_slice() {
         _ if !key.is_node() => ["image", RECORD_KIND].contains(&key.kind.as_str()),
         ["services" | "execs" | "files" | "mounts", _, "state" | "restartedAt"]
