@@ -169,7 +169,9 @@ fn pack(spec: &ProgramSpec, folder: &Path) -> Result<Vec<u8>, Failure> {
         Failure::failed(format!("a program is limited to {} MiB, packed", ARCHIVE_BYTES_MAX >> 20))
             .hint(TOO_LARGE)
     };
-    if files.iter().map(|(_, about)| about.len()).sum::<u64>() > UNPACKED_BYTES_MAX {
+    // One from elsewhere is packed only for its test.
+    let is_sent = spec.sha256.is_none();
+    if is_sent && files.iter().map(|(_, about)| about.len()).sum::<u64>() > UNPACKED_BYTES_MAX {
         return Err(too_large());
     }
     check_command(spec, folder, &files)?;
@@ -177,7 +179,7 @@ fn pack(spec: &ProgramSpec, folder: &Path) -> Result<Vec<u8>, Failure> {
     let paths: Vec<PathBuf> =
         files.into_iter().map(|(path, _)| path).filter(|it| it != Path::new(MANIFEST)).collect();
     let packed = archive::pack(folder, &paths).context("cannot pack the program")?;
-    if packed.len() > ARCHIVE_BYTES_MAX { Err(too_large()) } else { Ok(packed) }
+    if is_sent && packed.len() > ARCHIVE_BYTES_MAX { Err(too_large()) } else { Ok(packed) }
 }
 
 /// A file with declarations, and perhaps with objects.

@@ -114,9 +114,10 @@ impl Args {
                         "its program is removed at revision {}",
                         written.revision
                     ))?;
-                    console.note(
-                        "what it declares stays, as objects use it; remove it again to see which",
-                    );
+                    console.note(format!(
+                        "what it declares stays while objects have its paths. Unset them, as by \
+                         kraken set NODES PATH- modules/{name}-, and remove it again"
+                    ));
                     return Ok(());
                 }
                 console.print(format!("withdrawn at revision {}", written.revision))

@@ -23,11 +23,11 @@ const BOUND: Duration = Duration::from_mins(1);
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/programs");
 /// Has the thermostat start a daemon, and refuse a configuration.
 const EDIT: &str = r#"sed -i '$d' t/main.py; cat >> t/main.py <<END
-import subprocess
+import os, subprocess, threading
 subprocess.Popen(["sleep", "600"], start_new_session=True, stdin=subprocess.DEVNULL)
 def check(config):
   assert config["warm"] < 100, "too hot"
-  if config["warm"] == 13: subprocess.Popen("sleep 0.1; kill \$PPID", shell=True)
+  if config["warm"] == 13: threading.Timer(0.05, os._exit, [1]).start()
 module.run(check=check)
 END"#;
 

@@ -134,10 +134,6 @@ class Module:
     def __init__(self) -> None:
         #: The configuration: the defaults of module.yaml, and what is set for this node.
         self.config: _Json = {}
-        #: The name of this node.
-        self.node = ""
-        #: A folder of its own, which outlives restarts and releases.
-        self.data = Path()
         #: The sockets of program.listens, in that order.
         self.sockets: list[socket.socket] = []
         self._look: Callable[[list[Object]], Sequence[Seen | None]] = lambda them: [{}] * len(them)
@@ -147,6 +143,22 @@ class Module:
         self._tasks: set[Task] = set()
         self._numbers = itertools.count(1)
         self._writing = threading.Lock()
+        self._place: _Json = {}
+
+    @property
+    def node(self) -> str:
+        """The name of this node."""
+        return self._given("node")
+
+    @property
+    def data(self) -> Path:
+        """A folder of its own, which outlives restarts and releases."""
+        return Path(self._given("data"))
+
+    def _given(self, name: str) -> str:
+        if name not in self._place:
+            raise RuntimeError(f"module.{name} is known once run() has begun; use it in a function")
+        return str(self._place[name])
 
     def discover(self, look: _Look) -> _Look:
         """Mark the function that looks at an object."""
@@ -180,6 +192,9 @@ class Module:
                         act(task.object, task)
                     except Exception as error:
                         task._ended = _failure(error)
+                    # Its deadline may pass while the others are carried out.
+                    if task is not tasks[-1]:
+                        self._notify("ended", attempt=task.attempt, **(task._ended or {}))
 
             self.mutate_all(*mutations)(each)
             return act
@@ -309,7 +324,7 @@ class Module:
             self._check(params["config"])
             self.config = params["config"]
         if method == "initialize":
-            self.node, self.data = params["node"], Path(params["data"])
+            self._place = params
             self._start()
             for _ in range(1, params["parallel"]):
                 _beside(self._work)

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{FutureExt as _, future::join_all};
 use kraken_actors::{
     host::attempt::TIMEOUT_MAX,
     module::{Mutate, MutateError},
@@ -24,6 +25,7 @@ use tokio::{
     sync::oneshot,
     time::{Instant, sleep, sleep_until},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     session::Session,
@@ -188,10 +190,13 @@ impl Session {
                     .unwrap_or_else(|| mutate.object.clone()),
             );
         }
-        self.discover(&objects).await;
-        for (attempt, ended) in batch.iter().zip(ended) {
+        // An attempt that is cancelled has a second to end, and a look may take longer.
+        let looked = CancellationToken::new();
+        let ends = batch.iter().zip(ended).map(async |(attempt, ended)| {
+            attempt.mutate.cancel.run_until_cancelled(looked.cancelled()).await;
             self.end(attempt, ended);
-        }
+        });
+        tokio::join!(self.discover(&objects).map(|_| looked.cancel()), join_all(ends));
     }
 
     /// Ends one attempt before the rest of its batch.

@@ -140,6 +140,12 @@ fn call(launch: &Launch, data: &Path, mark: &str) -> io::Result<Call> {
         call.program =
             folder.join(call.program.trim_start_matches("./")).to_string_lossy().into_owned();
     }
+    // The working folder may be another.
+    for argument in &mut call.args {
+        if let Some(file) = argument.strip_prefix("./") {
+            *argument = folder.join(file).to_string_lossy().into_owned();
+        }
+    }
     call.folder = spec.workdir.as_ref().map_or(folder, Into::into);
     // The agent's PATH follows the system's, for an interpreter that is only there.
     let path = std::env::var("PATH")

@@ -56,7 +56,8 @@ enum Notice {
     },
     Metric {
         name: String,
-        value: f64,
+        /// JSON writes null for what is no number.
+        value: Option<f64>,
     },
 }
 
@@ -132,7 +133,7 @@ impl Session {
             Some(Notice::Event { uid, text }) => reporter.event(uid, self.log.clean(&text)).await,
             Some(Notice::Log { text }) => self.log.line(&text).await,
             Some(Notice::Metric { name, value }) => {
-                if let Err(why) = reporter.metric(&name, value) {
+                if let Err(why) = reporter.metric(&name, value.unwrap_or(f64::NAN)) {
                     self.log.line(&format!("the metric {name} is not kept: {why}")).await;
                 }
             }

@@ -20,9 +20,10 @@ use kraken_engine::model::{
     program::{Program, ProgramSpec},
     value::Value,
 };
+use kraken_module::{Agent, Error, Object, Seen};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{io::AsyncWriteExt as _, sync::mpsc, time::timeout};
 
 use super::{Launch, archive, embedded};
 use crate::{processes, shim};
@@ -144,6 +145,7 @@ fn a_program_that_breaks_the_protocol_is_killed_and_the_host_says_why() {
     hosted("m.discover_all(lambda them: [])", |_| {}, "error", "told of 0");
     hosted(&looking("1 / 0"), |_| {}, "error", "its look fails");
     hosted("sys.exit()", |_| {}, "error", "as run of the SDK does");
+    hosted("m.data / 'early'", |_| {}, "error", "module.data is known once run() has begun");
     hosted("def (", |_| {}, "error", "SyntaxError");
     hosted("", |spec| spec.run = vec!["cobol".to_owned()], "error", "cannot run cobol");
     hosted("", |spec| spec.sha256 = Some("0".repeat(64)), "error", "its SHA-256 is");
@@ -170,6 +172,7 @@ fn what_else_goes_wrong_is_log() {
         ("return {'/noet': 'x'}", "/noet is not reported"),
         ("pass", "look has returned None"),
         ("m.propose(node, '/note', m.secret('db'), '')", "it holds a secret"),
+        ("m._notify('metric', name='x', value=None)", "the metric x is not kept"),
         ("m._ask('fly')", "there is no method fly"),
         (
             "print(os.environ.get('CARGO', 'clean'), \
@@ -309,6 +312,59 @@ fn attempts_come_in_batches_and_each_has_its_own_end() {
             );
         },
     );
+}
+
+#[test]
+fn neither_a_slow_look_nor_the_rest_of_its_batch_holds_up_an_attempt_that_is_late() {
+    let slow_look = "m.mutate('Heat')(lambda _, task: task.sleep(600))\n\
+                     m.discover(lambda _: time.sleep(3) or WARM)";
+    let slow_second = "m.mutate('Heat')(lambda node, task: task.sleep(3 * (node.name == 'n2')))";
+    for (script, nodes) in [(slow_look, &["n1"][..]), (slow_second, &["n1", "n2"])] {
+        let test = async |module: &mut Harness| {
+            let begin = |(name, within)| module.begin_again("Heat", &[], &fake::node(name), within);
+            let limits = [Duration::from_millis(500), BOUND];
+            let begun: Vec<_> = nodes.iter().copied().zip(limits).map(begin).collect();
+            for begun in begun {
+                assert_eq!(module.end(begun).await.1, Conduct::Answered, "{script}");
+            }
+            assert_eq!(module.poll(&[fake::node("n1")]).await, Conduct::Answered, "{script}");
+        };
+        harnessed(script, |spec| spec.batch = Some(2), test);
+    }
+}
+
+#[test]
+fn a_file_among_the_arguments_is_found_from_any_working_folder() {
+    let elsewhere = |spec: &mut ProgramSpec| {
+        spec.run.insert(0, "python3".to_owned());
+        spec.workdir = Some("/".to_owned());
+    };
+    hosted(&looking("print('in', os.getcwd(), '.')"), elsewhere, "log", "in / .");
+}
+
+#[test]
+fn a_panic_beside_the_requests_ends_a_module_in_rust() {
+    #[derive(serde::Deserialize)]
+    struct Panics {}
+    impl kraken_module::Simple for Panics {
+        async fn start(&self, agent: &Agent) -> Result<(), Error> {
+            agent.spawn(async { panic!("its loop is over") });
+            Ok(())
+        }
+        async fn discover(&self, _: &Object, _: &Agent) -> Result<Seen, Error> {
+            Err(Error::transient("it is not asked"))
+        }
+    }
+    harness::run(Time::Paused, async {
+        let (mut agent, module) = tokio::io::duplex(1_024);
+        agent
+            .write_all(b"{\"id\":1,\"method\":\"initialize\",\"params\":{\"config\":{}}}\n")
+            .await
+            .unwrap();
+        let (input, output) = tokio::io::split(module);
+        let ended = timeout(BOUND, kraken_module::serve_on::<Panics>(input, output)).await;
+        assert!(ended.unwrap().is_err());
+    });
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, OnceCell, RefCell},
     collections::BTreeMap,
+    future::poll_fn,
     path::Path,
     rc::Rc,
     time::Duration,
@@ -11,8 +12,8 @@ use std::{
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
+    sync::{Notify, mpsc, oneshot, watch},
+    task::{JoinError, JoinSet},
 };
 
 use crate::{Error, Object, Seen};
@@ -33,6 +34,7 @@ pub(crate) struct State {
     pub(crate) waiting: RefCell<BTreeMap<u64, oneshot::Sender<Result<Value, Error>>>>,
     pub(crate) watches: RefCell<BTreeMap<u64, watch::Sender<Objects>>>,
     pub(crate) tasks: RefCell<JoinSet<()>>,
+    spawned: Notify,
     count: Cell<u64>,
 }
 
@@ -62,11 +64,21 @@ impl Agent {
         Path::new(self.state.place.get().map_or("", |(_, data)| data))
     }
 
-    /// Runs something beside the requests, for as long as the module runs.
+    /// Runs something beside the requests, for as long as the module runs. A panic in it ends the
+    /// module, which the agent starts again.
     pub fn spawn(&self, work: impl Future<Output = ()> + 'static) {
-        let mut tasks = self.state.tasks.borrow_mut();
-        while tasks.try_join_next().is_some() {}
-        tasks.spawn_local(work);
+        self.state.tasks.borrow_mut().spawn_local(work);
+        self.state.spawned.notify_one();
+    }
+
+    /// Waits for the end of something that was spawned. Cancel safe.
+    pub(crate) async fn next_end(&self) -> Result<(), JoinError> {
+        loop {
+            match poll_fn(|context| self.state.tasks.borrow_mut().poll_join_next(context)).await {
+                Some(ended) => return ended,
+                None => self.state.spawned.notified().await,
+            }
+        }
     }
 
     /// Reports unasked what a look has shown that began `age` ago.

@@ -55,11 +55,13 @@ pub trait Simple: DeserializeOwned + 'static {
     async fn mutate_all(&self, tasks: &[Task]) -> Vec<Result<(), Error>> {
         let mut ended = Vec::with_capacity(tasks.len());
         for task in tasks {
-            ended.push(if task.is_cancelled() {
-                Err(Error::cancelled())
-            } else {
-                self.mutate(task).await
-            });
+            let outcome =
+                if task.is_cancelled() { Err(Error::cancelled()) } else { self.mutate(task).await };
+            // Its deadline may pass while the others are carried out.
+            if ended.len() + 1 < tasks.len() {
+                task.end(&outcome).await;
+            }
+            ended.push(outcome);
         }
         ended
     }

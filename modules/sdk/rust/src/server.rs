@@ -17,7 +17,10 @@ use tokio::{
     task::{JoinSet, LocalSet},
 };
 
-use crate::{Agent, Error, Object, Seen, Simple, Task, task::Item};
+use crate::{
+    Agent, Error, Object, Seen, Simple, Task,
+    task::{Item, as_sent},
+};
 
 /// Lines that wait to be written; at the bound the module waits.
 const LINES_MAX: usize = 64;
@@ -95,7 +98,7 @@ pub fn serve<S: Simple>() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// The same on any streams, within a `LocalSet`. A panic in a request ends it with an error.
+/// The same on any streams, within a `LocalSet`. A panic in the module ends it with an error.
 pub async fn serve_on<S: Simple>(
     input: impl AsyncRead + Unpin,
     mut output: impl AsyncWrite + Unpin + 'static,
@@ -119,6 +122,7 @@ pub async fn serve_on<S: Simple>(
                 None => return Ok(()),
             },
             Some(ended) = requests.join_next() => ended?,
+            ended = server.agent.next_end() => ended?,
         }
     }
 }
@@ -221,9 +225,8 @@ impl<S: Simple> Server<S> {
                 Answer::Seen(seen.into_iter().map(Result::ok).collect())
             }
             "mutate" => {
-                let ended = module.mutate_all(tasks).await.into_iter();
                 let ended: Vec<Value> =
-                    ended.map(|it| it.err().map_or(json!({}), |error| json!(error))).collect();
+                    module.mutate_all(tasks).await.iter().map(as_sent).collect();
                 Answer::Other(json!({ "ended": ended }))
             }
             "shutdown" => {

@@ -49,6 +49,11 @@ impl<E: std::error::Error> From<E> for Error {
     }
 }
 
+/// The end of an attempt, as the protocol has it.
+pub(crate) fn as_sent(outcome: &Result<(), Error>) -> Value {
+    outcome.as_ref().err().map_or(json!({}), |error| json!(error))
+}
+
 #[derive(Deserialize)]
 pub(crate) struct Item {
     pub(crate) attempt: String,
@@ -94,6 +99,13 @@ impl Task {
     /// Tells people how far it is.
     pub async fn progress(&self, text: &str) {
         self.agent.notify("progress", json!({ "attempt": self.item.attempt, "text": text })).await;
+    }
+
+    /// Ends it before the rest of its batch. The answer for the batch still lists it.
+    pub async fn end(&self, outcome: &Result<(), Error>) {
+        let mut ended = as_sent(outcome);
+        ended["attempt"] = self.item.attempt.as_str().into();
+        self.agent.notify("ended", ended).await;
     }
 
     /// Whether it was cancelled, or is late. It then has a second to end.

@@ -209,7 +209,10 @@ impl Run {
         loop {
             match fs::read_to_string(self.folder.join(name)) {
                 Ok(found) if found.trim() == expected.trim() => return Ok(()),
-                found if since.elapsed() > self.patience => bail!("{name} holds {:?}", found?),
+                found if since.elapsed() > self.patience => {
+                    let missing = || format!("cannot read {name} in the program's working folder");
+                    bail!("{name} holds {:?}", found.with_context(missing)?)
+                }
                 _ => module.pass(READ_EVERY).await,
             }
         }
