@@ -125,5 +125,5 @@ async fn idle(shell: &Shell, cluster: &TestCluster) -> Result<Figure> {
     );
     shell.run(&script).await?;
     let each = (kib().await? - before) * 1_024.0 / f64::from(CLUSTERS);
-    Ok(Figure::new("kube.idle.memory", each, "bytes", 1))
+    Ok(Figure::of("kube.idle.memory", "bytes", Some(65_536.0), [each]))
 }

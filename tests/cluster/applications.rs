@@ -159,6 +159,15 @@ async fn manifests(shell: &Shell) -> Result<()> {
     schema: {openAPIV3Schema: {type: object}}}]}}";
     shell.says(&format!("{}\n{wait}; ./east get cats.example.org", other(kind, "")), "tom").await?;
     shell.fails("./east get cm theirs", "not found").await?;
+
+    let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: {\
+    ttlSecondsAfterFinished: 0, template: {spec: {restartPolicy: Never, \
+    containers: [{name: c, image: i}]}}}}";
+    shell.run(&other(&format!("{job}, {}", map("ours")), "")).await?;
+    shell.soon(&why, "Job once").await?;
+    shell.run("./east delete job once; ./east label cm ours kraken/placement-").await?;
+    shell.soon("./east get cm -l kraken/placement", "ours").await?;
+    shell.says(&format!("{wait}; ./east get job"), "No resources").await?;
     shell
         .says(
             &format!(

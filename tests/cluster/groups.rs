@@ -31,7 +31,12 @@ pub(crate) struct Fleet {
 impl Fleet {
     pub(crate) async fn start(shape: &Shape) -> Result<Self> {
         let cluster = TestCluster::start(KRAKEN, shape).await?;
-        Ok(Self { shell: cluster.shell()?, cluster })
+        let shell = cluster.shell()?;
+        // A node that is late would be no place yet.
+        let states =
+            "kraken get nodes -o json | jq -c '[.items[].dsc.modules.tasks.state] | unique'";
+        shell.soon(states, r#"["RUN"]"#).await?;
+        Ok(Self { cluster, shell })
     }
 
     pub(crate) async fn apply(&self, manifest: &str) -> Result<String> {
@@ -178,10 +183,25 @@ async fn nested_groups_have_flavours_with_their_own_commands() -> Result<()> {
         shell
             .run(&format!("touch /proc/{}/cwd/ill", fleet.find("task", ".[0].dsc.pid").await?))
             .await?;
-        shell.soon(WHY, r#""test": exit status: 1"#).await?;
-        shell.run(WAIT).await?;
+        shell.soon("kraken events", r#""test": exit status: 1"#).await?;
+        shell.soon(&format!("{WAIT}; cat ran"), "drain").await?;
         assert_eq!(shell.run("cat ran").await?, "once\ndrain");
         Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_of_the_process_before_lets_no_rollout_go_on() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        let cfg = "command: sleep, args: ['600'], health: {exec: [sleep, '0']}";
+        fleet.web(&format!("size: 3, template: {{kind: task, cfg: {{{cfg}}}}}")).await?;
+        let hangs = r#"template/cfg/env/V=2 template/cfg/health/exec='["sleep", "600"]'"#;
+        shell.run(&format!("{SET} {hangs}")).await?;
+        let checks =
+            "kraken get task -o json | jq -c '[.items[].dsc.check | values] - [\"PASS\"] | length'";
+        shell.soon(checks, "1").await?;
+        shell.says(WHY, "2 of 3 well; 1 of 3 updated").await
     })
     .await
 }
@@ -197,7 +217,7 @@ async fn a_rollout_is_as_planned_and_on_record_and_a_bad_one_stops_at_one() -> R
         );
         shell.run(&format!("{SET} template/cfg/command=false")).await?;
         shell.soon(WHY, "before it was ready").await?;
-        shell.says(WHY, "4 of 5 well; 1 of 5 updated").await?;
+        shell.soon(WHY, "4 of 5 well; 1 of 5 updated").await?;
         shell.says(&format!("kraken rollback {good} --all; {WAIT}; {RUNNING}"), "<5>").await?;
         let change = format!("{SET} template/cfg/env/V=2");
         shell.says(&format!("{change} update=REPLACE --plan"), "5 replaced, 1 at a time").await?;

@@ -160,6 +160,7 @@ impl<'a> Deployment<'a> {
             (self.objects()?, self.inventory().await?.unwrap_or_default());
         let (digest, mut paths, mut uids) =
             (self.view.cfg_text(DIGEST).unwrap_or_default().to_owned(), Vec::new(), Vec::new());
+        let is_repair = inventory.digest == digest;
         // If this fails half way, going back to the manifest before has something to do.
         if !inventory.digest.is_empty() && inventory.digest != digest {
             "mixed".clone_into(&mut inventory.digest);
@@ -171,11 +172,8 @@ impl<'a> Deployment<'a> {
             {
                 self.keep(&inventory).await?;
             }
-            uids.push(
-                self.apply(&path, object).await.map_err(|why| why.of(&called(object)))?["metadata"]
-                    ["uid"]
-                    .clone(),
-            );
+            let applied = self.apply(&path, object, is_repair).await;
+            uids.push(applied.map_err(|why| why.of(&called(object)))?["metadata"]["uid"].clone());
             paths.push(path);
         }
         // Under another version of its kind the same object has another path.
@@ -203,25 +201,29 @@ impl<'a> Deployment<'a> {
         }
     }
 
-    async fn apply(&self, path: &str, object: &Json) -> Result<Json, Error> {
+    async fn apply(&self, path: &str, object: &Json, is_repair: bool) -> Result<Json, Error> {
         for _ in 0..CONFLICTS_MAX {
-            if let Some(applied) = unless(&[409], self.apply_once(path, object).await)? {
+            if let Some(applied) = unless(&[409], self.apply_once(path, object, is_repair).await)? {
                 return Ok(applied);
             }
         }
-        self.apply_once(path, object).await
+        self.apply_once(path, object, is_repair).await
     }
 
-    async fn apply_once(&self, path: &str, object: &Json) -> Result<Json, Error> {
+    async fn apply_once(&self, path: &str, object: &Json, is_repair: bool) -> Result<Json, Error> {
         let live = self.api.get(path).await?;
-        if let Some(live) =
-            live.as_ref().filter(|it| !self.is_ours(it) && !self.view.cfg.is_true("/adopt"))
-        {
-            let whose = if live["metadata"]["labels"][LABEL].is_string() {
-                "belongs to another placement"
-            } else {
-                "exists"
-            };
+        let whose = match &live {
+            None if is_repair && goes_when_finished(object) => return Ok(Json::Null),
+            Some(live) if !self.is_ours(live) && !self.view.cfg.is_true("/adopt") => {
+                // Without any label, what this manifest has made was replaced by somebody.
+                let is_labelled = live["metadata"]["labels"][LABEL].is_string();
+                is_labelled
+                    .then_some("belongs to another placement")
+                    .or((!is_repair).then_some("exists"))
+            }
+            _ => None,
+        };
+        if let Some(whose) = whose {
             return Err(format!("it {whose}; adopt: true takes it over").into());
         }
         let sent = object::leaving_unchanged(object, live.as_ref(), self.view.cfg.texts("/leave"));
@@ -348,13 +350,8 @@ impl<'a> Deployment<'a> {
         if !sight.is_current() {
             let mut read_at = Some(sight.interest.news.get());
             let Some(live) = api.get(&path).await? else {
-                // A job that is to go when it has finished would else run again and again.
-                return Ok((
-                    object["spec"]["ttlSecondsAfterFinished"]
-                        .is_null()
-                        .then(|| "it was deleted".to_owned()),
-                    None,
-                ));
+                let drift = (!goes_when_finished(object)).then(|| "it was deleted".to_owned());
+                return Ok((drift, None));
             };
             let (own, mut drift) = (essence(&live), None);
             let hash = Some(xxhash_rust::xxh3::xxh3_64(own.to_string().as_bytes()));
@@ -394,6 +391,11 @@ impl<'a> Deployment<'a> {
         }
         Ok((sight.drift.clone(), sight.unready.clone()))
     }
+}
+
+/// Such a job would run again and again if its absence were repaired.
+fn goes_when_finished(object: &Json) -> bool {
+    !object["spec"]["ttlSecondsAfterFinished"].is_null()
 }
 
 /// With what one of its pods says.

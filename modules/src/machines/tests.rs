@@ -95,7 +95,9 @@ fn a_request_outlives_the_module_and_of_two_the_known_one_stays() {
     harness::run(Time::Real, async {
         let mut module = Harness::start(Tracker::<Machines>::factory(), json!({})).await.unwrap();
         let (asked, _lost) = (module.data().join("asked"), module.begin("Create", &[], &machine));
+        let since = Instant::now();
         while !fs::read(&asked).is_ok_and(|it| it == b"\n") {
+            assert!(since.elapsed() < BOUND, "it was never asked");
             module.pass(PAUSES.0).await;
         }
         module.crash().await.unwrap();
@@ -123,12 +125,13 @@ fn three_virtual_machines_are_three_after_a_hundred_crashes() {
     harness::run(Time::Real, async {
         let config = json!({ "qemu": { "folder": folder.path(), "boot": ["none"] } });
         let mut module = Harness::start(Tracker::<Machines>::factory(), config).await.unwrap();
-        let (since, mut running) = (Instant::now(), 0);
+        let since = Instant::now();
         for round in 0..100 {
             let machine =
                 machine(&format!("m{}", round % 3), 50, ("/access/module", "qemu".into()));
             let _lost = module.begin("Create", &[], &machine);
             while module.seen(&machine, PRESENCE).is_none_or(|it| *it == "ABSENT".into()) {
+                assert!(since.elapsed() < 5 * BOUND, "it was never begun");
                 module.pass(Duration::from_millis(1)).await;
             }
             module.pass(Duration::from_millis(round % 20)).await;
@@ -136,11 +139,12 @@ fn three_virtual_machines_are_three_after_a_hundred_crashes() {
             while let Err(why) = module.mutate("Create", &[], &machine).await {
                 assert!(since.elapsed() < 5 * BOUND, "{why}");
             }
-            running = processes::running().filter(|it| is_ours(it.pid)).count();
+            let running = processes::running().filter(|it| is_ours(it.pid)).count();
+            assert_eq!(running as u64, round.saturating_sub(97) + 1, "in round {round}");
             if round < 97 {
                 module.mutate("Destroy", &[], &machine).await.unwrap();
             }
         }
-        assert_eq!((qemu::end_all(folder.path()).await.unwrap(), running), (3, 3));
+        assert_eq!(qemu::end_all(folder.path()).await.unwrap(), 3);
     });
 }

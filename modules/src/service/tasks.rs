@@ -140,7 +140,16 @@ impl Backend for Tasks {
         if let name @ ("Stop" | "Look") = ask.mutation.as_str() {
             return step(name).await;
         }
+        // What the process before has passed says nothing of the next, also while it is stopped.
+        let uncheck = async || report(&self.kit.reporter.look(), view.uid, [(CHECK, None)]).await;
+        if ends {
+            uncheck().await;
+        }
         step("Start").await?;
+        if ends {
+            uncheck().await;
+            task.wake.notify_one();
+        }
         if let Some(once) = view.cfg(ONCE).filter(|_| self.owes_once(view)) {
             let ran = keeper
                 .probe(&as_service(view, "/once/"), COMMAND_MAX)

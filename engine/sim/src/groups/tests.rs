@@ -159,6 +159,17 @@ fn a_lost_node_is_replaced_unless_it_is_the_network() {
 }
 
 #[test]
+fn a_node_is_drained_also_while_a_protected_member_is_outdated() {
+    let mut fleet = Fleet::with(TASKS, "size=3");
+    let tasks = fleet.live("task");
+    fleet.set(&format!("task/{}", tasks[0].key.name), "@protect=true", 1);
+    fleet.set(WEB, "template/cfg/command=v2", 10);
+    fleet.set(tasks[1].host().unwrap().as_str(), "@drain=true", 10);
+    assert!(fleet.has(&tasks[0]) && !fleet.has(&tasks[1]));
+    assert_eq!(fleet.all("task", "/command"), "v1 v2 v2");
+}
+
+#[test]
 fn each_switch_holds_what_it_names() {
     for (activity, change) in [
         ("raise", "size=4"),

@@ -131,6 +131,14 @@ impl Health {
             _ if text(PRESENCE) == Some("UNSURE") => {
                 Self::Pending("looking for what an attempt has left".to_owned())
             }
+            // The manifest before it serves on, and has what a move would delete.
+            PhaseName::Quarantined
+                if kind == Some(PLACEMENT)
+                    && text(PRESENCE) == Some("PRESENT")
+                    && text(DIGEST) != object.cfg.text(DIGEST) =>
+            {
+                Self::Pending(why())
+            }
             // Another writer is no sign that it cannot run here: it has its time to be repaired.
             _ if has_failed && phase != PhaseName::Frozen && text(PRESENCE) == Some("DRIFTED") => {
                 Self::Unready(why())

@@ -10,7 +10,7 @@ use crate::{
         object::{Object, ObjectRef},
         workload::{Action, CLUSTER, Cause, MACHINE, MOVES_MAX, called, key_of, site_of},
     },
-    store::workload::{Room, spec::Order},
+    store::workload::Room,
 };
 
 /// What a round has found out for raising.
@@ -63,7 +63,7 @@ impl<'a> Round<'a> {
 
     pub(super) fn has_untried_place(&mut self) -> bool {
         let (search, is_free) = (self.search(), self.is_free(true));
-        self.group.spec.order == Order::NewFirst
+        self.group.object.cfg.text("/migration") != Some("OFF")
             && self.scope.places.best(&search, is_free).is_some()
     }
 

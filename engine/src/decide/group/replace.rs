@@ -238,10 +238,10 @@ impl<'a> Round<'a> {
 
     pub(super) fn roll(&mut self) {
         let mut outdated = self.those(|it| it.is_outdated && it.health != Health::Lost);
+        outdated.retain(|it| self.may_touch(it));
         if outdated.is_empty() || !self.may("roll") || self.count() > self.target {
             return self.rebalance();
         }
-        outdated.retain(|it| self.may_touch(it));
         outdated.sort_by_key(|it| (!it.health.is_unwell(), it.health == Health::Well));
         let (mut budget, mut replaced, mut planner) = (self.budget(), Vec::new(), Planner::new());
         // What has not served for long loses nothing by it.

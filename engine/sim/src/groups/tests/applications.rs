@@ -95,6 +95,39 @@ fn a_move_that_fails_strands_nothing() {
 }
 
 #[test]
+fn a_move_that_breaks_first_and_fails_goes_back() {
+    let mut fleet = shop("rescheduleMs=0; migration=BREAK_FIRST");
+    fleet.broken.insert(Name::constant("west"));
+    fleet.set(GREEN, "values/west=1", 20);
+    fleet.says(SHOP, "READY on default/east");
+}
+
+#[test]
+fn a_manifest_that_is_refused_moves_nothing_that_serves() {
+    let mut fleet = shop("graceMs=1000");
+    fleet.set(SHOP, "manifest=[y]", 3);
+    let copy = fleet.live("placement").remove(0);
+    let status = Status {
+        phase: PhaseName::Quarantined,
+        last_error: Some("422".to_owned()),
+        ..fleet.status(&copy).unwrap()
+    };
+    fleet.tell(copy.uid, status.to_values(Lane::Itself));
+    fleet.see(&copy.key, "specDigest=mixed");
+    fleet.run(60);
+    fleet.says(SHOP, "422");
+    assert_eq!(fleet.live("placement"), [copy]);
+}
+
+#[test]
+fn a_drained_cluster_is_left_and_can_then_be_deleted() {
+    let mut fleet = shop("");
+    fleet.set("cluster/east", "drain=true", 10);
+    fleet.says(SHOP, "Converged: READY on default/west");
+    fleet.delete(key("cluster/east")).unwrap();
+}
+
+#[test]
 fn a_metric_that_has_expired_moves_nothing() {
     let mut fleet = shop("rescheduleMs=0");
     fleet.write("metricsProvider/p", "url=http://p").unwrap();
