@@ -157,9 +157,13 @@ impl Driver {
                     Ok(None) => return "the child closed the connection".to_owned(),
                     Err(error) => return error.to_string(),
                 },
-                () = self.dirty.marked(), if self.session.is_settled() => Box::pin(self.offer()).await,
+                () = self.dirty.marked(), if self.session.is_settled() => {
+                    Box::pin(self.offer()).await
+                }
                 Some(down) = next(&mut self.connection) => Box::pin(self.hand_down(down)).await,
-                Some(decided) = below::next(&mut self.arrivals) => Box::pin(self.decided(decided)).await,
+                Some(decided) = below::next(&mut self.arrivals) => {
+                    Box::pin(self.decided(decided)).await
+                }
                 session = below::moved(&mut standing) => {
                     Box::pin(self.stands(session)).await;
                     Vec::new()
