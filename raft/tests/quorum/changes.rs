@@ -98,7 +98,10 @@ async fn the_feature_level_is_raised_when_every_member_knows_it_and_not_before()
     let known = |quorum: &Quorum| -> Vec<u32> {
         quorum.any().status().members.iter().map(|member| member.level).collect()
     };
-    assert_eq!((level(&quorum, 0), known(&quorum)), (LEVEL, vec![LEVEL; 3]));
+    wait_until("a new cluster is at the level of its members", async || {
+        (0..3).all(|number| level(&quorum, number) == LEVEL) && known(&quorum) == [LEVEL; 3]
+    })
+    .await;
     for number in 0..3 {
         quorum.stop(number).await;
         let mut options = quorum.options(number);
