@@ -17,7 +17,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -44,6 +44,13 @@ use tokio::time::{interval, timeout};
 const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Longest wait for anything in here.
 const PATIENCE: Duration = Duration::from_mins(1);
+
+/// On a host of its own, so that nobody takes its port while a member is stopped.
+fn own_address() -> SocketAddr {
+    static NEXT: AtomicU16 = AtomicU16::new(2);
+    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    SocketAddr::from(([127, std::process::id().to_le_bytes()[0] % 255, high, low], 0))
+}
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()
@@ -119,7 +126,7 @@ impl Quorum {
     }
 
     fn options(&self, number: usize) -> Options {
-        let listen = self.addresses.get(&number).copied().unwrap_or(LOOPBACK);
+        let listen = self.addresses.get(&number).copied().unwrap_or_else(own_address);
         let mut options = Options::new(self.data(number), listen, name(&format!("m{number}")));
         options.limits.segment_bytes = if self.small { 16 << 10 } else { 1 << 20 };
         if self.small {

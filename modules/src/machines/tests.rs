@@ -139,8 +139,13 @@ fn three_virtual_machines_are_three_after_a_hundred_crashes() {
             while let Err(why) = module.mutate("Create", &[], &machine).await {
                 assert!(since.elapsed() < 5 * BOUND, "{why}");
             }
-            let running = processes::running().filter(|it| is_ours(it.pid)).count();
-            assert_eq!(running as u64, round.saturating_sub(97) + 1, "in round {round}");
+            // A start that was cut short ends by itself, when it finds the machine's lock taken.
+            let running = || processes::running().filter(|it| is_ours(it.pid)).count() as u64;
+            let asked = Instant::now();
+            while running() != round.saturating_sub(97) + 1 {
+                assert!(asked.elapsed() < BOUND, "{} run in round {round}", running());
+                module.pass(PAUSES.0).await;
+            }
             if round < 97 {
                 module.mutate("Destroy", &[], &machine).await.unwrap();
             }
