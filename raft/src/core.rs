@@ -38,7 +38,7 @@ use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, timeout_at},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::propose::prepare;
 use self::{abstain::Abstention, awake::Awake, read::Rounds, tend::Heard};
@@ -58,6 +58,7 @@ use crate::{
     log::{Log, Site, WriterThread},
     machine::{Machine, Notes, Shared, Snapshots},
     options::{Bootstrap, Options},
+    runtime::blocking_if,
     status::Status,
     transport::{Factory, Links, accept},
     types::{Data, Peer, Raft, Types},
@@ -88,6 +89,8 @@ pub(crate) struct Core {
     /// For what other members pass on.
     forwarded: Semaphore,
     rounds: Rounds,
+    /// The task that holds the listener.
+    accepting: TaskTracker,
     pub(crate) ended: CancellationToken,
 }
 
@@ -205,13 +208,14 @@ impl Core {
             proposed_kib: Semaphore::new(PROPOSALS_KIB_MAX),
             forwarded: Semaphore::new(FORWARDED_MAX),
             rounds: Rounds::default(),
+            accepting: TaskTracker::new(),
             ended: CancellationToken::new(),
         });
         if let Some(identity) = &identity {
             core.open_node(identity).await?;
         }
         let port = Port::new(core.options.tls.clone(), Protocol::Raft, None);
-        tokio::spawn(accept((listener, port), Arc::clone(&core), core.ended.clone()));
+        core.accepting.spawn(accept((listener, port), Arc::clone(&core), core.ended.clone()));
         match core.bootstrap(identity).await {
             Ok(()) => Ok((core, local)),
             Err(error) => {
@@ -481,7 +485,10 @@ impl Core {
                 writer.stop().await;
             }
             node.links.retain(|_| false);
+            blocking_if(true, || node.snapshots.close());
         }
+        self.accepting.close();
+        self.accepting.wait().await;
         self.folder.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 }

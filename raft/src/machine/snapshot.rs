@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -76,7 +76,10 @@ pub(crate) struct Snapshots {
     /// Held while one is put into place: one that was built may come at the same time as one that
     /// another member sent.
     placing: Mutex<()>,
+    /// Held while one is built.
+    building: Mutex<()>,
     received: AtomicU64,
+    is_closed: AtomicBool,
 }
 
 impl Snapshots {
@@ -91,9 +94,16 @@ impl Snapshots {
             path: folder.clone(),
             source,
         })?;
-        let (current, received) = (Mutex::new(None), AtomicU64::new(0));
-        let placing = Mutex::new(());
-        let snapshots = Self { disk, folder, cluster, current, placing, received };
+        let snapshots = Self {
+            disk,
+            folder,
+            cluster,
+            current: Mutex::default(),
+            placing: Mutex::default(),
+            building: Mutex::default(),
+            received: AtomicU64::default(),
+            is_closed: AtomicBool::default(),
+        };
         let Some(path) = newest else { return Ok((snapshots, None)) };
         let io_error = |source| StateError::Io { what: "read", path: path.clone(), source };
         let file = Arc::new(File::open(&path).map_err(io_error)?);
@@ -132,13 +142,29 @@ impl Snapshots {
             .map_or(true, |room| room.f_bavail.saturating_mul(room.f_frsize) > needed)
     }
 
+    /// Gives up a snapshot that is being built, and waits until nothing touches the folder any
+    /// more: whoever opens it next uses the same names.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        drop((self.building.lock(), self.placing.lock()));
+    }
+
+    fn check_open(&self) -> io::Result<()> {
+        if self.is_closed.load(Ordering::SeqCst) {
+            return Err(io::Error::other("the member has stopped"));
+        }
+        Ok(())
+    }
+
     /// Writes a snapshot and puts it into place.
     pub(crate) fn save(&self, meta: &SnapshotMeta, store: &Store) -> io::Result<Image> {
+        let _building = self.building.lock().unwrap_or_else(PoisonError::into_inner);
+        self.check_open()?;
         let path = self.folder.join("building.tmp");
         let write = || {
             let file = self.disk.create(&path)?;
-            let (disk, turns) = (&self.disk, Turns::new());
-            let mut out = Summed { disk, file: &file, end: 0, crc: <_>::default(), turns };
+            let turns = Turns::new();
+            let mut out = Summed { of: self, file: &file, end: 0, crc: <_>::default(), turns };
             let mut buffered = BufWriter::with_capacity(PIECE_BYTES, &mut out);
             self.encode(&mut buffered, meta, store)?;
             buffered.flush()?;
@@ -206,6 +232,7 @@ impl Snapshots {
     /// of a build and a transfer ends last.
     pub(crate) fn place(&self, meta: &SnapshotMeta, image: Image) -> io::Result<Image> {
         let _placing = self.placing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.check_open()?;
         let current = self.current().map(|(held, _)| held);
         if image.path.is_none() && current.as_ref() == Some(meta) {
             return Ok(image);
@@ -292,7 +319,7 @@ impl Drop for Incoming {
 
 /// What is written to a new file without haste, with the checksum of all of it.
 struct Summed<'a> {
-    disk: &'a Disk,
+    of: &'a Snapshots,
     file: &'a File,
     end: u64,
     crc: crc32fast::Hasher,
@@ -301,7 +328,8 @@ struct Summed<'a> {
 
 impl Write for Summed<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.disk.write(self.file, bytes, self.end)?;
+        self.of.check_open()?;
+        self.of.disk.write(self.file, bytes, self.end)?;
         self.crc.update(bytes);
         self.end += bytes.len() as u64;
         self.turns.rest();

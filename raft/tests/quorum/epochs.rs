@@ -68,8 +68,7 @@ async fn a_quorum_restored_from_a_backup_is_another_epoch_of_the_same_cluster() 
     assert_eq!(held(new.any(), "n2").await.as_deref(), Some("99"));
     assert_eq!(new.any().status().epoch, after.epoch);
     // Members of the two epochs do not speak to each other.
-    let mut astray = Options::new(old.data(7), LOOPBACK, name("m7"));
-    astray.timers.membership = Duration::from_secs(2);
+    let astray = Options::new(old.data(7), LOOPBACK, name("m7"));
     let astray = Handle::start(astray).await.unwrap();
     astray.join(vec![new.addresses[&0].to_string()], false).await.unwrap();
     assert_eq!(astray.status().epoch, after.epoch);

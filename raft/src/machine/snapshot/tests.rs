@@ -224,3 +224,14 @@ proptest! {
         check(&steps, seed);
     }
 }
+
+#[test]
+fn what_is_closed_leaves_the_folder_to_the_next() {
+    let folder = TempDir::new().unwrap();
+    let (snapshots, _) = open(Disk::default(), folder.path());
+    snapshots.close();
+    let theirs = folder.path().join("building.tmp");
+    fs::write(&theirs, "theirs").unwrap();
+    assert!(snapshots.save(&SnapshotMeta::default(), &Fleet::new().store).is_err());
+    assert_eq!(fs::read(theirs).unwrap(), b"theirs");
+}
