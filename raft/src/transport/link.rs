@@ -22,6 +22,7 @@ use tokio::{
 use tokio_util::{
     codec::{FramedRead, FramedWrite},
     sync::CancellationToken,
+    task::AbortOnDropHandle,
 };
 
 use super::wire::{
@@ -115,9 +116,14 @@ pub(crate) struct Link {
     state: tokio::sync::Mutex<State>,
 }
 
+/// A connection, or why the peer does not want it.
+type Greeted = Result<Arc<Connection>, String>;
+
 #[derive(Default)]
 struct State {
     connection: Option<Arc<Connection>>,
+    /// It goes on when its caller gives up: a vote has less time than a slow handshake takes.
+    connecting: Option<AbortOnDropHandle<io::Result<Greeted>>>,
     failures: u32,
     retry_at: Option<Instant>,
 }
@@ -157,6 +163,12 @@ impl Link {
     /// The connection, a new one where there is none that works.
     pub(crate) async fn connection(&self) -> Result<Arc<Connection>, LinkError> {
         let mut state = self.state.lock().await;
+        // A failure that nobody has waited for may be long ago.
+        if let Some(ended) = state.connecting.take_if(|task| task.is_finished())
+            && let Ok(Ok(Ok(connection))) = ended.await
+        {
+            *state = State { connection: Some(connection), ..State::default() };
+        }
         if let Some(connection) = &state.connection {
             if connection.is_alive(stall_limit(self.hello.channel)) {
                 return Ok(Arc::clone(connection));
@@ -167,7 +179,7 @@ impl Link {
         if state.retry_at.is_some_and(|at| Instant::now() < at) {
             return Err(LinkError::Backoff { address: self.address.clone() });
         }
-        match Box::pin(self.connect()).await {
+        match self.connect(&mut state).await {
             Ok(connection) => {
                 *state = State { connection: Some(Arc::clone(&connection)), ..State::default() };
                 Ok(connection)
@@ -181,30 +193,31 @@ impl Link {
         }
     }
 
-    async fn connect(&self) -> Result<Arc<Connection>, LinkError> {
-        let failed = |source| LinkError::Connect { address: self.address.clone(), source };
-        let greet = async {
-            let stream = self.tls.dial(&self.address, Protocol::Raft, None).await?;
-            let (read, write) = tokio::io::split(stream);
-            let mut read = FramedRead::new(read, codec(HELLO_BYTES_MAX));
-            let mut write = FramedWrite::new(write, codec(FRAME_BYTES_MAX));
-            write.send(encode(&self.hello).map_err(io::Error::other)?).await?;
-            let greeting = read.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
-            let greeting = decode::<Greeting>(&greeting).map_err(io::Error::other)?;
-            read.decoder_mut().set_max_frame_length(FRAME_BYTES_MAX);
-            Ok((read, write, greeting))
-        };
-        let (read, write, greeting) = timeout(CONNECT_TIMEOUT, greet)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(failed)?;
-        match greeting {
-            Greeting::Welcome => Ok(Connection::start(read, write)),
-            Greeting::Refused(why) => {
-                Err(LinkError::Refused { address: self.address.clone(), why })
-            }
+    async fn connect(&self, state: &mut State) -> Result<Arc<Connection>, LinkError> {
+        let connecting = state.connecting.get_or_insert_with(|| {
+            let greet = greet(self.address.clone(), self.hello.clone(), self.tls.clone());
+            AbortOnDropHandle::new(tokio::spawn(async { timeout(CONNECT_TIMEOUT, greet).await? }))
+        });
+        let (greeted, address) = (connecting.await, self.address.clone());
+        state.connecting = None;
+        match greeted.map_err(io::Error::from).flatten() {
+            Ok(greeted) => greeted.map_err(|why| LinkError::Refused { address, why }),
+            Err(source) => Err(LinkError::Connect { address, source }),
         }
     }
+}
+
+async fn greet(address: String, hello: Hello, tls: Tls) -> io::Result<Greeted> {
+    let (read, write) = tokio::io::split(tls.dial(&address, Protocol::Raft, None).await?);
+    let mut read = FramedRead::new(read, codec(HELLO_BYTES_MAX));
+    let mut write = FramedWrite::new(write, codec(FRAME_BYTES_MAX));
+    write.send(encode(&hello).map_err(io::Error::other)?).await?;
+    let greeting = read.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+    read.decoder_mut().set_max_frame_length(FRAME_BYTES_MAX);
+    Ok(match decode(&greeting).map_err(io::Error::other)? {
+        Greeting::Welcome => Ok(Connection::start(read, write)),
+        Greeting::Refused(why) => Err(why),
+    })
 }
 
 impl Drop for Link {

@@ -13,7 +13,10 @@ use kraken_engine::model::{
     time::Millis,
 };
 use tempfile::TempDir;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
 use tokio_util::codec::Framed;
 
 use super::{
@@ -76,6 +79,23 @@ async fn who_does_not_belong_is_refused() {
     }
     let reply = call(&handle, good, &Request::Propose(data())).await.unwrap();
     assert!(matches!(reply, Reply::Outcome(_)), "{reply:?}");
+}
+
+#[tokio::test]
+async fn a_handshake_that_takes_longer_than_its_request_serves_the_next() {
+    let (_folder, handle) = founder().await;
+    let slow = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let (address, hello) = (slow.local_addr().unwrap(), hello(&handle, 9, Channel::Forward));
+    let link = Link::new(address.to_string(), hello, <_>::default());
+    let body = encode(&Request::Propose(data())).unwrap();
+    let late = link.call(body.clone(), Duration::from_millis(1)).await;
+    assert!(matches!(late, Err(LinkError::Timeout { .. })), "{late:?}");
+
+    // Only the first connection is passed on.
+    let (mut first, _) = slow.accept().await.unwrap();
+    let mut member = TcpStream::connect(handle.local_addr()).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut first, &mut member).await });
+    link.call(body, LIMIT).await.unwrap();
 }
 
 #[tokio::test]
