@@ -21,8 +21,8 @@ use kraken_engine::model::{
     workload::{CHECK, CLUSTER, DIGEST, PASS, kinds},
 };
 use tokio::{
-    sync::Mutex,
-    time::{Instant, sleep},
+    sync::{Mutex, Semaphore},
+    time::{Instant, sleep, timeout},
 };
 
 use self::{
@@ -35,11 +35,16 @@ use crate::tracker::{Backend, Tracked, report};
 const SECRET_AGE: Duration = Duration::from_secs(10);
 /// How often the nodes and the custom resources of a cluster are counted.
 const FACTS_EVERY: Duration = Duration::from_secs(30);
+/// Clusters that are reached for the first time at once.
+const FIRST_VISITS_MAX: usize = 16;
+/// After this, one that is slow to answer gives its turn to the next.
+const TURN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Kubernetes {
     kit: Kit,
     /// By the hash of their kubeconfig.
     apis: RefCell<BTreeMap<[u8; 32], Weak<Api>>>,
+    first_visits: Semaphore,
 }
 
 /// Of a cluster, or of a placement.
@@ -78,8 +83,11 @@ impl Kubernetes {
     async fn connect(&self, cluster: &Tracked<State>) -> Result<(), Error> {
         // One at a time, so that one connection will do.
         let mut counted = cluster.state.counted.lock().await;
+        let is_first = cluster.state.api.borrow().is_none();
+        // What a thousand handshakes at once need would stay between what their connections keep.
+        let turn = if is_first { self.first_visits.acquire().await.ok() } else { None };
         let (view, look) = (cluster.view(), self.kit.reporter.look());
-        let reached = async {
+        let mut reached = Box::pin(async {
             let api = self.api(cluster).await?;
             api.ping().await?;
             if counted.is_none_or(|last| last.elapsed() > FACTS_EVERY) {
@@ -87,8 +95,13 @@ impl Kubernetes {
                 *counted = Some(Instant::now());
             }
             Ok::<_, Error>(())
+        });
+        let quick = timeout(TURN, &mut reached).await;
+        drop(turn);
+        let reached = match quick {
+            Ok(reached) => reached,
+            Err(_) => reached.await,
         };
-        let reached = reached.await;
         let check = reached.as_ref().map_or_else(ToString::to_string, |()| PASS.to_owned());
         report(
             &look,
@@ -150,7 +163,7 @@ impl Backend for Kubernetes {
     }
 
     fn new((): (), kit: Kit) -> Self {
-        Self { kit, apis: RefCell::default() }
+        Self { kit, apis: RefCell::default(), first_visits: Semaphore::new(FIRST_VISITS_MAX) }
     }
 
     /// A cluster that is away says so itself. Its placements stay as they were seen.
