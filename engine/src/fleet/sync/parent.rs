@@ -194,7 +194,7 @@ impl Session {
         }
     }
 
-    /// The child, once it has said Hello.
+    /// The child, once it has said Hello; without the manifests that it held then.
     pub fn child(&self) -> Option<&Hello> {
         self.hello.as_ref()
     }
@@ -246,7 +246,7 @@ impl Session {
         }
         self.phase = Phase::Asking { since: now };
         self.declared.clone_from(&hello.declared);
-        self.hello = Some(hello.clone());
+        self.hello = Some(Hello { declared: None, ..hello.clone() });
         vec![Effect::Greeted(hello)]
     }
 
