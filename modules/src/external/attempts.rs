@@ -196,7 +196,7 @@ impl Session {
             attempt.mutate.cancel.run_until_cancelled(looked.cancelled()).await;
             self.end(attempt, ended);
         });
-        tokio::join!(self.discover(&objects).map(|_| looked.cancel()), join_all(ends));
+        tokio::join!(self.discover(&objects).map(|()| looked.cancel()), join_all(ends));
     }
 
     /// Ends one attempt before the rest of its batch.
