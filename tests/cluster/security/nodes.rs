@@ -129,6 +129,30 @@ async fn no_clock_and_no_expired_certificate_locks_a_node_out() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_node_renews_its_certificate_after_twenty_days_and_keeps_its_key() -> Result<()> {
+    if !needs("libfaketime", clock::library().is_some())? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 2))?;
+    let clocks = [(cluster.clock_file("n1")?, "+21d"), (cluster.clock_file("n2")?, "+19d")];
+    for node in ["m1", "n1", "n2"] {
+        cluster.start_node(node)?;
+    }
+    cluster.ready().await?;
+    let shell = cluster.shell()?;
+    shell.run("cp -a n1/data/identity old1; cp -a n2/data/identity old2").await?;
+    clocks.iter().try_for_each(|(file, later)| fs::write(file, later))?;
+    // It looks at the age every ten minutes, and whenever the mode changes.
+    let looks = "kraken security disable; kraken security enable";
+    shell
+        .soon(&format!("{looks}; ! cmp n1/data/identity/certificate.pem old1/cert*"), "differ")
+        .await?;
+    shell.run("cmp n1/data/identity/key.pem old1/key.pem").await?;
+    shell.run("cmp n2/data/identity/certificate.pem old2/cert*").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_relay_cannot_pass_for_its_leaf() -> Result<()> {
     let (mut cluster, shell) = required(&Shape { relays: 1, ..Shape::of(1, 1) }).await?;
     shell.run("echo hush | kraken secret set db; kraken set n1 execs/e/secrets/PW=db").await?;

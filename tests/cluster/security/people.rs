@@ -16,6 +16,14 @@ use serde_json::json;
 use super::{has_clients, required, user};
 
 const WHOAMI: &str = r#"curl -s -H "Authorization: Bearer $TOKEN" https://$HTTP/v1/whoami"#;
+/// A member asks for the body once it has let the head of a request in.
+const REVOKED_WHILE_IT_SENDS: &str = r#"mkfifo body; touch said
+curl -sv -T - --expect100-timeout 60 -H "Authorization: Bearer $TOKEN" \
+  https://$HTTP/v1/nodes/late < body &> said &
+exec 3> body
+until grep -q '100 Continue' said; do sleep 0.05; done
+kraken user revoke corp:bob
+echo '{}' >&3; exec 3>&-; wait; cat said"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rights_end_with_their_binding_and_tokens_with_their_maker() -> Result<()> {
@@ -98,8 +106,15 @@ async fn id_tokens_count_only_as_their_issuer_has_signed_them_for_us() -> Result
     shell.with("TOKEN", good).says(WHOAMI, "no such key").await?;
     let unasked = "curl -s \"https://$HTTP/v1/login/oidc/corp/callback?code=c&state=s\"";
     shell.says(unasked, "has not begun that login").await?;
+    let bob = shell.with("TOKEN", issuer.token(&json!({ "sub": "bob" }))?);
+    bob.says(REVOKED_WHILE_IT_SENDS, "401 Unauthorized").await?;
+
+    let before = shell.with("TOKEN", issuer.token(&json!({}))?);
     shell.run("kraken issuer delete corp").await?;
     ann.fails("kraken whoami", "kraken login").await?;
+    shell.run(&format!("kraken issuer set corp --url {} --client-id {CLIENT}", issuer.url)).await?;
+    ann.fails("kraken whoami", "kraken login").await?;
+    before.says(WHOAMI, "was revoked").await?;
     cluster.pass()
 }
 

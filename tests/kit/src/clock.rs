@@ -23,6 +23,12 @@ pub(crate) fn environment(library: PathBuf, seconds: i64) -> [(&'static str, Pat
     ]
 }
 
+/// The same for a clock that is off by what a file says, such as `+21d`, also when that changes.
+pub(crate) fn following(library: PathBuf, file: PathBuf) -> [(&'static str, PathBuf); 4] {
+    let [preload, _, steady] = environment(library, 0);
+    [preload, steady, ("FAKETIME_TIMESTAMP_FILE", file), ("FAKETIME_CACHE_DURATION", "1".into())]
+}
+
 /// Removes what the library has kept for processes, once this is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct FakedClocks(Vec<i32>);

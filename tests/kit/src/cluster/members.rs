@@ -80,6 +80,18 @@ impl TestCluster {
         Ok(())
     }
 
+    /// Has the wall clock of a node, from its next start on, be off by what the file that is
+    /// returned says.
+    pub fn clock_file(&mut self, node: &str) -> Result<PathBuf> {
+        let library = clock::library().context("there is no libfaketime here")?;
+        let file = self.folder.path().join(node).join("clock");
+        fs::write(&file, "+0")?;
+        for (name, value) in clock::following(library, file.clone()) {
+            self.job_mut(node)?.set_env(name, value);
+        }
+        Ok(file)
+    }
+
     /// The command line of a person who speaks to one member.
     pub fn cli_of(&self, member: &str) -> Result<Cli> {
         Ok(Cli::new(&self.program, &[self.url(member)?]))
