@@ -40,8 +40,12 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Result<()> {
             }
         }
         let [secured, plain] = rates;
-        let figure = Figure::of(format!("quorum.{name}"), "per_s", None, secured);
-        bench.take(vec![figure.beside("plain", plain)]);
+        // The speed of a shared machine drifts by more than the two differ.
+        let shares: Vec<f64> = secured.iter().zip(&plain).map(|(one, next)| one / next).collect();
+        bench.take(vec![
+            Figure::of(format!("quorum.{name}"), "per_s", None, secured).beside("plain", plain),
+            Figure::of(format!("quorum.{name}.share"), "share", None, shares),
+        ]);
     }
     systems.into_iter().try_for_each(System::end)
 }
