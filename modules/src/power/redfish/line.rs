@@ -21,7 +21,7 @@ use tokio_rustls::{
     rustls::{self, CertificateError, ClientConfig, pki_types::ServerName},
 };
 
-use crate::power::driver::Failure;
+use crate::{power::driver::Failure, web::root_cause};
 
 /// Bytes of the longest answer that is read.
 const ANSWER_MAX: usize = 4 << 20;
@@ -155,8 +155,4 @@ async fn handshake(
         }
     });
     Ok(sender)
-}
-
-fn root_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
