@@ -7,24 +7,19 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::{
-    fleet::sync::frame::{Admission, Admitted, Below, Left, Refused, RefusedReason},
-    model::id::{ClusterId, Epoch, Name, SessionEpoch},
+    fleet::{
+        node::uplink::Standing,
+        sync::{
+            admission::{Unawaited, unawaited},
+            frame::{Admission, Admitted, Below, Left},
+        },
+    },
+    model::id::{Name, SessionEpoch},
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Asks that wait for the uplink; at the bound those who ask wait.
 pub(crate) const ASKS_MAX: usize = 1_024;
-
-/// What a relay is to its own parent.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
-    /// The cluster that it belongs to.
-    pub(crate) cluster: ClusterId,
-    /// The epoch of the Cfg that it holds.
-    pub(crate) epoch: Epoch,
-    /// Which session of its uplink it is attached in, counted; `None`: it is not.
-    pub(crate) session: Option<u64>,
-}
 
 /// What the downlink has to say above.
 #[derive(Debug)]
@@ -33,15 +28,6 @@ pub(crate) enum Ask {
     Arrives(Box<Below>, oneshot::Sender<Admission>),
     /// A node is attached no longer.
     Leaves(Left),
-}
-
-/// What an answer means for which nobody waits.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unasked {
-    /// The node was let in, and has left meanwhile.
-    Gone(Left),
-    /// The node was let in before, and has a newer session elsewhere: this one is over.
-    Outdated(Left, SessionEpoch),
 }
 
 /// The parent of a relay, as its downlink knows it. Cheap to clone.
@@ -56,7 +42,6 @@ pub struct Above {
 pub struct AboveEnd {
     pub(crate) asks: mpsc::Receiver<Ask>,
     standing: watch::Sender<Standing>,
-    sessions: u64,
     waiting: BTreeMap<(Name, SessionEpoch), oneshot::Sender<Admission>>,
 }
 
@@ -64,7 +49,7 @@ pub struct AboveEnd {
 pub(crate) fn above() -> (Above, AboveEnd) {
     let (asks, asked) = mpsc::channel(ASKS_MAX);
     let (told, standing) = watch::channel(Standing::default());
-    let end = AboveEnd { asks: asked, standing: told, sessions: 0, waiting: BTreeMap::new() };
+    let end = AboveEnd { asks: asked, standing: told, waiting: BTreeMap::new() };
     (Above { asks, standing }, end)
 }
 
@@ -96,17 +81,13 @@ impl Above {
 }
 
 impl AboveEnd {
-    /// The relay is attached.
-    pub(crate) fn attached(&mut self, cluster: ClusterId, epoch: Epoch) {
-        self.sessions += 1;
-        self.standing.send_replace(Standing { cluster, epoch, session: Some(self.sessions) });
-    }
-
-    /// It is not any more: whoever waits is not answered.
-    pub(crate) fn cut_off(&mut self) {
-        self.waiting.clear();
-        while self.asks.try_recv().is_ok() {}
-        self.standing.send_modify(|standing| standing.session = None);
+    /// The relay stands so to its parent. Without a session, whoever waits is not answered.
+    pub(crate) fn stands(&mut self, standing: Standing) {
+        if standing.session.is_none() {
+            self.waiting.clear();
+            while self.asks.try_recv().is_ok() {}
+        }
+        self.standing.send_if_modified(|held| std::mem::replace(held, standing) != standing);
     }
 
     /// Somebody waits for what becomes of a node.
@@ -116,18 +97,12 @@ impl AboveEnd {
     }
 
     /// The answer has come; says what it means where nobody waits for it.
-    pub(crate) fn answered(&mut self, admitted: Admitted) -> Option<Unasked> {
-        let Admitted { node, epoch, answer } = admitted;
-        let left = Left { node, epoch };
-        let Some(waits) = self.waiting.remove(&(left.node.clone(), epoch)) else {
-            let Admission::Refused(Refused { reason: RefusedReason::Epoch(newest), .. }) = answer
-            else {
-                return None;
-            };
-            return Some(Unasked::Outdated(left, newest));
+    pub(crate) fn answered(&mut self, admitted: Admitted) -> Option<Unawaited> {
+        let Some(waits) = self.waiting.remove(&(admitted.node.clone(), admitted.epoch)) else {
+            return unawaited(admitted, false);
         };
-        let unheard = waits.send(answer).err()?;
-        matches!(unheard, Admission::Welcome(_)).then_some(Unasked::Gone(left))
+        let answer = waits.send(admitted.answer).err()?;
+        unawaited(Admitted { answer, ..admitted }, true)
     }
 }
 
@@ -144,10 +119,13 @@ mod tests {
     use kraken_engine::{
         fleet::sync::{
             PROTOCOL_VERSION,
-            frame::{Hello, Role, Welcome},
+            frame::{Hello, Refused, RefusedReason, Role, Welcome},
             pace::Pace,
         },
-        model::object::Labels,
+        model::{
+            id::{ClusterId, Epoch},
+            object::Labels,
+        },
     };
 
     use super::*;
@@ -210,7 +188,7 @@ mod tests {
             end.waits(&below(), tell);
             let told = heard.then_some(told);
             let left = end.answered(answer(admission));
-            assert_eq!(matches!(left, Some(Unasked::Gone(_))), is_left, "{heard}");
+            assert_eq!(matches!(left, Some(Unawaited::Gone(_))), is_left, "{heard}");
             drop(told);
         }
         assert_eq!(end.answered(answer(welcome())), None, "of another session");
@@ -223,7 +201,7 @@ mod tests {
         let newest = SessionEpoch::new(9);
         let left = Left { node: below().hello.node, epoch: below().hello.epoch };
         let outdated = end.answered(answer(refused(RefusedReason::Epoch(newest))));
-        assert_eq!(outdated, Some(Unasked::Outdated(left, newest)));
+        assert_eq!(outdated, Some(Unawaited::Outdated(left, newest)));
         assert_eq!(end.answered(answer(refused(RefusedReason::NotReady))), None, "too late");
     }
 }

@@ -10,7 +10,7 @@
 mod admission;
 pub(crate) mod clashes;
 mod gate;
-pub(crate) mod lost;
+mod lost;
 pub mod messages;
 mod session;
 
@@ -21,6 +21,7 @@ use std::{
 };
 
 use actix::{Actor, Addr, Context, Handler, MessageResult};
+pub use kraken_engine::fleet::sync::reach::CHILDREN_MAX;
 use kraken_engine::{
     fleet::{Fleet, sync::frame::Role},
     model::id::{Name, SessionEpoch, Uid},
@@ -32,7 +33,6 @@ use tokio_util::sync::CancellationToken;
 use self::{
     clashes::Clashes,
     gate::Gate,
-    lost::Waiting,
     messages::{
         ChildSnapshot, DownlinkSnapshot, Marked, Observe, Presence, Register, Serves, Unregister,
         WhoHas,
@@ -46,8 +46,6 @@ use crate::{
 /// Messages that wait for the register at once. More wait with the sessions that send them, one
 /// each: each waits for the answer before the next.
 pub const DOWNLINK_MAILBOX_MAX: usize = 4_096;
-/// Most children of one node. More are refused, and try another parent.
-pub const CHILDREN_MAX: usize = 18_000;
 /// Time for a child to send its first byte.
 const FIRST_BYTE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -66,8 +64,6 @@ pub struct DownlinkOptions {
     pub(crate) orders: Orders,
     /// Names that more than one machine asks for.
     pub(crate) clashes: Clashes,
-    /// Nodes whose parent is gone.
-    pub(crate) waiting: Waiting,
     /// The node's clock.
     pub clock: Clock,
     /// The identity of this node.
@@ -88,12 +84,12 @@ pub enum AdmissionPolicy {
 /// The way to the downlink. Cheap to clone.
 #[derive(Clone)]
 pub struct DownlinkHandle {
-    address: Addr<Downlink>,
+    address: Addr<Children>,
     local_addr: SocketAddr,
 }
 
 /// The register of children.
-struct Downlink {
+struct Children {
     children: BTreeMap<Name, Entry>,
     /// The children to which something is told of an object.
     by_uid: BTreeMap<Uid, BTreeSet<Name>>,
@@ -111,7 +107,7 @@ struct Entry {
     presence: Presence,
 }
 
-impl Actor for Downlink {
+impl Actor for Children {
     type Context = Context<Self>;
 }
 
@@ -120,13 +116,13 @@ impl DownlinkHandle {
     pub async fn start(listener: TcpListener, options: DownlinkOptions) -> std::io::Result<Self> {
         let local_addr = listener.local_addr()?;
         let gate = Gate::new(options.clock);
-        let downlink = Downlink {
+        let downlink = Children {
             children: BTreeMap::new(),
             by_uid: BTreeMap::new(),
             superseded: 0,
             gate: gate.clone(),
         };
-        let address = Downlink::create(|context| {
+        let address = Children::create(|context| {
             context.set_mailbox_capacity(DOWNLINK_MAILBOX_MAX);
             downlink
         });
@@ -151,7 +147,7 @@ impl DownlinkHandle {
 
 /// Tells the register which objects have changed, and who has them in charge: it may be so only
 /// since then.
-async fn forward(changed: Dirty<Uid>, address: Addr<Downlink>, options: DownlinkOptions) {
+async fn forward(changed: Dirty<Uid>, address: Addr<Children>, options: DownlinkOptions) {
     let DownlinkOptions { state, stop, .. } = options;
     loop {
         tokio::select! {
@@ -173,7 +169,7 @@ async fn forward(changed: Dirty<Uid>, address: Addr<Downlink>, options: Downlink
 
 async fn accept(
     listener: TcpListener,
-    address: Addr<Downlink>,
+    address: Addr<Children>,
     gate: Gate,
     options: DownlinkOptions,
 ) {
@@ -202,7 +198,7 @@ async fn accept(
     }
 }
 
-impl Downlink {
+impl Children {
     /// A child is told of these objects from now on.
     fn serve(&mut self, node: &Name, uids: &BTreeSet<Uid>) {
         let Some(entry) = self.children.get_mut(node) else { return };
@@ -228,17 +224,14 @@ impl Downlink {
     }
 }
 
-impl Handler<Register> for Downlink {
-    type Result = bool;
+impl Handler<Register> for Children {
+    type Result = ();
 
-    fn handle(&mut self, new: Register, _: &mut Self::Context) -> bool {
-        let held = self.children.get(&new.node);
-        if held.is_none() && self.children.len() >= CHILDREN_MAX {
-            return false;
-        }
-        if let Some(old) = held {
+    fn handle(&mut self, new: Register, _: &mut Self::Context) {
+        if let Some(old) = self.children.get(&new.node) {
+            // Two that attach at the same moment may come here in either order.
             if old.epoch >= new.epoch {
-                return false;
+                return new.close.cancel();
             }
             old.close.cancel();
             self.superseded += 1;
@@ -249,24 +242,21 @@ impl Handler<Register> for Downlink {
         let entry = Entry { uids, dirty, epoch, role, peer, close, presence };
         self.children.insert(node.clone(), entry);
         self.serve(&node, &BTreeSet::from([uid]));
-        true
     }
 }
 
-impl Handler<Unregister> for Downlink {
-    type Result = bool;
+impl Handler<Unregister> for Children {
+    type Result = ();
 
-    fn handle(&mut self, old: Unregister, _: &mut Self::Context) -> bool {
-        let current = self.children.get(&old.node).is_some_and(|entry| entry.epoch == old.epoch);
-        if current {
+    fn handle(&mut self, old: Unregister, _: &mut Self::Context) {
+        if self.children.get(&old.node).is_some_and(|entry| entry.epoch == old.epoch) {
             self.serve(&old.node, &BTreeSet::new());
             self.children.remove(&old.node);
         }
-        current
     }
 }
 
-impl Handler<Serves> for Downlink {
+impl Handler<Serves> for Children {
     type Result = ();
 
     fn handle(&mut self, Serves { node, epoch, uids }: Serves, _: &mut Self::Context) {
@@ -276,7 +266,7 @@ impl Handler<Serves> for Downlink {
     }
 }
 
-impl Handler<WhoHas> for Downlink {
+impl Handler<WhoHas> for Children {
     type Result = MessageResult<WhoHas>;
 
     fn handle(&mut self, WhoHas(node): WhoHas, _: &mut Self::Context) -> Self::Result {
@@ -284,7 +274,7 @@ impl Handler<WhoHas> for Downlink {
     }
 }
 
-impl Handler<Marked> for Downlink {
+impl Handler<Marked> for Children {
     type Result = ();
 
     fn handle(&mut self, Marked { uids, nodes }: Marked, _: &mut Self::Context) {
@@ -302,7 +292,7 @@ impl Handler<Marked> for Downlink {
     }
 }
 
-impl Handler<Observe> for Downlink {
+impl Handler<Observe> for Children {
     type Result = MessageResult<Observe>;
 
     fn handle(&mut self, _: Observe, _: &mut Self::Context) -> Self::Result {

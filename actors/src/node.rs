@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     above::{AboveEnd, above},
     clock::Clock,
-    downlink::{AdmissionPolicy, DownlinkHandle, DownlinkOptions, clashes::Clashes, lost::Waiting},
+    downlink::{AdmissionPolicy, DownlinkHandle, DownlinkOptions, clashes::Clashes},
     feed::{self, FeedOptions, Peers},
     host::{self, AttemptEnded, HostError, HostHandle, HostOptions, programs::Programs},
     installation::installation_of,
@@ -413,6 +413,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
             Ok(Side::Leaf(start_uplink(&options, ChildRole::Leaf, parents, None, parts).await))
         }
         Role::Relay { parents, sync } => {
+            parts.state.begin_relay().await;
             let (above, end) = above();
             let downlink = DownlinkOptions {
                 node: options.name.clone(),
@@ -421,7 +422,6 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                 upstream: parts.upstream.clone(),
                 orders: parts.orders.clone(),
                 clashes: Clashes::new(options.clock),
-                waiting: Waiting::default(),
                 tls: options.tls.clone(),
                 clock: options.clock,
                 stop: parts.stop.clone(),
@@ -457,7 +457,6 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                     upstream,
                     orders,
                     clashes: Clashes::new(options.clock),
-                    waiting: Waiting::default(),
                     tls: options.tls.clone(),
                     clock: options.clock,
                     stop: stop.clone(),

@@ -20,7 +20,7 @@ use kraken_engine::{
 use tokio::sync::mpsc;
 
 pub(crate) use self::{
-    connections::{ChildConnection, Connections, Down, Up},
+    connections::{Connections, DownQueue, Up},
     driver::{DriverOptions, start},
 };
 use crate::host::AttemptEnded;

@@ -11,6 +11,7 @@ pub mod journal;
 mod leases;
 mod link;
 mod modules;
+pub mod node;
 pub mod order;
 mod related;
 pub mod route;

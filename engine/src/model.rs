@@ -14,6 +14,7 @@ pub mod link;
 pub mod manifest;
 pub mod members;
 pub mod mutation;
+pub mod mutex;
 pub mod namesake;
 pub mod nearest;
 pub mod nodeset;

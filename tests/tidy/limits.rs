@@ -12,7 +12,7 @@ const PAGE: &str = "docs/limits.md";
 /// The rows of the page, each with the file and the name of its constant.
 const ROWS: [(&str, &str, &str); 81] = [
     ("members of a quorum", "raft/src/core/change.rs", "MEMBERS_MAX"),
-    ("leaves attached to one member or relay", "actors/src/downlink.rs", "CHILDREN_MAX"),
+    ("leaves attached to one member or relay", "engine/src/fleet/sync/reach.rs", "CHILDREN_MAX"),
     ("nodes behind one relay", "engine/src/fleet/sync/below.rs", "BELOW_MAX"),
     ("relays between a leaf and a member", "engine/src/fleet/sync/below.rs", "HOPS_MAX"),
     ("discovered machines", "http/src/boot/discovery.rs", "DISCOVERIES_MAX"),

@@ -6,16 +6,18 @@ use std::time::Duration;
 use kraken_engine::{
     fleet::{
         Fleet,
+        node::uplink::Standing,
         sync::{
             admission::{
-                AdmissionContext, Origin, Step, by_member, by_memory, by_relay, not_ready, welcome,
+                AdmissionContext, Decided, Origin, Step, by_member, by_memory, by_parent, by_relay,
+                not_ready, welcome,
             },
             below::check_name,
-            frame::{Admission, Below, Hello, Refused, RefusedReason, Welcome},
+            frame::{Below, Hello, Refused, RefusedReason},
         },
     },
     model::{
-        id::{Name, SessionEpoch, Uid},
+        id::{Name, Uid},
         security::{Denial, Mode},
     },
     store::Store,
@@ -24,7 +26,7 @@ use tokio::time::timeout;
 
 use super::{AdmissionPolicy, DownlinkOptions};
 use crate::{
-    above::{Above, Standing},
+    above::Above,
     quorum::{Consistency, Quorum, read},
     registration::Registration,
 };
@@ -32,21 +34,11 @@ use crate::{
 /// How long a node that is new may take to be registered and known here.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A child that is accepted.
-pub(super) struct Admitted {
-    pub(super) uid: Uid,
-    pub(super) welcome: Welcome,
-}
-
 /// Decides about a Hello that came `from` there, or has it decided above.
-pub(super) async fn admit(
-    below: &Below,
-    from: &str,
-    options: &DownlinkOptions,
-) -> Result<Admitted, Refused> {
+pub(super) async fn admit(below: &Below, from: &str, options: &DownlinkOptions) -> Decided {
     let quorum = match &options.admission {
         AdmissionPolicy::Quorum(quorum) => quorum,
-        AdmissionPolicy::Above(above) => return by_parent(below, above, options).await,
+        AdmissionPolicy::Above(above) => return ask_above(below, above, options).await,
     };
     check_name(below, &options.node)?;
     let decided = by_quorum(below, &**quorum, options).await;
@@ -59,34 +51,19 @@ pub(super) async fn admit(
 
 /// Asks the parent of this relay. While that is away a leaf that is known is let in all the same,
 /// and asked about later.
-async fn by_parent(
-    below: &Below,
-    above: &Above,
-    options: &DownlinkOptions,
-) -> Result<Admitted, Refused> {
+async fn ask_above(below: &Below, above: &Above, options: &DownlinkOptions) -> Decided {
     by_relay(below, &options.node)?;
-    match timeout(REGISTER_TIMEOUT, above.admit(below.clone())).await.ok().flatten() {
-        Some(Admission::Welcome(welcome)) => {
-            let uid = welcome.uid.ok_or_else(|| not_ready("its object is not known above"))?;
-            Ok(Admitted { uid, welcome })
-        }
-        Some(Admission::Refused(refused)) => Err(refused),
-        None => {
-            let Standing { cluster, epoch, session } = *above.standing().borrow();
-            let (here, hello) = (Origin { cluster, epoch }, below.hello.clone());
-            let held = move |fleet: &Fleet| by_memory(fleet, &hello, here, session.is_some());
-            let uid = options.state.read(held).await.map_err(not_ready)??;
-            let_in(below, uid, here, options).await
-        }
+    if let Ok(Some(answer)) = timeout(REGISTER_TIMEOUT, above.admit(below.clone())).await {
+        return by_parent(answer);
     }
+    let (Standing { here, session }, hello) = (*above.standing().borrow(), below.hello.clone());
+    let held = move |fleet: &Fleet| by_memory(fleet, &hello, here, session.is_some());
+    let uid = options.state.read(held).await.map_err(not_ready)??;
+    let_in(below, uid, here, options).await
 }
 
 /// Decides as a member; registers the node if it is new.
-async fn by_quorum(
-    below: &Below,
-    quorum: &dyn Quorum,
-    options: &DownlinkOptions,
-) -> Result<Admitted, Refused> {
+async fn by_quorum(below: &Below, quorum: &dyn Quorum, options: &DownlinkOptions) -> Decided {
     let status = quorum.status();
     let here = Origin { cluster: status.cluster.unwrap_or_default(), epoch: quorum.epoch() };
     let is_member = status.members.iter().any(|member| member.name == below.hello.node);
@@ -131,15 +108,9 @@ pub(super) fn check_key(hello: &Hello, options: &DownlinkOptions) -> Result<(), 
 }
 
 /// Lets a child in as an object, unless somebody else has its name or it has a newer session.
-async fn let_in(
-    below: &Below,
-    uid: Uid,
-    here: Origin,
-    options: &DownlinkOptions,
-) -> Result<Admitted, Refused> {
+async fn let_in(below: &Below, uid: Uid, here: Origin, options: &DownlinkOptions) -> Decided {
     let context = AdmissionContext {
         here,
-        newest: SessionEpoch::default(),
         now: options.clock.steady(),
         begun: options.clashes.begun(),
         hybrid_ms: options.state.stamps().reading().get(),
@@ -147,7 +118,7 @@ async fn let_in(
     let below = below.clone();
     let decide = move |fleet: &Fleet| welcome(fleet, &below, uid, &context);
     let welcome = options.state.read(decide).await.map_err(not_ready)??;
-    Ok(Admitted { uid, welcome })
+    Ok((uid, welcome))
 }
 
 /// Makes an object for a node that has none, and waits until it is known here.

@@ -17,10 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dirty::Dirty;
 
-/// A child was accepted. An older session of it is closed; answered with false where there is no
-/// room, or a newer one.
+/// A child is attached. An older session of it is closed.
 #[derive(Message)]
-#[rtype(result = "bool")]
+#[rtype(result = "()")]
 pub(super) struct Register {
     pub(super) node: Name,
     pub(super) uid: Uid,
@@ -43,9 +42,9 @@ pub(super) struct Presence {
     pub(super) asked: Arc<Notify>,
 }
 
-/// A session is over; answered with whether it was the child's present one.
+/// A session is over.
 #[derive(Message)]
-#[rtype(result = "bool")]
+#[rtype(result = "()")]
 pub(super) struct Unregister {
     pub(super) node: Name,
     pub(super) epoch: SessionEpoch,

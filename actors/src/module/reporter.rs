@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kraken_engine::fleet::node;
 use kraken_engine::model::{
     dsc::{HybridClock, Stamp},
     id::{AttemptId, Name, Uid},
@@ -110,6 +111,28 @@ impl Stamps {
     /// The highest time given or shown.
     pub fn reading(&self) -> Millis {
         Millis::new(self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).reading())
+    }
+}
+
+impl node::Clock for Stamps {
+    fn now(&self) -> Millis {
+        self.clock.steady()
+    }
+
+    fn latest(&self) -> Millis {
+        self.clock.latest()
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        self.next()
+    }
+
+    fn advance_to(&mut self, ms: u64) {
+        Self::advance_to(self, ms);
+    }
+
+    fn hybrid_ms(&self) -> u64 {
+        self.reading().get()
     }
 }
 

@@ -3,34 +3,25 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use kraken_engine::{
     fleet::{
+        node::downlink::Down,
         order::{
             Answer, Holds, LookAt, Order, Recall, Said, in_flight::Connection, router::Children,
         },
-        sync::{
-            frame::{Left, Role},
-            reach::{Child, Reach},
-        },
+        sync::reach::Reach,
     },
-    model::id::{Name, SessionEpoch},
+    model::{id::Name, mutex::lock},
 };
 use tokio::sync::mpsc;
 
-use super::{DOWN_QUEUE_MAX, UP_QUEUE_MAX};
+use super::UP_QUEUE_MAX;
 
-/// What goes down to a child. It is queued in a box, as even an empty queue has room for 32.
-#[derive(Debug)]
-pub(crate) enum Down {
-    Order(Box<Order>),
-    Recall(Recall),
-    Look(LookAt),
-    /// A session of the node or of one below it is over: there is a newer one.
-    Expel(Left, SessionEpoch),
-}
+/// What goes down to a child is queued in a box, as even an empty queue has room for 32.
+pub(crate) type DownQueue = mpsc::Sender<Box<Down>>;
 
 /// What goes up to a parent.
 #[derive(Debug)]
@@ -45,75 +36,28 @@ pub(crate) struct Connections(Arc<Mutex<Open>>);
 
 #[derive(Debug, Default)]
 struct Open {
-    children: Reach<mpsc::Sender<Box<Down>>>,
+    children: Reach<DownQueue>,
     /// Counts the sessions that were opened.
     opened: u64,
     /// By the member at the other end; a leaf's only one by no name.
     parents: BTreeMap<Option<Name>, mpsc::Sender<Up>>,
 }
 
-/// The queue of one session of a child.
-#[derive(Debug)]
-pub(crate) struct ChildConnection {
-    /// Its number.
-    pub(crate) id: Connection,
-    /// What goes down to the child.
-    pub(crate) taken: mpsc::Receiver<Box<Down>>,
-}
-
 impl Connections {
     fn open(&self) -> MutexGuard<'_, Open> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
-    /// A child is attached; its newest session takes the place of an older one.
-    pub(crate) fn child(&self, node: &Name, role: Role, epoch: SessionEpoch) -> ChildConnection {
-        let (sender, taken) = mpsc::channel(DOWN_QUEUE_MAX);
+    /// A number for a connection that was accepted.
+    pub(crate) fn number(&self) -> Connection {
         let mut open = self.open();
         open.opened += 1;
-        let connection = Connection(open.opened);
-        open.children.attach(node, Child { connection, epoch, role, with: sender });
-        ChildConnection { id: connection, taken }
+        Connection(open.opened)
     }
 
-    /// A session of a child is over: takes what was not sent any more. Nothing is changed where a
-    /// newer session has taken its place.
-    pub(crate) fn child_gone(&self, node: &Name, connection: &mut ChildConnection) -> Vec<Order> {
-        self.open().children.detach(node, connection.id);
-        connection.taken.close();
-        let mut unsent = Vec::new();
-        while let Ok(down) = connection.taken.try_recv() {
-            if let Down::Order(order) = *down {
-                unsent.push(*order);
-            }
-        }
-        unsent
-    }
-
-    /// A node is attached in a session below a child, which is a relay, in its session on this
-    /// connection; says whether no newer one is below another.
-    pub(crate) fn child_below(
-        &self,
-        session: (&Name, SessionEpoch),
-        child: &Name,
-        connection: Connection,
-    ) -> bool {
-        self.open().children.arrive(session, child, connection)
-    }
-
-    /// Whether a node is below a child in a session that is not older.
-    pub(crate) fn is_below_since(&self, node: &Name, epoch: SessionEpoch) -> bool {
-        self.open().children.is_below_since(node, epoch)
-    }
-
-    /// It is no longer; says whether that was where it was last.
-    pub(crate) fn child_below_gone(&self, node: &Name, connection: Connection) -> bool {
-        self.open().children.leave(node, connection)
-    }
-
-    /// Whether a node is attached here, or below a relay that is.
-    pub(crate) fn has_child(&self, node: &Name) -> bool {
-        self.open().children.has(node)
+    /// Lends who is attached.
+    pub(crate) fn with_children<R>(&self, work: impl FnOnce(&mut Reach<DownQueue>) -> R) -> R {
+        work(&mut self.open().children)
     }
 
     /// The members that are attached.
@@ -175,6 +119,6 @@ impl Children for Connections {
     }
 
     fn has(&self, node: &Name) -> bool {
-        self.has_child(node)
+        self.open().children.has(node)
     }
 }

@@ -33,7 +33,7 @@ impl StateHandle {
             let (mut last, mut spoken) = (None, Vec::new());
             for (number, event) in state.events.since(after).take(limit) {
                 last = Some(*number);
-                if state.fleet.is_authoritative_for_node(&event.id.node) {
+                if state.fleet().is_authoritative_for_node(&event.id.node) {
                     spoken.push((**event).clone());
                 }
             }

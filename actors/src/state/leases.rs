@@ -8,23 +8,18 @@ use super::{State, StateHandle};
 impl StateHandle {
     /// Word of the quorum came: of the moment `at`, good once Cfg up to `revision` is held.
     pub async fn note_contact(&self, at: Millis, revision: Revision) {
-        self.tell(move |state| state.note_contact(at, revision)).await;
+        self.tell(move |state| state.node.note_contact(at, revision, state.clock.steady())).await;
     }
 
     /// What it holds of Cfg, and how old the latest word of the quorum is; `None` once the node
     /// stops.
     pub async fn observe(&self) -> Option<StateSnapshot> {
         let snapshot = |state: &mut State| {
-            let (now, good) = (state.clock.steady(), state.fleet.contacts().good());
+            let (now, good) = (state.clock.steady(), state.fleet().contacts().good());
             let ago = |(at, _)| now.since_ms(at);
-            StateSnapshot { revision: state.fleet.revision(), assured_ago_ms: good.map(ago) }
+            StateSnapshot { revision: state.fleet().revision(), assured_ago_ms: good.map(ago) }
         };
         self.ask(snapshot).await.ok()
-    }
-
-    /// A session of this relay begins: what it holds for those below it may be old.
-    pub(crate) async fn begin_below(&self) {
-        self.tell(|state| state.fleet.begin_below()).await;
     }
 }
 
@@ -36,11 +31,4 @@ pub struct StateSnapshot {
     pub revision: Revision,
     /// How long ago the quorum was known to have that Cfg, in milliseconds; absent: it never was.
     pub assured_ago_ms: Option<u64>,
-}
-
-impl State {
-    fn note_contact(&mut self, at: Millis, revision: Revision) {
-        let regained = self.fleet.note_contact(at, revision, self.clock.steady());
-        self.mark(regained, false);
-    }
 }

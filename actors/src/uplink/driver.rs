@@ -5,11 +5,14 @@ use std::{sync::Arc, time::Duration};
 
 use kraken_engine::{
     fleet::{
-        sync::{
-            ANSWERS_FRAME_MAX, BATCH_MS, EVENTS_FRAME_MAX, cached::CachedCfg, child::Effect,
-            frame::Left,
+        node::{
+            downlink::Down,
+            uplink::{Action, Uplink},
         },
-        update::CfgUpdate,
+        sync::{
+            ANSWERS_FRAME_MAX, BATCH_MS, EVENTS_FRAME_MAX, admission::Unawaited, cached::CachedCfg,
+            child::Effect, frame::Left,
+        },
     },
     model::{
         id::{SessionEpoch, Uid},
@@ -27,9 +30,9 @@ use super::{
     line::{Destination, Line, Owner, Traffic},
 };
 use crate::{
-    above::{self, Ask, Unasked},
+    above::{self, Ask},
     dirty::Dirty,
-    orders::{self, Down, Up},
+    orders::Up,
     state::Stopped,
 };
 
@@ -43,9 +46,6 @@ pub(super) async fn spawn(
     kept: Option<CachedCfg>,
     traffic: Arc<Traffic>,
 ) {
-    if options.above.is_some() {
-        options.state.begin_below().await;
-    }
     let dirty = options.state.watch_paths().await;
     let arrivals = options.state.arrivals();
     let up = options.orders.connections().parent(options.toward.clone());
@@ -134,43 +134,22 @@ impl Owner for Driver {
     }
 
     async fn take(&mut self, effects: Vec<Effect>) -> Result<Vec<Effect>, Stopped> {
-        let (mut cfg, mut more) = (CfgUpdate::default(), Vec::new());
         self.keep(&effects).await?;
-        for effect in effects {
-            let Some(effect) = cfg.take(effect) else { continue };
-            match effect {
-                Effect::SendAll => {
-                    self.take_cfg(std::mem::take(&mut cfg)).await;
-                    let toward = self.options.toward.clone();
-                    let spoken = self.options.state.outgoing(toward).await?;
-                    more.extend(self.hand(Input::Seen(spoken)));
-                }
-                Effect::Admitted(admitted) => {
-                    let above = self.options.above.as_mut();
-                    match above.and_then(|above| above.answered(*admitted)) {
-                        None => {}
-                        Some(Unasked::Gone(left)) => {
-                            more.extend(self.hand(Input::Leaves(left)));
-                        }
-                        Some(Unasked::Outdated(left, newest)) => self.expel(left, newest),
-                    }
-                }
-                other => {
-                    self.take_cfg(std::mem::take(&mut cfg)).await;
-                    self.take_one(other).await;
-                }
-            }
+        let mut more = Vec::new();
+        for action in self.hear(effects).await? {
+            more.extend(self.carry_out(action).await);
         }
-        self.take_cfg(cfg).await;
         Ok(more)
     }
 
     async fn cut_off(&mut self, is_awaited: bool) {
-        if let Some(above) = &mut self.options.above {
-            above.cut_off();
-        }
-        if self.is_of_leaf() {
-            self.options.state.set_cut_off(true).await;
+        let by = self.uplink();
+        let cut = self.options.state.change(move |node, clock| {
+            node.cut_off(&by, clock.now());
+            node.standing()
+        });
+        if let (Ok(Some(standing)), Some(above)) = (cut.await, &mut self.options.above) {
+            above.stands(standing);
         }
         // A parent that is busy is there, and has newer Cfg.
         self.tried += usize::from(!is_awaited);
@@ -245,11 +224,12 @@ impl Driver {
     }
 
     /// Goes on with what was kept: no parent answers.
-    async fn resume(&self, kept: CachedCfg) {
+    async fn resume(&mut self, kept: CachedCfg) {
         let CachedCfg { cluster, revision, objects, .. } = kept;
         tracing::info!(%revision, "no parent answers: goes on with the Cfg that it held last");
         self.options.spans.belongs_to(cluster);
-        self.take_cfg(CfgUpdate { set: objects, ..CfgUpdate::default() }).await;
+        // Fails only when the node stops.
+        self.hear(vec![Effect::SetCfg(objects)]).await.ok();
     }
 
     /// Takes what goes up, answers as many at once as wait.
@@ -292,88 +272,60 @@ impl Driver {
         Ok(self.hand(Input::Happened(events)))
     }
 
-    /// Does one thing that is not of Cfg.
-    async fn take_one(&mut self, effect: Effect) {
-        match effect {
-            Effect::Attached(welcome) => {
-                self.options.state.stamps().advance_to(welcome.hybrid_ms);
-                tracing::info!(cluster = %welcome.cluster, "attached");
-                self.options.spans.belongs_to(welcome.cluster);
-                if let Some(reconciler) = &self.options.reconciler {
-                    reconciler.resume();
+    /// Has the node take what came.
+    async fn hear(&mut self, effects: Vec<Effect>) -> Result<Vec<Action>, Stopped> {
+        let by = self.uplink();
+        let heard = self.options.state.change(move |node, clock| {
+            let actions = node.hear(&by, effects, clock);
+            (actions, node.standing())
+        });
+        let (actions, standing) = heard.await?;
+        if let Some((above, standing)) = self.options.above.as_mut().zip(standing) {
+            above.stands(standing);
+        }
+        Ok(actions)
+    }
+
+    /// Carries out an action; says what the child wants after it.
+    async fn carry_out(&mut self, action: Action) -> Vec<Effect> {
+        let reconciler = self.options.reconciler.as_ref();
+        match action {
+            Action::Offer(spoken) => return self.hand(Input::Seen(spoken)),
+            Action::Admitted(admitted) => {
+                match self.options.above.as_mut().and_then(|above| above.answered(*admitted)) {
+                    Some(Unawaited::Gone(left)) => return self.hand(Input::Leaves(left)),
+                    Some(Unawaited::Outdated(left, newest)) => self.expel(left, newest),
+                    None => {}
                 }
-                if self.is_of_leaf() {
-                    self.options.state.set_cut_off(false).await;
-                }
-                if let Some(above) = &mut self.options.above {
-                    self.options.state.begin_below().await;
-                    above.attached(welcome.cluster, welcome.cfg_epoch);
-                }
             }
-            Effect::Advance(ms) => self.options.state.stamps().advance_to(ms),
-            Effect::Reborn => self.options.state.restamp().await,
-            Effect::Carry(order, start_by) => {
-                self.options.orders.tell(orders::Input::Carry(order, start_by)).await;
+            Action::Attached(cluster) => {
+                tracing::info!(%cluster, "attached");
+                self.options.spans.belongs_to(cluster);
+                reconciler.inspect(|reconciler| reconciler.resume());
             }
-            Effect::Recall(recall) => {
-                self.options.orders.tell(orders::Input::Recall(recall, None)).await;
-            }
-            Effect::LookAt(look) => {
-                self.options.orders.tell(orders::Input::Look(look, None)).await;
-            }
-            Effect::SetViews(delta) => self.options.state.set_views(delta).await,
-            Effect::Declare(catalog) => {
-                tracing::info!(digest = %catalog.word(), "takes over what is declared");
-                self.options.state.set_catalog(catalog).await;
-                self.options.state.publish_catalog().await;
-            }
-            Effect::Undeclared(why) => {
+            Action::Order(input) => self.options.orders.tell(input).await,
+            Action::Declared(digest) => tracing::info!(%digest, "takes over what is declared"),
+            Action::Undeclared(why) => {
                 tracing::warn!(%why, "goes on with the declarations that it has");
             }
-            Effect::Taken(why) => {
+            Action::Taken(why) => {
                 self.kept = None;
                 if self.refused.is_none_or(|last| last.elapsed() >= SAY_TAKEN_EVERY) {
                     self.refused = Some(Instant::now());
                     tracing::warn!("{why}");
                 }
             }
-            Effect::Gone => {
+            Action::Gone => {
                 tracing::warn!("this node's object was removed: it decides no more");
-                if let Some(reconciler) = &self.options.reconciler {
-                    reconciler.release();
-                }
-            }
-            // The line sends and closes, and the rest was taken before.
-            Effect::Send(_)
-            | Effect::Close(_)
-            | Effect::Defer(_)
-            | Effect::Admitted(_)
-            | Effect::SendAll
-            | Effect::QuorumContact(..)
-            | Effect::SetCfg(_)
-            | Effect::DropCfg(_)
-            | Effect::Synced(_)
-            | Effect::Reached(_) => {}
-        }
-    }
-
-    /// Has the state take what came of Cfg, all at once.
-    async fn take_cfg(&self, cfg: CfgUpdate) {
-        let is_told = !cfg.set.is_empty();
-        if !cfg.is_empty() {
-            self.options.state.update(cfg).await;
-        }
-        if is_told {
-            self.options.state.publish_catalog().await;
-            if let Some(installation) = self.options.installation.filter(|_| self.is_of_leaf()) {
-                self.options.state.publish_installation(installation).await;
+                reconciler.inspect(|reconciler| reconciler.release());
             }
         }
+        Vec::new()
     }
 
-    /// Whether this is the one uplink of a leaf.
-    fn is_of_leaf(&self) -> bool {
-        self.options.toward.is_none()
+    fn uplink(&self) -> Uplink {
+        let UplinkOptions { toward, installation, .. } = &self.options;
+        toward.clone().map_or(Uplink::Parent(*installation), Uplink::Member)
     }
 }
 

@@ -15,7 +15,6 @@
 mod downlink;
 mod ends;
 mod host;
-mod lost;
 mod member;
 pub(crate) mod modules;
 mod nemesis;
@@ -42,7 +41,7 @@ use std::{
 
 pub use self::options::Options;
 use self::{
-    downlink::Downlink,
+    downlink::Downlinks,
     host::Faults,
     member::Member,
     network::Network,
@@ -60,8 +59,8 @@ use crate::{
 };
 use kraken_engine::{
     fleet::{
-        order::{in_flight::Connection, router::Input},
-        sync::{orders::Orphan, pace::Pace},
+        order::router::Input,
+        sync::{frame::Below, pace::Pace},
     },
     model::{
         attempt::Attempted,
@@ -155,7 +154,9 @@ enum Event {
     Reigns { term: Term, from: usize },
     Deposed(Term),
     Stands,
-    Orphaned(Name, Vec<Orphan>, Connection),
+    Readmit(u64, Box<Below>, u64),
+    HandDown(u64),
+    Order(Box<Input>),
     Heal,
     Frame { link: u64, up: bool, bytes: Vec<u8> },
     Broken { link: u64 },
@@ -190,7 +191,7 @@ struct World {
     uplinks: Vec<Uplink>,
     holders: Vec<Member>,
     /// Of members and relays.
-    downlinks: Vec<Downlink>,
+    downlinks: Vec<Downlinks>,
     orders: Vec<Orders>,
     quorum: Quorum,
     network: Network,
@@ -269,7 +270,7 @@ impl World {
     /// Puts everybody in place.
     fn settle(&mut self, names: &[Name], catalog: &Arc<Catalog>) {
         self.names = names.to_vec();
-        self.downlinks.resize_with(self.members + self.relays, Downlink::default);
+        self.downlinks.resize_with(self.members + self.relays, Downlinks::default);
         for (place, name) in names.iter().enumerate() {
             let lane = if place < self.members { Lane::Quorum } else { Lane::Itself };
             self.orders.push(Orders::new(name.clone()));
@@ -382,9 +383,9 @@ impl World {
             Event::Reigns { term, from } => self.reigns(place, term, from),
             Event::Deposed(term) => self.deposed(place, term),
             Event::Stands => self.stands(place),
-            Event::Orphaned(child, orphans, by) => {
-                self.route(place, Input::Orphaned(child, orphans, by));
-            }
+            Event::Readmit(link, below, session) => self.readmit(place, link, *below, session),
+            Event::HandDown(link) => self.hand_down(place, link),
+            Event::Order(input) => self.route(place, *input),
             Event::Heal => self.network.heal(),
             Event::Frame { link, up, bytes } => self.arrives(link, up, &bytes),
             Event::Broken { link } => self.broken(place, link),
@@ -424,9 +425,11 @@ impl World {
         self.sites[place].start(self.now, clock_error, catalog);
         self.orders[place] = Orders::new(self.names[place].clone());
         if let Some(downlink) = self.downlinks.get_mut(place) {
-            *downlink = Downlink::default();
+            *downlink = Downlinks::default();
         }
-        self.begin_below(place);
+        if self.relay_places().contains(&place) {
+            self.sites[place].node.begin_relay();
+        }
         if place < self.members {
             self.start_member(place);
         }

@@ -27,7 +27,7 @@ pub mod subscriptions;
 pub mod views;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use serde::Deserialize;
 

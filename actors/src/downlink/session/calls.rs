@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use kraken_engine::{
-    fleet::sync::{frame::Frame, parent::Effect},
+    fleet::{node::downlink::Action, sync::frame::Frame},
     model::reach::Call,
 };
 
@@ -15,13 +15,12 @@ use crate::{
 
 impl Driver {
     /// The answer is sent beside the session, which waits for nothing.
-    pub(super) fn call(&self, number: u64, call: Call, writer: &FrameWriter) -> Vec<Effect> {
-        let Some(child) =
-            self.attached.as_ref().filter(|_| Rc::strong_count(&self.calls) <= CALLS_MAX)
-        else {
-            return vec![Effect::Close("a call out of turn".to_owned())];
+    pub(super) fn call(&self, number: u64, call: Call, writer: &FrameWriter) -> Vec<Action> {
+        let child = self.downlink().attached().map(|child| child.node.clone());
+        let Some(child) = child.filter(|_| Rc::strong_count(&self.calls) <= CALLS_MAX) else {
+            return vec![Action::Close("a call out of turn".to_owned())];
         };
-        let is_its = child.node == call.node || self.keys.is_below(&call.node);
+        let is_its = child == call.node || self.keys.is_below(&call.node);
         let (upstream, writer, counted) =
             (self.options.upstream.clone(), writer.clone(), self.calls.clone());
         actix_rt::spawn(async move {

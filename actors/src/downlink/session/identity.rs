@@ -4,12 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::{
     fleet::{
-        Fleet,
-        sync::{
-            frame::{Frame, Hello, Left, Refused, RefusedReason, Role},
-            parent::Effect,
-        },
-        up_link,
+        node::downlink::{Action, Down},
+        sync::frame::{Frame, Hello, Left, Refused, RefusedReason, Role},
     },
     model::{
         id::{Name, SessionEpoch},
@@ -92,37 +88,30 @@ impl Keys {
 }
 
 impl Driver {
-    /// Whether two machines have a key. Who has a new one only waits for the last holder's lease.
-    pub(super) async fn is_copied(&self, hello: &Hello) -> bool {
-        let node = hello.node.clone();
-        let is_up = move |fleet: &Fleet| {
-            fleet.node(&node).and_then(|it| up_link(fleet.seen(it.uid)?)).is_some()
-        };
-        hello.key.is_some() && self.options.state.read(is_up).await.unwrap_or(false)
-    }
-
     /// Sends newer anchors, and expels who is revoked.
-    pub(super) fn follow_keys(&mut self) -> Vec<Effect> {
-        let (tls, mut effects) = (&self.options.tls, Vec::new());
+    pub(super) async fn follow_keys(&mut self) -> Vec<Action> {
+        let (tls, mut actions) = (&self.options.tls, Vec::new());
         let (anchors, registry) = (tls.anchors(), tls.registry());
         if let Some(held) = self.keys.anchors.as_mut().filter(|held| **held < anchors.version) {
             *held = anchors.version;
-            effects.push(Effect::Send(Frame::Anchors(Box::new((*anchors).clone()))));
+            actions.push(Action::Send(Frame::Anchors(Box::new((*anchors).clone()))));
         }
         if !matches!(self.options.admission, AdmissionPolicy::Quorum(_)) {
-            return effects;
+            return actions;
         }
+        let mut revoked = Vec::new();
         for (node, (epoch, class, key)) in &self.keys.unproved {
             let Err(denial) = registry.admit(node, *class, *key) else { continue };
-            if self.attached.as_ref().is_some_and(|child| child.node == *node) {
-                effects.push(Effect::Close(denial.to_string()));
+            if self.downlink().attached().is_some_and(|child| child.node == *node) {
+                actions.push(Action::Close(denial.to_string()));
             } else {
-                let left = Left { node: node.clone(), epoch: *epoch };
-                effects.extend(
-                    self.session.expel(&left, SessionEpoch::new(epoch.get().saturating_add(1))),
-                );
+                let newer = SessionEpoch::new(epoch.get().saturating_add(1));
+                revoked.push(Down::Expel(Left { node: node.clone(), epoch: *epoch }, newer));
             }
         }
-        effects
+        if !revoked.is_empty() {
+            actions.extend(self.step(|downlink, parent| downlink.hand_down(revoked, parent)).await);
+        }
+        actions
     }
 }

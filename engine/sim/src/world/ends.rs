@@ -37,7 +37,7 @@ impl World {
 
     /// What the leader says of each object that is brought about; policies say, and are not.
     pub(super) fn statuses(&self) -> impl Iterator<Item = (Name, Uid, Option<Status>)> {
-        let fleet: &Fleet = &self.sites[self.spokesman()].fleet;
+        let fleet: &Fleet = &self.sites[self.spokesman()].node.fleet;
         let objects = self.quorum.store.objects();
         let objects = objects.filter(|object| object.key.kind.as_str() != POLICY_KIND);
         objects.map(|object| {
@@ -62,7 +62,7 @@ impl World {
                 let leaf = own.filter(|own| *own == writer && *own >= self.members);
                 for known_at in leaf.into_iter().chain(0..self.members) {
                     let writer = self.sites[writer].name.clone();
-                    let dsc = self.sites[known_at].fleet.dsc(uid);
+                    let dsc = self.sites[known_at].node.fleet.dsc(uid);
                     let digest = recorder::digest_of_written(&dsc, &writer);
                     self.record(known_at, What::Replica { uid, writer, digest });
                 }

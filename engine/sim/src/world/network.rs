@@ -143,7 +143,7 @@ impl World {
     pub(super) fn broken(&mut self, place: Place, link: u64) {
         let Some(Link { uplink, child, .. }) = self.network.link(link) else { return };
         if place != child {
-            self.lost(place, link);
+            self.lost(place, link, "the link is broken");
         } else if self.uplinks[uplink].link == Some(link) {
             self.hang_up(uplink);
         }

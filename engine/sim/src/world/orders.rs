@@ -1,10 +1,10 @@
 //! Orders between nodes: what the leader decides for a leaf goes down to it, member to leaf where
 //! it must, and what became of it comes up to whoever leads by then.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use super::{
-    Event, Place, World, downlink::Downlink, modules::MACHINES, quorum::PendingProposal,
+    Event, Place, World, downlink::Downlinks, modules::MACHINES, quorum::PendingProposal,
     work::Start,
 };
 use crate::invariants::What;
@@ -14,18 +14,12 @@ use kraken_engine::{
         order::{
             Answer, Holds, LookAt, Order, Ready, Recall, Said,
             hosted::Admission,
-            in_flight::Connection,
             left::{Ended, Left},
             recheck_at,
-            router::{Children, Effect, Input, OrderRouter},
+            router::{Effect, Input, OrderRouter},
             sent::Sent,
         },
         route::{Route, Seen, Standing, first_to, intended, route_attempt, routes_to_lookers},
-        sync::{
-            frame::Frame,
-            orders::{Goes, Orphan},
-            parent::{self, Session},
-        },
     },
     model::{
         attempt::{Attempted, CLOSE_MS, Dispatch},
@@ -34,7 +28,7 @@ use kraken_engine::{
         mutation::Context,
         time::Millis,
     },
-    plan::{catalog::Catalog, singleton::Lease, view::Subject},
+    plan::{singleton::Lease, view::Subject},
 };
 
 /// The orders of a node and, while it leads, what it has sent.
@@ -47,55 +41,6 @@ pub(super) struct Orders {
 impl Orders {
     pub(super) fn new(node: Name) -> Self {
         Self { router: OrderRouter::new(node), sent: Sent::default(), left: Left::default() }
-    }
-}
-
-/// The children of a place. What follows from what they are handed is carried out afterwards.
-struct Below<'a> {
-    /// `None` where the place serves nobody.
-    downlink: Option<&'a mut Downlink>,
-    catalog: Arc<Catalog>,
-    wall: Millis,
-    sent: Vec<(u64, Vec<parent::Effect>)>,
-}
-
-impl Below<'_> {
-    /// The session through which a node is reached.
-    fn session(&mut self, first: &Name) -> Option<(u64, &mut Session)> {
-        let downlink = self.downlink.as_deref_mut()?;
-        let link = downlink.via(first)?;
-        Some((link, downlink.session(link)?))
-    }
-}
-
-impl Children for Below<'_> {
-    fn send_order(&mut self, first: &Name, order: &Order) -> Result<Connection, Said> {
-        let (catalog, wall) = (self.catalog.clone(), self.wall);
-        let Some((link, session)) = self.session(first) else {
-            return Err(Said::Declined(format!("{first} is not attached")));
-        };
-        let mut effects = match session.dispatch(order, &catalog, wall)? {
-            Goes::Now => vec![parent::Effect::Send(Frame::Dispatch(vec![order.clone()]))],
-            Goes::AfterHeartbeat => Vec::new(),
-        };
-        effects.extend(session.ask());
-        self.sent.push((link, effects));
-        Ok(Connection(link))
-    }
-
-    fn send_recall(&mut self, first: &Name, recall: Recall) {
-        let sent = self.session(first).map(|(link, session)| (link, session.recall(recall)));
-        self.sent.extend(sent);
-    }
-
-    fn send_look(&mut self, first: &Name, look: LookAt) {
-        let link = self.session(first).map(|(link, _)| link);
-        let look = parent::Effect::Send(Frame::Look(look));
-        self.sent.extend(link.map(|link| (link, vec![look])));
-    }
-
-    fn has(&self, node: &Name) -> bool {
-        self.downlink.as_ref().is_some_and(|downlink| downlink.has(node))
     }
 }
 
@@ -127,11 +72,9 @@ impl Standing for LeaderView<'_> {
 impl World {
     /// Asks something of a leader's standing.
     fn standing<R>(&self, place: Place, ask: impl FnOnce(&LeaderView<'_>, &Fleet) -> R) -> R {
-        let members = self.sites.iter().take(self.members).map(|site| &site.name);
-        let attached = members.filter(|name| self.downlinks[place].link_of(name).is_some());
-        let members: BTreeSet<Name> = attached.cloned().collect();
-        let fleet = &self.sites[place].fleet;
-        ask(&LeaderView(Seen::new(fleet, &members)), fleet)
+        let members = self.downlinks[place].members();
+        let fleet = &self.sites[place].node.fleet;
+        ask(&LeaderView(Seen::new(fleet, members)), fleet)
     }
 
     /// Has a leader's dispatch carried out on the node that it is about.
@@ -161,19 +104,19 @@ impl World {
     fn send_order(&mut self, place: Place, dispatch: &Dispatch, (to, first): (Name, Name)) {
         let wall = self.sites[place].wall(self.now);
         let site = &self.sites[place];
-        let Some(object) = site.fleet.object(dispatch.uid).cloned() else { return };
-        let (dsc, catalog) = (site.fleet.dsc(dispatch.uid), site.fleet.catalog().clone());
+        let Some(object) = site.node.fleet.object(dispatch.uid).cloned() else { return };
+        let (dsc, catalog) = (site.node.fleet.dsc(dispatch.uid), site.node.fleet.catalog().clone());
         let subject = Subject {
             object: &object,
             dsc: &dsc,
             catalog: &catalog,
-            related: &site.fleet,
+            related: &site.node.fleet,
             not_before: Millis::ZERO,
             lease: Lease::Unbound,
         };
         let order = Order::new(dispatch, to.clone(), Term::new(site.reign), subject);
         let until = wall.after(dispatch.timeout).after_ms(2 * CLOSE_MS);
-        let last = site.fleet.session_of(&to);
+        let last = site.node.fleet.session_of(&to);
         let sent = &mut self.orders[place].sent;
         sent.put(&dispatch.attempt, &to, until);
         let order = order.sent_in(sent.first_session(&dispatch.attempt, last));
@@ -208,20 +151,14 @@ impl World {
         let site = &self.sites[place];
         let wall = site.wall(self.now);
         let term = self.holders.get(place).map(|holder| holder.term(&self.quorum));
-        let mut below = Below {
-            downlink: self.downlinks.get_mut(place),
-            catalog: site.fleet.catalog().clone(),
-            wall,
-            sent: Vec::new(),
-        };
+        let mut none = Downlinks::default();
+        let below = self.downlinks.get_mut(place).unwrap_or(&mut none);
         let router = &mut self.orders[place].router;
         if let Some(term) = term {
             router.see_term(term);
         }
-        let effects = router.take(input, &mut below, wall);
-        for (link, effects) in below.sent {
-            self.descend(place, link, effects);
-        }
+        let effects = router.take(input, below, wall);
+        self.wake_downlinks(place);
         for effect in effects {
             match effect {
                 Effect::Start(order, start_by) => self.start_ordered(place, &order, start_by),
@@ -234,7 +171,7 @@ impl World {
                 Effect::Look(uid) => {
                     let site = &mut self.sites[place];
                     let stamp = site.stamp(self.now);
-                    site.fleet.renew(uid, &stamp);
+                    site.node.fleet.renew(uid, &stamp);
                     self.report(place, uid);
                 }
                 Effect::Answer(answers) => self.answer(place, answers),
@@ -246,7 +183,7 @@ impl World {
     fn start_ordered(&mut self, place: Place, order: &Order, start_by: Millis) {
         let site = &self.sites[place];
         let Ready { instance, object, .. } =
-            match recheck_at(order, &site.fleet, place < self.members) {
+            match recheck_at(order, &site.node.fleet, place < self.members) {
                 Ok(ready) => ready,
                 Err(said) => {
                     let (node, attempt) = (order.to.clone(), order.attempt.clone());
@@ -405,19 +342,5 @@ impl World {
         {
             self.route(place, Input::Look(LookAt { to, uid }, first));
         }
-    }
-
-    /// A session is over: what was handed to it is lost once that is sure.
-    pub(super) fn orphan(
-        &mut self,
-        place: Place,
-        child: &Name,
-        orphans: Vec<Orphan>,
-        by: Connection,
-    ) {
-        let wall = self.sites[place].wall(self.now);
-        let Some(lost_at) = orphans.iter().map(|orphan| orphan.lost_at).max() else { return };
-        let after = lost_at.since_ms(wall);
-        self.later(after, place, Event::Orphaned(child.clone(), orphans, by));
     }
 }

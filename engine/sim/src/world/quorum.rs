@@ -221,7 +221,7 @@ impl World {
         self.holders[place].handovers = <_>::default();
         let site = &mut self.sites[place];
         site.begin_reign(term.get(), wall);
-        let all: Vec<_> = site.fleet.objects().map(|object| object.uid).collect();
+        let all: Vec<_> = site.node.fleet.objects().map(|object| object.uid).collect();
         site.dirty.extend(all);
         self.govern(place);
         self.look(place);

@@ -47,7 +47,7 @@ pub(super) fn dispatched(
         attempt: dispatch.attempt.clone(),
         uid,
         unmet: unmet.unwrap_or_else(|| Some("the object is not known".to_owned())),
-        frozen: site.fleet.object(uid).is_some_and(|object| object.frozen.is_some()),
+        frozen: site.node.fleet.object(uid).is_some_and(|object| object.frozen.is_some()),
         disruptive: dispatch.instance.mutation.disruptive,
         intended: intents.contains_key(&dispatch.attempt),
     })
@@ -58,7 +58,7 @@ pub(super) fn planned(site: &Site, now: u64, uid: Uid, planners: [&mut Planner; 
     let asked = site.viewed(uid, now, |object, view| {
         let goal = view.goal();
         let kind = view.kind();
-        let dsc = site.fleet.dsc(uid);
+        let dsc = site.node.fleet.dsc(uid);
         let shown = dsc.iter().map(|(path, _)| (path, view.value(path)));
         let presumed = site.presumed(uid);
         let presumed = presumed.iter().map(|(path, presumption)| (path, &presumption.value));

@@ -1,29 +1,57 @@
-//! What a relay does beside what any parent does: it asks above about who comes, tells above who
-//! has left, and speaks for nobody of whom its own parent does not know.
+//! Who decides about a node that wants to be let in: a member by itself, a relay by asking above.
 
-use super::{
-    Event, Place, World,
-    downlink::{Decided, PendingAdmission, Why},
-};
+use super::{Event, Place, World, downlink::Downlinks};
 use kraken_engine::{
-    fleet::sync::{
-        admission::{
-            self, AdmissionContext, Origin, Step, by_member, by_memory, by_relay, is_final,
-            not_ready, readmission,
+    fleet::{
+        node::{
+            downlink::{Down, Readmitted},
+            uplink::Standing,
         },
-        below::check_name,
-        child::Effect,
-        frame::{Admission, Admitted, Below, Left, Refused, RefusedReason, Role},
+        sync::{
+            admission::{
+                AdmissionContext, Decided, Origin, Step, Unawaited, by_member, by_memory,
+                by_parent, by_relay, not_ready, unawaited, welcome,
+            },
+            below::check_name,
+            frame::{Admission, Admitted, Below, Left, Role},
+        },
     },
     model::{
-        event::Event as Record,
-        id::{Name, SessionEpoch, Uid},
+        id::{Name, Uid},
         time::Millis,
     },
 };
 
 /// How long an answer from above is waited for, in milliseconds.
 const ANSWER_MS_MAX: u64 = 5_000;
+
+/// Why it is asked about a node.
+#[derive(Debug, Clone, Copy)]
+enum Why {
+    /// It said Hello.
+    Hello,
+    /// It is below the child.
+    Below,
+    /// It is attached, and the relay is in this other session.
+    Again(u64),
+}
+
+/// A question of the session on a link that is not answered yet.
+#[derive(Debug)]
+pub(super) struct Question {
+    why: Why,
+    link: u64,
+    below: Below,
+    since: u64,
+}
+
+impl Question {
+    /// The node as who decides hears of it.
+    fn subject(&self) -> Below {
+        let further = u32::from(matches!(self.why, Why::Below));
+        Below { hops: self.below.hops + further, ..self.below.clone() }
+    }
+}
 
 impl World {
     /// Whether a name is a relay's.
@@ -41,73 +69,82 @@ impl World {
         self.relay_places().contains(&place).then(|| place - self.members)
     }
 
-    /// Whether somebody above knows of who is attached here: members know themselves.
-    pub(super) fn is_told_above(&self, place: Place) -> bool {
-        self.above(place).is_none_or(|up| self.uplinks[up].child.is_attached())
+    pub(super) fn admit(&mut self, place: Place, link: u64, below: Below) {
+        self.ask_about(place, Question { why: Why::Hello, link, below, since: self.now });
     }
 
-    /// Decides about a node that wants to be let in, or has it decided above.
-    pub(super) fn ask_about(&mut self, place: Place, why: Why, below: Below) {
-        let further = match why {
-            Why::Hello(_) | Why::Again(_) => below.clone(),
-            Why::Arrives(_) => Below { hops: below.hops + 1, ..below.clone() },
-        };
-        let name = &self.sites[place].name;
+    pub(super) fn admit_below(&mut self, place: Place, link: u64, below: Below) {
+        self.ask_about(place, Question { why: Why::Below, link, below, since: self.now });
+    }
+
+    pub(super) fn readmit(&mut self, place: Place, link: u64, below: Below, session: u64) {
+        self.ask_about(place, Question { why: Why::Again(session), link, below, since: self.now });
+    }
+
+    fn ask_about(&mut self, place: Place, question: Question) {
+        let (below, name) = (question.subject(), &self.sites[place].name);
         let Some(up) = self.above(place) else {
-            let decided = check_name(&below, name).and_then(|()| self.by_quorum(place, &further));
-            return self.decided(place, why, below, decided);
+            let decided = check_name(&below, name).and_then(|()| self.by_quorum(place, &below));
+            return self.decided(place, question, decided);
         };
         if let Err(refused) = by_relay(&below, name) {
-            return self.decided(place, why, below, Err(refused));
-        }
-        let effects = self.uplinks[up].child.arrives(further);
-        if effects.is_empty() {
-            let decided = self.by_memory(place, &below);
-            return self.decided(place, why, below, decided);
+            return self.decided(place, question, Err(refused));
         }
         let node = (below.hello.node.clone(), below.hello.epoch);
-        let asked = PendingAdmission { why, below, since: self.now };
-        self.downlinks[place].asked.insert(node, asked);
+        let effects = self.uplinks[up].child.arrives(below);
+        if effects.is_empty() {
+            return self.take_answer(place, question, None);
+        }
+        if let Some(Some(earlier)) = self.downlinks[place].asked.insert(node, Some(question)) {
+            self.take_answer(place, earlier, None);
+        }
         self.climb(up, effects);
     }
 
-    fn decided(&mut self, place: Place, why: Why, below: Below, decided: Decided) {
-        match why {
-            Why::Hello(link) => self.greeted(place, link, below, decided),
-            Why::Arrives(link) => self.admitted(place, link, below, decided),
-            Why::Again(link) if decided.as_ref().is_err_and(is_final) => {
-                self.break_off(place, link);
+    /// A relay has its parent's answer, or gets none.
+    fn take_answer(&mut self, place: Place, question: Question, answer: Option<Admission>) {
+        let Question { why: Why::Again(session), link, below, .. } = question else {
+            let decided = answer.map_or_else(|| self.by_memory(place, &question), by_parent);
+            return self.decided(place, question, decided);
+        };
+        let Some(downlink) = self.downlinks[place].sessions.get(&link) else { return };
+        let site = &mut self.sites[place];
+        match site.change(self.now, |node, _| downlink.readmitted(session, answer, node)) {
+            Readmitted::Done => {}
+            Readmitted::Again(ms) => {
+                self.later(ms, place, Event::Readmit(link, Box::new(below), session));
             }
-            // It is asked about again as one that was not answered is.
-            Why::Again(_) if decided.is_err() => {
-                let node = (below.hello.node.clone(), below.hello.epoch);
-                self.downlinks[place]
-                    .asked
-                    .insert(node, PendingAdmission { why, below, since: self.now });
-            }
-            Why::Again(_) => {
-                if self.is_told_above(place) {
-                    let site = &mut self.sites[place];
-                    let told_again = site.fleet.set_attached(&below.hello.node, true);
-                    site.touched(told_again);
-                }
-            }
+            Readmitted::Refused(why) => self.break_off(place, link, &why),
         }
+    }
+
+    fn decided(&mut self, place: Place, question: Question, decided: Decided) {
+        let Question { why, link, below, .. } = question;
+        let is_there = self.downlinks[place].sessions.contains_key(&link);
+        if !is_there && decided.is_ok() {
+            return self
+                .tell_left(place, Left { node: below.hello.node, epoch: below.hello.epoch });
+        }
+        self.step((place, link), |downlink, parent| match why {
+            Why::Below => downlink.admitted_below(below, decided, parent),
+            Why::Hello | Why::Again(_) => downlink.admitted(below, (decided, ()), parent),
+        });
     }
 
     /// A member decides about a node.
     fn by_quorum(&self, place: Place, below: &Below) -> Decided {
         let (hello, store) = (&below.hello, &self.quorum.store);
         let here = Origin { cluster: store.cluster(), epoch: store.epoch() };
+        let member = self.names.iter().take(self.members).position(|name| *name == hello.node);
         // Members are no objects in this world.
-        if hello.role == Role::Member {
-            return self.welcome(place, below, Uid::from_bytes([0; 16]), here);
+        if let Some(member) = member.filter(|_| hello.role == Role::Member) {
+            let uid = Uid::from_bytes([u8::MAX - u8::try_from(member).unwrap_or_default(); 16]);
+            return self.welcome(place, below, uid, here);
         }
-        let is_member = self.names.iter().take(self.members).any(|name| *name == hello.node);
-        let fleet = &self.sites[place].fleet;
+        let fleet = &self.sites[place].node.fleet;
         let mut committed = None;
         loop {
-            match by_member(fleet, hello, here, is_member, committed)? {
+            match by_member(fleet, hello, here, member.is_some(), committed)? {
                 Step::Admit(uid) => return self.welcome(place, below, uid, here),
                 Step::Confirm(uid) => committed = Some(store.object(uid).is_some()),
                 Step::Register => return Err(not_ready("not known here yet")),
@@ -115,78 +152,45 @@ impl World {
         }
     }
 
-    /// What a relay that is attached to nobody knows of a leaf by itself.
-    fn by_memory(&self, place: Place, below: &Below) -> Decided {
-        let Some(up) = self.above(place) else { return Err(not_ready("it is no relay")) };
-        let child = &self.uplinks[up].child;
-        let here = Origin { cluster: child.cluster(), epoch: self.quorum.store.epoch() };
-        let fleet = &self.sites[place].fleet;
-        let uid = by_memory(fleet, &below.hello, here, child.is_attached())?;
-        self.welcome(place, below, uid, here)
+    /// What a relay knows of a leaf by itself.
+    fn by_memory(&self, place: Place, question: &Question) -> Decided {
+        let (node, below) = (&self.sites[place].node, question.subject());
+        let Standing { here, session } = node.standing().unwrap_or_default();
+        let uid = by_memory(&node.fleet, &below.hello, here, session.is_some())?;
+        self.welcome(place, &below, uid, here)
     }
 
     fn welcome(&self, place: Place, below: &Below, uid: Uid, here: Origin) -> Decided {
-        let (site, newest) = (&self.sites[place], self.downlinks[place].newest(&below.hello.node));
+        let site = &self.sites[place];
         let (now, hybrid_ms) = (site.wall(self.now), site.hybrid_ms());
-        let context = AdmissionContext { here, newest, now, begun: Millis::ZERO, hybrid_ms };
-        let welcome = admission::welcome(&site.fleet, below, uid, &context)?;
-        Ok((welcome.uid, welcome))
+        let context = AdmissionContext { here, now, begun: Millis::ZERO, hybrid_ms };
+        Ok((uid, welcome(&site.node.fleet, below, uid, &context)?))
     }
 
-    /// An answer about a node has come from above. One that was let in and does not wait any more
-    /// has left; one that does not wait and is refused was let in before.
+    /// An answer about a node has come from above.
     pub(super) fn answered(&mut self, place: Place, admitted: Admitted) {
-        let Admitted { node, epoch, answer } = admitted;
-        let asked = self.downlinks[place].asked.remove(&(node.clone(), epoch));
-        let decided = match answer {
-            Admission::Welcome(welcome) => Ok((welcome.uid, welcome)),
-            Admission::Refused(refused) => Err(refused),
-        };
-        match asked {
-            Some(PendingAdmission { why, below, .. }) => self.decided(place, why, below, decided),
-            None => match decided {
-                Ok(_) => self.tell_left(place, Left { node, epoch }),
-                Err(Refused { reason: RefusedReason::Epoch(newest), .. }) => {
-                    self.expelled(place, &Left { node, epoch }, newest);
-                }
-                Err(_) => {}
-            },
+        let asked = self.downlinks[place].asked.remove(&(admitted.node.clone(), admitted.epoch));
+        let was_asked = asked.is_some();
+        if let Some(question) = asked.flatten() {
+            return self.take_answer(place, question, Some(admitted.answer));
         }
-    }
-
-    /// A node is attached elsewhere by now, as is known above: its session here is over.
-    fn expelled(&mut self, place: Place, left: &Left, newest: SessionEpoch) {
-        let Some((epoch, link)) = self.downlinks[place].session_of(&left.node) else { return };
-        let is_child = self.downlinks[place].link_of(&left.node) == Some(link);
-        if is_child && epoch == left.epoch {
-            self.break_off(place, link);
-        } else if !is_child && let Some(session) = self.downlinks[place].session(link) {
-            let effects = session.expel(left, newest);
-            self.descend(place, link, effects);
+        match unawaited(admitted, was_asked) {
+            Some(Unawaited::Gone(left)) => self.tell_left(place, left),
+            Some(Unawaited::Outdated(left, newest)) => {
+                self.downlinks[place].down(&left.node.clone(), Down::Expel(left, newest));
+                self.wake_downlinks(place);
+            }
+            None => {}
         }
     }
 
     /// What is not answered for long is not waited for.
-    pub(super) fn forget_the_asked(&mut self, place: Place) {
-        let (now, asked) = (self.now, &mut self.downlinks[place].asked);
-        let late = asked.extract_if(.., |_, asked| now >= asked.since + ANSWER_MS_MAX);
-        let late: Vec<PendingAdmission> = late.map(|(_, asked)| asked).collect();
-        for PendingAdmission { why, below, .. } in late {
-            if let Why::Again(link) = why {
-                if self.downlinks[place].session(link).is_some() {
-                    self.ask_about(place, why, below);
-                }
-                continue;
-            }
-            let decided = self.by_memory(place, &below);
-            self.decided(place, why, below, decided);
-        }
-    }
-
-    /// What a relay holds of those below it is not known to be current.
-    pub(super) fn begin_below(&mut self, place: Place) {
-        if self.above(place).is_some() {
-            self.sites[place].fleet.begin_below();
+    pub(super) fn give_up_asking(&mut self, place: Place) {
+        let is_late = |question: &mut Question| self.now >= question.since + ANSWER_MS_MAX;
+        let asked = self.downlinks[place].asked.values_mut();
+        let late: Vec<Question> = asked.filter_map(|question| question.take_if(is_late)).collect();
+        for question in late {
+            self.take_answer(place, question, None);
         }
     }
 
@@ -195,40 +199,16 @@ impl World {
         if self.above(place).is_none() {
             return;
         }
-        for PendingAdmission { why, below, .. } in
-            std::mem::take(&mut self.downlinks[place].asked).into_values()
-        {
-            if !matches!(why, Why::Again(_)) {
-                let decided = self.by_memory(place, &below);
-                self.decided(place, why, below, decided);
-            }
+        for question in std::mem::take(&mut self.downlinks[place].asked).into_values().flatten() {
+            self.take_answer(place, question, None);
         }
         self.later(0, place, Event::Stands);
     }
 
-    /// A relay is attached in another session, or to nobody: whoever is below it has to be let in
-    /// above again before it is spoken for.
+    /// The sessions of a relay hear that it stands otherwise to its parent.
     pub(super) fn stands(&mut self, place: Place) {
-        let Some(up) = self.above(place) else { return };
-        let link = self.uplinks[up].link.filter(|_| self.uplinks[up].child.is_attached());
-        if self.downlinks[place].stood == link {
-            return;
-        }
-        self.downlinks[place].stood = link;
-        if link.is_some() {
-            // What they were told of those below them is as of the last session.
-            for relay in self.downlinks[place].relays() {
-                self.break_off(place, relay);
-            }
-        }
-        for (at, below) in self.downlinks[place].all_told() {
-            let node = below.hello.node.clone();
-            self.sites[place].fleet.set_attached(&node, false);
-            let child =
-                self.downlinks[place].session(at).and_then(|session| Some(session.child()?.role));
-            if let Some(below) = link.and(child).and_then(|child| readmission(&below, child)) {
-                self.ask_about(place, Why::Again(at), below);
-            }
+        for link in self.downlinks.get(place).map(Downlinks::links).unwrap_or_default() {
+            self.step((place, link), |downlink, parent| downlink.follow_standing(parent.node));
         }
     }
 
@@ -241,10 +221,11 @@ impl World {
     }
 
     /// Events of nodes below go further up.
-    pub(super) fn pass_on(&mut self, place: Place, events: Vec<Record>) {
-        let Some(up) = self.above(place) else { return };
+    pub(super) fn pass_on(&mut self, place: Place) {
+        let events = std::mem::take(&mut self.sites[place].events);
+        let Some(up) = self.above(place).filter(|_| !events.is_empty()) else { return };
         let wall = self.sites[place].wall(self.now);
-        let effects: Vec<Effect> = self.uplinks[up].child.record(events, wall);
+        let effects = self.uplinks[up].child.record(events, wall);
         self.climb(up, effects);
     }
 }

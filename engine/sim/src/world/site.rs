@@ -9,12 +9,16 @@ use std::{
 use super::host::Host;
 use kraken_engine::{
     decide::{decider::Decider, machine::Effect},
-    fleet::{Fleet, Touched, journal::Remembered, update::CfgUpdate},
+    fleet::{
+        journal::Remembered,
+        node::{Changes, Clock, Node},
+        update::CfgUpdate,
+    },
     model::{
         attempt::Attempted,
         dsc::{Dsc, HybridClock, Stamp},
+        event::Event,
         id::{AttemptId, Name, Uid},
-        link::latest_ms,
         mutation::Lane,
         object::Object,
         path::Path,
@@ -40,7 +44,7 @@ pub(super) struct Site {
     /// The term in which it decides; 0: it does not. A leaf always decides for itself.
     pub(super) reign: u64,
     clock_error: ClockError,
-    pub(super) fleet: Fleet,
+    pub(super) node: Node,
     pub(super) decider: Decider,
     clock: HybridClock,
     pub(super) host: Host,
@@ -50,6 +54,8 @@ pub(super) struct Site {
     pub(super) watchers: BTreeMap<u64, BTreeSet<Uid>>,
     /// Observations to be told.
     pub(super) untold: BTreeSet<(Uid, Path)>,
+    /// Events of nodes below, to be passed on.
+    pub(super) events: Vec<Event>,
     not_before: Millis,
     /// What it has written down of what it knew, where it is a member.
     journal: Remembered,
@@ -66,6 +72,34 @@ pub(super) struct ClockError {
     pub(super) fast_ppm: i64,
 }
 
+/// The clocks of a node at one moment.
+struct Clocks<'a> {
+    wall: Millis,
+    hybrid: &'a mut HybridClock,
+}
+
+impl Clock for Clocks<'_> {
+    fn now(&self) -> Millis {
+        self.wall
+    }
+
+    fn latest(&self) -> Millis {
+        self.wall
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        self.hybrid.stamp(self.wall)
+    }
+
+    fn advance_to(&mut self, ms: u64) {
+        self.hybrid.advance_to(ms);
+    }
+
+    fn hybrid_ms(&self) -> u64 {
+        self.hybrid.reading()
+    }
+}
+
 /// What a decider did, and what it newly presumes of the object.
 pub(super) struct Decided {
     pub(super) effects: Vec<Effect>,
@@ -76,7 +110,7 @@ impl Site {
     /// A node that is born now.
     pub(super) fn new(name: Name, lane: Lane, catalog: Arc<Catalog>) -> Self {
         Self {
-            fleet: Fleet::new(name.clone(), catalog),
+            node: Node::new(name.clone(), catalog),
             decider: Decider::new(lane, name.clone(), Millis::ZERO),
             clock: HybridClock::new(name.clone()),
             name,
@@ -90,6 +124,7 @@ impl Site {
             dirty: BTreeSet::new(),
             watchers: BTreeMap::new(),
             untold: BTreeSet::new(),
+            events: Vec::new(),
             not_before: Millis::ZERO,
             journal: Remembered::new(),
         }
@@ -102,18 +137,17 @@ impl Site {
         self.paused_until = 0;
         self.reign = 0;
         let wall = self.wall(now);
-        self.fleet = Fleet::new(self.name.clone(), catalog);
+        self.node = Node::new(self.name.clone(), catalog);
         self.decider = Decider::new(self.lane, self.name.clone(), wall);
         self.clock = HybridClock::new(self.name.clone());
-        for (uid, sightings) in self.journal.clone() {
-            self.advance_to(latest_ms(&sightings));
-            // Its Cfg, and so its objects, come later.
-            self.fleet.recall(uid, sightings);
-        }
+        let remembered = self.journal.clone();
+        // Its Cfg, and so its objects, come later.
+        self.change(now, |node, clock| node.recall(remembered, clock));
         self.host = Host::default();
         self.dirty.clear();
         self.watchers.clear();
         self.untold.clear();
+        self.events.clear();
         self.not_before = wall;
     }
 
@@ -126,7 +160,7 @@ impl Site {
 
     /// It writes down what it knows.
     pub(super) fn journalize(&mut self) {
-        let all = self.fleet.remembered();
+        let all = self.node.fleet.remembered();
         let of = |dsc: &Dsc| dsc.iter().map(|(path, seen)| (path.clone(), seen.clone())).collect();
         self.journal = all.map(|(uid, dsc)| (uid, of(dsc))).collect();
     }
@@ -149,36 +183,27 @@ impl Site {
         self.clock.reading()
     }
 
-    pub(super) fn advance_to(&mut self, ms: u64) {
-        self.clock.advance_to(ms);
-    }
-
-    /// Takes what came of Cfg; its clock goes on beyond what earlier hosts have said of it.
-    pub(super) fn update(&mut self, update: CfgUpdate, now: u64) {
-        self.advance_to(update.floor_ms());
-        let (stamp, wall) = (self.stamp(now), self.wall(now));
-        let updated = self.fleet.update(update, &stamp, wall);
-        self.touched(updated.touched);
-        self.mark(updated.objects);
-    }
-
-    /// These objects have changed, or what was seen of them.
-    pub(super) fn mark(&mut self, uids: impl IntoIterator<Item = Uid> + Clone) {
+    /// Has the node take a step, and notes what that has changed.
+    pub(super) fn change<R>(
+        &mut self,
+        now: u64,
+        step: impl FnOnce(&mut Node, &mut dyn Clock) -> R,
+    ) -> R {
+        let mut clock = Clocks { wall: self.wall(now), hybrid: &mut self.clock };
+        let answer = step(&mut self.node, &mut clock);
+        let Changes { outgoing, objects, published, events, .. } = self.node.changes();
         for marked in self.watchers.values_mut() {
-            marked.extend(uids.clone());
+            marked.extend(objects.iter().chain(&published));
         }
-        self.dirty.extend(uids);
+        self.dirty.extend(objects);
+        self.untold.extend(outgoing);
+        self.events.extend(events);
+        answer
     }
 
-    pub(super) fn touched(&mut self, touched: Touched) {
-        self.mark(touched.paths.iter().map(|(uid, _)| *uid));
-        self.untold.extend(touched.paths);
-    }
-
-    /// The same of what another said.
-    pub(super) fn heard(&mut self, touched: &Touched, teller: &Name) {
-        self.mark(touched.paths.iter().map(|(uid, _)| *uid));
-        self.untold.extend(self.fleet.outgoing_of(touched, teller));
+    /// Takes what came of Cfg.
+    pub(super) fn update(&mut self, update: CfgUpdate, now: u64) {
+        self.change(now, |node, clock| node.update(update, clock));
     }
 
     pub(super) fn see(
@@ -188,9 +213,7 @@ impl Site {
         values: Vec<(Path, Option<Value>)>,
         now: u64,
     ) {
-        let wall = self.wall(now);
-        let touched = self.fleet.observe(uid, stamp, values, wall);
-        self.touched(touched);
+        self.change(now, |node, clock| node.observe(uid, stamp, values, clock.now()));
     }
 
     /// The node decides: about an object, or about what became of an attempt.
@@ -201,15 +224,15 @@ impl Site {
         now: u64,
     ) -> Decided {
         let wall = self.wall(now);
-        let Some(object) = self.fleet.object(uid).cloned() else {
+        let Some(object) = self.node.fleet.object(uid).cloned() else {
             return Decided { effects: self.decider.forget(uid), presumes: false };
         };
-        let (dsc, catalog) = (self.fleet.dsc(uid), self.fleet.catalog().clone());
+        let (dsc, catalog) = (self.node.fleet.dsc(uid), self.node.fleet.catalog().clone());
         let subject = Subject {
             object: &object,
             dsc: &dsc,
             catalog: &catalog,
-            related: &self.fleet,
+            related: &self.node.fleet,
             not_before: self.not_before,
             lease: self.lease_of(&object, now),
         };
@@ -224,7 +247,7 @@ impl Site {
     /// How long it may go on with an object, where it decides as the host.
     fn lease_of(&self, object: &Object, now: u64) -> Lease {
         match self.lane {
-            Lane::Itself => self.fleet.lease_of(object, self.wall(now)),
+            Lane::Itself => self.node.fleet.lease_of(object, self.wall(now)),
             Lane::Quorum => Lease::Unbound,
         }
     }
@@ -232,7 +255,7 @@ impl Site {
     /// Whether it has an object and may go on with it, as far as it knows.
     pub(super) fn has(&self, uid: Uid, now: u64) -> bool {
         self.is_up
-            && self.fleet.object(uid).is_some_and(|object| {
+            && self.node.fleet.object(uid).is_some_and(|object| {
                 let here = self.lane == Lane::Itself && self.decides(object);
                 here && !object.is_leaving() && self.lease_of(object, now) != Lease::Over
             })
@@ -249,14 +272,14 @@ impl Site {
         now: u64,
         show: impl FnOnce(&Object, &View<'_>) -> R,
     ) -> Option<R> {
-        let object = self.fleet.object(uid)?;
-        let (dsc, catalog) = (self.fleet.dsc(uid), self.fleet.catalog());
+        let object = self.node.fleet.object(uid)?;
+        let (dsc, catalog) = (self.node.fleet.dsc(uid), self.node.fleet.catalog());
         let presumed = self.presumed(uid);
         let subject = Subject {
             object,
             dsc: &dsc,
             catalog,
-            related: &self.fleet,
+            related: &self.node.fleet,
             not_before: self.not_before,
             lease: self.lease_of(object, now),
         };
@@ -271,11 +294,11 @@ impl Site {
         if self.reign == 0 {
             return false;
         }
-        let Some(kind) = self.fleet.catalog().kind(&object.key.kind) else { return false };
+        let Some(kind) = self.node.fleet.catalog().kind(&object.key.kind) else { return false };
         let led = |path: &Path| {
             kind.schema.rule(path).is_some_and(|(r, _)| r.changed_from == Some(Lane::Quorum))
         };
-        let said = self.fleet.dsc(object.uid).get("/engine/quorum/phase").is_some();
+        let said = self.node.fleet.dsc(object.uid).get("/engine/quorum/phase").is_some();
         said || object.deleting || object.cfg.iter().any(|(path, _)| led(path))
     }
 }

@@ -14,18 +14,8 @@ impl World {
         if self.quorum.leader == Some(place) && self.has_majority(place) {
             let site = &mut self.sites[place];
             let wall = site.wall(self.now);
-            let revision = site.fleet.revision();
-            let regained = site.fleet.note_contact(wall, revision, wall);
-            site.dirty.extend(regained);
-        }
-    }
-
-    /// A leaf that hosts what has a lease is offered all Cfg before its heartbeat is answered.
-    pub(super) fn offer_on_lease(&mut self, place: Place, link: u64) {
-        let catalog = self.sites[place].fleet.catalog().clone();
-        let session = self.downlinks[place].session(link);
-        if session.is_some_and(|session| session.is_on_lease(&catalog)) {
-            self.offer(place, link);
+            let revision = site.node.fleet.revision();
+            site.change(self.now, |node, _| node.note_contact(wall, revision, wall));
         }
     }
 
@@ -37,7 +27,7 @@ impl World {
         let site = &self.sites[place];
         let (wall, floor_ms) = (site.wall(self.now), site.hybrid_ms());
         let handovers = &mut self.holders[place].handovers;
-        if let Some(release) = handovers.look(uid, &site.fleet, wall) {
+        if let Some(release) = handovers.look(uid, &site.node.fleet, wall) {
             let ops = vec![Op::Release { uid, revision: release.revision, floor_ms }];
             self.propose_as(place, Command::Txn(Txn { ops, ..Txn::default() }));
         }

@@ -128,7 +128,7 @@ impl World {
     pub(super) fn refuses(&mut self, link: u64, is_up: bool) {
         let Some(Link { uplink, parent, .. }) = self.network.link(link) else { return };
         if is_up {
-            self.break_off(parent, link);
+            self.break_off(parent, link, "it sent no frame");
         } else if self.uplinks[uplink].link == Some(link) {
             self.hang_up(uplink);
         }

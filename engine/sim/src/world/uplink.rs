@@ -9,7 +9,7 @@ use super::{Event, Place, World, network::Link};
 use crate::invariants::What;
 use kraken_engine::{
     fleet::{
-        order::router::Input,
+        node::{self, uplink::Action},
         sync::{
             EVENTS_PENDING_MAX,
             child::{Child, Effect, Identity},
@@ -20,10 +20,8 @@ use kraken_engine::{
     model::{
         event::{Event as Record, EventId, Happening},
         id::{ClusterId, Name},
-        installation::{INSTALLATION_PATH, Installation},
-        link::latest_ms,
+        installation::Installation,
         object::{Labels, Object},
-        path::Path,
         time::Millis,
     },
     store::digest_of,
@@ -151,7 +149,7 @@ impl World {
                 continue;
             }
             let target = self.uplinks[up].target.map(|at| self.sites[at].name.clone());
-            let spoken = self.sites[place].fleet.outgoing_at(&untold, target.as_ref());
+            let spoken = self.sites[place].node.fleet.outgoing_at(&untold, target.as_ref());
             for (uid, sightings) in spoken {
                 let effects = self.uplinks[up].child.offer(uid, sightings, wall);
                 self.climb(up, effects);
@@ -179,116 +177,73 @@ impl World {
     /// Carries out what the lower end of a session wants.
     pub(super) fn climb(&mut self, up: usize, effects: Vec<Effect>) {
         let place = self.uplinks[up].place;
-        let mut cfg = CfgUpdate::default();
+        let mut others = Vec::new();
         for effect in effects {
-            let Some(effect) = cfg.take(effect) else { continue };
-            self.take_cfg(up, std::mem::take(&mut cfg));
-            if let Effect::Close(_) = effect {
-                return self.hang_up(up);
+            match effect {
+                Effect::Send(frame) => {
+                    self.hear(up, std::mem::take(&mut others));
+                    if let Some(link) = self.uplinks[up].link {
+                        self.send_on(link, true, &frame);
+                    }
+                }
+                Effect::Close(_) => {
+                    self.hear(up, others);
+                    return self.hang_up(up);
+                }
+                other => others.push(other),
             }
-            self.carry_up(up, effect);
         }
-        self.take_cfg(up, cfg);
+        self.hear(up, others);
         if self.serves(place) {
             self.offer_marked(place);
         }
     }
 
-    /// Does one thing that is not of Cfg.
-    fn carry_up(&mut self, up: usize, effect: Effect) {
-        let place = self.uplinks[up].place;
-        match effect {
-            Effect::Send(frame) => {
-                if let Some(link) = self.uplinks[up].link {
-                    self.send_on(link, true, &frame);
-                }
-            }
-            Effect::Attached(welcome) => {
-                self.sites[place].advance_to(welcome.hybrid_ms);
-                self.begin_below(place);
-                self.later(0, place, Event::Stands);
-            }
-            Effect::Advance(ms) => self.sites[place].advance_to(ms),
-            Effect::Reborn => self.reborn(place),
-            Effect::SendAll => {
-                let wall = self.sites[place].wall(self.now);
-                let target = self.uplinks[up].target.map(|at| self.sites[at].name.clone());
-                let spoken = self.sites[place].fleet.outgoing(target.as_ref());
-                for (uid, sightings) in spoken {
-                    let effects = self.uplinks[up].child.offer(uid, sightings, wall);
-                    self.climb(up, effects);
-                }
-            }
-            Effect::SetViews(delta) => {
-                let wall = self.sites[place].wall(self.now);
-                let site = &mut self.sites[place];
-                let seen = delta.objects.iter().flat_map(|(_, sight)| &sight.seen);
-                site.advance_to(latest_ms(seen));
-                let changed = site.fleet.set_views(delta, wall);
-                site.mark(changed);
-            }
-            Effect::Carry(order, start_by) => self.route(place, Input::Carry(order, start_by)),
-            Effect::Recall(recall) => self.route(place, Input::Recall(recall, None)),
-            Effect::LookAt(look) => self.route(place, Input::Look(look, None)),
-            Effect::Admitted(admitted) => self.answered(place, *admitted),
-            // In this world everybody has the same declarations from the start, and no parent in it
-            // is busy. Whose last life is not missed yet dials again. The rest was taken before.
-            Effect::Defer(_)
-            | Effect::Declare(_)
-            | Effect::Undeclared(_)
-            | Effect::Gone
-            | Effect::Taken(_)
-            | Effect::Close(_)
-            | Effect::SetCfg(_)
-            | Effect::DropCfg(_)
-            | Effect::Synced(_)
-            | Effect::Reached(_)
-            | Effect::QuorumContact(..) => {}
-        }
-    }
-
-    fn take_cfg(&mut self, up: usize, cfg: CfgUpdate) {
-        if cfg.is_empty() {
+    /// Has the node take what came down a link.
+    fn hear(&mut self, up: usize, effects: Vec<Effect>) {
+        if effects.is_empty() {
             return;
         }
-        let (is_told, is_less) = (!cfg.set.is_empty(), !cfg.gone.is_empty());
-        self.sites[self.uplinks[up].place].update(cfg, self.now);
-        if is_told {
-            self.say_installed(up);
-        }
-        if is_told || is_less {
+        let (place, by) = (self.uplinks[up].place, self.way(up));
+        let is_cfg = |effect: &Effect| matches!(effect, Effect::SetCfg(_) | Effect::DropCfg(_));
+        let has_cfg = effects.iter().any(is_cfg);
+        let actions = self.sites[place].change(self.now, |node, at| node.hear(&by, effects, at));
+        if has_cfg {
             self.holds(up);
+        }
+        for action in actions {
+            match action {
+                Action::Attached(_) => self.later(0, place, Event::Stands),
+                Action::Offer(spoken) => {
+                    let wall = self.sites[place].wall(self.now);
+                    let effects = self.uplinks[up].child.offer_all(spoken, wall);
+                    self.climb(up, effects);
+                }
+                Action::Order(input) => self.route(place, input),
+                Action::Admitted(admitted) => self.answered(place, *admitted),
+                // In this world everybody has the same declarations from the start, and whoever is
+                // refused dials again.
+                Action::Declared(_) | Action::Undeclared(_) | Action::Taken(_) | Action::Gone => {}
+            }
         }
     }
 
-    /// A node says of itself where it is installed.
-    fn say_installed(&mut self, up: usize) {
-        let site = &mut self.sites[self.uplinks[up].place];
-        let Some(own) = site.fleet.node(&site.name).map(|own| own.uid) else { return };
-        let word = self.uplinks[up].installation.to_string();
-        let said = vec![(Path::constant(INSTALLATION_PATH), Some(word.into()))];
-        let (stamp, wall) = (site.stamp(self.now), site.wall(self.now));
-        let touched = site.fleet.observe(own, &stamp, said, wall);
-        site.touched(touched);
+    fn way(&self, up: usize) -> node::uplink::Uplink {
+        match self.uplinks[up].target {
+            Some(member) => node::uplink::Uplink::Member(self.names[member].clone()),
+            None => node::uplink::Uplink::Parent(Some(self.uplinks[up].installation)),
+        }
     }
 
     fn holds(&mut self, up: usize) {
         let place = self.uplinks[up].place;
         let site = &self.sites[place];
-        let digest = site.fleet.node(&site.name).map(|object| digest_of(object));
+        let digest = site.node.fleet.node(&site.name).map(|object| digest_of(object));
         // What is below a relay is kept there.
-        let own = site.fleet.objects().filter(|object| object.is_in_charge_of(&site.name));
+        let own = site.node.fleet.objects().filter(|object| object.is_in_charge_of(&site.name));
         self.uplinks[up].disk = own.cloned().collect();
         let revision = self.uplinks[up].child.revision();
         self.record(place, What::Holds { revision, digest });
-    }
-
-    /// What a node has seen in this life counts as seen after all that it said in an earlier one.
-    fn reborn(&mut self, place: Place) {
-        let site = &mut self.sites[place];
-        let stamp = site.stamp(self.now);
-        let touched = site.fleet.restamp(&stamp);
-        site.touched(touched);
     }
 
     pub(super) fn hang_up(&mut self, up: usize) {
@@ -296,7 +251,9 @@ impl World {
         let Some(link) = self.uplinks[up].link.take() else { return };
         self.uplinks[up].child.disconnected();
         self.uplinks[up].dial_at = self.now + pause;
-        self.cut_off(self.uplinks[up].place);
+        let (place, by) = (self.uplinks[up].place, self.way(up));
+        self.sites[place].change(self.now, |node, clock| node.cut_off(&by, clock.now()));
+        self.cut_off(place);
         if let Some(Link { parent, .. }) = self.network.link(link) {
             self.breaks_for(parent, link, 50);
         }

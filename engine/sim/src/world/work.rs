@@ -50,7 +50,7 @@ impl World {
         while let Some(uid) = self.sites[place].dirty.pop_first() {
             self.hand_over(place, uid);
             let site = &self.sites[place];
-            if site.fleet.object(uid).is_some_and(|object| !site.decides(object)) {
+            if site.node.fleet.object(uid).is_some_and(|object| !site.decides(object)) {
                 continue;
             }
             self.finish_deletion(place, uid);
@@ -61,8 +61,8 @@ impl World {
     /// Removes a deleted object once its absent state has been seen.
     fn finish_deletion(&mut self, place: Place, uid: Uid) {
         let site = &self.sites[place];
-        let Some(object) = site.fleet.object(uid).filter(|_| site.reign > 0) else { return };
-        if let Some(command) = removal(object, &site.fleet.dsc(uid)) {
+        let Some(object) = site.node.fleet.object(uid).filter(|_| site.reign > 0) else { return };
+        if let Some(command) = removal(object, &site.node.fleet.dsc(uid)) {
             self.propose_as(place, command);
         }
     }
@@ -74,7 +74,7 @@ impl World {
         }
         let site = &mut self.sites[place];
         if site.reign > 0 {
-            let deleting = site.fleet.objects().filter(|object| object.deleting);
+            let deleting = site.node.fleet.objects().filter(|object| object.deleting);
             let deleting: Vec<_> = deleting.map(|object| object.uid).collect();
             site.dirty.extend(deleting);
             site.dirty.extend(self.holders[place].handovers.watched());
@@ -108,7 +108,7 @@ impl World {
 
     fn decide(&mut self, place: Place, uid: Uid, what: Option<(&AttemptId, Attempted)>) {
         let decided = self.sites[place].decide(uid, what, self.now);
-        let frozen = self.sites[place].fleet.object(uid).is_some_and(|o| o.frozen.is_some());
+        let frozen = self.sites[place].node.fleet.object(uid).is_some_and(|o| o.frozen.is_some());
         if decided.presumes {
             self.record(place, What::Presumed { uid, frozen });
         }
@@ -191,7 +191,9 @@ impl World {
     pub(super) fn start_attempt(&mut self, place: Place, start: &Start) {
         let Start { dispatch, reign, .. } = start;
         let attempt = &dispatch.attempt;
-        let Some(object) = self.sites[place].fleet.object(dispatch.uid).cloned() else { return };
+        let Some(object) = self.sites[place].node.fleet.object(dispatch.uid).cloned() else {
+            return;
+        };
         let when = (self.faults, self.now);
         let host = &mut self.sites[place].host;
         let admission = match host.admit(start, &object.cfg, when, &mut self.chance) {
@@ -370,7 +372,7 @@ impl World {
 
     /// What a look of a node at an object shows.
     fn looked(&self, place: Place, uid: Uid) -> Vec<(Path, Option<Value>)> {
-        let object = self.sites[place].fleet.object(uid);
+        let object = self.sites[place].node.fleet.object(uid);
         if object.is_some_and(|object| object.key.kind.as_str() == POST_KIND) {
             let hosts = place >= self.members;
             return if hosts { self.reality.look_at_duty(place, uid) } else { Vec::new() };
@@ -381,7 +383,7 @@ impl World {
     /// All modules of a node look at everything that they look at.
     pub(super) fn poll(&mut self, place: Place) {
         let site = &self.sites[place];
-        let objects = site.fleet.objects().filter(|object| site.decides(object));
+        let objects = site.node.fleet.objects().filter(|object| site.decides(object));
         let uids: Vec<Uid> = objects.map(|object| object.uid).collect();
         let values = uids.into_iter().map(|uid| (uid, self.looked(place, uid)));
         let values = values.collect();

@@ -13,7 +13,7 @@
 
 use super::{
     below::{check_name, check_session},
-    frame::{Below, Hello, Refused, RefusedReason, Role, Welcome},
+    frame::{Admission, Admitted, Below, Hello, Left, Refused, RefusedReason, Role, Welcome},
     namesake::check_namesake,
 };
 use crate::{
@@ -23,6 +23,9 @@ use crate::{
         time::Millis,
     },
 };
+
+/// What became of a node that wants to be let in: as which object, or why not.
+pub type Decided = Result<(Uid, Welcome), Refused>;
 
 /// Refused for now: the node comes again by itself.
 pub fn not_ready(text: impl ToString) -> Refused {
@@ -113,8 +116,6 @@ pub fn by_memory(
 pub struct AdmissionContext {
     /// The Cfg that it holds.
     pub here: Origin,
-    /// The last session of the node that it has had itself.
-    pub newest: SessionEpoch,
     /// Its steady clock.
     pub now: Millis,
     /// When it began to know who has which name, by the same clock.
@@ -130,10 +131,10 @@ pub fn welcome(
     uid: Uid,
     context: &AdmissionContext,
 ) -> Result<Welcome, Refused> {
-    let AdmissionContext { here, newest, now, begun, hybrid_ms } = *context;
+    let AdmissionContext { here, now, begun, hybrid_ms } = *context;
     let hello = &below.hello;
     check_namesake(below, fleet.holder(uid, begun, now).as_ref())?;
-    check_session(below, fleet.link_epoch(uid).max(newest), fleet.is_up(uid))?;
+    check_session(below, fleet.link_epoch(uid), fleet.is_up(uid))?;
     Ok(Welcome {
         cluster: here.cluster,
         uid: hello.role.is_below().then_some(uid),
@@ -155,10 +156,36 @@ pub fn by_relay(below: &Below, me: &Name) -> Result<(), Refused> {
     Ok(())
 }
 
-/// What a relay that has attached anew asks about a node that it has by way of a child. Nothing
-/// where that child is a relay: it attaches anew, and asks about all that it has.
-pub fn readmission(below: &Below, child: Role) -> Option<Below> {
-    (child == Role::Leaf).then(|| Below { hops: 0, ..below.clone() })
+/// What a relay makes of its parent's answer.
+pub fn by_parent(answer: Admission) -> Decided {
+    match answer {
+        Admission::Welcome(welcome) => {
+            Ok((welcome.uid.ok_or_else(|| not_ready("its object is not known above"))?, welcome))
+        }
+        Admission::Refused(refused) => Err(refused),
+    }
+}
+
+/// What an answer from above means for which nobody waits.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unawaited {
+    /// The node was let in, and has left meanwhile.
+    Gone(Left),
+    /// The node was let in before, and has this newer session elsewhere: the one here is over.
+    Outdated(Left, SessionEpoch),
+}
+
+/// Says what such an answer means. `was_asked`: in this session of the relay, by somebody who has
+/// given up since.
+pub fn unawaited(Admitted { node, epoch, answer }: Admitted, was_asked: bool) -> Option<Unawaited> {
+    let left = Left { node, epoch };
+    match answer {
+        Admission::Welcome(_) if was_asked => Some(Unawaited::Gone(left)),
+        Admission::Refused(Refused { reason: RefusedReason::Epoch(newest), .. }) if !was_asked => {
+            Some(Unawaited::Outdated(left, newest))
+        }
+        Admission::Welcome(_) | Admission::Refused(_) => None,
+    }
 }
 
 /// Whether a relay gives up on a child that its parent has refused, or else asks again.

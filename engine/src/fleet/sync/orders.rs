@@ -261,11 +261,6 @@ impl Given {
         }
     }
 
-    /// The nodes that are to carry out what is open.
-    pub(super) fn nodes(&self) -> BTreeSet<Name> {
-        self.open.values().map(|grant| grant.to.clone()).collect()
-    }
-
     /// Whether an order lets a child speak of a path of an object.
     pub(super) fn grants(&self, node: &Name, uid: Uid, path: &Path) -> bool {
         let open = self.by_object.get(&uid).into_iter().flatten();

@@ -8,6 +8,9 @@ use crate::{
     model::id::{Name, SessionEpoch},
 };
 
+/// Most children of one node. More are refused, and try another parent.
+pub const CHILDREN_MAX: usize = 18_000;
+
 /// The children of a node and all that is below them. `T` is what the node keeps of each child.
 #[derive(Debug)]
 pub struct Reach<T> {
@@ -44,6 +47,13 @@ impl<T> Default for Reach<T> {
 }
 
 impl<T> Reach<T> {
+    /// Whether a node may attach: there is room, and no session of it here is as new.
+    pub fn takes(&self, node: &Name, epoch: SessionEpoch) -> bool {
+        let has_room = self.attached.len() < CHILDREN_MAX;
+        self.child(node).map_or(has_room, |held| held.epoch < epoch)
+            && self.below.get(node).is_none_or(|held| held.epoch < epoch)
+    }
+
     /// A child is attached; this session takes the place of an older one, which is returned.
     pub fn attach(&mut self, node: &Name, child: Child<T>) -> Option<Child<T>> {
         self.below.remove(node);
@@ -113,16 +123,6 @@ impl<T> Reach<T> {
     pub fn has(&self, node: &Name) -> bool {
         self.below.contains_key(node) || self.attached.contains_key(node)
     }
-
-    /// The session of a node that is below a child, and the one of that child.
-    pub fn below(&self, node: &Name) -> Option<(SessionEpoch, Connection)> {
-        self.below.get(node).map(|below| (below.epoch, below.connection))
-    }
-
-    /// Whether a node is below a child in this session or a newer one: it is then not let in here.
-    pub fn is_below_since(&self, node: &Name, epoch: SessionEpoch) -> bool {
-        self.below(node).is_some_and(|(held, _)| held >= epoch)
-    }
 }
 
 #[cfg(test)]
@@ -163,6 +163,20 @@ mod tests {
         reach.arrive((&leaf, SessionEpoch::new(3)), &relay, Connection(2));
         assert!(reach.detach(&relay, Connection(2)));
         assert!(reach.via(&leaf).is_none());
-        assert_eq!(reach.below(&leaf), Some((SessionEpoch::new(3), Connection(2))));
+        assert!(
+            !reach.takes(&leaf, SessionEpoch::new(3)) && reach.takes(&leaf, SessionEpoch::new(4))
+        );
+    }
+
+    #[test]
+    fn a_full_node_takes_only_newer_sessions_of_its_children() {
+        let (mut reach, epoch) = (Reach::default(), SessionEpoch::new);
+        for number in 0..CHILDREN_MAX {
+            let node = name(&format!("n{number}"));
+            assert!(reach.takes(&node, epoch(2)));
+            reach.attach(&node, child(2, Role::Leaf));
+        }
+        assert!(!reach.takes(&name("new"), epoch(2)));
+        assert!(!reach.takes(&name("n1"), epoch(2)) && reach.takes(&name("n1"), epoch(3)));
     }
 }

@@ -5,7 +5,7 @@ mod below;
 mod cached;
 mod child;
 mod delta;
-mod kit;
+pub(in crate::fleet) mod kit;
 mod link;
 mod lost;
 mod namesake;

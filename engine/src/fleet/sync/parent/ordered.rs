@@ -1,7 +1,5 @@
 //! What a session does with orders; see [`crate::fleet::sync::orders`].
 
-use std::collections::BTreeSet;
-
 use super::{Effect, Session};
 use crate::{
     fleet::{
@@ -91,11 +89,6 @@ impl Session {
             self.orders.answered(answer);
         }
         if answers.is_empty() { Vec::new() } else { vec![Effect::Answered(answers)] }
-    }
-
-    /// The nodes that are to carry out the orders that are open.
-    pub fn ordered(&self) -> BTreeSet<Name> {
-        self.orders.nodes()
     }
 
     /// The orders that are open, once the session is over, with when each is surely lost. `further`

@@ -27,9 +27,9 @@ use crate::{
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId::new(7);
-pub(super) const NOW: Millis = Millis::new(1_000_000);
+pub(in crate::fleet) const NOW: Millis = Millis::new(1_000_000);
 
-pub(super) fn name(text: &str) -> Name {
+pub(in crate::fleet) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
@@ -37,12 +37,12 @@ pub(super) fn path(text: &str) -> Path {
     Path::new(text).unwrap()
 }
 
-pub(super) fn uid(ordinal: u32) -> Uid {
+pub(in crate::fleet) fn uid(ordinal: u32) -> Uid {
     Uid::derive(CLUSTER, Revision::new(1), ordinal)
 }
 
 /// A node `n<ordinal>` at a revision, which asks for `/level = revision`.
-pub(super) fn object(ordinal: u32, revision: u64) -> Arc<Object> {
+pub(in crate::fleet) fn object(ordinal: u32, revision: u64) -> Arc<Object> {
     let mut cfg = State::new();
     cfg.set(path("/level"), format!("{revision}").into()).unwrap();
     Arc::new(Object {
@@ -70,7 +70,7 @@ pub(super) fn charge(ordinal: u32, revision: u64, at: &str, node: &str) -> Arc<O
 }
 
 /// `/level` and `/colour` are seen by the node, `/power` by its parent.
-pub(super) fn catalog() -> Catalog {
+pub(in crate::fleet) fn catalog() -> Catalog {
     Catalog::build(&manifests()).unwrap()
 }
 
@@ -91,7 +91,7 @@ pub(super) fn manifests() -> Vec<Manifest> {
     vec![manifest.discovers("/level").discovers("/colour").discovers("/power")]
 }
 
-pub(super) fn sighting(at: &str, value: &str, ms: u64) -> Sighting {
+pub(in crate::fleet) fn sighting(at: &str, value: &str, ms: u64) -> Sighting {
     let stamp = Stamp { ms, counter: 0, writer: name("n1") };
     (path(at), Observed { value: Some(value.into()), stamp, seen_at: Millis::ZERO })
 }
@@ -118,7 +118,7 @@ pub(super) fn child() -> Child {
     Child::new(identity(), ClusterId::default(), Vec::new())
 }
 
-pub(super) fn hello(role: Role) -> Hello {
+pub(in crate::fleet) fn hello(role: Role) -> Hello {
     Hello {
         version: PROTOCOL_VERSION,
         node: name("n1"),
@@ -139,7 +139,7 @@ pub(super) fn hello(role: Role) -> Hello {
     }
 }
 
-pub(super) fn welcome() -> Welcome {
+pub(in crate::fleet) fn welcome() -> Welcome {
     Welcome {
         cluster: CLUSTER,
         uid: Some(uid(1)),
@@ -157,7 +157,7 @@ pub(super) fn authority(catalog: &Catalog) -> Authority<'_> {
 }
 
 /// An order to `n<ordinal>` to set the level of its object.
-pub(super) fn order(ordinal: u32, count: u64) -> Order {
+pub(in crate::fleet) fn order(ordinal: u32, count: u64) -> Order {
     let mut object = object(ordinal, 2).as_ref().clone();
     object.labels = Labels::new();
     Order {

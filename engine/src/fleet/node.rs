@@ -1,0 +1,227 @@
+//! The core of a node: its fleet, and all that its sessions do to it. Actors and simulated worlds
+//! drive the same code; they bring connections, queues and the time.
+//!
+//! A [`Node`] takes what modules see and what the quorum commits. [`uplink`] has it take what comes
+//! from a parent, and a [`downlink::Downlink`] what comes from a child. After each step the driver
+//! takes the [`Changes`] and wakes whom they concern.
+
+pub mod downlink;
+#[cfg(test)]
+mod tests;
+pub mod uplink;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use self::uplink::Standing;
+use super::{
+    Fleet, Touched,
+    journal::Remembered,
+    sync::{
+        lost::{Cause, Orphans},
+        reach::Reach,
+    },
+    update::CfgUpdate,
+};
+use crate::{
+    model::{
+        dsc::{Sighting, Stamp},
+        event::{Event, EventKind, Happening},
+        id::{Name, Revision, SessionEpoch, Uid},
+        link::{Link, latest_ms},
+        path::{Path, Pattern},
+        time::Millis,
+        value::Value,
+    },
+    plan::catalog::Catalog,
+};
+
+/// What is seen at paths; `None`: nothing any more.
+pub type Values = Vec<(Path, Option<Value>)>;
+
+/// The clocks of a node. Its modules take their stamps from the same hybrid clock.
+pub trait Clock {
+    /// The steady clock, which never goes back.
+    fn now(&self) -> Millis;
+    /// The later of that and the machine's clock.
+    fn latest(&self) -> Millis;
+    /// The next stamp; later than all before.
+    fn stamp(&mut self) -> Stamp;
+    /// Moves the hybrid clock beyond a stamp that was seen elsewhere.
+    fn advance_to(&mut self, ms: u64);
+    /// The highest time that the hybrid clock has given or was shown.
+    fn hybrid_ms(&self) -> u64;
+}
+
+/// What has changed at a node. The lists may name something twice.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// Observations that are to be told to parents.
+    pub outgoing: Vec<(Uid, Path)>,
+    /// Objects that are to be decided about, and offered to children.
+    pub objects: Vec<Uid>,
+    /// Objects that are only to be offered: the node's own words give it nothing to decide.
+    pub published: Vec<Uid>,
+    /// What has happened to links.
+    pub happened: Vec<Happening>,
+    /// Events of nodes below.
+    pub events: Vec<Event>,
+}
+
+/// A node.
+#[derive(Debug)]
+pub struct Node {
+    /// What it knows.
+    pub fleet: Fleet,
+    changes: Changes,
+    orphans: Orphans,
+    /// Of a relay.
+    standing: Option<Standing>,
+    /// How often it has attached, as a relay.
+    sessions: u64,
+}
+
+impl Node {
+    /// A node that knows nothing.
+    pub fn new(me: Name, catalog: Arc<Catalog>) -> Self {
+        let (changes, orphans) = <_>::default();
+        Self { fleet: Fleet::new(me, catalog), changes, orphans, standing: None, sessions: 0 }
+    }
+
+    /// What has changed since this was asked last.
+    pub fn changes(&mut self) -> Changes {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// A module saw values in a look that began at `stamp`.
+    pub fn observe(&mut self, uid: Uid, stamp: &Stamp, values: Values, now: Millis) {
+        let touched = self.fleet.observe(uid, stamp, values, now);
+        self.seen(touched);
+    }
+
+    /// A decider of this node says something about an object.
+    pub fn publish(&mut self, uid: Uid, stamp: &Stamp, values: Values, now: Millis) {
+        let touched = self.fleet.publish(uid, stamp, values, now);
+        self.said(touched);
+    }
+
+    /// Takes what the node held of objects when its last life ended.
+    pub fn recall(&mut self, remembered: Remembered, clock: &mut dyn Clock) {
+        clock.advance_to(latest_ms(remembered.values().flatten()));
+        for (uid, sightings) in remembered {
+            let touched = self.fleet.recall(uid, sightings);
+            self.changes.objects.extend(concerned(&self.fleet, &touched));
+        }
+    }
+
+    /// Takes all that came of Cfg at once. Nothing is looked at in between.
+    pub fn update(&mut self, update: CfgUpdate, clock: &mut dyn Clock) {
+        clock.advance_to(update.floor_ms());
+        let updated = self.fleet.update(update, &clock.stamp(), clock.now());
+        self.seen(updated.touched);
+        self.changes.objects.extend(updated.objects);
+    }
+
+    /// What can be declared and done has changed.
+    pub fn set_catalog(&mut self, catalog: Arc<Catalog>, clock: &mut dyn Clock) {
+        self.fleet.set_catalog(catalog);
+        let charges: Vec<Uid> = self.fleet.charges_of(self.fleet.me()).map(|it| it.uid).collect();
+        let touched = self.fleet.see_nothing(charges, &clock.stamp(), clock.now());
+        self.seen(touched);
+        self.look_again();
+    }
+
+    /// These are the paths at which modules of this node look, as long as it lives.
+    pub fn set_looks(&mut self, looks: Vec<Pattern>, clock: &mut dyn Clock) {
+        self.fleet.set_looks(looks);
+        let said = self.fleet.outgoing(None);
+        let outlived = self.fleet.outlived(&said);
+        self.take_back(outlived, clock);
+    }
+
+    /// Word of the quorum came: of the moment `at`, good once Cfg up to `revision` is held.
+    pub fn note_contact(&mut self, at: Millis, revision: Revision, now: Millis) {
+        let regained = self.fleet.note_contact(at, revision, now);
+        self.changes.objects.extend(regained);
+    }
+
+    /// Says of those that have had their time that they are lost. To be called every
+    /// [`LOOK_MS`](super::sync::lost::LOOK_MS).
+    pub fn lose_the_overdue<T>(&mut self, reach: &Reach<T>, members: &BTreeSet<Name>, now: Millis) {
+        let is_here = |node: &Name| reach.has(node);
+        for overdue in self.orphans.look(&self.fleet, is_here, now) {
+            let lost = self.fleet.left_by(&overdue.parent, is_here, members, overdue.pace);
+            if overdue.cause == Cause::Member {
+                self.set_lost(&overdue.parent, true);
+            }
+            for (uid, node, epoch) in lost {
+                let text = format!("{node} lost: {}", overdue.cause.text());
+                self.set_link((uid, epoch), Link::Down, text, now);
+            }
+        }
+    }
+
+    /// A child tells what it and others saw.
+    fn merge(&mut self, teller: &Name, told: Vec<(Uid, Vec<Sighting>)>, clock: &mut dyn Clock) {
+        clock.advance_to(latest_ms(told.iter().flat_map(|(_, sightings)| sightings)));
+        let (outlived, now) = (self.fleet.outlived(&told), clock.now());
+        let mut touched = Touched::default();
+        for (uid, sightings) in told {
+            touched.paths.extend(self.fleet.merge(uid, sightings, now).paths);
+        }
+        self.changes.outgoing.extend(self.fleet.outgoing_of(&touched, teller));
+        self.changes.objects.extend(concerned(&self.fleet, &touched));
+        self.take_back(outlived, clock);
+    }
+
+    /// Withdraws what it said in an earlier life and cannot say any more.
+    fn take_back(&mut self, outlived: Vec<(Uid, Path)>, clock: &mut dyn Clock) {
+        if !outlived.is_empty() {
+            let touched = self.fleet.take_back(outlived, &clock.stamp(), clock.now());
+            self.seen(touched);
+        }
+    }
+
+    fn set_link(&mut self, of: (Uid, SessionEpoch), link: Link, text: String, now: Millis) {
+        let touched = self.fleet.set_link(of.0, of.1, link, now);
+        self.seen(touched);
+        self.record(EventKind::Link, Some(of.0), text);
+    }
+
+    fn set_attached(&mut self, node: &Name, is_attached: bool) {
+        let told_again = self.fleet.set_attached(node, is_attached);
+        self.said(told_again);
+    }
+
+    fn set_lost(&mut self, member: &Name, is_lost: bool) {
+        let told = self.fleet.set_lost(member, is_lost);
+        self.said(told);
+    }
+
+    fn look_again(&mut self) {
+        self.changes.objects.extend(self.fleet.objects().map(|object| object.uid));
+    }
+
+    fn record(&mut self, kind: EventKind, uid: Option<Uid>, text: String) {
+        self.changes.happened.push(Happening { kind, uid, revision: None, attempt: None, text });
+    }
+
+    fn seen(&mut self, touched: Touched) {
+        self.changes.objects.extend(concerned(&self.fleet, &touched));
+        self.changes.outgoing.extend(touched.paths);
+    }
+
+    fn said(&mut self, touched: Touched) {
+        self.changes.published.extend(concerned(&self.fleet, &touched));
+        self.changes.outgoing.extend(touched.paths);
+    }
+}
+
+/// The objects for which observations count.
+fn concerned(fleet: &Fleet, touched: &Touched) -> Vec<Uid> {
+    let mut uids: Vec<Uid> = touched.paths.iter().map(|(uid, _)| *uid).collect();
+    uids.dedup();
+    if !uids.is_empty() {
+        uids.extend(fleet.moved_by_modules(touched));
+    }
+    uids
+}

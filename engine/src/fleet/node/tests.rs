@@ -1,0 +1,237 @@
+//! A node with children and a parent: the rows of the tables of `downlink` and `uplink`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{
+    Clock, Node,
+    downlink::{Action, Down, Downlink, Parent, Readmitted},
+    uplink::Uplink,
+};
+use crate::{
+    fleet::{
+        order::{in_flight::Connection, router::Input},
+        sync::{
+            admission::{Decided, not_ready},
+            child::Effect,
+            frame::{Admission, Below, Frame, Hello, Refused, RefusedReason, Role},
+            reach::Reach,
+            tests::kit::{NOW, catalog, hello, name, object, order, uid, welcome},
+        },
+        update::CfgUpdate,
+    },
+    model::{
+        dsc::{HybridClock, Stamp},
+        id::{Revision, SessionEpoch},
+        time::Millis,
+    },
+    plan::catalog::CATALOG_PATH,
+};
+
+const UP: Uplink = Uplink::Parent(None);
+
+/// A clock that stands still.
+impl Clock for HybridClock {
+    fn now(&self) -> Millis {
+        NOW
+    }
+
+    fn latest(&self) -> Millis {
+        NOW
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        Self::stamp(self, NOW)
+    }
+
+    fn advance_to(&mut self, ms: u64) {
+        Self::advance_to(self, ms);
+    }
+
+    fn hybrid_ms(&self) -> u64 {
+        self.reading()
+    }
+}
+
+/// A node that holds the Cfg of `n1`.
+struct Bench {
+    node: Node,
+    reach: Reach<()>,
+    clock: HybridClock,
+}
+
+impl Bench {
+    fn new(me: &str) -> Self {
+        let mut node = Node::new(name(me), Arc::new(catalog()));
+        let mut clock = HybridClock::new(name(me));
+        let (set, reached) = (vec![object(1, 1)], Some(Revision::new(1)));
+        node.update(CfgUpdate { set, reached, ..CfgUpdate::default() }, &mut clock);
+        node.changes();
+        Self { node, reach: Reach::default(), clock }
+    }
+
+    fn relay() -> Self {
+        let mut bench = Self::new("r1");
+        bench.node.begin_relay();
+        bench
+    }
+
+    fn step<R>(&mut self, step: impl FnOnce(&mut Parent<'_, ()>) -> R) -> R {
+        let Self { node, reach, clock } = self;
+        step(&mut Parent { node, reach, clock, changed: &mut BTreeSet::new, merged: None })
+    }
+
+    /// `n1` says Hello in a session of this number.
+    fn greet(&mut self, number: u64, role: Role) -> (Downlink, Below) {
+        let hello = Hello { epoch: SessionEpoch::new(number), takes_orders: true, ..hello(role) };
+        let mut downlink = Downlink::new(Connection(number), NOW);
+        let actions = self.step(|parent| downlink.receive(Frame::Hello(hello), parent));
+        let [Action::Admit(below)] = &actions[..] else { panic!("{actions:?}") };
+        (downlink, (**below).clone())
+    }
+
+    fn decide(&mut self, downlink: &mut Downlink, below: Below, decided: Decided) -> Vec<Action> {
+        self.step(|parent| downlink.admitted(below, (decided, ()), parent))
+    }
+
+    fn attach(&mut self, number: u64, role: Role) -> (Downlink, Vec<Action>) {
+        let (mut downlink, below) = self.greet(number, role);
+        let actions = self.decide(&mut downlink, below, Ok((uid(1), welcome())));
+        (downlink, actions)
+    }
+
+    fn is_welcomed_above(&mut self) {
+        self.node.hear(&UP, vec![Effect::Attached(welcome())], &mut self.clock);
+    }
+
+    fn speaks_for_the_child(&self) -> bool {
+        self.node.fleet.is_authoritative_for_node(&name("n1"))
+    }
+
+    fn happened(&mut self) -> Vec<String> {
+        self.node.changes().happened.into_iter().map(|it| it.text).collect()
+    }
+}
+
+#[test]
+fn a_child_is_up_from_its_welcome_to_the_end_of_its_session() {
+    let mut bench = Bench::new("m1");
+    let (mut downlink, actions) = bench.attach(5, Role::Leaf);
+    let [Action::Attached(_, None), Action::Send(Frame::Welcome(_)), Action::Offer] = actions[..]
+    else {
+        panic!("{actions:?}")
+    };
+    assert!(bench.node.fleet.is_up(uid(1)) && bench.speaks_for_the_child());
+    let offered = bench.step(|parent| downlink.offer(parent));
+    assert!(matches!(offered[..], [Action::Send(Frame::CfgDelta(_))]), "{offered:?}");
+
+    assert!(bench.step(|parent| downlink.end("it has gone", parent)).is_empty());
+    assert!(!bench.node.fleet.is_up(uid(1)) && !bench.speaks_for_the_child());
+    assert_eq!(bench.happened(), ["n1 attached to m1", "n1 lost: it has gone"]);
+}
+
+#[test]
+fn only_the_newest_session_of_a_child_counts() {
+    let mut bench = Bench::new("m1");
+    let (mut older, _) = bench.attach(5, Role::Leaf);
+    let (_newer, actions) = bench.attach(7, Role::Leaf);
+    assert!(matches!(actions[0], Action::Attached(_, Some(Connection(5)))), "{actions:?}");
+    let (_late, actions) = bench.attach(6, Role::Leaf);
+    assert!(matches!(actions[..], [Action::Send(Frame::Refused(_)), Action::Close(_)]));
+
+    bench.happened();
+    bench.step(|parent| older.end("a newer session has begun", parent));
+    assert!(bench.node.fleet.is_up(uid(1)) && bench.speaks_for_the_child());
+    assert!(bench.happened().is_empty());
+}
+
+#[test]
+fn only_a_heartbeat_of_an_attached_leaf_is_answered_without_the_node() {
+    for (role, frame, is_alone) in [
+        (Role::Leaf, Frame::Beat(1, 0), true),
+        (Role::Leaf, Frame::CfgAck { seq: 1 }, false),
+        (Role::Relay, Frame::Beat(1, 0), false),
+    ] {
+        let mut bench = Bench::new("m1");
+        let (mut downlink, _) = bench.attach(5, role);
+        bench.step(|parent| downlink.offer(parent));
+        let answer = downlink.answer_alone(&frame, &bench.clock);
+        let is_echo = |all: Vec<Action>| matches!(all[0], Action::Send(Frame::Echo(1, _)));
+        assert_eq!(answer.map(is_echo), is_alone.then_some(true), "{role:?} {frame:?}");
+    }
+}
+
+#[test]
+fn at_its_end_a_session_hands_back_what_waits_and_loses_what_it_sent_later() {
+    let mut bench = Bench::new("m1");
+    let (mut downlink, _) = bench.attach(5, Role::Leaf);
+    bench.step(|parent| downlink.receive(Frame::Beat(1, 0), parent));
+    let down = |count| vec![Down::Order(Box::new(order(1, count)))];
+    let sent = bench.step(|parent| downlink.hand_down(down(1), parent));
+    assert!(matches!(sent[..], [Action::Send(Frame::Dispatch(_))]), "{sent:?}");
+
+    let unsent = downlink.unsent(down(2));
+    let Some(Action::Order(Input::HandedBack(back, Connection(5)))) = unsent else {
+        panic!("{unsent:?}")
+    };
+    assert_eq!(back[0].attempt, order(1, 2).attempt);
+    let ended = bench.step(|parent| downlink.end("", parent));
+    let [Action::OrderAt(at, Input::Orphaned(_, orphans, _))] = &ended[..] else {
+        panic!("{ended:?}")
+    };
+    assert!(*at > NOW && orphans.len() == 1);
+}
+
+#[test]
+fn a_relay_speaks_for_a_child_only_in_a_session_that_has_let_it_in() {
+    let mut bench = Bench::relay();
+    bench.is_welcomed_above();
+    let (mut downlink, below) = bench.greet(5, Role::Leaf);
+    // The answer is of the session before.
+    bench.node.cut_off(&UP, NOW);
+    bench.is_welcomed_above();
+    bench.decide(&mut downlink, below, Ok((uid(1), welcome())));
+    assert!(!bench.speaks_for_the_child());
+
+    let asked = downlink.follow_standing(&mut bench.node);
+    assert!(matches!(asked[..], [Action::Readmit(_, 2)]), "{asked:?}");
+    assert!(downlink.follow_standing(&mut bench.node).is_empty(), "once in a session");
+    let gone = Refused { reason: RefusedReason::Gone, text: "removed".to_owned() };
+    let refused = Readmitted::Refused("it is not let in above: removed".to_owned());
+    for (session, answer, expected, speaks) in [
+        (1, Some(Admission::Welcome(welcome())), Readmitted::Done, false),
+        (2, None, Readmitted::Again(1_000), false),
+        (2, Some(Admission::Refused(not_ready(""))), Readmitted::Again(1_000), false),
+        (2, Some(Admission::Refused(gone)), refused, false),
+        (2, Some(Admission::Welcome(welcome())), Readmitted::Done, true),
+    ] {
+        assert_eq!(downlink.readmitted(session, answer, &mut bench.node), expected);
+        assert_eq!(bench.speaks_for_the_child(), speaks, "{expected:?}");
+    }
+
+    let ended = bench.step(|parent| downlink.end("", parent));
+    assert!(matches!(ended[..], [Action::TellAbove(_)]), "{ended:?}");
+    downlink.readmitted(2, Some(Admission::Welcome(welcome())), &mut bench.node);
+    assert!(!bench.speaks_for_the_child(), "an answer after the end of the session");
+}
+
+#[test]
+fn a_relay_that_has_attached_anew_has_a_relay_below_it_do_so_too() {
+    let mut bench = Bench::relay();
+    bench.is_welcomed_above();
+    let (mut downlink, _) = bench.attach(5, Role::Relay);
+    assert!(bench.speaks_for_the_child());
+    bench.node.cut_off(&UP, NOW);
+    assert!(downlink.follow_standing(&mut bench.node).is_empty() && !bench.speaks_for_the_child());
+    bench.is_welcomed_above();
+    assert!(matches!(downlink.follow_standing(&mut bench.node)[..], [Action::Close(_)]));
+}
+
+#[test]
+fn a_leaf_that_is_told_cfg_says_by_which_declarations_it_decides() {
+    let Bench { mut node, mut clock, .. } = Bench::new("n1");
+    assert!(node.hear(&UP, vec![Effect::SetCfg(vec![object(1, 2)])], &mut clock).is_empty());
+    let changes = node.changes();
+    assert_eq!((changes.objects, changes.published), (vec![uid(1)], vec![uid(1)]));
+    assert!(changes.outgoing.iter().any(|(_, path)| path.as_str() == CATALOG_PATH));
+    assert_eq!(node.fleet.dsc(uid(1)).value(CATALOG_PATH), Some(&catalog().word().into()));
+}
