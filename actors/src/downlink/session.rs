@@ -115,10 +115,10 @@ impl Driver {
     }
 
     /// Has the state actor take a step, during which nothing else changes there.
-    async fn step(
-        &self,
-        step: impl FnOnce(&mut Downlink, &mut Parent<'_, DownQueue>) -> Vec<Action> + Send + 'static,
-    ) -> Vec<Action> {
+    async fn step<S>(&self, step: S) -> Vec<Action>
+    where
+        S: FnOnce(&mut Downlink, &mut Parent<'_, DownQueue>) -> Vec<Action> + Send + 'static,
+    {
         let (downlink, dirty) = (self.downlink.clone(), self.dirty.clone());
         let connections = self.options.orders.connections().clone();
         let taken = self.options.state.change(move |node, clock| {
