@@ -8,6 +8,7 @@ mod browsers;
 mod caller;
 mod needs;
 pub(crate) mod oidc;
+mod recent;
 pub(crate) mod redact;
 pub(crate) mod session;
 mod tally;
@@ -22,6 +23,7 @@ use warp::reply::Response;
 pub(crate) use self::{browsers::allow_old_origin, caller::Caller, needs::Need};
 use self::{
     oidc::Providers,
+    recent::Recent,
     session::Links,
     tally::{Failures, Tolerated},
 };
@@ -37,11 +39,11 @@ pub(crate) struct Access {
 }
 
 /// The connection that a request came by.
-#[derive(Debug, Clone)]
 pub(crate) struct Connection {
-    pub(crate) peer: Arc<Peer>,
+    peer: Arc<Peer>,
     /// Whether it is to the WebSocket port of the old surface.
-    pub(crate) is_old: bool,
+    is_old: bool,
+    recent: Recent,
 }
 
 /// What the audit says of a request, in the place of its line; of a refusal, why.
@@ -49,6 +51,10 @@ pub(crate) struct Connection {
 pub(crate) struct Noted(pub(crate) String);
 
 impl Connection {
+    pub(crate) fn new(peer: Arc<Peer>, is_old: bool) -> Arc<Self> {
+        Arc::new(Self { peer, is_old, recent: Recent::default() })
+    }
+
     /// Refuses plain HTTP from where it is not taken, and names that are not ours.
     pub(crate) fn check<B>(&self, request: &Request<B>, shared: &Shared) -> Result<(), Problem> {
         let tls = shared.api.registrar.tls();
@@ -75,10 +81,10 @@ impl Connection {
             Some(Found(operation)) => Need::of(operation.name),
             None => return Ok(()),
         };
-        let caller = Arc::new(match need {
-            Need::Nothing => Caller::anonymous(&self.peer, Proof::Local),
-            _ => authenticate::caller(head, &self.peer, need, shared).await?,
-        });
+        let caller = match need {
+            Need::Nothing => Arc::new(Caller::anonymous(&self.peer, Proof::Local)),
+            _ => self.caller(head, need, shared).await?,
+        };
         head.extensions.insert(caller.clone());
         let line = || format!("{} {}", head.method, head.uri.path());
         if need != Need::Nothing
@@ -94,6 +100,22 @@ impl Connection {
             need.check(&caller, shared, line)?;
         }
         Ok(())
+    }
+
+    async fn caller(
+        &self,
+        head: &Parts,
+        need: Need,
+        shared: &Shared,
+    ) -> Result<Arc<Caller>, Problem> {
+        let registry = || (shared.api.registrar.tls().registry(), shared.api.clock.wall());
+        if let Some(caller) = self.recent.get(&head.headers, registry) {
+            authenticate::check_caught_up(shared)?;
+            return Ok(caller);
+        }
+        let caller = Arc::new(authenticate::caller(head, &self.peer, need, shared).await?);
+        self.recent.put(&head.headers, &caller);
+        Ok(caller)
     }
 }
 

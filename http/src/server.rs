@@ -309,7 +309,7 @@ impl Acceptor {
     }
 
     fn connect(&self, stream: Stream, held: impl Send + Unpin + 'static) {
-        let by = Connection { peer: stream.peer().clone(), is_old: self.is_old };
+        let by = Connection::new(stream.peer().clone(), self.is_old);
         let limits = &self.shared.limits;
         let stream = TokioIo::new(Guarded::new(stream, limits.write_stall_max, held));
         let routed = TowerToHyperService::new(warp::service(self.routes.clone()));
@@ -347,7 +347,7 @@ impl Acceptor {
 async fn answer<S>(
     routes: S,
     mut request: Request<Incoming>,
-    by: Connection,
+    by: Arc<Connection>,
     shared: Arc<Shared>,
 ) -> Result<S::Response, Infallible>
 where

@@ -95,7 +95,7 @@ pub(super) async fn caller(
 }
 
 /// A member that replays its log would judge by a mode that is over.
-fn check_caught_up(shared: &Shared) -> Result<(), Problem> {
+pub(super) fn check_caught_up(shared: &Shared) -> Result<(), Problem> {
     if shared.api.registrar.is_behind() {
         return Err(Problem::Unavailable("this member has not caught up yet".to_owned()));
     }
@@ -108,7 +108,7 @@ async fn verify(
     shared: &Shared,
 ) -> Result<Caller, Problem> {
     let security = shared.api.registrar.tls().registry();
-    let caller = match credential {
+    let mut caller = match credential {
         Credential::Token(text) => {
             let ApiToken { id, seed } = text.parse().map_err(Problem::unauthenticated)?;
             Caller::new(By::new(format!("token/{id}"), Proof::Token(id, seed.hash())), peer)
@@ -141,7 +141,7 @@ async fn verify(
             Caller { lasts: Some(lasts), session, ..Caller::new(by, peer) }
         }
     };
-    caller.rights(&security, shared.api.clock.wall())?;
+    caller.grant(&security, shared.api.clock.wall())?;
     Ok(caller)
 }
 

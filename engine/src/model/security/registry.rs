@@ -237,21 +237,26 @@ impl Security {
 
     /// What roles grant a caller; `None` if their credential no longer counts.
     pub fn view(&self, by: &By, now: Millis) -> Option<Arc<View>> {
-        let mut token = None;
-        let counts = match &by.proof {
-            Proof::Engine | Proof::Owner | Proof::Plain | Proof::Local => true,
-            Proof::Issuer(issuer) => self.issuers.contains_key(issuer),
-            Proof::Key(key) => {
-                let vouched = self.keys.get(key)?.vouched.as_ref();
-                vouched.is_none_or(|(by, end)| self.issuers.contains_key(by) && now < *end)
-            }
-            Proof::Token(name, hash) => {
-                token = self.tokens.get(name).filter(|held| held.hash == *hash);
-                matches!(token?.purpose, Purpose::Api { .. }) && now < token?.expires
-            }
-        };
+        let token =
+            if let Proof::Token(name, _) = &by.proof { self.tokens.get(name) } else { None };
         let make = || token.map_or_else(|| self.bound(by), |token| self.delegated(by, token));
-        counts.then(|| self.views.get(self.version, by, make))
+        (now < self.counts_until(by)?).then(|| self.views.get(self.version, by, make))
+    }
+
+    /// When a caller's credential ends, unless the registry changes; `None` if it is not known.
+    pub fn counts_until(&self, by: &By) -> Option<Millis> {
+        match &by.proof {
+            Proof::Engine | Proof::Owner | Proof::Plain | Proof::Local => Some(Millis::NEVER),
+            Proof::Issuer(issuer) => self.issuers.contains_key(issuer).then_some(Millis::NEVER),
+            Proof::Key(key) => match &self.keys.get(key)?.vouched {
+                Some((issuer, end)) => self.issuers.contains_key(issuer).then_some(*end),
+                None => Some(Millis::NEVER),
+            },
+            Proof::Token(name, hash) => {
+                let token = self.tokens.get(name).filter(|held| held.hash == *hash)?;
+                matches!(token.purpose, Purpose::Api { .. }).then_some(token.expires)
+            }
+        }
     }
 
     /// Whether a browser session or an ID token that began at a moment was ended since.

@@ -87,6 +87,13 @@ impl Grant {
         }
     }
 
+    /// Whether it holds at all paths of all objects.
+    fn is_unconfined(&self) -> bool {
+        let Rule { kinds, selector, paths, except, .. } = &self.rule;
+        let is_whole = kinds.is_empty() && paths.is_empty() && except.is_empty();
+        is_whole && selector.is_none() && self.namespace.is_none()
+    }
+
     /// Whether it allows a verb wherever another rule would.
     fn covers(&self, verb: Verb, other: &Self) -> bool {
         let (own, their) = (&self.rule, &other.rule);
@@ -123,7 +130,11 @@ impl View {
 
     /// Whether a verb is allowed on everything.
     pub fn may(&self, verb: Verb) -> bool {
-        self.on_all(verb, None).is_some()
+        if verb.is_of_secrets() {
+            return self.on_all(verb, None).is_some();
+        }
+        // The same without building a grant to compare with: each request asks this.
+        self.grants.iter().any(|grant| grant.rule.verbs.contains(&verb) && grant.is_unconfined())
     }
 
     /// Whether everything is allowed.
@@ -155,5 +166,31 @@ impl View {
     /// Whether this caller has a verb wherever a grant would give it.
     pub fn holds(&self, verb: Verb, grant: &Grant) -> bool {
         self.grants.iter().any(|own| own.covers(verb, grant))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_grant_that_nothing_confines_allows_a_verb_on_everything() {
+        for (rule, namespace, may) in [
+            (json!({ "verbs": ["read"] }), None, true),
+            (json!({ "verbs": ["update"] }), None, false),
+            (json!({ "verbs": ["read"] }), Some("lab"), false),
+            (json!({ "verbs": ["read"], "kinds": ["node"] }), None, false),
+            (json!({ "verbs": ["read"], "selector": "rack=r1" }), None, false),
+            (json!({ "verbs": ["read"], "paths": ["/services"] }), None, false),
+            (json!({ "verbs": ["read"], "except": ["/services"] }), None, false),
+        ] {
+            let role = Role { rules: vec![serde_json::from_value(rule.clone()).unwrap()] };
+            let namespace = namespace.map(|name| Name::new(name).unwrap());
+            let view = View { grants: Grant::of(role, "", namespace.as_ref()), ..View::default() };
+            let both = (view.may(Verb::Read), view.on_all(Verb::Read, None).is_some());
+            assert_eq!(both, (may, may), "{rule} in {namespace:?}");
+        }
     }
 }
