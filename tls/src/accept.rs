@@ -152,12 +152,12 @@ impl Port {
                 peer.uid = local::uid_of(peer.address, own).await;
             }
             let origin = self.origin(&peer);
-            return self.tls.answer(Stream::new(secured, peer), origin).await.map(|()| None);
+            return self.tls.answer(Stream::secured(secured, peer), origin).await.map(|()| None);
         }
         let first = secured.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let key = first.map(verdict::key_of).transpose().map_err(io::Error::other)?;
         let node = verifier.and_then(|verifier| verifier.verdict.get()?.clone().ok());
-        Ok(Some(Stream::new(secured, Peer { is_tls: true, uid: None, key, node, ..peer })))
+        Ok(Some(Stream::secured(secured, Peer { is_tls: true, uid: None, key, node, ..peer })))
     }
 
     /// rustls refuses who names only other protocols. Only HTTP clients may name none.

@@ -136,7 +136,7 @@ impl Tls {
         match (shaken, verifier.verdict.get().cloned()) {
             (Ok(secured), Some(Ok(node))) => {
                 let (key, node) = (Some(node.key), Some(node));
-                Ok(Stream::new(secured, Peer { is_tls: true, key, node, ..peer }))
+                Ok(Stream::secured(secured, Peer { is_tls: true, key, node, ..peer }))
             }
             (_, Some(Err(distrust))) => Err(distrust.into()),
             (Err(error), Some(Ok(_))) => Err(error.into()),

@@ -11,6 +11,7 @@ mod enrol;
 mod keyring;
 mod local;
 mod places;
+mod secured;
 mod stream;
 mod upkeep;
 pub mod web;

@@ -15,8 +15,9 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, UnixStream},
 };
+use tokio_rustls::TlsStream;
 
-use crate::connections::Tracked;
+use crate::{connections::Tracked, secured::Secured};
 
 /// The other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +69,10 @@ impl fmt::Debug for Stream {
 impl Stream {
     pub(crate) fn new(io: impl Io, peer: Peer) -> Self {
         Self { io: Box::new(io), peer: Arc::new(peer), tracked: None }
+    }
+
+    pub(crate) fn secured(tls: impl Into<TlsStream<TcpStream>>, peer: Peer) -> Self {
+        Self::new(Secured(tls.into()), peer)
     }
 
     /// A connection without TLS.

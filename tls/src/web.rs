@@ -69,7 +69,7 @@ impl Roots {
         let (name, peer) = (name.map_err(io::Error::other)?, Peer::of(&tcp)?);
         tcp.set_nodelay(true)?;
         let secured = TlsConnector::from(self.0.clone()).connect(name, tcp).await?;
-        Ok(Stream::new(secured, Peer { is_tls: true, ..peer }))
+        Ok(Stream::secured(secured, Peer { is_tls: true, ..peer }))
     }
 }
 
