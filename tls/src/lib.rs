@@ -20,13 +20,14 @@ use std::{
     fmt, io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use kraken_engine::model::{
+    mutex::lock,
     object::Labels,
     security::{Anchors, Class, Mode, Security},
     time::{Millis, whole_ms},
@@ -201,8 +202,4 @@ impl Tls {
 
 fn now() -> Millis {
     Millis::new(whole_ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

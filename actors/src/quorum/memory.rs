@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use kraken_engine::{
     model::{
         command::{Command, Outcome, PROPOSAL_BYTES_MAX, Proposal},
         id::{ClusterId, Epoch, MemberId, Name, Revision, Term},
+        mutex::lock,
     },
     store::{
         Store,
@@ -179,10 +180,6 @@ impl MemoryQuorum {
         }
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A command as a test proposes it.

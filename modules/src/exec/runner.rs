@@ -9,7 +9,7 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView, Reporter, secrets::Secrets};
 use kraken_engine::model::{
     id::{Name, Uid},
+    mutex::lock,
     path::Path,
     value::Value,
 };
@@ -490,8 +491,4 @@ fn names_seen(object: &ObjectView) -> BTreeSet<String> {
 
 fn path(name: impl std::fmt::Display, key: &str) -> Option<Path> {
     Path::new(format!("/execs/{name}/{key}")).ok()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,16 +1,11 @@
 //! What speaks to the hardware of one kind: reads its power and gives it orders. A driver decides
 //! nothing and remembers nothing of a machine that another member would have to know.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    future::ready,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, future::ready, path::Path, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use kraken_engine::model::id::Name;
+pub(super) use kraken_engine::model::mutex::lock;
 
 use super::{
     command::Command, config::Config, ipmi::Ipmi, measured::Measured, powerman::Powerman,
@@ -138,9 +133,4 @@ pub(super) fn drivers(config: &Config, folder: &Path) -> Drivers {
         Arc::new(Redfish::new(folder)),
     ];
     DRIVERS.into_iter().zip(drivers).collect()
-}
-
-/// What drivers share between their exchanges; it is whole whoever panicked meanwhile.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,13 +12,14 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 
 use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView, Reporter};
 use kraken_engine::model::{
     id::{Name, Uid},
+    mutex::lock,
     path::Path as StatePath,
     state::State,
     time::whole_ms,
@@ -454,10 +455,6 @@ fn amend(slot: &Slot, nonce: &str, change: impl FnOnce(&mut Record)) {
         // The process itself is still known by its identity; what is lost is how it ended.
         tracing::error!(service = %slot.name, %error, "cannot amend a record");
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The folder of a module's data, for those who have no keeper.

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -13,6 +13,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
+use kraken_engine::model::mutex::lock;
 use kraken_tls::{Protocol, Stream, Tls};
 use tokio::{
     io::{ReadHalf, WriteHalf},
@@ -307,11 +308,6 @@ impl Connection {
         });
         !silent && !self.ended.is_cancelled()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // Nothing under these locks panics half-way.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn receive(

@@ -13,11 +13,12 @@ mod watcher;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
+use kraken_engine::model::mutex::lock;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -118,10 +119,6 @@ impl RunState {
     fn append(&self, append: Append) {
         lock(&self.appends).push(append);
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// All watches of a run.
