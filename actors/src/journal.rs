@@ -76,10 +76,7 @@ async fn keep(mut book: Book, changed: Dirty<Uid>, state: StateHandle) {
             }
             let own = fleet.node(fleet.me()).map(|node| node.uid);
             let others = uids.into_iter().filter(|uid| Some(*uid) != own);
-            others
-                .filter(|uid| fleet.object(*uid).is_some())
-                .map(|uid| (uid, fleet.dsc(uid)))
-                .collect()
+            others.filter_map(|uid| Some((uid, fleet.all_seen().get(&uid)?.clone()))).collect()
         };
         let Ok(held) = state.read(read).await else { return };
         let written = tokio::task::spawn_blocking(move || {
