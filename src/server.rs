@@ -133,7 +133,6 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let edge = Edge::serve(daemon, api, (listeners.http, listeners.old), shutdown)?;
     keep_watchdog(&node);
     reload::on_hangup(daemon, &node)?;
-    tell_systemd(NotifyState::Ready);
     tracing::info!(node = %daemon.name, http = %http_address, raft = %raft.local_addr(), "serving");
     let outcome = until_the_end(daemon, &raft, quorum, &mut endings).await;
     tell_systemd(NotifyState::Stopping);
@@ -258,18 +257,28 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result
 
 /// Founds or joins as the configuration says, unless this is a member already. Tells a refusal;
 /// what may succeed later is tried until it does.
+///
+/// A founder is ready once it has founded: the next command of whoever starts it needs the cluster.
+/// Who joins is ready at once, as the others may be started after it.
 async fn come_to_a_cluster(
     config: Config,
     raft: Arc<RaftQuorum>,
     refused: oneshot::Sender<MembershipError>,
 ) {
     let cluster = config.cluster;
+    let founds = cluster.init && !raft.is_member();
+    if !founds {
+        tell_systemd(NotifyState::Ready);
+    }
     while !raft.is_member() && (cluster.init || !cluster.join.is_empty()) {
         let come = if cluster.init {
             raft.found().await
         } else {
             raft.enter(cluster.join.clone(), cluster.learner).await
         };
+        if founds && come.as_ref().err().is_none_or(MembershipError::is_transient) {
+            tell_systemd(NotifyState::Ready);
+        }
         match come {
             Ok(member) => tracing::info!(%member, "this is a member of the cluster now"),
             Err(error) if error.is_transient() => {
