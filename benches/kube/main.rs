@@ -47,6 +47,20 @@ const GROW_PEER: &str = r#"./west create --validate=false -f - <<< "---
   selector: {matchLabels: {a: $N}},
   template: {metadata: {labels: {a: $N}}, spec: {containers: [{name: a, image: a}]}}}}"
 ./west wait rs/$N --for 'jsonpath={.status.replicas}=1000' --timeout 2m"#;
+const CLUSTERS_MANY: &str = r#"for name in $(seq -f c%g $CLUSTERS); do
+  sed "s/user: c}/user: c, namespace: $name}/" east.yaml | kraken secret set $name >&2
+  echo "--- {kind: cluster, name: $name, labels: {a: idle, is: $name}, cfg: {secret: $name}}"
+done > idle.yaml
+kraken apply -f idle.yaml
+kraken wait -k cluster @a=idle --timeout 2m"#;
+const APPLICATION_EACH: &str = r#"seq -f $'---\n{apiVersion: v1, kind: Namespace,
+  metadata: {name: c%g}}' $CLUSTERS | ./east create --validate=false -f -
+for name in $(seq -f c%g $CLUSTERS); do
+  echo "--- {kind: application, name: $name, labels: {a: idle}, cfg: {
+    constraints: {labels: [is=$name]},
+    manifest: [{apiVersion: v1, kind: ConfigMap, metadata: {name: $name}}]}}"
+done | kraken apply -f -
+kraken wait -k application @a=idle --timeout 4m"#;
 const VERSIONS: &str = "./east get cm -l kraken/placement \
                         -o jsonpath='{.items[*].metadata.resourceVersion}'";
 
@@ -56,26 +70,32 @@ struct Args {
     /// One object a line
     #[arg(long)]
     json: bool,
+    /// Only the memory of idle clusters
+    #[arg(long)]
+    idle: bool,
     /// Cargo says so.
     #[arg(long = "bench", hide = true)]
     _bench: bool,
 }
 
 fn main() -> ExitCode {
-    told::tell("kube", Args::parse().json, async |take| {
+    let args = Args::parse();
+    told::tell("kube", args.json, async |take| {
         let programs = kube::programs()?.context("set KRAKEN_KUBE; see CONTRIBUTING.md")?;
         let shape = Shape::of(3, 0).measured();
         let cluster = TestCluster::start(env!("CARGO_BIN_EXE_kraken"), &shape).await?;
         cluster.require_security().await?;
         let (mut kube, shell) = (Kube::start(&programs, &cluster).await?, cluster.shell()?);
         shell.run(SETUP).await?;
-        let [ours, peer, repair] = by_turns(&shell, [APPLY, APPLY_PEER, REPAIR]).await?;
-        take(vec![Figure::of("kube.apply", "s", Some(0.3), ours).beside("kubectl", peer)]);
-        take(vec![Figure::of("kube.repair", "s", Some(0.5), repair)]);
-        take(vec![outage(&shell, &mut kube).await?]);
-        let [ours, peer] = by_turns(&shell, [GROW, GROW_PEER]).await?;
-        take(vec![Figure::of("kube.grow.1k", "s", Some(0.5), ours).beside("replicaset", peer)]);
-        take(vec![idle(&shell, &cluster).await?]);
+        if !args.idle {
+            let [ours, peer, repair] = by_turns(&shell, [APPLY, APPLY_PEER, REPAIR]).await?;
+            take(vec![Figure::of("kube.apply", "s", Some(0.3), ours).beside("kubectl", peer)]);
+            take(vec![Figure::of("kube.repair", "s", Some(0.5), repair)]);
+            take(vec![outage(&shell, &mut kube).await?]);
+            let [ours, peer] = by_turns(&shell, [GROW, GROW_PEER]).await?;
+            take(vec![Figure::of("kube.grow.1k", "s", Some(0.5), ours).beside("replicaset", peer)]);
+        }
+        take(idle(&shell, &cluster).await?);
         drop(kube);
         cluster.pass()
     })
@@ -106,24 +126,21 @@ async fn outage(shell: &Shell, kube: &mut Kube) -> Result<Figure> {
     Ok(Figure::count("kube.outage.touched", touched.count()))
 }
 
-/// Memory of all members for a cluster: the same server under many names, each with a kubeconfig
-/// and so a connection of its own.
-async fn idle(shell: &Shell, cluster: &TestCluster) -> Result<Figure> {
+/// Memory of all members for a cluster: the same server under many names, each with a namespace
+/// and a connection of its own. Then what an application on each adds, with its watch.
+async fn idle(shell: &Shell, cluster: &TestCluster) -> Result<Vec<Figure>> {
     let kib = async || -> Result<f64> {
         sleep(SETTLE).await;
         let each = ["m1", "m2", "m3"].map(|member| cluster.job(member)?.process()?.memory());
         Ok(u32::try_from(each.into_iter().sum::<Result<u64>>()? >> 10)?.into())
     };
-    let before = kib().await?;
-    let script = format!(
-        "for name in c{{1..{CLUSTERS}}}; do
-           cat east.yaml - <<< \"# $name\" | kraken secret set $name >&2
-           echo \"--- {{kind: cluster, name: $name, labels: {{a: idle}}, cfg: {{secret: $name}}}}\"
-         done > idle.yaml
-         kraken apply -f idle.yaml
-         kraken wait -k cluster @a=idle --timeout 2m"
-    );
-    shell.run(&script).await?;
-    let each = (kib().await? - before) * 1_024.0 / f64::from(CLUSTERS);
-    Ok(Figure::of("kube.idle.memory", "bytes", Some(65_536.0), [each]))
+    let (shell, before) = (shell.with("CLUSTERS", CLUSTERS.to_string()), kib().await?);
+    shell.run(CLUSTERS_MANY).await?;
+    let empty = kib().await?;
+    shell.run(APPLICATION_EACH).await?;
+    let each = |more: f64| [more * 1_024.0 / f64::from(CLUSTERS)];
+    Ok(vec![
+        Figure::of("kube.idle.memory", "bytes", Some(65_536.0), each(empty - before)),
+        Figure::of("kube.idle.application", "bytes", None, each(kib().await? - empty)),
+    ])
 }

@@ -6,6 +6,8 @@ mod config;
 mod deploy;
 mod facts;
 pub(crate) mod object;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 use std::{

@@ -101,15 +101,13 @@ impl Metrics {
                 .map_err(|why| why.to_string())?;
             request = request.header(AUTHORIZATION, format!("Bearer {}", token.trim()));
         }
-        let (head, body) =
-            web::open(web, request.body(format!("query={}", web::escaped(text("/query"))).into()))
-                .await?
-                .into_parts();
-        let answer: Json = serde_json::from_slice(&web::read(body).await?).unwrap_or_default();
+        let query = format!("query={}", web::escaped(text("/query")));
+        let answer = web.open(request.body(query.into())).await?;
+        let status = answer.head.status;
+        let answer: Json = serde_json::from_slice(&answer.read().await?).unwrap_or_default();
         if answer["status"] != "success" {
             return Err(format!(
-                "{}: {:.512}",
-                head.status,
+                "{status}: {:.512}",
                 answer["error"].as_str().unwrap_or("no answer to a query")
             ));
         }

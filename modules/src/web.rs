@@ -1,19 +1,15 @@
 //! HTTP with JSON, for the modules that talk to Kubernetes and Prometheus.
 
+mod client;
+
 use std::{
     error::Error,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Request, Response, body::Incoming};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::HttpConnector;
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
     client::Resumption,
@@ -21,13 +17,13 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 
+pub(crate) use self::client::{Answer, Web};
+
 /// The largest answer, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 32 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// After how long an idle connection is closed, and one that waits is probed.
+/// After how long an idle connection is not used again, and one that waits is probed.
 const IDLE: Duration = Duration::from_secs(30);
-
-pub(crate) type Web = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// Whom a client trusts, and who it is; all in PEM.
 #[derive(Default)]
@@ -80,30 +76,11 @@ pub(crate) fn client(trust: Trust) -> Result<Web, Box<dyn Error>> {
         https = https
             .with_server_name_resolver(FixedServerNameResolver::new(ServerName::try_from(name)?));
     }
-    Ok(Client::builder(TokioExecutor::new())
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE)
-        .build(https.enable_http1().wrap_connector(tcp)))
+    Ok(Web::new(https.enable_http1().wrap_connector(tcp)))
 }
 
 pub(crate) fn root_cause(error: &dyn Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
-}
-
-/// Sends a request, and waits for the head of its answer.
-pub(crate) async fn open(
-    web: &Web,
-    request: hyper::http::Result<Request<Full<Bytes>>>,
-) -> Result<Response<Incoming>, String> {
-    web.request(request.map_err(|why| why.to_string())?).await.map_err(|why| root_cause(&why))
-}
-
-pub(crate) async fn read(body: Incoming) -> Result<Bytes, String> {
-    Ok(Limited::new(body, ANSWER_BYTES_MAX)
-        .collect()
-        .await
-        .map_err(|why| root_cause(&*why))?
-        .to_bytes())
 }
 
 /// A text as a segment of a path, or as a value in a query.

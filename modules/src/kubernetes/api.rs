@@ -3,8 +3,7 @@
 use std::{cell::RefCell, collections::BTreeMap, rc::Weak, time::Duration};
 
 use hyper::{
-    Method, Request, Response,
-    body::Incoming,
+    Method, Request,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
 };
 use serde_json::Value as Json;
@@ -14,7 +13,7 @@ use tokio::{
 };
 
 use super::{config::Config, object::text, watch::Watch};
-use crate::web::{self, Web, escaped};
+use crate::web::{self, Answer, Web, escaped};
 
 /// A little more than the server gives an apply with its admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -104,7 +103,7 @@ impl Api {
         path: &str,
         accept: &str,
         body: Option<&Json>,
-    ) -> Result<Response<Incoming>, Error> {
+    ) -> Result<Answer, Error> {
         let (sent, mut retries) = (
             if method == Method::PATCH { "application/apply-patch+yaml" } else { JSON },
             0..RETRIES_MAX,
@@ -119,21 +118,15 @@ impl Api {
             let request = self.token.iter().fold(request, |request, token| {
                 request.header(AUTHORIZATION, format!("Bearer {token}"))
             });
-            let answer = web::open(
-                &self.web,
-                request.body(body.map(Json::to_string).unwrap_or_default().into()),
-            )
-            .await?;
-            let (status, pause) = (
-                answer.status(),
-                answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok()),
-            );
+            let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
+            let answer = Box::pin(self.web.open(request)).await?;
+            let (status, headers) = (answer.head.status, &answer.head.headers);
+            let pause = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
             if status.is_success() {
                 return Ok(answer);
             }
-            let has_id = answer.headers().contains_key("audit-id");
-            let said: Json =
-                serde_json::from_slice(&web::read(answer.into_body()).await?).unwrap_or_default();
+            let has_id = headers.contains_key("audit-id");
+            let said: Json = serde_json::from_slice(&answer.read().await?).unwrap_or_default();
             let text = match (status.as_u16(), pause.zip(retries.next())) {
                 (429 | 500.., Some((seconds, _))) => {
                     sleep(Duration::from_secs(seconds)).await;
@@ -157,7 +150,7 @@ impl Api {
     ) -> Result<Json, Error> {
         let _turn = self.requests.acquire().await;
         within(TIMEOUT, async {
-            let bytes = web::read(self.open(method, path, accept, body).await?.into_body()).await?;
+            let bytes = self.open(method, path, accept, body).await?.read().await?;
             Ok(serde_json::from_slice(&bytes).map_err(|_| "the answer is not JSON".to_owned())?)
         })
         .await
@@ -166,9 +159,7 @@ impl Api {
     /// Whether the server is ready, and takes the credentials.
     pub(super) async fn ping(&self) -> Result<(), Error> {
         within(PING_TIMEOUT, async {
-            Ok(web::read(self.open(Method::GET, "/readyz", "*/*", None).await?.into_body())
-                .await
-                .map(drop)?)
+            Ok(self.open(Method::GET, "/readyz", "*/*", None).await?.read().await.map(drop)?)
         })
         .await
     }

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use http_body_util::BodyExt as _;
 use hyper::Method;
 use serde_json::Value as Json;
 use tokio::{
@@ -63,11 +62,11 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
     let answer = api.open(Method::GET, &path, METADATA_ONLY, None).await;
     // Also after a failure: an account that may not watch is served by reading now and then.
     tell(readers.borrow().values());
-    let (mut body, mut line) = (answer.ok()?.into_body(), Vec::new());
-    while let Some(frame) = body.frame().await {
-        for piece in
-            frame.ok()?.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n')
-        {
+    let (mut answer, mut line) = (answer.ok()?, Vec::new());
+    // The head would hold on to the buffer that it was read into.
+    answer.head.headers.clear();
+    while let Some(bytes) = answer.piece().await.ok()? {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             line.extend(piece);
             if piece.ends_with(b"\n") || line.len() > ANSWER_BYTES_MAX {
                 let event = serde_json::from_slice::<Json>(&std::mem::take(&mut line))
