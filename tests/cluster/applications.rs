@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
     cluster::Shape,
     job::Job,
@@ -111,6 +111,7 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
         .await?;
     drift(shell).await?;
     manifests(shell).await?;
+    moves(shell).await?;
     outages(shell, &mut kube).await?;
     shell.run(&format!("kraken delete -k application default/shop; {WAIT} --for deleted")).await?;
     shell.says("./west get deploy,svc,cm -l kraken/placement", "No resources").await?;
@@ -178,6 +179,36 @@ async fn manifests(shell: &Shell) -> Result<()> {
         .await
 }
 
+/// A metric is swapped, and back. At each moment one cluster has pods that are ready.
+async fn moves(shell: &Shell) -> Result<()> {
+    let client = r"serves() {
+      ./$1-http apis/apps/v1/namespaces/default/deployments/shop |
+        jq -en 'input | .status.readyReplicas > 0 and (.metadata.deletionTimestamp | not)'
+    }
+    while [[ ! -e moved ]]; do serves $FROM || serves $TO; sleep 0.01; done &> /dev/null
+    rm moved; ! serves $FROM";
+    shell.run("kraken set application/default/shop rescheduleMs=0").await?;
+    for (from, to) in [("east", "west"), ("west", "east")] {
+        let shell = shell.with("FROM", from).with("TO", to);
+        let swapped = async {
+            let values = format!("{{{from}: 0, {to}: 1}}");
+            shell
+                .run(&applying(&format!(
+                    "{{kind: metric, name: green, cfg: {{values: {values}}}}}"
+                )))
+                .await?;
+            shell.soon("./$TO get pods", "Pending").await?;
+            shell
+                .soon(&format!("./kubelet $TO; {WHY}"), &format!("READY on default/{to}; chose"))
+                .await?;
+            shell.soon("./$FROM get deploy,svc,cm -l kraken/placement", "No resources").await?;
+            shell.run("touch moved").await
+        };
+        tokio::try_join!(shell.run(client), swapped).context("a request was missed")?;
+    }
+    Ok(())
+}
+
 async fn outages(shell: &Shell, kube: &mut Kube) -> Result<()> {
     let versions = "./east get svc,cm,deploy -l kraken/placement \
                     -o jsonpath='{.items[*].metadata.resourceVersion}'";
@@ -189,11 +220,18 @@ async fn outages(shell: &Shell, kube: &mut Kube) -> Result<()> {
     shell.run(WAIT).await?;
     assert_eq!(shell.run(versions).await?, before);
 
+    let hold =
+        |held| format!(r#"./east patch deploy shop -p '{{"metadata": {{"finalizers": {held}}}}}'"#);
+    shell.run(&hold(r#"["example.org/hold"]"#)).await?;
     shell.run("kraken set application/default/shop lostMs=1000 stickiness=9").await?;
     kube.east().signal(nix::sys::signal::Signal::SIGSTOP)?;
     shell.soon(&format!("./kubelet west; {WHY}"), "READY on default/west; chose").await?;
     shell.run("kraken set application/default/shop lostMs-").await?;
     kube.east().signal(nix::sys::signal::Signal::SIGCONT)?;
+    // The deployment was made last, so nothing else goes before it has.
+    shell.soon("./east get deploy shop -o yaml", "deletionTimestamp").await?;
+    shell.soon("./east get pods", "No resources").await?;
+    shell.run(&format!("./east get svc/shop cm/shop; {}", hold("null"))).await?;
     shell.run("kraken wait -k placement @application=shop --timeout 2m").await?;
     shell.says("./east get deploy,svc,cm -l kraken/placement", "No resources").await?;
     shell.run("sed s/token:.*}}/'token: old}}'/ east.yaml | kraken secret set old").await?;
