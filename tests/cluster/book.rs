@@ -7,11 +7,13 @@
 //! `exit: 3` where it ends with another code than 0. A command that goes on (`kraken up`, or one
 //! with a line `^C`) is left running, or interrupted there. A block that begins with
 //! ```` ```sh,form ```` is commands that take hours or other machines: that such verbs and options
-//! exist is held, and they are run with small numbers unless `form.rs` names a reason against it.
+//! exist is held, and they are run with small numbers, unless `form.rs` names the test that has
+//! those machines and types them, or a reason against it.
 
 mod form;
 mod loose;
 mod page;
+mod rack;
 mod terminal;
 
 use std::{fs, path::Path, time::Instant};
@@ -62,6 +64,17 @@ const READ: [&str; 29] = [
 fn text(page: &str) -> Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
     fs::read_to_string(&path).with_context(|| format!("cannot read {page}"))
+}
+
+/// The one block `sh,form` of a page in `docs/` that has a text.
+pub(crate) fn block(page: &str, has: &str) -> Result<String> {
+    let steps = steps(&text(&format!("docs/{page}.md"))?)?;
+    let mut found = steps.into_iter().filter_map(|step| match step {
+        Step::Form { text, .. } => text.contains(has).then_some(text),
+        Step::Script { .. } | Step::Typed(_) => None,
+    });
+    let only = found.next().filter(|_| found.next().is_none());
+    only.with_context(|| format!("not one block of {page} has {has:?}"))
 }
 
 /// Reads pages at one desk, one after the other; returns all that was printed.

@@ -11,7 +11,9 @@ use kraken_testkit::{cluster::text, is_root, measured, needs, tool, wait_calmly}
 use nix::sys::signal::Signal;
 use serde_json::json;
 
+pub(crate) use self::up::kernel;
 use self::up::{BOOT_MAX, Up, is_converged};
+use crate::book::block;
 
 const THREE: [&str; 3] = ["q1", "q2", "q3"];
 const WEB: &str = "/services/web/state";
@@ -66,6 +68,7 @@ async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Res
     roll_out(&up).await?;
 
     let machine = up.qemu("q1")?;
+    up.shell.says(&block("machines", "console q1")?, "q3").await?;
     up.cli.run(&["set", "q1", "physState=POWER_OFF"]).await?;
     up.converged("q1", "/physState", "POWER_OFF").await?;
     wait_calmly("its process is gone", BOOT_MAX, async || {
@@ -79,6 +82,26 @@ async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Res
     }
     let done = up.cli.run(&["events", "q1", "--type", "stepDone", "--limit=1000"]).await?;
     assert_eq!(done.matches("file/Create").count(), 1, "later agents found it there: {done}");
+    up.shell.says(&block("machines", "pdu=r1a")?.replace("c[1-10]", "q[1-3]"), "3 of 3").await?;
+    up.end(Signal::SIGINT).await
+}
+
+/// The options of a line `kraken up ..`.
+fn options(line: &str) -> Vec<&str> {
+    line.split_whitespace().skip(2).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_machine_is_accepted_as_its_page_says() -> Result<()> {
+    let typed = block("discovery", "--unknown 1")?;
+    let (first, rest) = typed.split_once('\n').context("more than one line")?;
+    let Some(up) = Up::start(&options(first)).await? else { return Ok(()) };
+    wait_calmly("the scout has reported", BOOT_MAX, async || {
+        up.shell.says("kraken discoveries", " u1 ").await
+    })
+    .await?;
+    up.shell.run(rest).await?;
+    assert_eq!(text(&up.converged("q4", "/image", "demo-1").await?, "/host/serial"), "u1");
     up.end(Signal::SIGINT).await
 }
 
@@ -133,12 +156,12 @@ async fn on_a_bridge(options: &[&str]) -> Result<Option<Up>> {
     if !needs("root, ipxe, ovmf and python3", is_root() && has_parts)? {
         return Ok(None);
     }
-    Up::start(&[&["--bridge"], options].concat()).await
+    Up::start(options).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn machines_boot_from_members_alone_and_an_unknown_one_is_accepted() -> Result<()> {
-    let Some(up) = on_a_bridge(&["--machines", "3", "--unknown", "1"]).await? else {
+    let Some(up) = on_a_bridge(&["--bridge", "--machines", "3", "--unknown", "1"]).await? else {
         return Ok(());
     };
     let since = Instant::now();
@@ -175,7 +198,8 @@ async fn machines_boot_from_members_alone_and_an_unknown_one_is_accepted() -> Re
 /// UEFI has a loader of its own, which has to load iPXE.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_boots_by_uefi() -> Result<()> {
-    let Some(up) = on_a_bridge(&["--machines", "1", "--uefi"]).await? else { return Ok(()) };
+    let typed = block("machines", "--bridge --uefi")?.replace("machines 3", "machines 1");
+    let Some(up) = on_a_bridge(&options(&typed)).await? else { return Ok(()) };
     let since = Instant::now();
     up.converged("q1", WEB, "RUN").await?;
     measured("a virtual machine with UEFI", since.elapsed());

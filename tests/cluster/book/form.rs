@@ -10,38 +10,51 @@ use regex::Regex;
 
 use crate::{KRAKEN, edge, quorum};
 
-/// Why a test does not run a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 33] = [
+/// Blocks that need machines: a text in each, and the test that has those and types it.
+const TYPED: [(&str, &str); 21] = [
+    ("--bridge --uefi", MACHINES),
+    ("--sort port", RACK),
+    ("--unknown 1", MACHINES),
+    ("apply -f c1.yaml", RACK),
+    ("console q1", MACHINES),
+    ("debug bundle", RACK),
+    ("enable --now kraken-agent", MANUAL),
+    ("enable --now kraken-server", MANUAL),
+    ("image add demo", RACK),
+    ("image add web", RACK),
+    ("issuer set", "tests/cluster/security/people.rs"),
+    ("kraken login", MANUAL),
+    ("kraken man", MANUAL),
+    ("packaging/build deb", "packaging/test"),
+    ("packaging/build static", "packaging/test"),
+    ("pdu=r1a", MACHINES),
+    ("security enable", MANUAL),
+    ("security require", MANUAL),
+    ("systemctl restart", MANUAL),
+    ("token create --for leaf", MANUAL),
+    ("token create --for user", MANUAL),
+];
+const MACHINES: &str = "tests/cluster/machines.rs";
+const MANUAL: &str = "packaging/manual";
+const RACK: &str = "tests/cluster/book/rack.rs";
+/// Why no test types a block that has a line which begins like this.
+const NOT_RUN: [(&str, &str); 19] = [
     (".ci/run", "it runs this test"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
     ("cargo bench --bench edge", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench quorum", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench kube", "it takes minutes; tests/cluster/applications.rs does the same"),
-    ("packaging/build", ".ci/run installs the package"),
     ("cargo build", "whoever runs the tests has done it"),
     ("cargo install", "whoever runs the tests has done it"),
     ("cargo run --release -p kraken-testkit --bin kraken-keep", "it needs an earlier release"),
     ("cargo run --release -p kraken-testkit --bin kraken-worlds", "tests/sim runs worlds"),
     ("cargo test", "it runs this test"),
-    ("export KRAKEN_SERVER=https://10.", "those are other machines"),
-    ("export KRAKEN_SERVER=unix:/var", "it needs a member that is installed"),
     ("git clone", "whoever runs the tests has done it"),
-    ("install ", "it changes the machine"),
-    ("kraken accept", "tests/golden/machines.rs does it"),
     ("kraken bench groups", "tests/golden/bench.rs runs it in small"),
     ("kraken bench module", "tests/cluster/programs.rs runs it"),
-    ("kraken bench machines", "tests/cluster/bench.rs runs it in small"),
-    ("kraken label 'c[", "tests/cluster/bmcs.rs does it"),
-    ("kraken apply -f c1.yaml", "it needs a machine"),
-    ("kraken debug bundle", "docs/cli.md has it run"),
-    ("kraken image", "tests/cluster/machines.rs boots one"),
-    ("kraken issuer set", "it needs an OIDC provider"),
     ("kraken server --name m1 --data data", "it needs a file of 100,000 nodes"),
-    ("kraken man /usr", "it changes the machine"),
-    ("kraken set q1", "tests/cluster/machines.rs does it"),
-    ("kraken token create", "docs/security.md has it run"),
-    ("kraken up --machines", "tests/cluster/machines.rs does it"),
+    ("kraken up --machines", "tests/cluster/machines.rs starts it on other ports"),
     ("target/release/kraken-load", "tests/cluster/fanout.rs runs it in small"),
     ("target/release/kraken-page", "tests/cluster/page.rs opens the page"),
     ("target/release/kraken-torture", "tests/cluster/writes.rs runs it in small"),
@@ -73,7 +86,8 @@ const OF_CARGO: [&str; 4] = ["build", "doc", "install", "test"];
 pub(super) fn small(block: &str) -> Option<String> {
     let is_run = |line: &str| !NOT_RUN.iter().any(|(begins, _)| line.starts_with(begins));
     let optional = Regex::new(r" \[-[^\]]*\]").ok()?;
-    block.lines().all(is_run).then(|| {
+    let is_typed = TYPED.iter().any(|(text, _)| block.contains(text));
+    (!is_typed && block.lines().all(is_run)).then(|| {
         let lines = block.lines().map(|line| {
             let quick =
                 if line.starts_with("kraken bench plan") { " --quick --objects 100" } else { "" };
@@ -171,6 +185,14 @@ pub(super) fn named(page: &str) -> Vec<(usize, String)> {
         named.extend(spans.filter(is_command).map(|span| (line, span.replace("\\|", "|"))));
     }
     named
+}
+
+#[test]
+fn the_tests_that_are_named_ask_for_their_blocks() -> Result<()> {
+    for (text, test) in TYPED {
+        ensure!(super::text(test)?.contains(text), "{test} does not type the block with {text:?}");
+    }
+    Ok(())
 }
 
 #[test]

@@ -18,6 +18,7 @@ use kraken_testkit::{
     lock::Lock,
     needs,
     process::{Process, Sweep},
+    shell::Shell,
     wait_calmly,
 };
 use nix::sys::signal::Signal;
@@ -42,7 +43,7 @@ const BUSYBOX: &str = "/bin/busybox";
 const TOOLS: [&str; 9] = ["cat", "echo", "grep", "sed", "sh", "sleep", "test", "touch", "tr"];
 
 /// The folder with a kernel that can be read, and its drivers.
-fn kernel() -> Option<PathBuf> {
+pub(crate) fn kernel() -> Option<PathBuf> {
     let is_kernel = |file: &fs::DirEntry| {
         let is_kernel = file.file_name().to_string_lossy().starts_with("vmlinuz-");
         is_kernel && fs::File::open(file.path()).is_ok()
@@ -58,6 +59,7 @@ pub(super) struct Up {
     pub(super) job: Job,
     pub(super) edge: Edge,
     pub(super) cli: Cli,
+    pub(super) shell: Shell,
     _sweep: Sweep,
     place: TempDir,
     _lock: Lock,
@@ -90,7 +92,9 @@ impl Up {
         })
         .await?;
         let (edge, cli) = (Edge::new(&members)?, Cli::new(KRAKEN, &members));
-        Ok(Some(Self { job, edge, cli, _sweep: sweep, place, _lock: lock }))
+        let shell = Shell::new(KRAKEN.as_ref(), place.path())?;
+        let shell = shell.with("KRAKEN_SERVER", members.join(","));
+        Ok(Some(Self { job, edge, cli, shell, _sweep: sweep, place, _lock: lock }))
     }
 
     /// The process of a member, by a part of its command line.

@@ -14,6 +14,7 @@ use kraken_testkit::{
 use serde_json::json;
 
 use super::{has_clients, required, user};
+use crate::book::block;
 
 const WHOAMI: &str = r#"curl -s -H "Authorization: Bearer $TOKEN" https://$HTTP/v1/whoami"#;
 /// A member asks for the body once it has let the head of a request in.
@@ -115,6 +116,16 @@ async fn id_tokens_count_only_as_their_issuer_has_signed_them_for_us() -> Result
     shell.run(&format!("kraken issuer set corp --url {} --client-id {CLIENT}", issuer.url)).await?;
     ann.fails("kraken whoami", "kraken login").await?;
     before.says(WHOAMI, "was revoked").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_issuer_is_trusted_as_its_page_says() -> Result<()> {
+    let (cluster, shell) = required(&Shape::of(1, 0)).await?;
+    let issuer = Issuer::start().await?;
+    let typed = block("access", "issuer set")?.replace("https://id.example.org", &issuer.url);
+    shell.says(&format!("cp $CURL_CA_BUNDLE ca.pem\n{typed}"), "user/corp:ann@example.org").await?;
+    shell.says("kraken can update node/m1", "operators").await?;
     cluster.pass()
 }
 

@@ -65,6 +65,7 @@ impl State {
         let (now, Signer { algorithm, private, public }) = (get_current_timestamp(), &self.signer);
         let mut claims = json!({
             "iss": self.url, "aud": CLIENT, "sub": "ann", "groups": ["ops"],
+            "email": "ann@example.org", "email_verified": true,
             "iat": now, "exp": now + 600,
         });
         for (claim, value) in other.as_object().into_iter().flatten() {
