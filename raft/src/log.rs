@@ -126,6 +126,11 @@ impl Log {
         self.index().purge_target(snapshot?, keep_entries, keep_bytes)
     }
 
+    /// Nobody is going to read the entries up to and with `upto`: their files are enough.
+    pub(crate) fn release(&self, upto: u64) {
+        self.index().release(upto);
+    }
+
     fn index(&self) -> MutexGuard<'_, Index> {
         // Nothing under this lock panics half-way.
         self.index.lock().unwrap_or_else(PoisonError::into_inner)

@@ -36,6 +36,12 @@ struct Silence {
     of: BTreeSet<u64>,
 }
 
+/// The last entry that is applied here and, where this member leads, held by all others.
+fn done_with(metrics: &RaftMetrics<Types>) -> Option<u64> {
+    let matched = metrics.replication.iter().flat_map(|all| all.values());
+    matched.chain([&metrics.last_applied]).map(|id| id.map(|id| id.index)).min()?
+}
+
 impl Core {
     /// Begins to tend a member, until it ends.
     pub(super) fn tend(self: &Arc<Self>, node: &Arc<Node>) {
@@ -111,6 +117,9 @@ impl Core {
             look.tick().await;
             let metrics = node.metrics();
             node.tell_silence(&mut silence, &metrics);
+            if let Some(done) = done_with(&metrics) {
+                node.log.release(done);
+            }
             if self.is_snapshot_due(node)
                 && let Err(error) = node.raft.trigger().snapshot().await
             {

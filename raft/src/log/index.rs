@@ -144,15 +144,26 @@ impl Index {
 
     fn evict(&mut self) {
         while self.cache_bytes > CACHE_BYTES_MIN {
-            let at = self.slots.len() - self.cache.len();
-            let written = self.slots.get(at).is_some_and(|slot| slot.place.segment != 0);
-            let index = self.base + at as u64;
+            let Some(index) = self.oldest_to_drop() else { return };
             let is_done = self.committed.is_some_and(|it| index + RECENT_ENTRIES <= it.index);
-            if !written || !is_done && self.cache_bytes <= CACHE_BYTES_MAX {
+            if !is_done && self.cache_bytes <= CACHE_BYTES_MAX {
                 return;
             }
             self.drop_oldest_cached();
         }
+    }
+
+    /// Drops from memory the entries up to and with `upto`, which nobody is going to read.
+    pub(crate) fn release(&mut self, upto: u64) {
+        while self.oldest_to_drop().is_some_and(|index| index <= upto) {
+            self.drop_oldest_cached();
+        }
+    }
+
+    /// The oldest entry in memory, if it stands in a file too.
+    fn oldest_to_drop(&self) -> Option<u64> {
+        let at = self.slots.len() - self.cache.len();
+        (self.slots.get(at)?.place.segment != 0).then_some(self.base + at as u64)
     }
 
     fn drop_oldest_cached(&mut self) {

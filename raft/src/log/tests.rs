@@ -151,6 +151,22 @@ async fn everything_answered_is_there_after_a_restart() {
 }
 
 #[tokio::test]
+async fn entries_that_are_released_are_read_from_their_files() {
+    let folder = TempDir::new().unwrap();
+    let (mut log, writer) = open(folder.path()).unwrap();
+    log.blocking_append(entries(1, 0..100)).await.unwrap();
+    for (upto, in_memory) in [(59, 40), (9, 40), (500, 0)] {
+        log.release(upto);
+        assert_eq!(log.index().read(0..100, u64::MAX).warm.len(), in_memory);
+        assert_eq!(all(&mut log).await, entries(1, 0..100));
+    }
+    log.truncate_after(Some(log_id(1, 89))).await.unwrap();
+    log.blocking_append(entries(2, 90..95)).await.unwrap();
+    assert_eq!(all(&mut log).await, [entries(1, 0..90), entries(2, 90..95)].concat());
+    writer.stop().await;
+}
+
+#[tokio::test]
 async fn purged_segments_go_and_the_vote_stays() {
     let folder = TempDir::new().unwrap();
     let (mut log, writer) = open(folder.path()).unwrap();
