@@ -127,6 +127,10 @@ impl Outbox {
         let changes = self.next_changes();
         let count = self.events.len().min(EVENTS_FRAME_MAX);
         let events: Vec<Event> = self.events.drain(..count).collect();
+        if self.events.is_empty() {
+            // The room of a burst is not kept.
+            self.events.shrink_to_fit();
+        }
         if self.sent == self.acknowledged {
             self.unanswered_since = now;
         }
