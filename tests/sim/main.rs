@@ -8,7 +8,7 @@ use kraken_sim::Options;
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 46] = [
+const SEEDS: [u64; 49] = [
     0,
     1,
     2,
@@ -46,6 +46,8 @@ const SEEDS: [u64; 46] = [
     1176,
     1786,
     2025,
+    3366,
+    3786,
     1_001_453,
     1_002_959,
     7_710_342_715_246_075_813,
@@ -55,6 +57,7 @@ const SEEDS: [u64; 46] = [
     1_795_905_560_538_050_930,
     7_713_352_370_704_082_048,
     1_795_906_750_157_781_125,
+    7_723_377_000_130_204_275,
 ];
 /// The seed that was asked for, if one was.
 fn asked() -> anyhow::Result<Option<u64>> {

@@ -128,10 +128,16 @@ impl Fleet {
 
     /// All that this node has to tell whoever it has attached to. What others say later in the name
     /// of that one is told to it as well.
+    ///
+    /// Members tell each other all links, whoever has said them. The next parent of a relay finds
+    /// out who has left it, which it can only of those that it knows to have been there.
     pub fn outgoing(&mut self, parent: Option<&Name>) -> Vec<(Uid, Vec<Sighting>)> {
         self.peers.extend(parent.cloned());
         let of = |dsc: &Dsc| -> Vec<Sighting> {
-            let told = dsc.iter().filter(|(_, observed)| self.tells(observed, parent));
+            let told = dsc.iter().filter(|(path, observed)| {
+                let is_link = path.as_str() == LINK_PATH && !observed.is_remembered();
+                self.tells(observed, parent) || is_link && parent.is_some()
+            });
             told.map(|(path, observed)| (path.clone(), observed.clone())).collect()
         };
         let all = self.dsc.iter().map(|(uid, dsc)| (*uid, of(dsc)));

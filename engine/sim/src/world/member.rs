@@ -1,7 +1,14 @@
 //! A member: its copy of the store, and whether it believes to lead.
 
 use super::{Place, World, quorum::Quorum};
-use kraken_engine::{fleet::handover::Handovers, model::id::Term, store::Store};
+use kraken_engine::{
+    fleet::{handover::Handovers, sync::STAMP_AHEAD_MS_MAX},
+    model::id::Term,
+    store::Store,
+};
+
+/// By how much a leaf's clock is less ahead than it may be, in the end.
+const CLOCK_SLACK_MS: u64 = 500;
 
 /// What a member holds beside its fleet.
 #[derive(Default)]
@@ -37,5 +44,16 @@ impl World {
     pub(super) fn tick_member(&mut self, place: Place) {
         self.sweep(place);
         self.note_leader_contact(place);
+        if !self.is_chaos() && self.downlinks.len() == 1 {
+            self.catch_up_with_leaves(place);
+        }
+    }
+
+    /// What a leaf says with a clock too far ahead is refused for as long as it is. So once the
+    /// faults have ended, the clock of the member is put forward.
+    fn catch_up_with_leaves(&mut self, place: Place) {
+        let latest = self.sites.iter().map(|site| site.wall(self.now)).max().unwrap_or_default();
+        let ahead_ms = latest.since_ms(self.sites[place].wall(self.now));
+        self.sites[place].put_forward(ahead_ms.saturating_sub(STAMP_AHEAD_MS_MAX - CLOCK_SLACK_MS));
     }
 }

@@ -173,6 +173,10 @@ impl Site {
         Millis::new(now.saturating_add_signed(skew_ms.saturating_add(gained)))
     }
 
+    pub(super) fn put_forward(&mut self, ms: u64) {
+        self.clock_error.skew_ms = self.clock_error.skew_ms.saturating_add_unsigned(ms);
+    }
+
     /// The stamp of a look that begins now.
     pub(super) fn stamp(&mut self, now: u64) -> Stamp {
         let wall = self.wall(now);

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the child says Hello | [`Action::Admit`] |
 //! | it is let in, and no newer session of it is here | its link is up; it is offered its Cfg |
-//! | a relay or a member is let in | who was attached to it in an earlier life may be lost |
+//! | a member or a relay is let in, also below | who was attached to it before may be lost |
 //! | it tells what was seen | that is merged before it is acknowledged |
 //! | an idle leaf sends a heartbeat | it is answered without the node |
 //! | the session ends | orders in its hands are lost once that is sure; nodes below it have left |

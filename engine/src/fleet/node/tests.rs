@@ -11,9 +11,11 @@ use crate::{
     fleet::{
         order::{in_flight::Connection, router::Input},
         sync::{
+            DEAD_AFTER_MS,
             admission::{Decided, not_ready},
             child::Effect,
             frame::{Admission, Below, Frame, Hello, Refused, RefusedReason, Role},
+            lost::RE_ATTACH_MS,
             reach::Reach,
             tests::kit::{NOW, catalog, hello, name, object, order, uid, welcome},
         },
@@ -22,6 +24,7 @@ use crate::{
     model::{
         dsc::{HybridClock, Stamp},
         id::{Revision, SessionEpoch},
+        link::Link,
         time::Millis,
     },
     plan::catalog::CATALOG_PATH,
@@ -224,6 +227,33 @@ fn a_relay_that_has_attached_anew_has_a_relay_below_it_do_so_too() {
     assert!(downlink.follow_standing(&mut bench.node).is_empty() && !bench.speaks_for_the_child());
     bench.is_welcomed_above();
     assert!(matches!(downlink.follow_standing(&mut bench.node)[..], [Action::Close(_)]));
+}
+
+#[test]
+fn who_does_not_come_again_with_a_relay_further_below_is_lost() {
+    let mut bench = Bench::new("m1");
+    let (set, reached) = (vec![object(2, 1), object(3, 1)], Some(Revision::new(1)));
+    bench.node.update(CfgUpdate { set, reached, ..CfgUpdate::default() }, &mut bench.clock);
+    // n3 was attached to n2, which now attaches to n1.
+    bench.node.fleet.say_link(uid(3), SessionEpoch::new(1), (Link::Up, name("n2")), NOW);
+    let (mut downlink, _) = bench.attach(5, Role::Relay);
+    let below = Below { hello: Hello { node: name("n2"), ..hello(Role::Relay) }, hops: 0 };
+    bench.step(|parent| {
+        downlink.receive(Frame::Below(Box::new(below.clone())), parent);
+        downlink.admitted_below(below, Ok((uid(2), welcome())), parent)
+    });
+    for (after_ms, is_up) in [(0, true), (DEAD_AFTER_MS + RE_ATTACH_MS, false)] {
+        bench.node.lose_the_overdue(&bench.reach, &BTreeSet::new(), NOW.after_ms(after_ms));
+        assert_eq!(bench.node.fleet.is_up(uid(3)), is_up, "after {after_ms} ms");
+    }
+}
+
+#[test]
+fn a_member_tells_another_of_links_that_it_has_only_heard_of() {
+    let Bench { mut node, .. } = Bench::new("m1");
+    node.fleet.say_link(uid(1), SessionEpoch::new(1), (Link::Up, name("r1")), NOW);
+    assert_eq!(node.fleet.outgoing(Some(&name("m2"))).len(), 1);
+    assert!(node.fleet.outgoing(None).is_empty(), "a relay does not tell its parent");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | another member is gone | those that it said to be attached to it | it is back |
 //! | a relay is gone | those below it | it is attached somewhere |
-//! | a relay has attached, perhaps in another life | those that were below it before | it is gone |
+//! | a relay has attached, here or below | those that were below it before | it is gone |
 //! | this member heard what it said in an earlier life | those that were attached to it then | |
 //!
 //! Each node has the time in which it misses its parent, by its pace, and [`RE_ATTACH_MS`].

@@ -8,6 +8,7 @@ use crate::{
         sync::{
             admission::{Decided, is_final, not_ready},
             frame::{Admission, Below, Left, Role},
+            lost::Cause,
         },
     },
     model::id::SessionEpoch,
@@ -50,6 +51,10 @@ impl Downlink {
             }
         };
         parent.node.set_attached(node, true);
+        if below.hello.role == Role::Relay {
+            // Who has left it while a relay in between was cut off, nobody tells.
+            parent.node.orphans.wait(node.clone(), Cause::Back, parent.clock.now());
+        }
         self.offers.subscriptions.add(node.clone(), uid);
         let effects = self.session.admit(&below, uid, welcome);
         // Its Cfg goes with that of all that are let in meanwhile.
