@@ -29,7 +29,7 @@ use tokio::{
 
 use self::{
     api::{Api, Error},
-    deploy::{Deployment, Sights},
+    deploy::{Deployment, Inspections},
 };
 use crate::tracker::{Backend, Tracked, report};
 
@@ -54,7 +54,7 @@ pub(crate) struct Kubernetes {
 pub(crate) struct State {
     api: RefCell<Option<Rc<Api>>>,
     counted: Mutex<Option<Instant>>,
-    sights: Mutex<Sights>,
+    inspections: Mutex<Inspections>,
 }
 
 impl Kubernetes {
@@ -126,9 +126,10 @@ impl Kubernetes {
     }
 
     async fn place(&self, object: &Tracked<State>, mutation: &str) -> Result<(), Error> {
-        let (api, mut sights) = (self.api(object).await?, object.state.sights.lock().await);
+        let (api, mut inspections) =
+            (self.api(object).await?, object.state.inspections.lock().await);
         let view = object.view();
-        let mut deployment = Deployment::new(&api, &view, &mut sights, &object.wake);
+        let mut deployment = Deployment::new(&api, &view, &mut inspections, &object.wake);
         let done = match mutation {
             "Look" => Ok(()),
             "Undeploy" => deployment.undeploy().await,

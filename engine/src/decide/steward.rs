@@ -80,7 +80,7 @@ struct Roster {
 
 /// What is kept of an object, to take it back when that changes or goes.
 #[derive(Debug, PartialEq, Eq)]
-struct Known {
+struct Noted {
     key: ObjectRef,
     owner: Option<Uid>,
     uses: Option<(ObjectRef, Load)>,
@@ -91,7 +91,7 @@ struct Known {
 pub struct Steward {
     term: Term,
     rosters: BTreeMap<Uid, Roster>,
-    known: BTreeMap<Uid, Known>,
+    known: BTreeMap<Uid, Noted>,
     /// What depends on each node, cluster and provider.
     guests: BTreeMap<ObjectRef, BTreeSet<Uid>>,
     sites: Sites,

@@ -45,7 +45,7 @@ pub(crate) struct Published {
 }
 
 #[derive(Default)]
-struct Known {
+struct Discovery {
     published: Mutex<Option<Arc<Published>>>,
     /// When it was asked last, and why that failed.
     asked: tokio::sync::Mutex<Option<(Instant, String)>>,
@@ -53,7 +53,7 @@ struct Known {
 
 /// What is known of issuers, by their URLs.
 #[derive(Default)]
-pub(crate) struct Providers(Mutex<BTreeMap<String, Arc<Known>>>);
+pub(crate) struct Providers(Mutex<BTreeMap<String, Arc<Discovery>>>);
 
 /// What a token claims. Nothing of it is verified.
 fn claimed(token: &str) -> Option<Json> {

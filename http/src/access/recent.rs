@@ -14,9 +14,9 @@ use super::Caller;
 
 /// The last caller, and their `Authorization` if they had one.
 #[derive(Default)]
-pub(super) struct Recent(Mutex<Option<Known>>);
+pub(super) struct Recent(Mutex<Option<Last>>);
 
-struct Known {
+struct Last {
     authorization: Option<Box<[u8]>>,
     caller: Arc<Caller>,
 }
@@ -39,7 +39,7 @@ impl Recent {
         registry: impl FnOnce() -> (Arc<Security>, Millis),
     ) -> Option<Arc<Caller>> {
         let known = lock(&self.0);
-        let Known { authorization: last, caller } = known.as_ref()?;
+        let Last { authorization: last, caller } = known.as_ref()?;
         let is_same = match (last, authorization(headers)) {
             (Some(last), Some(now)) => are_equal(last, now),
             (last, now) => last.is_none() && now.is_none(),
@@ -52,7 +52,7 @@ impl Recent {
     pub(super) fn put(&self, headers: &HeaderMap, caller: &Arc<Caller>) {
         if caller.lasts.is_none() && matches!(caller.by.proof, Proof::Token(..) | Proof::Key(_)) {
             let authorization = authorization(headers).map(Box::from);
-            *lock(&self.0) = Some(Known { authorization, caller: caller.clone() });
+            *lock(&self.0) = Some(Last { authorization, caller: caller.clone() });
         }
     }
 }

@@ -42,13 +42,13 @@ type Seen = Vec<(&'static str, Option<Value>)>;
 
 /// What was read of a placement's objects, for one manifest and one kubeconfig.
 #[derive(Default)]
-pub(super) struct Sights {
+pub(super) struct Inspections {
     of: (Option<Value>, Weak<Api>),
-    by_path: BTreeMap<String, Sight>,
+    by_path: BTreeMap<String, Inspection>,
     last: Option<Seen>,
 }
 
-struct Sight {
+struct Inspection {
     interest: Rc<Interest>,
     /// Up to which news this is so.
     read_at: Option<u64>,
@@ -61,7 +61,7 @@ struct Sight {
 pub(super) struct Deployment<'a> {
     api: &'a Rc<Api>,
     view: &'a ObjectView,
-    sights: &'a mut Sights,
+    inspections: &'a mut Inspections,
     wake: &'a Rc<Notify>,
 }
 
@@ -76,7 +76,7 @@ pub(super) fn begun() -> Seen {
     vec![(PRESENCE, Some("PARTIAL".into()))]
 }
 
-impl Sight {
+impl Inspection {
     /// Pods are not watched, so what is not ready is read at each poll.
     fn is_current(&self) -> bool {
         self.read_at == Some(self.interest.news.get()) && self.unready.is_none()
@@ -87,14 +87,14 @@ impl<'a> Deployment<'a> {
     pub(super) fn new(
         api: &'a Rc<Api>,
         view: &'a ObjectView,
-        sights: &'a mut Sights,
+        inspections: &'a mut Inspections,
         wake: &'a Rc<Notify>,
     ) -> Self {
         let of = (view.cfg(DIGEST).cloned(), Rc::downgrade(api));
-        if sights.of.0 != of.0 || !sights.of.1.ptr_eq(&of.1) {
-            *sights = Sights { of, ..Sights::default() };
+        if inspections.of.0 != of.0 || !inspections.of.1.ptr_eq(&of.1) {
+            *inspections = Inspections { of, ..Inspections::default() };
         }
-        Self { api, view, sights, wake }
+        Self { api, view, inspections, wake }
     }
 
     fn is_ours(&self, live: &Json) -> bool {
@@ -150,8 +150,8 @@ impl<'a> Deployment<'a> {
     }
 
     fn unsettle(&mut self) {
-        self.sights.last = None;
-        self.sights.by_path.values_mut().for_each(|sight| sight.read_at = None);
+        self.inspections.last = None;
+        self.inspections.by_path.values_mut().for_each(|inspection| inspection.read_at = None);
     }
 
     pub(super) async fn deploy(&mut self) -> Result<(), Error> {
@@ -278,11 +278,11 @@ impl<'a> Deployment<'a> {
 
     /// Asks the server nothing while all is ready and no watch has news.
     pub(super) async fn look(&mut self) -> Result<Seen, Error> {
-        let seen = match self.sights.last.take() {
-            Some(last) if self.sights.by_path.values().all(Sight::is_current) => last,
+        let seen = match self.inspections.last.take() {
+            Some(last) if self.inspections.by_path.values().all(Inspection::is_current) => last,
             _ => self.read().await?,
         };
-        self.sights.last =
+        self.inspections.last =
             Some(seen.clone()).filter(|seen| seen.contains(&(CHECK, Some(PASS.into()))));
         Ok(seen)
     }
@@ -340,22 +340,23 @@ impl<'a> Deployment<'a> {
         object: &Json,
     ) -> Result<(Option<String>, Option<String>), Error> {
         let api = self.api;
-        let sight = self.sights.by_path.entry(path.clone()).or_insert_with(|| Sight {
-            interest: api.watch(&path, self.wake),
-            read_at: None,
-            clean: None,
-            drift: None,
-            unready: None,
-        });
-        if !sight.is_current() {
-            let mut read_at = Some(sight.interest.news.get());
+        let inspection =
+            self.inspections.by_path.entry(path.clone()).or_insert_with(|| Inspection {
+                interest: api.watch(&path, self.wake),
+                read_at: None,
+                clean: None,
+                drift: None,
+                unready: None,
+            });
+        if !inspection.is_current() {
+            let mut read_at = Some(inspection.interest.news.get());
             let Some(live) = api.get(&path).await? else {
                 let drift = (!goes_when_finished(object)).then(|| "it was deleted".to_owned());
                 return Ok((drift, None));
             };
             let (own, mut drift) = (essence(&live), None);
             let hash = Some(xxhash_rust::xxh3::xxh3_64(own.to_string().as_bytes()));
-            if sight.clean != hash {
+            if inspection.clean != hash {
                 match api
                     .apply(
                         &path,
@@ -380,16 +381,16 @@ impl<'a> Deployment<'a> {
                                 object::other_writer(&live, &applied)
                             )
                         });
-                        sight.clean = hash.filter(|_| drift.is_none());
+                        inspection.clean = hash.filter(|_| drift.is_none());
                     }
                     Err(why) if why.is_invalid() => drift = Some(why.text),
                     Err(why) => return Err(why),
                 }
             }
-            (sight.unready, sight.drift, sight.read_at) =
+            (inspection.unready, inspection.drift, inspection.read_at) =
                 (why_unready(api, &live).await, drift, read_at);
         }
-        Ok((sight.drift.clone(), sight.unready.clone()))
+        Ok((inspection.drift.clone(), inspection.unready.clone()))
     }
 }
 

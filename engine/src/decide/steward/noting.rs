@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Known, Roster, SWEEP_MS, Steward, World};
+use super::{Noted, Roster, SWEEP_MS, Steward, World};
 use crate::{
     decide::{
         group::{Group, Health, Member, Report},
@@ -66,7 +66,7 @@ impl Steward {
         let object = object.filter(|it| kind.is_some() || it.key.is_node() || is_managed(it));
         let known = object.map(|it| {
             let site = site_of(it.key.kind.as_str(), &it.cfg).filter(|_| !it.key.is_node());
-            Known {
+            Noted {
                 key: it.key.clone(),
                 owner: it.owner,
                 uses: site.map(|site| (site, Load::needed_by(&it.cfg))),
@@ -96,7 +96,7 @@ impl Steward {
     }
 
     fn forget(&mut self, world: &World<'_>, uid: Uid, is_gone: bool) {
-        let Some(Known { key, owner, uses }) = self.known.remove(&uid) else { return };
+        let Some(Noted { key, owner, uses }) = self.known.remove(&uid) else { return };
         if let Some((site, load)) = uses {
             self.places.release(&site, load);
             if self

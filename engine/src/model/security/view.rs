@@ -90,8 +90,8 @@ impl Grant {
     /// Whether it holds at all paths of all objects.
     fn is_unconfined(&self) -> bool {
         let Rule { kinds, selector, paths, except, .. } = &self.rule;
-        let is_whole = kinds.is_empty() && paths.is_empty() && except.is_empty();
-        is_whole && selector.is_none() && self.namespace.is_none()
+        let has_all = kinds.is_empty() && paths.is_empty() && except.is_empty();
+        has_all && selector.is_none() && self.namespace.is_none()
     }
 
     /// Whether it allows a verb wherever another rule would.
