@@ -105,11 +105,6 @@ impl Subscriptions {
         self.left_out
     }
 
-    /// Whether anything can be gathered though no object has changed.
-    pub fn is_due(&self, fleet: &Fleet) -> bool {
-        !self.left.is_empty() || self.due.iter().any(|node| fleet.is_synced(node))
-    }
-
     /// The objects of which the child is told, and those that count for them.
     pub fn rests_on(&self) -> BTreeSet<Uid> {
         self.charged.keys().chain(self.rested.keys()).copied().collect()
