@@ -121,7 +121,7 @@ pub(super) fn hold(line: &str) -> Result<()> {
 
 fn one(words: &[&str]) -> Result<()> {
     match words {
-        [] | ["cargo", "bench", "--bench", "kube"] => Ok(()),
+        [] | ["cargo", "bench", "--bench", "kube", "--", "--json", "--idle"] => Ok(()),
         // What a command writes to.
         [file] if file.starts_with('/') => Ok(()),
         ["kraken", args @ ..] | ["cargo", "run", "--", args @ ..] => verb(args),
