@@ -3,12 +3,15 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use kraken_actors::quorum::{Batches, Commit, Consistency, Quorum, read};
-use kraken_engine::{model::id::Revision, store::Store};
+use kraken_engine::{
+    model::{id::Revision, mutex::lock},
+    store::Store,
+};
 use tokio::sync::{broadcast::error::RecvError, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -85,7 +88,7 @@ impl Hub {
     }
 
     fn ring<R>(&self, look: impl FnOnce(&Ring) -> R) -> R {
-        look(&locked(&self.ring))
+        look(&lock(&self.ring))
     }
 
     /// Where a watch starts that is to tell what comes after `now`, a revision that was read a
@@ -180,7 +183,7 @@ async fn keep(
         let reached = match batch {
             Ok(batch) => {
                 let reached = batch.iter().map(|commit| commit.revision).max();
-                let mut ring = locked(&ring);
+                let mut ring = lock(&ring);
                 for commit in batch {
                     ring.push(commit);
                 }
@@ -190,17 +193,13 @@ async fn keep(
                 tracing::warn!(missed, "watchers must list again: commits came too fast");
                 let read = read(quorum.as_ref(), Consistency::Stale, Store::revision);
                 let floor = read.await.unwrap_or_default();
-                locked(&ring).forget(floor);
+                lock(&ring).forget(floor);
                 floor
             }
             Err(RecvError::Closed) => return,
         };
         moving.send_modify(|moved| *moved = reached.max(*moved));
     }
-}
-
-fn locked(ring: &Mutex<Ring>) -> MutexGuard<'_, Ring> {
-    ring.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

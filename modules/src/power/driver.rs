@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, fmt, future::ready, path::Path, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use kraken_engine::model::id::Name;
-pub(super) use kraken_engine::model::mutex::lock;
 
 use super::{
     command::Command, config::Config, ipmi::Ipmi, measured::Measured, powerman::Powerman,

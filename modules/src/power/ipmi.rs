@@ -19,6 +19,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, FutureExt};
+use kraken_engine::model::mutex::lock;
 use tokio::{
     net::{UdpSocket, lookup_host},
     time::{Instant, timeout},
@@ -32,7 +33,7 @@ use self::{
 };
 use super::{
     address,
-    driver::{Driver, Failure, Machine, Order, Reading, lock},
+    driver::{Driver, Failure, Machine, Order, Reading},
     measured::Measured,
 };
 

@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, FutureExt};
+use kraken_engine::model::mutex::lock;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -24,7 +25,7 @@ use tokio::{
 use self::protocol::{Answer, Instruction};
 use super::{
     address,
-    driver::{Driver, Failure, Machine, Order, Reading, lock},
+    driver::{Driver, Failure, Machine, Order, Reading},
 };
 
 /// Where `powermand` listens.

@@ -21,6 +21,7 @@ use hyper::{
     Method,
     header::{AUTHORIZATION, HeaderName, IF_MATCH},
 };
+use kraken_engine::model::mutex::lock;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -31,7 +32,7 @@ use self::{
 };
 use super::{
     address,
-    driver::{Driver, Failure, Machine, Order, Reading, Secret, lock},
+    driver::{Driver, Failure, Machine, Order, Reading, Secret},
     measured::Measured,
 };
 

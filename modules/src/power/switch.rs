@@ -13,6 +13,7 @@ use kraken_actors::module::{Mutate, MutateError, ObjectView, Reporter};
 use kraken_engine::model::{
     boot::STAGE,
     id::{Name, Uid},
+    mutex::lock,
 };
 use tokio::{
     sync::{Mutex as Turn, OwnedSemaphorePermit, Semaphore},
@@ -24,7 +25,7 @@ use super::{
     ADDRESS, BMC, BOOT_MAX, ENDED_BOOT, ERROR, EXCHANGE_MAX, GRACE, GRACE_MAX, GRACE_MS, LIGHT,
     OBEYED_WITHIN, PLUG, SECRET,
     config::Config,
-    driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret, drivers, lock},
+    driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret, drivers},
     measured::Measured,
     observation::{self, Values, values},
     tracked::Tracked,

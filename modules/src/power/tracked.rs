@@ -6,12 +6,13 @@ use std::{
 };
 
 use kraken_actors::module::ObjectView;
+use kraken_engine::model::mutex::lock;
 use tokio::{
     sync::{Mutex as Turn, watch},
     time::Instant,
 };
 
-use super::driver::{Machine, lock};
+use super::driver::Machine;
 
 /// Looks without an answer after which a BMC counts as silent.
 const MISSED_MAX: u32 = 3;

@@ -3,17 +3,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kraken_engine::fleet::{
-    node::{
-        downlink::{Action, Readmitted},
-        uplink::Standing,
+use kraken_engine::{
+    fleet::{
+        node::{
+            downlink::{Action, Readmitted},
+            uplink::Standing,
+        },
+        sync::{
+            admission::{Decided, not_ready},
+            frame::{Below, Left},
+        },
     },
-    sync::{
-        admission::{Decided, not_ready},
-        frame::{Below, Left},
-    },
+    model::mutex::lock,
 };
-use kraken_engine::model::mutex::lock;
 use tokio::{
     sync::{Semaphore, mpsc, watch},
     time::{sleep, timeout},

@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use kraken_engine::model::mutex::lock;
 use sha2::{Digest, Sha256};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
@@ -16,7 +17,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
-use crate::{atomic_file, power::driver::lock};
+use crate::atomic_file;
 
 /// The certificates that were seen first, by address, as a file has them: people may change it.
 #[derive(Debug)]
