@@ -140,7 +140,7 @@ impl Downlink {
     }
 
     /// Whether something waits for time to pass, whatever the pace of the child.
-    pub fn waits(&self) -> bool {
+    fn waits(&self) -> bool {
         !self.offers.is_offered() || self.offers.subscriptions.lacks() || self.session.is_busy()
     }
 
@@ -162,7 +162,7 @@ impl Downlink {
     /// for [`Self::receive`].
     pub fn answer_alone(&mut self, frame: &Frame, clock: &dyn Clock) -> Option<Vec<Action>> {
         let catalog = self.session.answers_alone(frame)?;
-        let (hybrid_ms, contacts) = (latest_ms(clock), self.session.contacts());
+        let (hybrid_ms, contacts) = (furthest_ms(clock), self.session.contacts());
         let authority = Authority { catalog: &catalog, hybrid_ms, contacts };
         let effects = self.session.receive(frame.clone(), authority, clock.now());
         Some(self.pass_on(effects))
@@ -176,7 +176,7 @@ impl Downlink {
         // All that was committed before the assurance goes down before it.
         let is_on_lease = frame.is_heartbeat() && self.session.is_on_lease(&catalog);
         let mut actions = if is_on_lease { self.offer(parent) } else { Vec::new() };
-        let hybrid_ms = latest_ms(parent.clock);
+        let hybrid_ms = furthest_ms(parent.clock);
         let authority = Authority { catalog: &catalog, hybrid_ms, contacts };
         let effects = self.session.receive(frame, authority, parent.clock.now());
         actions.extend(self.carry_out(effects, parent));
@@ -365,7 +365,7 @@ impl Downlink {
 }
 
 /// What comes from a node whose clock is right is not ahead of this.
-fn latest_ms(clock: &dyn Clock) -> u64 {
+fn furthest_ms(clock: &dyn Clock) -> u64 {
     clock.hybrid_ms().max(clock.latest().get())
 }
 

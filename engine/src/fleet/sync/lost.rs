@@ -87,7 +87,8 @@ impl Orphans {
     }
 
     /// Whether nobody is waited for.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
