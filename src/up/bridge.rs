@@ -2,8 +2,16 @@
 //! and answer DHCP, and machines are plugged in. Nothing else is on it, and it leads nowhere.
 
 use std::{
+    io::ErrorKind,
     net::{Ipv4Addr, SocketAddr},
-    os::unix::process::CommandExt as _,
+    os::{
+        fd::OwnedFd,
+        linux::net::SocketAddrExt as _,
+        unix::{
+            net::{self as unix, UnixDatagram},
+            process::CommandExt as _,
+        },
+    },
     process::{Child, Command, Stdio},
 };
 
@@ -55,12 +63,16 @@ impl Bridge {
     /// Makes it, with the addresses of so many members.
     pub(super) fn make(members: usize) -> Result<Self, Failure> {
         check_rights()?;
-        ip(&["link", "add", BRIDGE, "address", MAC, "type", "bridge"]).map_err(|failure| {
-            let if_not = format!("if not: ip link delete {BRIDGE}");
-            failure.hint(format!("is another `kraken up --bridge` running? {if_not}"))
-        })?;
+        let claim = claim()?;
+        // One that nobody claims was left by a process that was killed together with its remover.
+        if exists() {
+            ip(&["link", "delete", BRIDGE])?;
+        }
+        ip(&["link", "add", BRIDGE, "address", MAC, "type", "bridge"])?;
         let mut remover = Command::new("sh");
         remover.args(["-c", REMOVE, BRIDGE]).stdin(Stdio::piped()).process_group(0);
+        // The remover holds the claim, so that it never removes the bridge of a successor.
+        remover.stdout(claim);
         let bridge = match remover.spawn() {
             Ok(remover) => Self(remover),
             Err(error) => {
@@ -85,6 +97,23 @@ impl Drop for Bridge {
     }
 }
 
+/// Claims the bridge by an abstract socket: that is known in the same network namespace, and
+/// ends with its holder.
+fn claim() -> Result<OwnedFd, Failure> {
+    let name = unix::SocketAddr::from_abstract_name(BRIDGE);
+    match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+        Ok(socket) => Ok(socket.into()),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(Failure::failed("another `kraken up --bridge` is running").hint("end it first"))
+        }
+        Err(error) => Err(anyhow::Error::new(error).context("cannot claim the bridge").into()),
+    }
+}
+
+fn exists() -> bool {
+    ip(&["link", "show", BRIDGE]).is_ok()
+}
+
 /// Runs ip(8).
 fn ip(words: &[&str]) -> Result<(), Failure> {
     let ended = Command::new("ip").args(words).stdin(Stdio::null()).output();
@@ -94,4 +123,27 @@ fn ip(words: &[&str]) -> Result<(), Failure> {
     }
     let said = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
     Err(Failure::failed(format!("ip {}: {said}", words.join(" "))))
+}
+
+#[cfg(test)]
+mod tests {
+    use kraken_testkit::{is_root, lock::Lock, needs, tool};
+
+    use super::*;
+
+    #[test]
+    fn a_bridge_is_refused_while_it_is_in_use_and_replaced_once_it_is_left_behind() {
+        if !needs("root and iproute2", is_root() && tool::has("ip")).unwrap() {
+            return;
+        }
+        let _alone = Lock::take().unwrap();
+        let mut first = Bridge::make(1).unwrap();
+        let refused = Bridge::make(1).unwrap_err();
+        assert!(refused.words().unwrap().starts_with("another `kraken up --bridge` is running"));
+        first.0.kill().unwrap();
+        drop(first);
+        assert!(exists());
+        drop(Bridge::make(1).unwrap());
+        assert!(!exists());
+    }
 }

@@ -117,12 +117,15 @@ impl Up {
     ) -> Result<ObjectView> {
         let what = format!("{name} is so");
         let node = wait_calmly(&what, BOOT_MAX, async || {
+            if let Err(ended) = self.job.process() {
+                return Ok(Err(ended));
+            }
             let node = self.edge.node(name).await?;
             ensure!(is_so(&node), "{:?}", node.status);
-            Ok(node)
+            Ok(Ok(node))
         });
         let error = match node.await {
-            Ok(node) => return Ok(node),
+            Ok(node) => return node,
             Err(error) => error,
         };
         let console = self.cli.try_run(&["console", name]).await?.out;
