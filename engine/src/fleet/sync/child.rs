@@ -27,6 +27,7 @@
 
 mod beat;
 mod cfg;
+mod held;
 mod ordered;
 
 use std::{
@@ -144,7 +145,7 @@ pub struct Child {
     cfg_epoch: Epoch,
     uid: Option<Uid>,
     revision: Revision,
-    objects: BTreeMap<Uid, Arc<Object>>,
+    objects: held::Held,
     outbox: Outbox,
     orders: Taken,
     /// Whether the parent takes answers.
@@ -180,7 +181,7 @@ impl Child {
             cfg_epoch: Epoch::FIRST,
             uid: own.map(|object| object.uid),
             revision: objects.iter().map(|object| object.revision).max().unwrap_or_default(),
-            objects: objects.into_iter().map(|object| (object.uid, object)).collect(),
+            objects: objects.into_iter().collect(),
             outbox: Outbox::default(),
             orders: Taken::default(),
             answers: false,
@@ -203,7 +204,7 @@ impl Child {
     #[must_use]
     pub fn resuming(self, kept: CachedCfg) -> Self {
         let CachedCfg { cluster, epoch, revision, objects, manifests } = kept;
-        let objects = objects.into_iter().map(|object| (object.uid, object)).collect();
+        let objects = objects.into_iter().collect();
         Self { cluster, cfg_epoch: epoch, revision, objects, ..self }.declaring(manifests)
     }
 
@@ -214,7 +215,7 @@ impl Child {
             cluster: self.cluster,
             epoch: self.cfg_epoch,
             revision: self.revision,
-            objects: self.objects.values().filter(|object| self.is_own(object)).cloned().collect(),
+            objects: self.objects.of(&self.identity.node).cloned().collect(),
             manifests: self.manifests.iter().flatten().map(|(_, held)| held.clone()).collect(),
         })
     }
@@ -424,7 +425,7 @@ impl Child {
             RefusedReason::Gone => {
                 // It goes on saying the uid that was removed, so that it is not taken for a new
                 // node.
-                let uids = std::mem::take(&mut self.objects).into_keys().collect();
+                let uids = std::mem::take(&mut self.objects).all().map(|it| it.uid).collect();
                 effects.extend([Effect::DropCfg(uids), Effect::Gone]);
             }
             RefusedReason::Busy(ms) => effects.push(Effect::Defer(ms)),

@@ -27,7 +27,8 @@ impl Child {
 
     /// The labels of its object, as it knows them.
     fn labels(&self) -> &Labels {
-        let own = self.objects.values().find(|object| object.is_node(&self.identity.node));
+        let node = &self.identity.node;
+        let own = self.objects.of(node).find(|object| object.is_node(node));
         own.map_or(&self.identity.labels, |own| &own.labels)
     }
 

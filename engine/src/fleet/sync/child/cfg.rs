@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Child, Effect};
+use super::{Child, Effect, held::in_charge};
 use crate::{
     fleet::sync::{
         delta::{self, DeltaError, ObjectDelta},
@@ -37,15 +37,15 @@ impl Child {
             // What a relay holds of nodes below it stays until it is clear which of them are there.
             let is_of_this =
                 |object: &Object| self.identity.role != Role::Relay || self.is_own(object);
-            let held = self.objects.values().filter(|object| is_of_this(object));
+            let held = self.objects.all().filter(|object| is_of_this(object));
             gone = held.map(|o| o.uid).filter(|uid| !told.contains(uid)).collect();
         }
         gone.extend(self.no_longer_below(&delta.whole_of, &set));
         for uid in &gone {
-            self.objects.remove(uid);
+            self.objects.remove(*uid);
             self.outbox.withdraw(*uid);
         }
-        self.objects.extend(set.iter().map(|object| (object.uid, object.clone())));
+        self.objects.extend(set.iter().cloned());
         self.revision = delta.revision;
         if delta.hybrid_ms > 0 {
             effects.push(Effect::Advance(delta.hybrid_ms));
@@ -79,15 +79,13 @@ impl Child {
         let whole_of: BTreeSet<Name> = whole_of.iter().cloned().collect();
         let told: BTreeSet<Uid> = told.iter().map(|object| object.uid).collect();
         let goes = |object: &&Arc<Object>| {
-            let mut others = self.lower.iter().filter(|node| !whole_of.contains(node));
-            object.is_in_charge_of_any(&whole_of)
-                && !told.contains(&object.uid)
-                && !self.is_own(object)
-                && others.all(|node| !object.is_in_charge_of(node))
+            let is_other = |node: Name| self.lower.contains(&node) && !whole_of.contains(&node);
+            !told.contains(&object.uid) && !self.is_own(object) && !in_charge(object).any(is_other)
         };
-        let gone = self.objects.values().filter(goes).map(|object| object.uid).collect();
+        let held = whole_of.iter().flat_map(|node| self.objects.of(node));
+        let gone: BTreeSet<Uid> = held.filter(goes).map(|object| object.uid).collect();
         self.lower.extend(whole_of);
-        gone
+        gone.into_iter().collect()
     }
 
     /// What a relay holds of nodes that did not come back to it since it attached: it is dropped
@@ -98,15 +96,12 @@ impl Child {
         }
         self.sweep_at = None;
         let stays = |object: &Object| {
-            let is_node = object.key.is_node();
-            self.is_own(object)
-                || (is_node && self.lower.contains(&object.key.name))
-                || object.charges().any(|node| self.lower.contains(&node))
+            self.is_own(object) || in_charge(object).any(|node| self.lower.contains(&node))
         };
-        let gone = self.objects.values().filter(|object| !stays(object));
+        let gone = self.objects.all().filter(|object| !stays(object));
         let gone: Vec<Uid> = gone.map(|object| object.uid).collect();
         for uid in &gone {
-            self.objects.remove(uid);
+            self.objects.remove(*uid);
             self.outbox.withdraw(*uid);
         }
         if gone.is_empty() { Vec::new() } else { vec![Effect::DropCfg(gone)] }
@@ -152,7 +147,7 @@ impl Child {
                 ObjectDelta::Whole(object) => set.push(object),
                 ObjectDelta::Gone(uid) => gone.push(uid),
                 ObjectDelta::Changed(changed) => {
-                    let held = self.objects.get(&changed.uid).map(Arc::as_ref);
+                    let held = self.objects.get(changed.uid).map(Arc::as_ref);
                     set.push(Arc::new(delta::apply(held, changed)?));
                 }
             }
