@@ -113,6 +113,12 @@ impl Driver {
             (self.options.state.clone(), self.downlink.clone(), self.close.clone());
         actix_rt::spawn(async move {
             loop {
+                let asker = downlink.clone();
+                let awaits =
+                    state.change(move |node, _| lock(&asker).awaits_readmission(session, node));
+                if awaits.await != Ok(true) {
+                    return;
+                }
                 let answer = timeout(ANSWER_MAX, above.admit(below.clone())).await.ok().flatten();
                 let downlink = downlink.clone();
                 let taken =

@@ -78,7 +78,11 @@ impl World {
     }
 
     pub(super) fn readmit(&mut self, place: Place, link: u64, below: Below, session: u64) {
-        self.ask_about(place, Question { why: Why::Again(session), link, below, since: self.now });
+        let (downlink, node) = (self.downlinks[place].sessions.get(&link), &self.sites[place].node);
+        if downlink.is_some_and(|downlink| downlink.awaits_readmission(session, node)) {
+            let question = Question { why: Why::Again(session), link, below, since: self.now };
+            self.ask_about(place, question);
+        }
     }
 
     fn ask_about(&mut self, place: Place, question: Question) {

@@ -211,8 +211,10 @@ fn a_relay_speaks_for_a_child_only_in_a_session_that_has_let_it_in() {
         assert_eq!(bench.speaks_for_the_child(), speaks, "{expected:?}");
     }
 
+    assert!(downlink.awaits_readmission(2, &bench.node));
     let ended = bench.step(|parent| downlink.end("", parent));
     assert!(matches!(ended[..], [Action::TellAbove(_)]), "{ended:?}");
+    assert!(!downlink.awaits_readmission(2, &bench.node), "it would stay attached above");
     downlink.readmitted(2, Some(Admission::Welcome(welcome())), &mut bench.node);
     assert!(!bench.speaks_for_the_child(), "an answer after the end of the session");
 }

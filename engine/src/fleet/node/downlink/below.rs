@@ -101,6 +101,12 @@ impl Downlink {
         self.told.values().map(|below| Action::Readmit(Box::new(below.clone()), session)).collect()
     }
 
+    /// Whether [`Action::Readmit`] of a session is still to be asked: a child that has left would
+    /// be let in above, and nobody would say that it is gone.
+    pub fn awaits_readmission(&self, session: u64, own: &Node) -> bool {
+        self.attached.is_some() && self.asked_in == Some(session) && self.is_current(own)
+    }
+
     /// The parent of this relay has answered [`Action::Readmit`] of a session, or has not in time.
     pub fn readmitted(
         &self,
@@ -108,7 +114,7 @@ impl Downlink {
         answer: Option<Admission>,
         own: &mut Node,
     ) -> Readmitted {
-        let is_wanted = self.asked_in == Some(session) && self.is_current(own);
+        let is_wanted = self.awaits_readmission(session, own);
         let Some(child) = self.attached.as_ref().filter(|_| is_wanted) else {
             return Readmitted::Done;
         };
