@@ -12,11 +12,8 @@ mod connections;
 mod driver;
 mod starting;
 
-pub(crate) use kraken_engine::fleet::order::router::Input;
-use kraken_engine::{
-    fleet::order::{Answer, Holds},
-    model::id::AttemptId,
-};
+pub(crate) use kraken_engine::fleet::{node::reconciler::OrderUpdate, order::router::Input};
+use kraken_engine::{fleet::order::Holds, model::id::AttemptId};
 use tokio::sync::mpsc;
 
 pub(crate) use self::{
@@ -50,17 +47,6 @@ impl From<Input> for Message {
     fn from(input: Input) -> Self {
         Self::Order(input)
     }
-}
-
-/// What the reconciler of the leader is told.
-#[derive(Debug)]
-pub(crate) enum OrderUpdate {
-    /// What became of an attempt.
-    Answer(Answer),
-    /// What a node has in hand.
-    Holds(Holds),
-    /// An attempt of this node's own lane moves on.
-    Progress(AttemptId, String),
 }
 
 /// Speaks to the task. Cheap to clone.

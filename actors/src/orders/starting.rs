@@ -26,13 +26,12 @@ impl Driver {
         if orders.is_empty() {
             return Vec::new();
         }
-        let node = self.options.node.clone();
         // A leaf knows nobody but itself.
         let knows_others = self.options.quorum.is_some();
         let look = move |fleet: &Fleet| {
             let looked = |(order, start_by): (Order, Millis)| {
                 let found = recheck_at(&order, fleet, knows_others);
-                let found = found.map(|ready| as_start(&order, ready, start_by, fleet, &node));
+                let found = found.map(|ready| as_start(&order, ready, start_by, fleet));
                 found.map_err(|said| Answer { node: order.to, attempt: order.attempt, said })
             };
             orders.into_iter().map(looked).collect::<Vec<_>>()
@@ -67,7 +66,7 @@ impl Driver {
 }
 
 /// An order as the module is asked for it.
-fn as_start(order: &Order, ready: Ready, start_by: Millis, fleet: &Fleet, node: &Name) -> Start {
+fn as_start(order: &Order, ready: Ready, start_by: Millis, fleet: &Fleet) -> Start {
     let Ready { instance, object, dsc } = ready;
     let snapshot = ObjectSnapshot::of(object, dsc);
     Start {
@@ -75,7 +74,7 @@ fn as_start(order: &Order, ready: Ready, start_by: Millis, fleet: &Fleet, node: 
         mutation: instance.mutation.id.clone(),
         cancellable: instance.mutation.cancellable,
         bindings: instance.bindings,
-        object: snapshot.handed(instance.mutation.context, node, false, fleet.catalog()),
+        object: snapshot.handed(instance.mutation.context, fleet, false),
         timeout: Duration::from_millis(order.timeout_ms),
         start_by,
         lane: Lane::Quorum,

@@ -1,4 +1,5 @@
-//! The driver of the reconciler: reads what a decision needs, and carries out what was decided.
+//! The driver of the reconciler: has it take a step inside the state actor, then carries out what
+//! it wants (`actions`).
 //!
 //! A loop over wake-ups: objects that changed, timers, ended attempts, answers, and leadership.
 //! None carries a state; each makes the driver read anew.
@@ -10,24 +11,17 @@ use std::{
 };
 
 use kraken_engine::{
-    decide::{machine::Effect, removal::removal},
     fleet::{
         Fleet,
-        handover::Handovers,
-        order::{left::Left, sent::Sent},
+        node::reconciler::{Action, OrderUpdate, Reconciler, SWEEP_MS, Situation},
         route::Seen,
     },
     model::{
         attempt::Attempted,
-        command::{Command, Intent, Outcome, Proposal, engine_at},
-        event::{EventKind, Happening},
         id::{AttemptId, Name, Revision, Term, Uid},
         object::Object,
-        security::By,
-        status::{PhaseName, Status},
         time::Millis,
     },
-    store::policy::Rules,
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -36,10 +30,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ANSWERS_MAX, Answers, Decided, ReconcilerHandle, ReconcilerOptions,
+    ANSWERS_MAX, Answers, ReconcilerHandle, ReconcilerOptions,
+    actions::Decided,
     governing::committed,
     spans::Tracing,
-    subject::{ObjectSnapshot, Snapshot, looks_as_parent},
+    subject::{Snapshot, looks_as_parent},
 };
 use crate::{
     clock::Clock,
@@ -49,13 +44,11 @@ use crate::{
         objects::{News, news},
     },
     module::Looker,
-    orders::{OrderUpdate, Orders},
-    quorum::{Leadership, Quorum},
+    orders::Orders,
+    quorum::{Consistency, Leadership, Quorum, read},
     state::{StateHandle, Stopped},
 };
 
-/// How often a leader looks for intents that outlived their leader.
-const SWEEP: Duration = Duration::from_secs(1);
 /// Most objects that are looked at, and attempts that are taken note of, at one time: a bound on
 /// how long the node's other actors wait meanwhile.
 const LOOK_OBJECTS_MAX: usize = 256;
@@ -77,9 +70,6 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         state: options.state,
         host: options.host,
         orders: options.orders,
-        sent: Sent::default(),
-        left: Left::default(),
-        handovers: Handovers::default(),
         quorum,
         clock,
         dirty,
@@ -87,10 +77,8 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         answers,
         wake_at: Millis::NEVER,
         term: None,
-        governed: None,
         shown: BTreeMap::new(),
         has_led: false,
-        removing: BTreeSet::new(),
     };
     let heard = Heard { ends: options.ends, answered, updates: options.updates };
     actix_rt::spawn(driver.run(heard, options.stop));
@@ -102,27 +90,20 @@ pub(super) struct Driver {
     pub(super) state: StateHandle,
     pub(super) host: HostHandle,
     pub(super) orders: Orders,
-    pub(super) sent: Sent,
-    pub(super) left: Left,
-    pub(super) handovers: Handovers,
     pub(super) quorum: Option<Arc<dyn Quorum>>,
     pub(super) clock: Clock,
     pub(super) tracing: Tracing,
-    dirty: Dirty<Uid>,
+    pub(super) dirty: Dirty<Uid>,
     /// Taken from the dirty ones, or due, and not looked at yet.
     pending: BTreeSet<Uid>,
     pub(super) answers: mpsc::Sender<Answers>,
     wake_at: Millis,
     pub(super) term: Option<Term>,
-    /// The policies that the decider has, and the term for which it has them.
-    pub(super) governed: Option<(Term, Arc<Rules>)>,
     /// The objects that were shown to the modules and are not hosted here: as of which revision,
     /// and for whom.
     shown: BTreeMap<Uid, (Revision, &'static [Looker], News)>,
     /// Whether this member leads, or has led.
     has_led: bool,
-    /// Deleted objects whose removal has been proposed.
-    removing: BTreeSet<(Uid, Revision)>,
 }
 
 /// What the driver hears of attempts.
@@ -132,12 +113,15 @@ struct Heard {
     updates: mpsc::Receiver<OrderUpdate>,
 }
 
+/// What a step of a real node goes by.
+pub(super) type At<'a> = Situation<'a, Seen<'a>>;
+
 impl Driver {
     async fn run(mut self, mut heard: Heard, stop: CancellationToken) {
         let mut leadership = self.quorum.as_ref().map(|quorum| quorum.leadership());
         leadership.iter_mut().for_each(watch::Receiver::mark_changed);
         let mut commits = None;
-        let mut sweep = tokio::time::interval(SWEEP);
+        let mut sweep = tokio::time::interval(Duration::from_millis(SWEEP_MS));
         let (mut ended, mut updates) = (Vec::new(), Vec::new());
         loop {
             self.subscribe(&mut commits);
@@ -153,7 +137,7 @@ impl Driver {
                 Some(answers) = heard.answered.recv() => self.attempted(answers).await,
                 _ = heard.updates.recv_many(&mut updates, LOOK_OBJECTS_MAX) => {
                     let updates = std::mem::take(&mut updates);
-                    self.update(updates).await
+                    self.step(|core, at| core.update(updates, at)).await
                 }
                 led = changed(&mut leadership) => self.lead(led).await,
                 () = committed(&mut commits) => self.govern().await,
@@ -176,6 +160,36 @@ impl Driver {
         }
     }
 
+    /// Has a step taken, and carries out what follows.
+    pub(super) async fn step(
+        &mut self,
+        step: impl FnOnce(&mut Reconciler, &At<'_>) -> Vec<Action> + Send + 'static,
+    ) -> Result<(), Stopped> {
+        let ((), decided) = self.decide(|core, at| ((), step(core, at))).await?;
+        self.carry_out(decided).await;
+        Ok(())
+    }
+
+    /// Has a step taken that finds out something besides.
+    async fn decide<R: Send + 'static>(
+        &mut self,
+        step: impl FnOnce(&mut Reconciler, &At<'_>) -> (R, Vec<Action>) + Send + 'static,
+    ) -> Result<(R, Decided), Stopped> {
+        let (own, clock, stamps) = (self.own.clone(), self.clock, self.state.stamps().clone());
+        let (members, is_member) = (self.orders.connections().members(), self.quorum.is_some());
+        let decide = move |fleet: &Fleet| {
+            let (standing, hybrid_ms) = (Seen::new(fleet, &members), stamps.reading().get());
+            let at = Situation { fleet, standing, now: clock.moment(), hybrid_ms };
+            let mut core = own.core();
+            let (found, actions) = step(&mut core, &at);
+            let (term, members) = (core.term(), is_member.then_some(&at.standing));
+            (found, Decided::new(actions, fleet, members, term.is_some()), term, core.wake_at())
+        };
+        let (found, decided);
+        (found, decided, self.term, self.wake_at) = self.state.read(decide).await?;
+        Ok((found, decided))
+    }
+
     /// Looks at some of what is marked. What is marked meanwhile has its turn after all that was
     /// before it.
     async fn look(&mut self) -> Result<(), Stopped> {
@@ -183,56 +197,46 @@ impl Driver {
             self.pending = self.dirty.take();
         }
         let next = std::iter::from_fn(|| self.pending.pop_first());
-        let uids = next.take(LOOK_OBJECTS_MAX).collect();
-        self.look_at(uids).await
+        let uids: Vec<Uid> = next.take(LOOK_OBJECTS_MAX).collect();
+        self.govern().await?;
+        if uids.is_empty() {
+            return Ok(());
+        }
+        let read = self.reader(&uids);
+        let (snapshot, decided) = self.decide(|core, at| (read(at), core.look(uids, at))).await?;
+        self.show(&snapshot);
+        self.tracing.looked(&snapshot, self.term.is_some());
+        // What is published next changes in place what nobody else holds.
+        drop(snapshot);
+        self.carry_out(decided).await;
+        Ok(())
     }
 
     async fn due(&mut self) -> Result<(), Stopped> {
         self.govern().await?;
-        let (due, decided) = self.own.deciders().due();
+        let due = |core: &mut Reconciler, at: &At<'_>| core.due(at);
+        let (due, decided) = self.decide(due).await?;
         self.pending.extend(due);
-        self.carry_out(decided, &Snapshot::default()).await?;
+        self.carry_out(decided).await;
         self.look().await
     }
 
-    async fn look_at(&mut self, uids: BTreeSet<Uid>) -> Result<(), Stopped> {
-        self.govern().await?;
-        let snapshot = self.snapshot(uids).await?;
-        if snapshot.objects.is_empty() {
-            return Ok(());
-        }
-        self.show(&snapshot);
-        for known in snapshot.objects.iter().filter_map(|(_, known)| known.as_ref()) {
-            self.finish_deletion(known);
-        }
-        self.tracing.looked(&snapshot, self.term.is_some());
-        self.hand_over(&snapshot).await?;
-        let decided = self.own.deciders().look_at(&snapshot);
-        self.carry_out(decided, &snapshot).await
-    }
-
-    /// Reads objects. Who never led reads its own, and those at which it looks as their parent:
-    /// nothing of the others is held here.
-    async fn snapshot(&mut self, uids: BTreeSet<Uid>) -> Result<Snapshot, Stopped> {
+    /// What reads objects for the modules. Who never led reads its own, and those at which it looks
+    /// as their parent.
+    fn reader(&mut self, uids: &[Uid]) -> impl FnOnce(&At<'_>) -> Snapshot + use<> {
         self.has_led |= self.term.is_some();
-        let (node, takes_all) = (self.node.clone(), self.has_led);
-        let members = self.quorum.as_ref().map(|_| self.orders.connections().members());
-        let now = self.clock.steady();
-        let shown = uids.iter().filter(|uid| self.shown.contains_key(*uid));
-        let shown: BTreeSet<Uid> = shown.copied().collect();
-        let read = move |fleet: &Fleet| {
-            let seen = members.as_ref().map(|members| Seen::new(fleet, members));
-            let is_here = |uid: &Uid| {
-                let own_or_theirs = |object: &Object| {
-                    object.is_hosted_by(&node) || looks_as_parent(fleet, object, seen.as_ref())
-                };
-                let known = takes_all || shown.contains(uid);
-                known || fleet.object(*uid).is_none_or(|object| own_or_theirs(object))
+        let is_member = self.quorum.is_some();
+        let was_shown = |uid: &Uid| (*uid, self.has_led || self.shown.contains_key(uid));
+        let uids: Vec<(Uid, bool)> = uids.iter().map(was_shown).collect();
+        move |at| {
+            let (fleet, members) = (at.fleet, is_member.then_some(&at.standing));
+            let is_here = |object: &Arc<Object>| {
+                object.is_hosted_by(fleet.me()) || looks_as_parent(fleet, object, members)
             };
-            let uids = uids.into_iter().filter(is_here).collect();
-            Snapshot::read(fleet, uids, members.as_ref(), now)
-        };
-        self.state.read(read).await
+            let uids = uids.into_iter();
+            let uids = uids.filter(|(uid, shown)| *shown || fleet.object(*uid).is_none_or(is_here));
+            Snapshot::read(fleet, uids.map(|(uid, _)| uid), members)
+        }
     }
 
     /// Shows objects to the modules, those at which this node looks for somebody. One that it does
@@ -243,8 +247,7 @@ impl Driver {
         let mut shown = Vec::new();
         for (uid, known) in &snapshot.objects {
             let known = known.as_ref();
-            let lookers = known.map(|known| known.lookers(&self.node, leads, &snapshot.catalog));
-            match (known, lookers) {
+            match (known, known.map(|known| known.lookers(&self.node, leads))) {
                 (Some(known), Some(lookers @ [_, ..])) if !lookers.contains(&Looker::Host) => {
                     let news = news(|path| known.dsc.value(path));
                     let mark = (known.object.revision, lookers, news);
@@ -266,32 +269,15 @@ impl Driver {
         self.host.objects_changed(shown);
     }
 
-    /// Something happened to attempts. Those that are nobody's any more are not listened to, but an
-    /// intent that was opened for one is closed.
-    pub(super) async fn attempted(&mut self, answers: Answers) -> Result<(), Stopped> {
-        let (mut known, mut lost) = (Vec::new(), Vec::new());
-        for (attempt, what) in answers {
-            match (self.own.object_of(&attempt), what) {
-                (Some(uid), what) => {
-                    if let Attempted::Handed(to) = &what {
-                        self.tracing.handed(uid, to);
-                    }
-                    known.push((attempt, uid, what));
-                }
-                (None, Attempted::IntentOpened) => lost.push(attempt),
-                (None, _) => {}
+    async fn attempted(&mut self, answers: Answers) -> Result<(), Stopped> {
+        for (attempt, what) in &answers {
+            if let Attempted::Handed(to) = what
+                && let Some(uid) = self.own.object_of(attempt)
+            {
+                self.tracing.handed(uid, to);
             }
         }
-        if !lost.is_empty() {
-            self.close_intents(lost);
-        }
-        let uids: BTreeSet<Uid> = known.iter().map(|(_, uid, _)| *uid).collect();
-        if uids.is_empty() {
-            return Ok(());
-        }
-        let snapshot = self.snapshot(uids).await?;
-        let decided = self.own.deciders().happened(known, &snapshot);
-        self.carry_out(decided, &snapshot).await
+        self.step(|core, at| core.attempted(answers, at)).await
     }
 
     async fn lead(&mut self, leadership: Leadership) -> Result<(), Stopped> {
@@ -304,148 +290,15 @@ impl Driver {
         } else {
             tracing::info!("leads no longer: decides for itself alone");
         }
-        let decided = self.own.deciders().lead(term);
-        self.carry_out(decided, &Snapshot::default()).await?;
         self.tracing.led();
-        self.removing.clear();
-        self.sent = Sent::default();
-        self.left = Left::default();
-        self.handovers = Handovers::default();
-        let all = self.state.read(|fleet| fleet.objects().map(|o| o.uid).collect::<Vec<_>>());
-        self.dirty.mark(all.await?);
-        Ok(())
+        self.step(move |core, at| core.lead(term, at)).await
     }
 
-    /// Carries out what was decided from `snapshot`, all of a sort together.
-    pub(super) async fn carry_out(
-        &mut self,
-        decided: Decided,
-        snapshot: &Snapshot,
-    ) -> Result<(), Stopped> {
-        self.wake_at = decided.wake_at;
-        self.term = decided.term;
-        let (mut dispatches, mut opened, mut closed) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut words, mut happened) = (Vec::new(), Vec::new());
-        for (lane, effect) in decided.effects {
-            self.tracing.decided(lane, &effect);
-            match effect {
-                Effect::Dispatch(dispatch) => dispatches.push((lane, dispatch)),
-                Effect::Cancel(attempt) => self.cancel(attempt).await?,
-                Effect::OpenIntent(intent) => opened.push(intent),
-                Effect::CloseIntent(attempt) => closed.push(attempt),
-                Effect::Publish(uid, status) => {
-                    self.look_after_deletion(uid, &status, snapshot);
-                    words.push((uid, status.to_values(lane)));
-                }
-                Effect::Happened(happening) => {
-                    log(&happening);
-                    happened.push(happening);
-                }
-                Effect::Look(uid) => self.ask_for_a_look(uid).await?,
-                Effect::Presume(uid, values) => words.push((uid, values)),
-                Effect::Propose(command) => self.propose(*command),
-            }
-        }
-        if !words.is_empty() || !happened.is_empty() {
-            self.state.publish_all(words, happened).await;
-        }
-        if !closed.is_empty() {
-            self.close_intents(closed);
-        }
-        if !opened.is_empty() {
-            let opened = self.choose_hosts(opened).await?;
-            self.open_intents(opened);
-        }
-        if !dispatches.is_empty() {
-            self.dispatch(dispatches, snapshot).await?;
-        }
-        Ok(())
-    }
-
-    /// What the deciders say does not wake them; of a deleted object that has come to its absent
-    /// state they must hear all the same.
-    fn look_after_deletion(&self, uid: Uid, status: &Status, snapshot: &Snapshot) {
-        let deleting = snapshot.known(uid).is_some_and(|known| known.object.deleting);
-        if deleting && status.phase == PhaseName::Converged {
-            self.dirty.mark([uid]);
-        }
-    }
-
-    /// Has intents committed, many in one proposal.
-    fn open_intents(&self, intents: Vec<Intent>) {
-        let (Some(quorum), Some(term)) = (self.quorum.clone(), self.term) else { return };
-        if intents.is_empty() {
-            return;
-        }
-        let attempts: Vec<AttemptId> = intents.iter().map(|i| i.attempt.clone()).collect();
-        let answers = self.answers.clone();
-        let proposal = self.proposal(Command::OpenIntents { term, intents });
-        actix_rt::spawn(async move {
-            let outcome = quorum.propose(proposal).await;
-            let answer = |attempt: AttemptId| {
-                let what = match &outcome {
-                    Ok(Outcome::Applied { refused_intents, .. }) => {
-                        let refused = refused_intents.iter().find(|(of, _)| *of == attempt);
-                        refused.map_or(Attempted::IntentOpened, |(_, why)| {
-                            Attempted::IntentRefused(why.clone())
-                        })
-                    }
-                    Ok(Outcome::Refused(refusal)) => Attempted::IntentRefused(refusal.to_string()),
-                    Err(error) => Attempted::IntentRefused(error.to_string()),
-                };
-                (attempt, what)
-            };
-            // Fails only when the node stops.
-            answers.send(attempts.into_iter().map(answer).collect()).await.ok();
-        });
-    }
-
-    pub(super) fn close_intents(&self, attempts: Vec<AttemptId>) {
-        self.propose(Command::CloseIntents { attempts });
-    }
-
-    /// Removes a deleted object once its absent state has been seen.
-    fn finish_deletion(&mut self, known: &ObjectSnapshot) {
-        if self.term.is_some()
-            && let Some(command) = removal(&known.object, &known.dsc)
-            && self.removing.insert((known.object.uid, known.object.revision))
-        {
-            self.propose(command);
-        }
-    }
-
-    /// Now and then: forgets what was sent long ago, sees to it that what has to be removed is, and
-    /// to what earlier leaders left.
     async fn sweep(&mut self) -> Result<(), Stopped> {
-        self.sent.sweep(self.clock.steady());
-        // A removal that was proposed may not have been committed: look again.
-        let removing = std::mem::take(&mut self.removing);
-        self.dirty.mark(removing.into_iter().map(|(uid, _)| uid));
-        self.dirty.mark(self.handovers.watched());
-        self.see_to_the_left().await
-    }
-
-    pub(super) fn propose(&self, command: Command) {
-        let Some(quorum) = self.quorum.clone() else { return };
-        let proposal = self.proposal(command);
-        actix_rt::spawn(async move {
-            match quorum.propose(proposal).await {
-                Ok(Outcome::Applied { .. }) => {}
-                Ok(Outcome::Refused(why)) => tracing::debug!(%why, "the engine's write is refused"),
-                Err(error) => tracing::warn!(%error, "the engine's write was not committed"),
-            }
-        });
-    }
-
-    fn proposal(&self, command: Command) -> Proposal {
-        let author = engine_at(&self.node);
-        Proposal {
-            request: None,
-            by: Some(By::engine(&self.node)),
-            author,
-            at: self.clock.wall(),
-            command,
-        }
+        let Some(quorum) = self.quorum.as_deref() else { return Ok(()) };
+        let open = read(quorum, Consistency::Stale, |it| it.intents().values().cloned().collect());
+        let open = open.await.unwrap_or_default();
+        self.step(|core, at| core.sweep(open, at)).await
     }
 }
 
@@ -461,30 +314,6 @@ fn answer_of(ended: AttemptEnded) -> (AttemptId, Attempted) {
         },
     };
     (ended.attempt, what)
-}
-
-/// Puts what happened into the log. What goes as it should is kept as an event and is no news here.
-fn log(happening: &Happening) {
-    let object = || happening.uid.map(|uid| uid.to_string());
-    let attempt = || happening.attempt.as_ref().map(ToString::to_string);
-    match happening.kind {
-        EventKind::AttemptStarted
-        | EventKind::AttemptProgressed
-        | EventKind::StepDone
-        | EventKind::Converged => {
-            tracing::debug!(object = object(), attempt = attempt(), "{}", happening.text);
-        }
-        EventKind::AttemptFailed
-        | EventKind::NeedsHelp
-        | EventKind::Frozen
-        | EventKind::Module
-        | EventKind::Link
-        | EventKind::Refused
-        | EventKind::CfgSet
-        | EventKind::Rollout => {
-            tracing::info!(object = object(), attempt = attempt(), "{}", happening.text);
-        }
-    }
 }
 
 /// Waits for a change of leadership; for ever where there is no quorum.

@@ -1,12 +1,9 @@
 //! What the driver does about policies while this member leads: it hands them, with what is counted
 //! under them, to the decider, after every commit and before every decision.
 
-use std::sync::Arc;
-
-use kraken_engine::store::policy::Rules;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::{driver::Driver, subject::Snapshot};
+use super::driver::Driver;
 use crate::{
     quorum::{Batches, Consistency, read},
     state::Stopped,
@@ -22,16 +19,12 @@ impl Driver {
     /// Reads the policies as they are committed here; where they have moved, the decider takes
     /// them, and what follows is carried out.
     pub(super) async fn govern(&mut self) -> Result<(), Stopped> {
-        let (Some(quorum), Some(term)) = (self.quorum.clone(), self.term) else { return Ok(()) };
+        let (Some(quorum), Some(_)) = (self.quorum.clone(), self.term) else { return Ok(()) };
         let rules = read(&*quorum, Consistency::Stale, |store| store.rules().clone()).await;
-        let Ok(rules) = rules else { return Ok(()) };
-        if self.governed.as_ref().is_some_and(|held| held.0 == term && Arc::ptr_eq(&held.1, &rules))
-        {
+        let Some(rules) = rules.ok().filter(|rules| self.own.core().lacks(rules)) else {
             return Ok(());
-        }
-        self.governed = Some((term, Arc::<Rules>::clone(&rules)));
-        let decided = self.own.deciders().govern(rules, term);
-        self.carry_out(decided, &Snapshot::default()).await
+        };
+        self.step(|core, at| core.govern(rules, at)).await
     }
 }
 

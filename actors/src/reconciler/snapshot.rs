@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kraken_engine::model::{
-    id::{AttemptId, Term},
-    time::Millis,
+use kraken_engine::{
+    decide::decider::Decider,
+    fleet::node::reconciler::Reconciler,
+    model::{
+        id::{AttemptId, Term},
+        time::Millis,
+    },
 };
 use serde::Serialize;
 
@@ -18,6 +22,18 @@ pub struct ReconcilerSnapshot {
     pub term: Option<Term>,
     /// Whether the own object was removed.
     pub released: bool,
+}
+
+impl ReconcilerSnapshot {
+    pub(super) fn of(core: &Reconciler) -> Self {
+        let lane = |decider: &Decider| {
+            let (objects, wake_at) = (decider.objects(), decider.wake_at());
+            let attempts = decider.attempts().cloned().collect();
+            (decider.lane().as_str(), LaneSnapshot { objects, attempts, wake_at })
+        };
+        let lanes = core.deciders().map(lane).collect();
+        Self { lanes, term: core.term(), released: core.is_released() }
+    }
 }
 
 /// One lane as it is.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kraken_engine::{
-    decide::machine::Effect,
+    fleet::node::reconciler::Action,
     model::{
         id::{AttemptId, Name, Uid},
         mutation::Lane,
@@ -41,13 +41,11 @@ impl Tracing {
         let (Some(tracer), Some(cluster)) = (&mut self.tracer, cluster) else { return };
         for (uid, known) in &snapshot.objects {
             let lanes = [
-                (Lane::Itself, known.as_ref().filter(|known| known.is_hosted_by(&self.node))),
                 (
-                    Lane::Quorum,
-                    known
-                        .as_ref()
-                        .filter(|known| leads && known.concerns_quorum(&snapshot.catalog)),
+                    Lane::Itself,
+                    known.as_ref().filter(|known| known.object.is_hosted_by(&self.node)),
                 ),
+                (Lane::Quorum, known.as_ref().filter(|known| leads && known.concerns_quorum)),
             ];
             for (lane, known) in lanes {
                 let spans = match known {
@@ -60,22 +58,24 @@ impl Tracing {
     }
 
     /// Something was decided.
-    pub(super) fn decided(&mut self, lane: Lane, effect: &Effect) {
+    pub(super) fn decided(&mut self, action: &Action) {
         let (cluster, now) = (self.spans.cluster(self.quorum.as_deref()), self.clock.micros());
         let (Some(tracer), Some(cluster)) = (&mut self.tracer, cluster) else { return };
-        let spans = match effect {
-            Effect::Dispatch(dispatch) => {
-                tracer.dispatched(cluster, lane, dispatch, now);
+        let spans = match action {
+            Action::Dispatch(lane, dispatch, _) => {
+                tracer.dispatched(cluster, *lane, dispatch, now);
                 return;
             }
-            Effect::Publish(uid, status) => tracer.published(lane, *uid, status, now),
-            Effect::Happened(happening) => tracer.happened(lane, happening, now),
-            Effect::Cancel(_)
-            | Effect::OpenIntent(_)
-            | Effect::CloseIntent(_)
-            | Effect::Presume(..)
-            | Effect::Look(_)
-            | Effect::Propose(_) => return,
+            Action::Publish(lane, uid, status) => tracer.published(*lane, *uid, status, now),
+            Action::Happened(lane, happening) => tracer.happened(*lane, happening, now),
+            Action::Cancel(_)
+            | Action::Look(_)
+            | Action::Route(_)
+            | Action::Presume(..)
+            | Action::Propose(_)
+            | Action::OpenIntents(..)
+            | Action::Report(..)
+            | Action::Revisit(_) => return,
         };
         self.spans.send(spans);
     }

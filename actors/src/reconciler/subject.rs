@@ -1,14 +1,11 @@
-//! What the driver reads of an object for a decision: shared, so that reading ten thousand is
-//! cheap.
+//! Objects as the modules of a node are shown them: shared, so that reading ten thousand is cheap.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use kraken_engine::{
     fleet::{
         Fleet,
+        node::reconciler::concerns_quorum,
         route::{Seen, parent_lookers},
     },
     model::{
@@ -17,34 +14,25 @@ use kraken_engine::{
         mutation::Context,
         object::Object,
         path::Path,
-        predicate::On,
-        time::Millis,
-        value::Value,
-        workload::METRIC,
     },
-    plan::{
-        catalog::Catalog,
-        singleton::Lease,
-        view::{Related, Subject},
-    },
+    plan::catalog::Catalog,
 };
 
 use crate::module::{Looker, ObjectView};
 
 /// An object as the node knows it now.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct ObjectSnapshot {
-    pub(crate) object: Arc<Object>,
-    pub(crate) dsc: Arc<Dsc>,
-    related: RelatedValues,
-    /// How long this node may go on with it, where it hosts it.
-    lease: Lease,
+    pub(super) object: Arc<Object>,
+    pub(super) dsc: Arc<Dsc>,
+    /// Whether the quorum's lane has, or had, something to decide for it.
+    pub(super) concerns_quorum: bool,
     /// Whether this node looks at what a parent sees of it.
     looks_as_parent: bool,
 }
 
-/// Objects as the node knows them at one moment, in order of uid; `None`: gone.
-#[derive(Debug, Default)]
+/// Objects as the node knows them at one moment; `None`: gone.
+#[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) objects: Vec<(Uid, Option<ObjectSnapshot>)>,
     pub(super) catalog: Arc<Catalog>,
@@ -52,88 +40,34 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     /// Reads objects. `members`: those that are attached here; `None` on a leaf.
-    pub(crate) fn read(
+    pub(super) fn read(
         fleet: &Fleet,
-        uids: BTreeSet<Uid>,
-        members: Option<&BTreeSet<Name>>,
-        now: Millis,
+        uids: impl Iterator<Item = Uid>,
+        members: Option<&Seen<'_>>,
     ) -> Self {
-        let members = members.map(|members| Seen::new(fleet, members));
-        let read = |uid| (uid, ObjectSnapshot::read(fleet, uid, members.as_ref(), now));
-        let objects = uids.into_iter().map(read).collect();
+        let objects = uids.map(|uid| (uid, ObjectSnapshot::read(fleet, uid, members))).collect();
         Self { objects, catalog: fleet.catalog().clone() }
-    }
-
-    /// One of them, where it is there.
-    pub(crate) fn known(&self, uid: Uid) -> Option<&ObjectSnapshot> {
-        let place = self.objects.binary_search_by_key(&uid, |(uid, _)| *uid).ok()?;
-        self.objects.get(place)?.1.as_ref()
-    }
-}
-
-/// The values of related objects that the object's predicates name.
-#[derive(Debug, Clone, Default)]
-struct RelatedValues(BTreeMap<(On, Path), Value>);
-
-impl Related for RelatedValues {
-    fn value(&self, _: &Object, on: &On, path: &Path) -> Option<Value> {
-        self.0.get(&(on.clone(), path.clone())).cloned()
     }
 }
 
 impl ObjectSnapshot {
-    /// An object as an order shows it; what predicates name elsewhere was judged already.
+    /// An object as an order shows it: one that the quorum's lane has decided for.
     pub(crate) fn of(object: Arc<Object>, dsc: Dsc) -> Self {
-        let (related, dsc) = (RelatedValues::default(), Arc::new(dsc));
-        Self { object, dsc, related, lease: Lease::Unbound, looks_as_parent: false }
+        Self { object, dsc: Arc::new(dsc), concerns_quorum: true, looks_as_parent: false }
     }
 
     /// Reads an object; `None`: gone.
-    fn read(fleet: &Fleet, uid: Uid, members: Option<&Seen<'_>>, now: Millis) -> Option<Self> {
+    pub(super) fn read(fleet: &Fleet, uid: Uid, members: Option<&Seen<'_>>) -> Option<Self> {
         let object = fleet.object(uid)?.clone();
-        let related = related(fleet, &object, now);
-        let looks_as_parent = looks_as_parent(fleet, &object, members);
-        let lease = fleet.lease_of(&object, now);
-        Some(Self { dsc: fleet.dsc(uid), related, lease, looks_as_parent, object })
-    }
-
-    pub(crate) fn subject<'a>(&'a self, catalog: &'a Catalog, not_before: Millis) -> Subject<'a> {
-        Subject {
-            object: &self.object,
-            dsc: &self.dsc,
-            catalog,
-            related: &self.related,
-            not_before,
-            lease: Lease::Unbound,
-        }
-    }
-
-    /// The same as its host decides about it.
-    pub(crate) fn subject_of_host<'a>(&'a self, catalog: &'a Catalog) -> Subject<'a> {
-        Subject { lease: self.lease, ..self.subject(catalog, Millis::ZERO) }
-    }
-
-    /// Whether a node hosts the object, and so decides its own lane.
-    pub(crate) fn is_hosted_by(&self, node: &Name) -> bool {
-        self.object.is_hosted_by(node)
-    }
-
-    /// Whether the quorum's lane has, or had, something to decide for the object.
-    pub(crate) fn concerns_quorum(&self, catalog: &Catalog) -> bool {
-        let Some(kind) = catalog.kind(&self.object.key.kind) else { return false };
-        let concerns = |path: &Path| {
-            let rule = kind.schema.rule_at(path);
-            rule.is_some_and(|rule| rule.concerns_quorum)
-        };
-        let is_of_steward = kind.schema.is_workload() && self.object.key.kind.as_str() != METRIC;
-        self.object.cfg.iter().any(|(path, _)| concerns(path))
-            || !is_of_steward && self.dsc.value("/engine/quorum/phase").is_some()
+        let concerns_quorum = concerns_quorum(fleet, &object);
+        let looks_as_parent = concerns_quorum && looks_as_parent(fleet, &object, members);
+        Some(Self { dsc: fleet.dsc(uid), concerns_quorum, looks_as_parent, object })
     }
 
     /// For whom a node looks at the object.
-    pub(crate) fn lookers(&self, node: &Name, leads: bool, catalog: &Catalog) -> &'static [Looker] {
-        let concerns = (leads || self.looks_as_parent) && self.concerns_quorum(catalog);
-        let host = self.is_hosted_by(node);
+    pub(super) fn lookers(&self, node: &Name, leads: bool) -> &'static [Looker] {
+        let concerns = self.concerns_quorum;
+        let host = self.object.is_hosted_by(node);
         match (host, leads && concerns, self.looks_as_parent && concerns) {
             (true, true, true) => &[Looker::Host, Looker::Leader, Looker::Parent],
             (true, true, false) => &[Looker::Host, Looker::Leader],
@@ -150,15 +84,13 @@ impl ObjectSnapshot {
     /// what a parent does sees what a parent sees, whoever did so when the object was read: a
     /// module may have come since, and what it reaches would be seen by nobody.
     pub(crate) fn handed(
-        &self,
+        mut self,
         context: Context,
-        node: &Name,
+        fleet: &Fleet,
         leads: bool,
-        catalog: &Catalog,
     ) -> Arc<ObjectView> {
-        let looks_as_parent = self.looks_as_parent || context == Context::Parent;
-        let handed = Self { looks_as_parent, ..self.clone() };
-        handed.view(catalog, handed.lookers(node, leads, catalog))
+        self.looks_as_parent |= context == Context::Parent;
+        self.view(fleet.catalog(), self.lookers(fleet.me(), leads))
     }
 
     /// The object as modules see it.
@@ -187,26 +119,17 @@ pub(super) fn looks_as_parent(fleet: &Fleet, object: &Object, members: Option<&S
     parent_lookers(kind, object, members).contains(fleet.me())
 }
 
-/// The values that predicates on other objects name, as they are known here now.
-fn related(fleet: &Fleet, object: &Object, now: Millis) -> RelatedValues {
-    let Some(kind) = fleet.catalog().kind(&object.key.kind) else {
-        return RelatedValues::default();
-    };
-    let named = kind.elsewhere.iter().filter_map(|(on, path)| {
-        let value = fleet.related_value(object, on, path, now)?;
-        Some(((on.clone(), path.clone()), value))
-    });
-    RelatedValues(named.collect())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use kraken_engine::model::{
         dsc::Stamp,
         id::{ClusterId, Revision},
         manifest::{Extension, Manifest, MutationSpec, PathSpec, SeenBy, Type},
         object::{Labels, ObjectRef, Tenure},
         state::State,
+        time::Millis,
     };
 
     use super::*;
@@ -248,26 +171,24 @@ mod tests {
     #[test]
     fn who_does_what_a_parent_does_sees_it_though_its_module_came_since() {
         let (me, members) = (name("n1"), BTreeSet::new());
-        let mut fleet = Fleet::new(me.clone(), Arc::new(catalog()));
         let (member, machine) = (node(1), node(2));
-        for object in [&member, &machine] {
-            fleet.set_object(object.clone());
-        }
-        let read = |fleet: &Fleet| {
-            Snapshot::read(fleet, BTreeSet::from([machine.uid]), Some(&members), Millis::ZERO)
-        };
-        let before = read(&fleet);
+        let [before, mut fleet] = [(); 2].map(|()| {
+            let mut fleet = Fleet::new(me.clone(), Arc::new(catalog()));
+            fleet.set_object(member.clone());
+            fleet.set_object(machine.clone());
+            fleet
+        });
         let stamp = Stamp { ms: 1, counter: 0, writer: me.clone() };
         let runs = (Path::new("/modules/power/state").unwrap(), Some("RUN".into()));
         fleet.observe(member.uid, &stamp, vec![runs], Millis::new(1));
-        let since = read(&fleet);
 
         let of_both = [Looker::Leader, Looker::Parent];
-        for (snapshot, shown) in [(&before, &of_both[..1]), (&since, &of_both[..])] {
-            let (known, catalog) = (snapshot.known(machine.uid).unwrap(), &snapshot.catalog);
-            assert_eq!(known.lookers(&me, true, catalog), shown);
-            assert_eq!(known.handed(Context::Parent, &me, true, catalog).lookers, of_both);
-            assert_eq!(known.handed(Context::Control, &me, true, catalog).lookers, shown);
+        for (fleet, shown) in [(&before, &of_both[..1]), (&fleet, &of_both[..])] {
+            let members = Seen::new(fleet, &members);
+            let known = || ObjectSnapshot::read(fleet, machine.uid, Some(&members)).unwrap();
+            assert_eq!(known().lookers(&me, true), shown);
+            assert_eq!(known().handed(Context::Parent, fleet, true).lookers, of_both);
+            assert_eq!(known().handed(Context::Control, fleet, true).lookers, shown);
         }
     }
 }

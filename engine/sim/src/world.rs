@@ -24,6 +24,7 @@ mod orders;
 mod person;
 mod quorum;
 mod reality;
+mod reconciler;
 mod recorder;
 mod relay;
 mod site;
@@ -45,7 +46,6 @@ use self::{
     host::Faults,
     member::Member,
     network::Network,
-    orders::Orders,
     quorum::{PendingProposal, Quorum},
     reality::Reality,
     site::{ClockError, Site},
@@ -59,7 +59,8 @@ use crate::{
 };
 use kraken_engine::{
     fleet::{
-        order::router::Input,
+        node::reconciler::OrderUpdate,
+        order::router::{Input, OrderRouter},
         sync::{frame::Below, pace::Pace},
     },
     model::{
@@ -148,6 +149,7 @@ enum Event {
     Expire(AttemptId),
     Cancel(AttemptId),
     Reported(AttemptId, Attempted),
+    Update(Box<OrderUpdate>),
     Append(Box<PendingProposal>),
     Apply { upto: usize },
     Elect,
@@ -192,7 +194,7 @@ struct World {
     holders: Vec<Member>,
     /// Of members and relays.
     downlinks: Vec<Downlinks>,
-    orders: Vec<Orders>,
+    routers: Vec<OrderRouter>,
     quorum: Quorum,
     network: Network,
     reality: Reality,
@@ -223,7 +225,7 @@ impl World {
             uplinks: Vec::new(),
             holders: Vec::new(),
             downlinks: Vec::new(),
-            orders: Vec::new(),
+            routers: Vec::new(),
             quorum: Quorum::default(),
             network: Network::default(),
             reality: Reality::default(),
@@ -273,7 +275,7 @@ impl World {
         self.downlinks.resize_with(self.members + self.relays, Downlinks::default);
         for (place, name) in names.iter().enumerate() {
             let lane = if place < self.members { Lane::Quorum } else { Lane::Itself };
-            self.orders.push(Orders::new(name.clone()));
+            self.routers.push(OrderRouter::new(name.clone()));
             self.sites.push(Site::new(name.clone(), lane, catalog.clone()));
             if self.relay_places().contains(&place) {
                 self.uplinks.push(Uplink::of_relay(name.clone(), place));
@@ -376,7 +378,14 @@ impl World {
             Event::Finish(attempt) => self.finish(place, &attempt),
             Event::Expire(attempt) => self.expire(place, &attempt),
             Event::Cancel(attempt) => self.cancel(place, &attempt),
-            Event::Reported(attempt, what) => self.told(place, &attempt, what),
+            Event::Reported(attempt, what) => {
+                self.reconcile(place, |core, at| core.attempted(vec![(attempt, what)], at));
+                self.look(place);
+            }
+            Event::Update(update) => {
+                self.reconcile(place, |core, at| core.update(vec![*update], at));
+                self.look(place);
+            }
             Event::Append(pending) => self.append(*pending),
             Event::Apply { upto } => self.apply(place, upto),
             Event::Elect => self.elect(),
@@ -405,13 +414,7 @@ impl World {
         }
         self.tick_uplinks(place);
         self.govern(place);
-        self.remove_again(place);
-        let now = self.now;
-        let site = &mut self.sites[place];
-        let wall = site.wall(now);
-        let due = site.decider.due(wall);
-        site.dirty.extend(due);
-        self.look(place);
+        self.tick_reconciler(place);
         self.later(TICK_MS, place, Event::Tick);
     }
 
@@ -423,7 +426,7 @@ impl World {
         let clock_error = self.clock_error(place);
         let catalog = self.quorum.store.catalog().clone();
         self.sites[place].start(self.now, clock_error, catalog);
-        self.orders[place] = Orders::new(self.names[place].clone());
+        self.routers[place] = OrderRouter::new(self.names[place].clone());
         if let Some(downlink) = self.downlinks.get_mut(place) {
             *downlink = Downlinks::default();
         }

@@ -3,9 +3,10 @@
 //!
 //! A [`Node`] takes what modules see and what the quorum commits. [`uplink`] has it take what comes
 //! from a parent, and a [`downlink::Downlink`] what comes from a child. After each step the driver
-//! takes the [`Changes`] and wakes whom they concern.
+//! takes the [`Changes`] and wakes whom they concern, such as the [`reconciler`].
 
 pub mod downlink;
+pub mod reconciler;
 #[cfg(test)]
 mod tests;
 pub mod uplink;

@@ -21,7 +21,7 @@ impl World {
         // What an earlier leader left under way, its successor waits for.
         let busy = self.is_chaos()
             || !self.quorum.store.intents().is_empty()
-            || self.quorum.leader.is_none_or(|leader| self.sites[leader].reign == 0)
+            || self.quorum.leader.is_none_or(|leader| self.sites[leader].term().is_none())
             || self.sites.iter().any(|site| !site.is_up || site.host.all_running().count() > 0)
             || self.statuses().any(|(_, _, status)| status.as_ref().is_none_or(is_moving));
         if busy {

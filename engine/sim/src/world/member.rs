@@ -1,11 +1,7 @@
-//! A member: its copy of the store, and whether it believes to lead.
+//! A member: its copy of the store, and its clock.
 
 use super::{Place, World, quorum::Quorum};
-use kraken_engine::{
-    fleet::{handover::Handovers, sync::STAMP_AHEAD_MS_MAX},
-    model::id::Term,
-    store::Store,
-};
+use kraken_engine::{fleet::sync::STAMP_AHEAD_MS_MAX, model::id::Term, store::Store};
 
 /// By how much a leaf's clock is less ahead than it may be, in the end.
 const CLOCK_SLACK_MS: u64 = 500;
@@ -18,13 +14,6 @@ pub(super) struct Member {
     pub(super) applied: usize,
     /// The digest of all objects, counted from what each entry changed.
     pub(super) counted: u64,
-    pub(super) reign: Option<Reign>,
-    pub(super) handovers: Handovers,
-}
-
-/// A term in which a member decides.
-pub(super) struct Reign {
-    pub(super) term: Term,
 }
 
 impl Member {
@@ -42,7 +31,6 @@ impl World {
     }
 
     pub(super) fn tick_member(&mut self, place: Place) {
-        self.sweep(place);
         self.note_leader_contact(place);
         if !self.is_chaos() && self.downlinks.len() == 1 {
             self.catch_up_with_leaves(place);

@@ -149,7 +149,6 @@ impl World {
         }
         site.is_up = false;
         site.life += 1;
-        site.reign = 0;
         self.quorum.leader.take_if(|leader| *leader == place);
         for up in 0..self.uplinks.len() {
             let Some(link) = self.uplinks[up].link else { continue };

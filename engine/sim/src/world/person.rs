@@ -197,7 +197,7 @@ impl World {
     }
 
     pub(super) fn write(&mut self, command: Command) {
-        self.propose(PendingProposal { by: None, command, intent: None });
+        self.propose(PendingProposal { by: None, command });
     }
 }
 

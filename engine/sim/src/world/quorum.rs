@@ -2,16 +2,14 @@
 //! may append to it. Consensus itself is not simulated; what it promises is, and so is the time in
 //! which a leader that was deposed does not know it yet.
 
-use super::{Event, Place, World, member::Reign, recorder};
+use super::{Event, Place, World, recorder};
 use crate::invariants::What;
 use kraken_engine::{
-    decide::{decider::Decider, machine::Effect},
-    fleet::update::CfgUpdate,
+    fleet::{node::reconciler::opened, update::CfgUpdate},
     model::{
         attempt::Attempted,
         command::{Command, Outcome, Proposal},
         id::{AttemptId, Revision, Term},
-        mutation::Lane,
         time::Millis,
     },
     store::{Applied, Change, Store, digest_of, digest_of_changes, policy::usage::used},
@@ -38,8 +36,6 @@ pub(super) struct PendingProposal {
     /// The leader that asks, and in which term it believes to lead; `None`: a person.
     pub(super) by: Option<(Place, Term)>,
     pub(super) command: Command,
-    /// The attempt that waits for the answer.
-    pub(super) intent: Option<AttemptId>,
 }
 
 impl Quorum {
@@ -53,13 +49,19 @@ impl Quorum {
 impl World {
     /// Appends to the log what its present leader may append.
     pub(super) fn append(&mut self, pending: PendingProposal) {
-        let PendingProposal { by, command, intent } = pending;
+        let PendingProposal { by, command } = pending;
+        let waiting: Vec<(Place, AttemptId)> = match (&command, by) {
+            (Command::OpenIntents { intents, .. }, Some((place, _))) => {
+                intents.iter().map(|intent| (place, intent.attempt.clone())).collect()
+            }
+            _ => Vec::new(),
+        };
         let leader = self.quorum.leader.filter(|leader| {
             let same = by.is_none_or(|by| by == (*leader, self.quorum.term));
             same && self.has_majority(*leader)
         });
         let Some(leader) = leader else {
-            if let (Some((place, _)), Some(attempt)) = (by, intent) {
+            for (place, attempt) in waiting {
                 let why = Attempted::IntentRefused("no majority answers".to_owned());
                 let after = self.while_ms(200);
                 self.later(after, place, Event::Reported(attempt, why));
@@ -74,9 +76,10 @@ impl World {
             let after = self.while_ms(80);
             self.later(after, place, Event::Apply { upto });
         }
-        if let (Some((place, _)), Some(attempt)) = (by, intent) {
+        for (place, attempt) in waiting {
             let after = after + self.while_ms(20);
-            self.later(after, place, Event::Reported(attempt, answer(outcome)));
+            let what = opened(&outcome, &attempt);
+            self.later(after, place, Event::Reported(attempt, what));
         }
     }
 
@@ -124,8 +127,8 @@ impl World {
             let revision = holder.store.revision();
             self.learn(place, revision, applied.changes);
         }
-        let (held, reign) = (self.holders[place].term(&self.quorum), &self.holders[place].reign);
-        if let Some(over) = reign.as_ref().map(|reign| reign.term).filter(|term| *term < held) {
+        let held = self.holders[place].term(&self.quorum);
+        if let Some(over) = self.sites[place].term().filter(|term| *term < held) {
             self.deposed(place, over);
         }
         self.govern(place);
@@ -195,11 +198,7 @@ impl World {
         let Some(leader) = elected else { return };
         let term = Term::new(term.get() + 1);
         (self.quorum.term, self.quorum.leader) = (term, Some(leader));
-        self.append(PendingProposal {
-            by: Some((leader, term)),
-            command: Command::Mark,
-            intent: None,
-        });
+        self.append(PendingProposal { by: Some((leader, term)), command: Command::Mark });
         let after = self.while_ms(50) + 10;
         self.later(after, leader, Event::Reigns { term, from: self.quorum.log.len() });
     }
@@ -215,47 +214,16 @@ impl World {
         if self.holders[place].applied < from || !self.births.insert((place, wall.get())) {
             return self.later(1, place, Event::Reigns { term, from });
         }
-        self.holders[place].reign = Some(Reign { term });
-        self.orders[place].sent = <_>::default();
-        self.orders[place].left = <_>::default();
-        self.holders[place].handovers = <_>::default();
-        let site = &mut self.sites[place];
-        site.begin_reign(term.get(), wall);
-        let all: Vec<_> = site.node.fleet.objects().map(|object| object.uid).collect();
-        site.dirty.extend(all);
+        self.reconcile(place, |reconciler, at| reconciler.lead(Some(term), at));
         self.govern(place);
         self.look(place);
     }
 
     /// A member has learned that its term is over.
     pub(super) fn deposed(&mut self, place: Place, term: Term) {
-        if self.holders[place].reign.as_ref().is_none_or(|reign| reign.term != term) {
-            return;
+        if self.sites[place].term() == Some(term) {
+            self.reconcile(place, |reconciler, at| reconciler.lead(None, at));
         }
-        self.holders[place].reign = None;
-        let site = &mut self.sites[place];
-        let idle = Decider::new(Lane::Quorum, site.name.clone(), Millis::ZERO);
-        let lost = std::mem::replace(&mut site.decider, idle);
-        site.reign = 0;
-        self.orders[place].sent = <_>::default();
-        self.orders[place].left = <_>::default();
-        for attempt in lost.attempts() {
-            self.carry_out(place, Effect::Cancel(attempt.clone()));
-        }
-    }
-
-    /// The leader closes intents that outlived their leader.
-    pub(super) fn sweep(&mut self, place: Place) {
-        let Some(reign) = &self.holders[place].reign else { return };
-        let (term, wall) = (reign.term, self.sites[place].wall(self.now));
-        let intents = self.holders[place].store.intents().values();
-        let over = intents.filter(|intent| intent.is_over(wall));
-        let attempts: Vec<AttemptId> = over.map(|intent| intent.attempt.clone()).collect();
-        if !attempts.is_empty() && self.chance.percent(5) {
-            let command = Command::CloseIntents { attempts };
-            self.propose(PendingProposal { by: Some((place, term)), command, intent: None });
-        }
-        self.ask_for_the_left(place);
     }
 
     pub(super) fn propose(&mut self, pending: PendingProposal) {
@@ -279,14 +247,4 @@ impl World {
 
 fn index(entries: usize) -> Revision {
     Revision::new(entries as u64)
-}
-
-fn answer(outcome: Outcome) -> Attempted {
-    match outcome {
-        Outcome::Applied { refused_intents, .. } => match refused_intents.into_iter().next() {
-            None => Attempted::IntentOpened,
-            Some((_, why)) => Attempted::IntentRefused(why),
-        },
-        Outcome::Refused(refusal) => Attempted::IntentRefused(refusal.to_string()),
-    }
 }

@@ -8,17 +8,18 @@ use std::{
 
 use super::host::Host;
 use kraken_engine::{
-    decide::{decider::Decider, machine::Effect},
     fleet::{
         journal::Remembered,
-        node::{Changes, Clock, Node},
+        node::{
+            Changes, Clock, Node,
+            reconciler::{Reconciler, concerns_quorum},
+        },
         update::CfgUpdate,
     },
     model::{
-        attempt::Attempted,
         dsc::{Dsc, HybridClock, Stamp},
         event::Event,
-        id::{AttemptId, Name, Uid},
+        id::{Name, Term, Uid},
         mutation::Lane,
         object::Object,
         path::Path,
@@ -28,7 +29,7 @@ use kraken_engine::{
     plan::{
         catalog::Catalog,
         singleton::Lease,
-        view::{Presumed, Subject, View},
+        view::{Presumed, View},
     },
 };
 
@@ -41,11 +42,9 @@ pub(super) struct Site {
     pub(super) life: u64,
     /// Until then it sleeps: what comes waits, and nothing that is due happens.
     pub(super) paused_until: u64,
-    /// The term in which it decides; 0: it does not. A leaf always decides for itself.
-    pub(super) reign: u64,
     clock_error: ClockError,
     pub(super) node: Node,
-    pub(super) decider: Decider,
+    pub(super) reconciler: Reconciler,
     clock: HybridClock,
     pub(super) host: Host,
     /// Objects to be looked at.
@@ -56,7 +55,6 @@ pub(super) struct Site {
     pub(super) untold: BTreeSet<(Uid, Path)>,
     /// Events of nodes below, to be passed on.
     pub(super) events: Vec<Event>,
-    not_before: Millis,
     /// What it has written down of what it knew, where it is a member.
     journal: Remembered,
 }
@@ -100,32 +98,24 @@ impl Clock for Clocks<'_> {
     }
 }
 
-/// What a decider did, and what it newly presumes of the object.
-pub(super) struct Decided {
-    pub(super) effects: Vec<Effect>,
-    pub(super) presumes: bool,
-}
-
 impl Site {
     /// A node that is born now.
     pub(super) fn new(name: Name, lane: Lane, catalog: Arc<Catalog>) -> Self {
         Self {
             node: Node::new(name.clone(), catalog),
-            decider: Decider::new(lane, name.clone(), Millis::ZERO),
+            reconciler: Reconciler::new(name.clone(), Millis::ZERO),
             clock: HybridClock::new(name.clone()),
             name,
             lane,
             is_up: false,
             life: 0,
             paused_until: 0,
-            reign: 0,
             clock_error: ClockError::default(),
             host: Host::default(),
             dirty: BTreeSet::new(),
             watchers: BTreeMap::new(),
             untold: BTreeSet::new(),
             events: Vec::new(),
-            not_before: Millis::ZERO,
             journal: Remembered::new(),
         }
     }
@@ -135,10 +125,9 @@ impl Site {
         self.clock_error = clock_error;
         self.is_up = true;
         self.paused_until = 0;
-        self.reign = 0;
         let wall = self.wall(now);
         self.node = Node::new(self.name.clone(), catalog);
-        self.decider = Decider::new(self.lane, self.name.clone(), wall);
+        self.reconciler = Reconciler::new(self.name.clone(), wall);
         self.clock = HybridClock::new(self.name.clone());
         let remembered = self.journal.clone();
         // Its Cfg, and so its objects, come later.
@@ -148,14 +137,11 @@ impl Site {
         self.watchers.clear();
         self.untold.clear();
         self.events.clear();
-        self.not_before = wall;
     }
 
-    /// It decides for everybody from now on, in this term.
-    pub(super) fn begin_reign(&mut self, term: u64, wall: Millis) {
-        self.decider = Decider::new(Lane::Quorum, self.name.clone(), wall);
-        self.not_before = wall;
-        self.reign = term;
+    /// The term in which it believes to lead.
+    pub(super) fn term(&self) -> Option<Term> {
+        self.reconciler.term().filter(|_| self.is_up)
     }
 
     /// It writes down what it knows.
@@ -220,53 +206,24 @@ impl Site {
         self.change(now, |node, clock| node.observe(uid, stamp, values, clock.now()));
     }
 
-    /// The node decides: about an object, or about what became of an attempt.
-    pub(super) fn decide(
-        &mut self,
-        uid: Uid,
-        what: Option<(&AttemptId, Attempted)>,
-        now: u64,
-    ) -> Decided {
-        let wall = self.wall(now);
-        let Some(object) = self.node.fleet.object(uid).cloned() else {
-            return Decided { effects: self.decider.forget(uid), presumes: false };
-        };
-        let (dsc, catalog) = (self.node.fleet.dsc(uid), self.node.fleet.catalog().clone());
-        let subject = Subject {
-            object: &object,
-            dsc: &dsc,
-            catalog: &catalog,
-            related: &self.node.fleet,
-            not_before: self.not_before,
-            lease: self.lease_of(&object, now),
-        };
-        let effects = match what {
-            None => self.decider.look(subject, wall),
-            Some((attempt, what)) => self.decider.attempted(attempt, what, subject, wall),
-        };
-        let presumes = effects.iter().any(|effect| is_new_presumption(effect, &dsc));
-        Decided { effects, presumes }
-    }
-
-    /// How long it may go on with an object, where it decides as the host.
-    fn lease_of(&self, object: &Object, now: u64) -> Lease {
-        match self.lane {
-            Lane::Itself => self.node.fleet.lease_of(object, self.wall(now)),
-            Lane::Quorum => Lease::Unbound,
-        }
+    /// Its decider says something of an object.
+    pub(super) fn say(&mut self, uid: Uid, values: Vec<(Path, Option<Value>)>, now: u64) {
+        self.change(now, |node, clock| node.publish(uid, &clock.stamp(), values, clock.now()));
     }
 
     /// Whether it has an object and may go on with it, as far as it knows.
     pub(super) fn has(&self, uid: Uid, now: u64) -> bool {
+        let fleet = &self.node.fleet;
         self.is_up
-            && self.node.fleet.object(uid).is_some_and(|object| {
-                let here = self.lane == Lane::Itself && self.decides(object);
-                here && !object.is_leaving() && self.lease_of(object, now) != Lease::Over
+            && fleet.object(uid).is_some_and(|object| {
+                let is_over = fleet.lease_of(object, self.wall(now)) == Lease::Over;
+                object.is_hosted_by(&self.name) && !object.is_leaving() && !is_over
             })
     }
 
     pub(super) fn presumed(&self, uid: Uid) -> Presumed {
-        self.decider.presumed(uid).cloned().unwrap_or_default()
+        let decider = self.reconciler.deciders().find(|decider| decider.lane() == self.lane);
+        decider.and_then(|decider| decider.presumed(uid)).cloned().unwrap_or_default()
     }
 
     /// Shows an object as this node sees it, with everything laid over it.
@@ -276,40 +233,16 @@ impl Site {
         now: u64,
         show: impl FnOnce(&Object, &View<'_>) -> R,
     ) -> Option<R> {
-        let object = self.node.fleet.object(uid)?;
-        let (dsc, catalog) = (self.node.fleet.dsc(uid), self.node.fleet.catalog());
-        let presumed = self.presumed(uid);
-        let subject = Subject {
-            object,
-            dsc: &dsc,
-            catalog,
-            related: &self.node.fleet,
-            not_before: self.not_before,
-            lease: self.lease_of(object, now),
-        };
-        View::new(subject, &presumed).map(|view| show(object, &view))
+        let (fleet, presumed) = (&self.node.fleet, self.presumed(uid));
+        let object = fleet.object(uid)?;
+        self.reconciler.with_subject((self.lane, object), (fleet, self.wall(now)), |subject| {
+            View::new(subject, &presumed).map(|view| show(object, &view))
+        })
     }
 
-    /// Whether the node has anything to decide for an object.
-    pub(super) fn decides(&self, object: &Object) -> bool {
-        if self.lane == Lane::Itself {
-            return object.is_hosted_by(&self.name);
-        }
-        if self.reign == 0 {
-            return false;
-        }
-        let Some(kind) = self.node.fleet.catalog().kind(&object.key.kind) else { return false };
-        let led = |path: &Path| {
-            kind.schema.rule(path).is_some_and(|(r, _)| r.changed_from == Some(Lane::Quorum))
-        };
-        let said = self.node.fleet.dsc(object.uid).get("/engine/quorum/phase").is_some();
-        said || object.deleting || object.cfg.iter().any(|(path, _)| led(path))
+    /// Whether its modules look at an object.
+    pub(super) fn looks_at(&self, object: &Object) -> bool {
+        object.is_hosted_by(&self.name)
+            || self.term().is_some() && concerns_quorum(&self.node.fleet, object)
     }
-}
-
-/// Whether a decider presumes what no decider has presumed before; one that takes over says again
-/// what it has read.
-fn is_new_presumption(effect: &Effect, dsc: &Dsc) -> bool {
-    let Effect::Presume(_, values) = effect else { return false };
-    values.iter().any(|(path, value)| value.is_some() && dsc.value(path.as_str()) != value.as_ref())
 }

@@ -1,9 +1,8 @@
-//! Objects that must never run twice, in a world: word of the quorum, handovers, and who has what.
+//! Objects that must never run twice, in a world: word of the quorum, and who has what.
 
 use super::{Place, World, modules::DUTY};
 use crate::invariants::What;
 use kraken_engine::model::{
-    command::{Command, Op, Txn},
     id::{Name, Uid},
     value::Value,
 };
@@ -16,20 +15,6 @@ impl World {
             let wall = site.wall(self.now);
             let revision = site.node.fleet.revision();
             site.change(self.now, |node, _| node.note_contact(wall, revision, wall));
-        }
-    }
-
-    /// A leader gives an object to its heir once nobody else can have it.
-    pub(super) fn hand_over(&mut self, place: Place, uid: Uid) {
-        if self.sites[place].reign == 0 {
-            return;
-        }
-        let site = &self.sites[place];
-        let (wall, floor_ms) = (site.wall(self.now), site.hybrid_ms());
-        let handovers = &mut self.holders[place].handovers;
-        if let Some(release) = handovers.look(uid, &site.node.fleet, wall) {
-            let ops = vec![Op::Release { uid, revision: release.revision, floor_ms }];
-            self.propose_as(place, Command::Txn(Txn { ops, ..Txn::default() }));
         }
     }
 

@@ -1,35 +1,24 @@
-//! Decisions and their effects: from a look to the module that carries it out, and back.
-
-use std::collections::BTreeMap;
+//! Modules at work: from an attempt that is handed to them until it ends, and what they see.
 
 use super::{
-    Event, Place, TICK_MS, World,
+    Event, Place, World,
     host::{Fate, Faults, Run, debris, untruth},
     modules::POST_KIND,
-    quorum::PendingProposal,
-    recorder,
 };
 use crate::invariants::What;
 use kraken_engine::{
-    decide::machine::Effect,
-    decide::removal::removal,
     fleet::order::hosted::{Admission, Decision},
     model::{
         attempt::{Attempted, Dispatch, START_WITHIN_MS},
-        command::{Command, Intent},
         id::{AttemptId, Term, Uid},
-        mutation::Context,
         path::Path,
         time::{Millis, whole_ms},
         value::Value,
     },
-    plan::planner::Planner,
 };
 
 /// How often modules look, in milliseconds.
 const POLL_MS: u64 = 2_000;
-/// How often a removal that is not committed is proposed again, in milliseconds.
-const REMOVE_AGAIN_MS: u64 = 1_000;
 
 /// A dispatch on its way to a host.
 #[derive(Debug)]
@@ -41,137 +30,12 @@ pub(super) struct Start {
     pub(super) reign: u64,
 }
 
-/// Open intents by attempt id.
-type Intents = BTreeMap<AttemptId, Intent>;
-
 impl World {
-    /// Looks at every object that may have changed.
-    pub(super) fn look(&mut self, place: Place) {
-        while let Some(uid) = self.sites[place].dirty.pop_first() {
-            self.hand_over(place, uid);
-            let site = &self.sites[place];
-            if site.node.fleet.object(uid).is_some_and(|object| !site.decides(object)) {
-                continue;
-            }
-            self.finish_deletion(place, uid);
-            self.decide(place, uid, None);
-        }
-    }
-
-    /// Removes a deleted object once its absent state has been seen.
-    fn finish_deletion(&mut self, place: Place, uid: Uid) {
-        let site = &self.sites[place];
-        let Some(object) = site.node.fleet.object(uid).filter(|_| site.reign > 0) else { return };
-        if let Some(command) = removal(object, &site.node.fleet.dsc(uid)) {
-            self.propose_as(place, command);
-        }
-    }
-
-    /// Looks again at what is being deleted: a removal that was proposed may never be committed.
-    pub(super) fn remove_again(&mut self, place: Place) {
-        if self.now % REMOVE_AGAIN_MS >= TICK_MS {
-            return;
-        }
-        let site = &mut self.sites[place];
-        if site.reign > 0 {
-            let deleting = site.node.fleet.objects().filter(|object| object.deleting);
-            let deleting: Vec<_> = deleting.map(|object| object.uid).collect();
-            site.dirty.extend(deleting);
-            site.dirty.extend(self.holders[place].handovers.watched());
-        }
-    }
-
-    /// A leader takes the policies as it holds them, and decides what is due of them.
-    pub(super) fn govern(&mut self, place: Place) {
-        let Some(holder) = self.holders.get(place).filter(|holder| holder.reign.is_some()) else {
-            return;
-        };
-        let rules = holder.store.rules().clone();
-        let site = &mut self.sites[place];
-        site.decider.govern(rules, Term::new(site.reign));
-        for effect in site.decider.steer() {
-            self.carry_out(place, effect);
-        }
-    }
-
-    /// Proposes what a leader has decided.
-    pub(super) fn propose_as(&mut self, place: Place, command: Command) {
-        let by = Some((place, Term::new(self.sites[place].reign)));
-        self.propose(PendingProposal { by, command, intent: None });
-    }
-
-    pub(super) fn told(&mut self, place: Place, attempt: &AttemptId, what: Attempted) {
-        let Some(uid) = self.sites[place].decider.object_of(attempt) else { return };
-        self.decide(place, uid, Some((attempt, what)));
-        self.look(place);
-    }
-
-    fn decide(&mut self, place: Place, uid: Uid, what: Option<(&AttemptId, Attempted)>) {
-        let decided = self.sites[place].decide(uid, what, self.now);
-        let frozen = self.sites[place].node.fleet.object(uid).is_some_and(|o| o.frozen.is_some());
-        if decided.presumes {
-            self.record(place, What::Presumed { uid, frozen });
-        }
-        for effect in decided.effects {
-            self.carry_out(place, effect);
-        }
-    }
-
-    /// A decider says something of an object, as Dsc.
-    fn say(&mut self, place: Place, uid: Uid, values: Vec<(Path, Option<Value>)>) {
-        let now = self.now;
-        let site = &mut self.sites[place];
-        let stamp = site.stamp(now);
-        site.see(uid, &stamp, values, now);
-    }
-
-    pub(super) fn carry_out(&mut self, place: Place, effect: Effect) {
-        match effect {
-            Effect::Dispatch(dispatch) => self.dispatch(place, dispatch),
-            Effect::Cancel(attempt) => self.give_up(place, attempt),
-            Effect::OpenIntent(intent) => self.intend(place, intent),
-            Effect::CloseIntent(attempt) => {
-                let command = Command::CloseIntents { attempts: vec![attempt] };
-                self.propose_as(place, command);
-            }
-            Effect::Publish(uid, status) => {
-                let values = status.to_values(self.sites[place].lane);
-                self.say(place, uid, values);
-            }
-            Effect::Presume(uid, values) => self.say(place, uid, values),
-            Effect::Happened(happening) => self.happened(place, happening),
-            Effect::Look(uid) => {
-                self.report(place, uid);
-                if self.sites[place].reign > 0 {
-                    self.ask_for_a_look(place, uid);
-                }
-            }
-            Effect::Propose(command) => self.propose_as(place, *command),
-        }
-    }
-
-    /// The intents that are open as far as a node knows.
-    fn intents_at(&self, place: Place) -> &Intents {
-        self.holders.get(place).map_or(self.quorum.store.intents(), |holder| holder.store.intents())
-    }
-
-    fn dispatch(&mut self, place: Place, dispatch: Dispatch) {
-        let dispatched =
-            recorder::dispatched(&self.sites[place], self.now, &dispatch, self.intents_at(place));
-        self.record(place, dispatched);
-        self.record_tenants(place, dispatch.uid);
-        let mut cold = Planner::new();
-        let planners = [&mut self.warm, &mut cold];
-        let planned = recorder::planned(&self.sites[place], self.now, dispatch.uid, planners);
-        for what in planned {
-            self.record(place, what);
-        }
-        if dispatch.instance.mutation.context == Context::Node {
-            return self.give(place, &dispatch);
-        }
+    /// Hands an attempt to the host of the node that decided it.
+    pub(super) fn hand_to_host(&mut self, place: Place, dispatch: &Dispatch) {
         let start_by = self.now + START_WITHIN_MS;
         let site = &self.sites[place];
-        let reign = if place < self.members { site.reign } else { site.life };
+        let reign = site.term().map_or(site.life, Term::get);
         let lost = self.faults.lost_percent;
         for _ in 0..self.copies(lost) {
             let after = self.while_ms(20);
@@ -383,7 +247,7 @@ impl World {
     /// All modules of a node look at everything that they look at.
     pub(super) fn poll(&mut self, place: Place) {
         let site = &self.sites[place];
-        let objects = site.node.fleet.objects().filter(|object| site.decides(object));
+        let objects = site.node.fleet.objects().filter(|object| site.looks_at(object));
         let uids: Vec<Uid> = objects.map(|object| object.uid).collect();
         let values = uids.into_iter().map(|uid| (uid, self.looked(place, uid)));
         let values = values.collect();

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// What a node hears of orders.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub enum Input {
     /// This node leads and has decided: an order goes to the first node on its way.
     Send(Box<Order>, Name),
