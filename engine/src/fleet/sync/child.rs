@@ -160,6 +160,8 @@ pub struct Child {
     lower: BTreeSet<Name>,
     /// When it lets go of what it holds of nodes that have not come back since.
     sweep_at: Option<Millis>,
+    /// Those that it has asked about until then: their Cfg may still be on its way.
+    asked: BTreeSet<Name>,
     /// The one of this session.
     pace: Pace,
     /// Whether it was assured of the quorum in this life: it counts on that.
@@ -190,6 +192,7 @@ impl Child {
             views: 0,
             lower: BTreeSet::new(),
             sweep_at: None,
+            asked: BTreeSet::new(),
             pace: Pace::NORMAL,
             has_contact: false,
             beats: None,
@@ -277,7 +280,10 @@ impl Child {
 
     /// A node said Hello to this relay, or is attached to it: asks the parent about it. Nothing to
     /// be done: nobody can be asked.
-    pub fn arrives(&self, below: Below) -> Vec<Effect> {
+    pub fn arrives(&mut self, below: Below) -> Vec<Effect> {
+        if self.is_attached() && self.sweep_at.is_some() {
+            self.asked.insert(below.hello.node.clone());
+        }
         let asks = self.is_attached().then(|| Effect::Send(Frame::Below(Box::new(below))));
         asks.into_iter().collect()
     }
@@ -285,6 +291,7 @@ impl Child {
     /// A node is attached to this relay no longer.
     pub fn leaves(&mut self, left: Left) -> Vec<Effect> {
         self.lower.remove(&left.node);
+        self.asked.remove(&left.node);
         let tells = self.is_attached().then_some(Effect::Send(Frame::Left(left)));
         tells.into_iter().collect()
     }
@@ -392,6 +399,7 @@ impl Child {
         }
         self.phase = Phase::Attached { silence: Silence::broken(now), beat: now };
         self.lower.clear();
+        self.asked.clear();
         self.sweep_at = (self.identity.role == Role::Relay).then(|| now.after_ms(SWEEP_MS));
         self.cluster = welcome.cluster;
         self.uid = welcome.uid.or(self.uid);

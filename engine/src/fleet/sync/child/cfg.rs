@@ -95,9 +95,9 @@ impl Child {
             return Vec::new();
         }
         self.sweep_at = None;
-        let stays = |object: &Object| {
-            self.is_own(object) || in_charge(object).any(|node| self.lower.contains(&node))
-        };
+        let asked = std::mem::take(&mut self.asked);
+        let is_back = |node: Name| self.lower.contains(&node) || asked.contains(&node);
+        let stays = |object: &Object| self.is_own(object) || in_charge(object).any(is_back);
         let gone = self.objects.all().filter(|object| !stays(object));
         let gone: Vec<Uid> = gone.map(|object| object.uid).collect();
         for uid in &gone {

@@ -185,6 +185,19 @@ fn what_a_relay_holds_for_others_stays_until_they_come_back_or_do_not() {
 }
 
 #[test]
+fn a_relay_keeps_what_it_holds_of_a_node_whose_cfg_is_on_its_way() {
+    let identity = Identity { node: name("n1"), role: Role::Relay, labels: Labels::new() };
+    let mut relay = Child::new(identity, CLUSTER, (1..=4).map(|it| object(it, 1)).collect());
+    relay.connected(NOW);
+    relay.receive(Frame::Welcome(welcome()), NOW);
+    relay.arrives(below("n2", 0));
+    relay.arrives(below("n3", 0));
+    relay.leaves(left("n3", 5));
+    relay.receive(Frame::DscAck { seq: 0 }, NOW.after_ms(9_000));
+    assert_eq!(dropped(&relay.tick(NOW.after_ms(10_000))), [uid(3), uid(4)]);
+}
+
+#[test]
 fn too_deep_and_out_of_place() {
     let deep = Frame::Below(Box::new(below("n2", HOPS_MAX)));
     let effects = relay().receive(deep, authority(&catalog()), NOW);
