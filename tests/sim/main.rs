@@ -8,7 +8,7 @@ use kraken_sim::Options;
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 49] = [
+const SEEDS: [u64; 51] = [
     0,
     1,
     2,
@@ -58,6 +58,8 @@ const SEEDS: [u64; 49] = [
     7_713_352_370_704_082_048,
     1_795_906_750_157_781_125,
     7_723_377_000_130_204_275,
+    7_723_446_419_875_078_917,
+    7_723_458_647_915_796_030,
 ];
 /// The seed that was asked for, if one was.
 fn asked() -> anyhow::Result<Option<u64>> {

@@ -167,7 +167,10 @@ impl Downlink {
         let mut actions = Vec::new();
         for left in self.session.abandoned() {
             if parent.reach.leave(&left.node, self.connection) {
-                parent.node.set_attached(&left.node, false);
+                // Who came by the relay under its name may not have been the child that is here.
+                if !parent.reach.has(&left.node) {
+                    parent.node.set_attached(&left.node, false);
+                }
                 actions.extend(parent.node.tell_above(left));
             }
         }
