@@ -120,8 +120,10 @@ impl fmt::Display for Gap {
         if let Some(remedy) = remedy {
             write!(f, "{remedy}; ")?;
         }
-        let towards = towards.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
-        write!(f, "nothing changes {path} from {} towards {towards}", shown(from.as_ref()))?;
+        write!(f, "nothing changes {path} from {}", shown(from.as_ref()))?;
+        for (index, value) in towards.iter().enumerate() {
+            write!(f, " {} {value}", if index == 0 { "towards" } else { "or" })?;
+        }
         for (index, unmet) in unmet.iter().enumerate() {
             let word = if index == 0 { "while" } else { "and" };
             let found = shown(unmet.found.as_ref());

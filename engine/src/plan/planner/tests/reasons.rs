@@ -1,6 +1,7 @@
 //! Each reason why there is no plan.
 
 use super::*;
+use crate::plan::planner::Gap;
 
 /// Two lamps and a switch.
 fn lamps() -> Manifest {
@@ -51,6 +52,14 @@ fn whoever_declares_a_path_says_what_is_missing_where_no_module_changes_it() {
         "no module lights it; nothing changes /x from A towards B while /driver = unknown (lamp/M \
          needs /driver known)",
     );
+}
+
+#[test]
+fn a_gap_that_leads_to_no_value_names_none() {
+    let (towards, unmet, unasked, needed_by, remedy) = <_>::default();
+    let (path, from) = (Path::new("/x").unwrap(), Some("A".into()));
+    let gap = Gap { path, from, towards, unmet, unasked, needed_by, remedy };
+    assert_eq!(gap.to_string(), "nothing changes /x from A");
 }
 
 #[test]
