@@ -1,6 +1,7 @@
 //! HTTP with JSON, for the modules that talk to Kubernetes and Prometheus.
 
 mod client;
+mod lines;
 
 use std::{
     error::Error,
@@ -17,7 +18,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 
-pub(crate) use self::client::{Answer, Web};
+pub(crate) use self::client::{Answer, Stream, Web};
 
 /// The largest answer, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 32 << 20;

@@ -5,6 +5,7 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Weak, time::Duration};
 use hyper::{
     Method, Request,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
+    http::request::Builder,
 };
 use serde_json::Value as Json;
 use tokio::{
@@ -13,7 +14,7 @@ use tokio::{
 };
 
 use super::{config::Config, object::text, watch::Watch};
-use crate::web::{self, Answer, Web, escaped};
+use crate::web::{self, Answer, Stream, Web, escaped};
 
 /// A little more than the server gives an apply with its admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -96,8 +97,20 @@ impl Api {
         })
     }
 
+    fn request(&self, path: &str, accept: &str) -> Builder {
+        let request = Request::builder().uri(format!("{}{path}", self.server));
+        let request = request.header(USER_AGENT, "kraken").header(ACCEPT, accept);
+        let bearer = self.token.iter().map(|token| format!("Bearer {token}"));
+        bearer.fold(request, |request, bearer| request.header(AUTHORIZATION, bearer))
+    }
+
+    /// The answer to a GET that goes on for long, whatever its status.
+    pub(super) async fn stream(&self, path: &str, accept: &str) -> Result<Stream, String> {
+        self.web.stream(self.request(path, accept).body(<_>::default())).await
+    }
+
     /// An answer that is no error, of which the body is still to come.
-    pub(super) async fn open(
+    async fn open(
         &self,
         method: Method,
         path: &str,
@@ -109,15 +122,7 @@ impl Api {
             0..RETRIES_MAX,
         );
         loop {
-            let request = Request::builder()
-                .method(&method)
-                .uri(format!("{}{path}", self.server))
-                .header(USER_AGENT, "kraken")
-                .header(ACCEPT, accept)
-                .header(CONTENT_TYPE, sent);
-            let request = self.token.iter().fold(request, |request, token| {
-                request.header(AUTHORIZATION, format!("Bearer {token}"))
-            });
+            let request = self.request(path, accept).method(&method).header(CONTENT_TYPE, sent);
             let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
             let answer = Box::pin(self.web.open(request)).await?;
             let (status, headers) = (answer.head.status, &answer.head.headers);

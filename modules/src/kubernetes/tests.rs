@@ -99,3 +99,13 @@ async fn a_watch_that_has_expired_begins_anew_and_has_all_read_again() {
     assert_eq!(connections(&asked), [0, 1]);
     assert!(asked.borrow()[1].1.starts_with("GET /k8s/api/v1/pods?watch=true&resourceVersion=0"));
 }
+
+#[actix::test]
+async fn a_throttled_watch_waits_as_long_as_it_is_told() {
+    let ((api, _), wake) = (serving(&[throttled(2), CHANGED]).await, Rc::new(Notify::new()));
+    let (shop, since) = (api.watch("/api/v1/pods/shop", &wake), Instant::now());
+    while shop.news.get() < 3 {
+        timeout(Duration::from_mins(1), wake.notified()).await.unwrap();
+    }
+    assert!(since.elapsed() >= Duration::from_secs(2));
+}

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use hyper::Method;
 use serde_json::Value as Json;
 use tokio::{
     sync::Notify,
@@ -20,7 +19,7 @@ use super::{
     api::Api,
     object::{LABEL, text},
 };
-use crate::web::{ANSWER_BYTES_MAX, escaped};
+use crate::web::escaped;
 
 const METADATA_ONLY: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
@@ -59,22 +58,18 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
         escaped(LABEL),
         LIFE.as_secs() - 10
     );
-    let answer = api.open(Method::GET, &path, METADATA_ONLY, None).await;
+    let answer = Box::pin(api.stream(&path, METADATA_ONLY)).await;
     // Also after a failure: an account that may not watch is served by reading now and then.
     tell(readers.borrow().values());
-    let (mut answer, mut line) = (answer.ok()?, Vec::new());
-    // The head would hold on to the buffer that it was read into.
-    answer.head.headers.clear();
-    while let Some(bytes) = answer.piece().await.ok()? {
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            line.extend(piece);
-            if piece.ends_with(b"\n") || line.len() > ANSWER_BYTES_MAX {
-                let event = serde_json::from_slice::<Json>(&std::mem::take(&mut line))
-                    .ok()
-                    .filter(|it| it["type"] != "ERROR")?;
-                tell(readers.borrow().get(&escaped(text(&event["object"]["metadata"]["name"]))));
-            }
-        }
+    let mut answer = answer.ok()?;
+    if answer.status != 200 {
+        sleep(answer.retry_after?).await;
+        return None;
+    }
+    while let Some(line) = answer.next().await.ok()? {
+        let event =
+            serde_json::from_slice::<Json>(&line).ok().filter(|it| it["type"] != "ERROR")?;
+        tell(readers.borrow().get(&escaped(text(&event["object"]["metadata"]["name"]))));
     }
     Some(())
 }

@@ -26,9 +26,11 @@ use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::{net::TcpStream, time::Instant};
 use tower_service::Service as _;
 
-use super::{ANSWER_BYTES_MAX, IDLE, root_cause};
+use super::{ANSWER_BYTES_MAX, IDLE, lines::Lines, root_cause};
 
-type Stream = Box<MaybeHttpsStream<TokioIo<TcpStream>>>;
+type Socket = Box<MaybeHttpsStream<TokioIo<TcpStream>>>;
+/// An answer that is read as it comes.
+pub(crate) type Stream = Lines<TokioIo<Socket>>;
 
 /// A client. Its requests must be such that one may be sent twice.
 pub(crate) struct Web {
@@ -39,7 +41,7 @@ pub(crate) struct Web {
 struct Idle {
     origin: Uri,
     since: Instant,
-    stream: Stream,
+    stream: Socket,
 }
 
 /// An answer whose body is still to come. Dropping it closes the connection.
@@ -54,7 +56,7 @@ pub(crate) struct Answer {
 struct Exchange {
     sender: SendRequest<Full<Bytes>>,
     /// None once it has ended.
-    connection: Option<Connection<Stream, Full<Bytes>>>,
+    connection: Option<Connection<Socket, Full<Bytes>>>,
 }
 
 impl Exchange {
@@ -96,13 +98,27 @@ impl Web {
         {
             return Ok(answer);
         }
-        let stream = self.connector.clone().call(origin.clone()).await;
-        let stream = Box::new(stream.map_err(|why| root_cause(&*why))?);
+        let stream = self.connect(&origin).await?;
         self.exchange(stream, &origin, request).await.map_err(|why| root_cause(&why))
     }
 
+    /// Sends a GET whose answer goes on for long, over a connection of its own.
+    pub(crate) async fn stream(
+        &self,
+        request: hyper::http::Result<Request<Full<Bytes>>>,
+    ) -> Result<Stream, String> {
+        let (origin, request) = split(request.map_err(|why| why.to_string())?)?;
+        let stream = TokioIo::new(self.connect(&origin).await?);
+        Lines::get(stream, &request).await.map_err(|why| root_cause(&why))
+    }
+
+    async fn connect(&self, origin: &Uri) -> Result<Socket, String> {
+        let stream = self.connector.clone().call(origin.clone()).await;
+        stream.map(Box::new).map_err(|why| root_cause(&*why))
+    }
+
     /// The connection that was used last, so that those which are not needed grow old.
-    fn take_idle(&self, origin: &Uri) -> Option<Stream> {
+    fn take_idle(&self, origin: &Uri) -> Option<Socket> {
         let mut idle = self.idle.borrow_mut();
         idle.retain_mut(|it| it.since.elapsed() < IDLE && it.is_open());
         let last = idle.iter().rposition(|it| it.origin == *origin)?;
@@ -111,7 +127,7 @@ impl Web {
 
     async fn exchange(
         &self,
-        stream: Stream,
+        stream: Socket,
         origin: &Uri,
         request: Request<Full<Bytes>>,
     ) -> hyper::Result<Answer> {
@@ -138,7 +154,7 @@ fn split(mut request: Request<Full<Bytes>>) -> Result<(Uri, Request<Full<Bytes>>
 
 impl Answer {
     /// The next piece of the body; `None` at its end.
-    pub(crate) async fn piece(&mut self) -> Result<Option<Bytes>, String> {
+    async fn piece(&mut self) -> Result<Option<Bytes>, String> {
         let frame = self.exchange.until(self.body.frame()).await.transpose();
         Ok(frame.map_err(|why| root_cause(&why))?.map(|it| it.into_data().unwrap_or_default()))
     }
