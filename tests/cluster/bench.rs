@@ -10,7 +10,7 @@ use kraken_testkit::{cli::Cli, lock::Lock, needs, ports, tool};
 use serde_json::Value as Json;
 
 use crate::{
-    KRAKEN, edge,
+    KRAKEN, edge, kube,
     quorum::{Args, etcd_program, measure},
 };
 
@@ -83,6 +83,20 @@ async fn the_edge_is_measured() -> Result<()> {
         figures.iter().all(|figure| figure.value() > 0.0 && figure.unit() == "s"),
         "{figures:?}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn applications_are_measured_beside_kubernetes() -> Result<()> {
+    if kraken_testkit::kube::programs()?.is_none() {
+        return Ok(());
+    }
+    let (args, mut figures) = (kube::Args::try_parse_from(["kube", "--quick"])?, Vec::new());
+    kube::measure(&args, KRAKEN, &mut |rows| figures.extend(rows)).await?;
+    let rows = ["apply", "repair", "outage.touched", "grow.10"];
+    let rows = rows.into_iter().chain(["idle.memory", "idle.watched", "idle.application"]);
+    assert!(figures.iter().map(Figure::name).eq(rows.map(|row| format!("kube.{row}"))));
+    assert!(figures[0].peer_value() > Some(0.0) && figures[2].value() == 0.0, "{figures:?}");
     Ok(())
 }
 

@@ -24,6 +24,9 @@ mod following;
 mod healing;
 mod images;
 mod input;
+// The measurement itself, for its small form.
+#[path = "../../benches/kube/measure.rs"]
+mod kube;
 mod leaf;
 mod machines;
 mod manifests;

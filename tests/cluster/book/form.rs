@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser as _;
 use regex::Regex;
 
-use crate::{KRAKEN, edge, quorum};
+use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
 const TYPED: [(&str, &str); 21] = [
@@ -38,13 +38,13 @@ const MACHINES: &str = "tests/cluster/machines.rs";
 const MANUAL: &str = "packaging/manual";
 const RACK: &str = "tests/cluster/book/rack.rs";
 /// Why no test types a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 19] = [
+const NOT_RUN: [(&str, &str); 18] = [
     (".ci/run", "it runs this test"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
     ("cargo bench --bench edge", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench quorum", "tests/cluster/bench.rs runs it in small"),
-    ("cargo bench --bench kube", "it takes minutes; tests/cluster/applications.rs does the same"),
+    ("cargo bench --bench kube", "tests/cluster/bench.rs runs it in small"),
     ("cargo build", "whoever runs the tests has done it"),
     ("cargo install", "whoever runs the tests has done it"),
     ("cargo run --release -p kraken-testkit --bin kraken-keep", "it needs an earlier release"),
@@ -53,7 +53,6 @@ const NOT_RUN: [(&str, &str); 19] = [
     ("git clone", "whoever runs the tests has done it"),
     ("kraken bench groups", "tests/golden/bench.rs runs it in small"),
     ("kraken bench module", "tests/cluster/programs.rs runs it"),
-    ("kraken server --name m1 --data data", "it needs a file of 100,000 nodes"),
     ("kraken up --machines", "tests/cluster/machines.rs starts it on other ports"),
     ("target/release/kraken-load", "tests/cluster/fanout.rs runs it in small"),
     ("target/release/kraken-page", "tests/cluster/page.rs opens the page"),
@@ -62,15 +61,18 @@ const NOT_RUN: [(&str, &str); 19] = [
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
 /// Programs whose options are not checked.
-const FOREIGN: [&str; 12] = [
+const FOREIGN: [&str; 15] = [
     ".ci/run",
     "apt-get",
     "export",
     "git",
     "head",
     "install",
+    "kill",
     "packaging/build",
     "perf",
+    "seq",
+    "sleep",
     "source",
     "strip",
     "systemctl",
@@ -111,7 +113,8 @@ pub(super) fn hold(line: &str) -> Result<()> {
         let words =
             words.map(|word| if word.contains('[') { word } else { word.trim_end_matches(']') });
         let words = words.map(|word| if NUMBERS.contains(&word) { "1" } else { word });
-        let words = words.filter(|word| !matches!(*word, "..." | ".." | "time"));
+        let words =
+            words.filter(|word| !matches!(*word, "..." | ".." | "time" | "until" | "do" | "done"));
         let words = words.skip_while(|word| word.contains('=') && !word.starts_with('-'));
         let words: Vec<&str> = words.collect();
         one(&words).with_context(|| format!("there is no `{command}`"))?;
@@ -121,9 +124,9 @@ pub(super) fn hold(line: &str) -> Result<()> {
 
 fn one(words: &[&str]) -> Result<()> {
     match words {
-        [] | ["cargo", "bench", "--bench", "kube", "--", "--json", "--idle"] => Ok(()),
+        [] => Ok(()),
         // What a command writes to.
-        [file] if file.starts_with('/') => Ok(()),
+        [file] if file.starts_with('/') || *file == "nodes.yaml" => Ok(()),
         ["kraken", args @ ..] | ["cargo", "run", "--", args @ ..] => verb(args),
         ["cargo", "bench", "--bench", "quorum", "--", args @ ..] => {
             quorum::Args::try_parse_from(["quorum"].iter().chain(args))
@@ -132,6 +135,9 @@ fn one(words: &[&str]) -> Result<()> {
         }
         ["cargo", "bench", "--bench", "edge", "--", args @ ..] => {
             edge::Args::try_parse_from(["edge"].iter().chain(args)).map(drop).map_err(Into::into)
+        }
+        ["cargo", "bench", "--bench", "kube", "--", args @ ..] => {
+            kube::Args::try_parse_from(["kube"].iter().chain(args)).map(drop).map_err(Into::into)
         }
         ["cargo", "run", "--release", "-p", "kraken-testkit", "--bin", name, "--", args @ ..] => {
             of_kit(name, args)

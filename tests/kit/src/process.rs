@@ -98,10 +98,19 @@ impl Process {
 
     /// The memory that it holds, in bytes.
     pub fn memory(&self) -> Result<u64> {
+        self.resident("VmRSS:")
+    }
+
+    /// The same without pages of files, which the kernel takes away and brings back as it likes.
+    pub fn anonymous_memory(&self) -> Result<u64> {
+        self.resident("RssAnon:")
+    }
+
+    fn resident(&self, field: &str) -> Result<u64> {
         let file = format!("/proc/{}/status", self.pid);
         let status = String::from_utf8_lossy(&fs::read(&file).context(file)?).into_owned();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let words = line.context("no VmRSS")?.trim().trim_end_matches(" kB");
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
+        let words = line.with_context(|| format!("no {field}"))?.trim().trim_end_matches(" kB");
         Ok(words.parse::<u64>()? << 10)
     }
 
