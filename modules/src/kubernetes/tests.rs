@@ -106,6 +106,6 @@ async fn a_throttled_watch_waits_as_long_as_it_is_told() {
     let (shop, since) = (api.watch("/api/v1/pods/shop", &wake), Instant::now());
     while shop.news.get() < 3 {
         timeout(Duration::from_mins(1), wake.notified()).await.unwrap();
+        assert!(since.elapsed() >= Duration::from_secs(2), "nothing is read meanwhile");
     }
-    assert!(since.elapsed() >= Duration::from_secs(2));
 }

@@ -19,7 +19,7 @@ use super::{
     api::Api,
     object::{LABEL, text},
 };
-use crate::web::escaped;
+use crate::web::{Stream, escaped};
 
 const METADATA_ONLY: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
@@ -59,13 +59,12 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
         LIFE.as_secs() - 10
     );
     let answer = Box::pin(api.stream(&path, METADATA_ONLY)).await;
+    if let Ok(Stream { status: 429 | 500.., retry_after: Some(pause), .. }) = answer {
+        sleep(pause).await;
+    }
     // Also after a failure: an account that may not watch is served by reading now and then.
     tell(readers.borrow().values());
-    let mut answer = answer.ok()?;
-    if answer.status != 200 {
-        sleep(answer.retry_after?).await;
-        return None;
-    }
+    let mut answer = answer.ok().filter(|answer| answer.status == 200)?;
     while let Some(line) = answer.next().await.ok()? {
         let event =
             serde_json::from_slice::<Json>(&line).ok().filter(|it| it["type"] != "ERROR")?;

@@ -55,12 +55,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Lines<S> {
         stream.flush().await?;
 
         let (mut reader, mut head) = (BufReader::with_capacity(BUFFER_BYTES, stream), Vec::new());
-        while !head.ends_with(b"\n\r\n") {
+        let mut start = 0;
+        while !head[start..].ends_with(b"\n\r\n") {
             read_head_line(&mut reader, &mut head).await?;
+            // Interim answers are passed over, within the same limit: RFC 9110, 15.2.
+            if head[start..].starts_with(b"HTTP/1.1 1") && head.ends_with(b"\n\r\n") {
+                start = head.len();
+            }
         }
         let mut fields = vec![httparse::EMPTY_HEADER; FIELDS_MAX];
         let mut answer = httparse::Response::new(&mut fields);
-        answer.parse(&head).map_err(io::Error::other)?;
+        answer.parse(&head[start..]).map_err(io::Error::other)?;
         let field = |name: &str| {
             let field = answer.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
             str::from_utf8(field.value).ok()
@@ -165,6 +170,7 @@ mod tests {
             (head(HEAD_BYTES_MAX + 1), 0, false),
             (line(ANSWER_BYTES_MAX), 1, true),
             (line(ANSWER_BYTES_MAX + 1), 0, false),
+            (format!("HTTP/1.1 103 Early Hints\r\n\r\n{CHUNKED}2\r\na\n\r\n0\r\n\r\n"), 1, true),
             ("SSH-2.0\r\n\r\n".to_owned(), 0, false),
             ("HTTP/1.1 200 OK\r\n".to_owned(), 0, false),
             (format!("{CHUNKED}2\r\na\n\r\n"), 1, false),
