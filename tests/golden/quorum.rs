@@ -83,6 +83,9 @@ impl Server {
             let quorum = self.edge.cluster().await?;
             let voting = quorum.members.iter().filter(|member| member.voter).count();
             ensure!(voting == voters && quorum.leader.is_some(), "{quorum:?}");
+            // Only a leader knows what members hold, and of a new one not at once.
+            let known = quorum.members.iter().filter(|member| member.matched.is_some()).count();
+            ensure!(known == 0 || known == quorum.members.len(), "{quorum:?}");
             Ok(())
         })
         .await
