@@ -8,7 +8,7 @@ use kraken_sim::Options;
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 51] = [
+const SEEDS: [u64; 53] = [
     0,
     1,
     2,
@@ -60,7 +60,10 @@ const SEEDS: [u64; 51] = [
     7_723_377_000_130_204_275,
     7_723_446_419_875_078_917,
     7_723_458_647_915_796_030,
+    7_723_480_877_744_816_425,
+    7_723_481_084_337_722_549,
 ];
+
 /// The seed that was asked for, if one was.
 fn asked() -> anyhow::Result<Option<u64>> {
     match std::env::var("KRAKEN_SIM_SEED") {

@@ -155,6 +155,8 @@ pub struct Session {
     arriving: BTreeMap<Name, SessionEpoch>,
     /// Nodes that were let in below it, and whose Cfg is to follow.
     let_in: Vec<Name>,
+    /// What was to be dropped when a node that has it in its charge was let in again.
+    withheld: Vec<Uid>,
     /// When it was asked for a sign of life that has not come.
     asked: Option<Millis>,
 }
@@ -190,6 +192,7 @@ impl Session {
             below: Nodes::default(),
             arriving: BTreeMap::new(),
             let_in: Vec::new(),
+            withheld: Vec::new(),
             asked: None,
         }
     }

@@ -56,6 +56,24 @@ impl Session {
         now.into_iter().collect()
     }
 
+    /// Puts off dropping what is in the charge of a node that is back, until its Cfg is gathered: the
+    /// relay has welcomed it, and would forget what was seen of it since.
+    pub(super) fn withhold(&mut self, wanted: &mut BTreeMap<Uid, Option<Arc<Object>>>) {
+        for uid in self.withheld.drain(..) {
+            wanted.entry(uid).or_insert(None);
+        }
+        if wanted.values().all(Option::is_some) {
+            return;
+        }
+        let back = self.let_in.iter().filter(|node| self.below.contains(node)).cloned().collect();
+        let is_of_one = |uid| self.sent.get(uid).is_some_and(|it| it.is_in_charge_of_any(&back));
+        let gone = wanted.iter().filter(|(uid, object)| object.is_none() && is_of_one(uid));
+        self.withheld = gone.map(|(uid, _)| *uid).collect();
+        for uid in &self.withheld {
+            wanted.remove(uid);
+        }
+    }
+
     /// Does not let a node in that said Hello to the child.
     pub fn turn_away(&mut self, below: &Below, refused: Refused) -> Vec<Effect> {
         self.arriving.remove(&below.hello.node);

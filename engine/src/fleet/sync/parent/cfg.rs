@@ -77,8 +77,11 @@ impl Session {
         let floor = self.hello.as_ref().map(|hello| hello.revision).unwrap_or_default();
         let due = self.is_attached() && self.acknowledged == self.sequence;
         let wanted = self.wanted.take_if(|wanted| due && wanted.revision >= floor);
-        let Some(Wanted { revision, is_all, objects: wanted }) = wanted else { return Vec::new() };
+        let Some(Wanted { revision, is_all, objects: mut wanted }) = wanted else {
+            return Vec::new();
+        };
         let whole_of = self.let_in_with(&wanted);
+        self.withhold(&mut wanted);
         let is_complete = |object: &Object| object.is_in_charge_of_any(&whole_of);
         if is_all {
             let gone = self.sent.keys().filter(|uid| !wanted.contains_key(uid));

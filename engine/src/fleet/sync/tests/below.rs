@@ -126,6 +126,33 @@ fn cfg_that_was_gathered_before_a_node_was_let_in_says_nothing_of_it() {
     assert_eq!(delta.whole_of, [name("n3")]);
 }
 
+#[test]
+fn what_was_to_be_dropped_of_a_node_that_is_back_waits_for_its_cfg() {
+    let sent = |effects: Vec<Effect>| match &effects[..] {
+        [Effect::Send(Frame::CfgDelta(delta))] => delta.objects.clone(),
+        _ => Vec::new(),
+    };
+    for stays in [true, false] {
+        let (mut session, catalog) = (with_n2(), catalog());
+        let has_left = |session: &mut Session| {
+            session.receive(Frame::Left(left("n2", 5)), authority(&catalog), NOW);
+        };
+        // One is on its way, so that the next waits.
+        session.offer_changes(Revision::new(8), vec![object(1, 8)], [].into());
+        has_left(&mut session);
+        session.offer_changes(Revision::new(8), Vec::new(), [uid(2)].into());
+        session.admit(&below("n2", 0), uid(2), welcome());
+        assert_eq!(sent(session.receive(Frame::CfgAck { seq: 3 }, authority(&catalog), NOW)), []);
+        let (set, expected) = if stays {
+            (vec![object(2, 3)], ObjectDelta::Whole(object(2, 3)))
+        } else {
+            has_left(&mut session);
+            (Vec::new(), ObjectDelta::Gone(uid(2)))
+        };
+        assert_eq!(sent(session.offer_changes(Revision::new(8), set, [].into())), [expected]);
+    }
+}
+
 fn told(seq: u64, objects: Vec<Arc<Object>>, whole_of: &[&str]) -> Frame {
     Frame::CfgDelta(CfgDelta {
         seq,
