@@ -203,8 +203,12 @@ impl Object {
 
     /// Whether one of these nodes hosts the object, or is the way to it.
     pub fn is_in_charge_of_any(&self, nodes: &BTreeSet<Name>) -> bool {
-        let is_one = self.key.is_node() && nodes.contains(&self.key.name);
-        is_one || self.charges().any(|node| nodes.contains(&node))
+        self.in_charge_of().any(|node| nodes.contains(&node))
+    }
+
+    /// The nodes that have it in their charge, itself among them if it is one.
+    pub fn in_charge_of(&self) -> impl Iterator<Item = Name> {
+        self.key.is_node().then(|| self.key.name.clone()).into_iter().chain(self.charges())
     }
 
     /// The nodes that have it in their charge beside itself: its host, and that through which it is

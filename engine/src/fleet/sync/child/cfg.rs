@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Child, Effect, held::in_charge};
+use super::{Child, Effect};
 use crate::{
     fleet::sync::{
         delta::{self, DeltaError, ObjectDelta},
@@ -80,7 +80,9 @@ impl Child {
         let told: BTreeSet<Uid> = told.iter().map(|object| object.uid).collect();
         let goes = |object: &&Arc<Object>| {
             let is_other = |node: Name| self.lower.contains(&node) && !whole_of.contains(&node);
-            !told.contains(&object.uid) && !self.is_own(object) && !in_charge(object).any(is_other)
+            !told.contains(&object.uid)
+                && !self.is_own(object)
+                && !object.in_charge_of().any(is_other)
         };
         let held = whole_of.iter().flat_map(|node| self.objects.of(node));
         let gone: BTreeSet<Uid> = held.filter(goes).map(|object| object.uid).collect();
@@ -97,7 +99,7 @@ impl Child {
         self.sweep_at = None;
         let asked = std::mem::take(&mut self.asked);
         let is_back = |node: Name| self.lower.contains(&node) || asked.contains(&node);
-        let stays = |object: &Object| self.is_own(object) || in_charge(object).any(is_back);
+        let stays = |object: &Object| self.is_own(object) || object.in_charge_of().any(is_back);
         let gone = self.objects.all().filter(|object| !stays(object));
         let gone: Vec<Uid> = gone.map(|object| object.uid).collect();
         for uid in &gone {

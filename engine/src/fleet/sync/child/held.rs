@@ -35,7 +35,7 @@ impl Held {
 
     pub(super) fn remove(&mut self, uid: Uid) {
         let Some(object) = self.objects.remove(&uid) else { return };
-        for node in in_charge(&object) {
+        for node in object.in_charge_of() {
             self.charges.remove(&(node, uid));
         }
     }
@@ -45,7 +45,7 @@ impl Extend<Arc<Object>> for Held {
     fn extend<I: IntoIterator<Item = Arc<Object>>>(&mut self, objects: I) {
         for object in objects {
             self.remove(object.uid);
-            self.charges.extend(in_charge(&object).map(|node| (node, object.uid)));
+            self.charges.extend(object.in_charge_of().map(|node| (node, object.uid)));
             self.objects.insert(object.uid, object);
         }
     }
@@ -57,9 +57,4 @@ impl FromIterator<Arc<Object>> for Held {
         held.extend(objects);
         held
     }
-}
-
-/// The nodes that have an object in their charge.
-pub(super) fn in_charge(object: &Object) -> impl Iterator<Item = Name> {
-    object.key.is_node().then(|| object.key.name.clone()).into_iter().chain(object.charges())
 }
