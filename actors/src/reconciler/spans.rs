@@ -59,8 +59,9 @@ impl Tracing {
 
     /// Something was decided.
     pub(super) fn decided(&mut self, action: &Action) {
-        let (cluster, now) = (self.spans.cluster(self.quorum.as_deref()), self.clock.micros());
-        let (Some(tracer), Some(cluster)) = (&mut self.tracer, cluster) else { return };
+        let Some(tracer) = &mut self.tracer else { return };
+        let Some(cluster) = self.spans.cluster(self.quorum.as_deref()) else { return };
+        let now = self.clock.micros();
         let spans = match action {
             Action::Dispatch(lane, dispatch, _) => {
                 tracer.dispatched(cluster, *lane, dispatch, now);
