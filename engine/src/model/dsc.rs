@@ -61,9 +61,26 @@ impl Observed {
 pub type Sighting = (Path, Observed);
 
 /// The discovered state of one object.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Dsc(BTreeMap<Path, Observed>);
+///
+/// It is held as a list, as a [`State`](crate::model::state::State) is: a tree takes twice the room.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "BTreeMap<Path, Observed>")]
+pub struct Dsc(
+    /// In order of path, each once.
+    Vec<Sighting>,
+);
+
+impl From<BTreeMap<Path, Observed>> for Dsc {
+    fn from(map: BTreeMap<Path, Observed>) -> Self {
+        Self(map.into_iter().collect())
+    }
+}
+
+impl Serialize for Dsc {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter())
+    }
+}
 
 impl Dsc {
     /// The texts of the list at a path.
@@ -79,46 +96,52 @@ impl Dsc {
     /// Takes an observation if it wins over the one held; tells whether it did. One that would be
     /// path [`STATE_PATHS_MAX`] + 1 is not taken.
     pub fn merge(&mut self, path: Path, observed: Observed) -> bool {
-        let full = self.0.len() >= STATE_PATHS_MAX;
-        match self.0.get_mut(&path) {
-            Some(held) if observed.beats(held) => {
-                *held = observed;
-                true
+        match self.place(path.as_str()) {
+            Ok(place) if observed.beats(&self.0[place].1) => self.0[place].1 = observed,
+            Err(place) if self.len() < STATE_PATHS_MAX => {
+                if self.len() == self.0.capacity() {
+                    // Not twice as much: it stays for as long as its object.
+                    self.0.reserve_exact(2 + self.len() / 8);
+                }
+                self.0.insert(place, (path, observed));
             }
-            Some(_) => false,
-            None if full => false,
-            None => {
-                self.0.insert(path, observed);
-                true
-            }
+            Ok(_) | Err(_) => return false,
         }
+        true
+    }
+
+    /// Where a path is, or where it would be.
+    fn place(&self, path: &str) -> Result<usize, usize> {
+        self.0.binary_search_by(|(held, _)| held.as_str().cmp(path))
     }
 
     /// Notes that the value at a path was seen to hold at `now`.
     pub fn confirm(&mut self, path: &Path, now: Millis) {
-        if let Some(held) = self.0.get_mut(path) {
+        if let Ok(place) = self.place(path.as_str()) {
+            let (_, held) = &mut self.0[place];
             held.seen_at = held.seen_at.max(now);
         }
     }
 
     /// What was seen at a path, unknown included.
     pub fn get(&self, path: &str) -> Option<&Observed> {
-        self.0.get(path)
+        self.place(path).ok().map(|place| &self.0[place].1)
     }
 
     /// The value known at a path; `None` for unknown and for never seen.
     pub fn value(&self, path: &str) -> Option<&Value> {
-        self.0.get(path)?.value.as_ref()
+        self.get(path)?.value.as_ref()
     }
 
     /// All observations, in order of path.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Observed)> {
-        self.0.iter()
+        self.0.iter().map(|(path, observed)| (path, observed))
     }
 
     /// The observations at and below `top`.
     pub fn under<'a>(&'a self, top: &'a Path) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
-        self.0.range(top.clone()..).take_while_in(top)
+        let from = self.place(top.as_str()).unwrap_or_else(|place| place);
+        self.0[from..].iter().map(|(path, observed)| (path, observed)).take_while_in(top)
     }
 
     /// How many paths have been observed.
@@ -133,7 +156,7 @@ impl Dsc {
 
     /// Drops the observations for which `keep` is false.
     pub fn retain(&mut self, mut keep: impl FnMut(&Path, &Observed) -> bool) {
-        self.0.retain(|path, observed| keep(path, observed));
+        self.0.retain(|(path, observed)| keep(path, observed));
     }
 
     /// A digest of all observations, independent of the order in which they came. Replicas with
