@@ -83,7 +83,7 @@ use kraken_engine::{
 /// How often each node looks at its timers, in milliseconds.
 const TICK_MS: u64 = 50;
 /// How long everything must have been quiet for the world to be settled, in milliseconds: a leaf
-/// that is heard of seldom is only then known to be lost with its relay, and may have its name again.
+/// that is heard of seldom is only then known to be lost with its relay, and has its name again.
 const QUIET_MS: u64 = Pace::BULK.dead_after_ms() + RE_ATTACH_MS + AWAY_MS;
 /// Events without time moving on, past which the world spins.
 const SPIN_EVENTS_MAX: u32 = 10_000;

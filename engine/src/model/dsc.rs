@@ -62,7 +62,7 @@ pub type Sighting = (Path, Observed);
 
 /// The discovered state of one object.
 ///
-/// It is held as a list, as a [`State`](crate::model::state::State) is: a tree takes twice the room.
+/// It is a list, as a [`State`](crate::model::state::State) is: a tree has much empty room.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "BTreeMap<Path, Observed>")]
 pub struct Dsc(

@@ -123,6 +123,7 @@ impl Offer {
     /// Has the session tell the child.
     pub fn tell(self, session: &mut Session, hybrid_ms: u64, now: Millis) -> Vec<Effect> {
         let Change { revision, set, gone, sights, newest } = self.change;
+        session.gathered(newest.iter().map(|(uid, _)| *uid));
         let mut effects = session.expel_outdated(newest);
         session.declare(&self.catalog);
         session.note_contact(self.contacts, hybrid_ms, now);

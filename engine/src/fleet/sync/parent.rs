@@ -155,7 +155,9 @@ pub struct Session {
     arriving: BTreeMap<Name, SessionEpoch>,
     /// Nodes that were let in below it, and whose Cfg is to follow.
     let_in: Vec<Name>,
-    /// What was to be dropped when a node that has it in its charge was let in again.
+    /// Those of them, by their objects, for which nothing was gathered since.
+    ungathered: BTreeMap<Uid, Name>,
+    /// What is in their charge, and was to be dropped.
     withheld: Vec<Uid>,
     /// When it was asked for a sign of life that has not come.
     asked: Option<Millis>,
@@ -192,6 +194,7 @@ impl Session {
             below: Nodes::default(),
             arriving: BTreeMap::new(),
             let_in: Vec::new(),
+            ungathered: BTreeMap::new(),
             withheld: Vec::new(),
             asked: None,
         }

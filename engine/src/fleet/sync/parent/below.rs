@@ -35,6 +35,7 @@ impl Session {
         let lower = Lower { epoch: hello.epoch, uid, hops: hops + 1 };
         self.below.insert(hello.node.clone(), lower);
         self.let_in.push(hello.node.clone());
+        self.ungathered.insert(uid, hello.node.clone());
         vec![Effect::Send(below::answer(hello, Admission::Welcome(welcome)))]
     }
 
@@ -56,16 +57,21 @@ impl Session {
         now.into_iter().collect()
     }
 
-    /// Puts off dropping what is in the charge of a node that is back, until its Cfg is gathered: the
-    /// relay has welcomed it, and would forget what was seen of it since.
+    /// What is offered next was gathered for these nodes, also if it has nothing of them.
+    pub fn gathered(&mut self, nodes: impl IntoIterator<Item = Uid>) {
+        for uid in nodes {
+            self.ungathered.remove(&uid);
+        }
+    }
+
+    /// Puts off dropping what is in the charge of a node that is back, until its Cfg is gathered:
+    /// the relay has welcomed it, and would forget what was seen of it since.
     pub(super) fn withhold(&mut self, wanted: &mut BTreeMap<Uid, Option<Arc<Object>>>) {
         for uid in self.withheld.drain(..) {
             wanted.entry(uid).or_insert(None);
         }
-        if wanted.values().all(Option::is_some) {
-            return;
-        }
-        let back = self.let_in.iter().filter(|node| self.below.contains(node)).cloned().collect();
+        self.ungathered.retain(|_, node| self.below.contains(node));
+        let back = self.ungathered.values().cloned().collect();
         let is_of_one = |uid| self.sent.get(uid).is_some_and(|it| it.is_in_charge_of_any(&back));
         let gone = wanted.iter().filter(|(uid, object)| object.is_none() && is_of_one(uid));
         self.withheld = gone.map(|(uid, _)| *uid).collect();

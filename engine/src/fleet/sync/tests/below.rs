@@ -132,7 +132,7 @@ fn what_was_to_be_dropped_of_a_node_that_is_back_waits_for_its_cfg() {
         [Effect::Send(Frame::CfgDelta(delta))] => delta.objects.clone(),
         _ => Vec::new(),
     };
-    for stays in [true, false] {
+    for then in ["stays", "leaves", "is removed"] {
         let (mut session, catalog) = (with_n2(), catalog());
         let has_left = |session: &mut Session| {
             session.receive(Frame::Left(left("n2", 5)), authority(&catalog), NOW);
@@ -143,10 +143,14 @@ fn what_was_to_be_dropped_of_a_node_that_is_back_waits_for_its_cfg() {
         session.offer_changes(Revision::new(8), Vec::new(), [uid(2)].into());
         session.admit(&below("n2", 0), uid(2), welcome());
         assert_eq!(sent(session.receive(Frame::CfgAck { seq: 3 }, authority(&catalog), NOW)), []);
-        let (set, expected) = if stays {
+        if then == "leaves" {
+            has_left(&mut session);
+        } else {
+            session.gathered([uid(2)]);
+        }
+        let (set, expected) = if then == "stays" {
             (vec![object(2, 3)], ObjectDelta::Whole(object(2, 3)))
         } else {
-            has_left(&mut session);
             (Vec::new(), ObjectDelta::Gone(uid(2)))
         };
         assert_eq!(sent(session.offer_changes(Revision::new(8), set, [].into())), [expected]);
