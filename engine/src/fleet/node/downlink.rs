@@ -217,6 +217,7 @@ impl Downlink {
         let mut actions = Vec::new();
         if child.role == Role::Leaf {
             let mut serves = self.offers.subscriptions.rests_on();
+            self.offers.subscriptions.forget();
             serves.insert(child.uid);
             if self.serves != serves {
                 self.serves.clone_from(&serves);

@@ -90,6 +90,12 @@ impl Subscriptions {
         self.due.extend(self.nodes.keys().cloned());
     }
 
+    /// Forgets what was told, for a child that is told all each time: it is most of the memory.
+    pub fn forget(&mut self) {
+        let (nodes, lacking) = (std::mem::take(&mut self.nodes), std::mem::take(&mut self.lacking));
+        *self = Self { nodes, lacking, ..Self::default() };
+    }
+
     /// Whether an object that predicates name is not known to this parent: it may come to be.
     pub fn lacks(&self) -> bool {
         !self.lacking.is_empty()
