@@ -6,15 +6,12 @@ mod lines;
 use std::{
     error::Error,
     sync::{Arc, LazyLock},
-    time::Duration,
 };
 
-use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
     client::Resumption,
-    crypto::ring,
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 
@@ -22,9 +19,9 @@ pub(crate) use self::client::{Answer, Stream, Web};
 
 /// The largest answer, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 32 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// After how long an idle connection is not used again, and one that waits is probed.
-const IDLE: Duration = Duration::from_secs(30);
+
+#[expect(deprecated, reason = "ring is the one provider that is built in")]
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| ring::default_provider().into());
 
 /// Whom a client trusts, and who it is; all in PEM.
 #[derive(Default)]
@@ -40,10 +37,10 @@ pub(crate) struct Trust {
 fn roots(certificates: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
+    roots.roots.shrink_to_fit();
     Arc::new(roots)
 }
 
-#[expect(deprecated, reason = "ring is the one provider that is built in")]
 pub(crate) fn client(trust: Trust) -> Result<Web, Box<dyn Error>> {
     static SYSTEM: LazyLock<Arc<RootCertStore>> =
         LazyLock::new(|| roots(rustls_native_certs::load_native_certs().certs));
@@ -55,7 +52,7 @@ pub(crate) fn client(trust: Trust) -> Result<Web, Box<dyn Error>> {
     };
     let roots =
         trust.authorities.as_deref().map(chain).transpose()?.map_or_else(|| SYSTEM.clone(), roots);
-    let tls = ClientConfig::builder_with_provider(ring::default_provider().into())
+    let tls = ClientConfig::builder_with_provider(PROVIDER.clone())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);
     let mut tls = match trust.identity {
@@ -67,17 +64,7 @@ pub(crate) fn client(trust: Trust) -> Result<Web, Box<dyn Error>> {
     };
     // Connections last, and a cache of sessions is larger than one of them.
     tls.resumption = Resumption::disabled();
-    let (mut tcp, mut https) =
-        (HttpConnector::new(), HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http());
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    tcp.set_keepalive(Some(IDLE));
-    if let Some(name) = trust.server_name {
-        https = https
-            .with_server_name_resolver(FixedServerNameResolver::new(ServerName::try_from(name)?));
-    }
-    Ok(Web::new(https.enable_http1().wrap_connector(tcp)))
+    Ok(Web::new(tls, trust.server_name.map(ServerName::try_from).transpose()?))
 }
 
 pub(crate) fn root_cause(error: &dyn Error) -> String {

@@ -22,7 +22,7 @@ const ARROWS: [(&str, &[&str]); 13] = [
     ("kraken-tls", &["kraken-engine", "kraken-identity"]),
     ("kraken-raft", &["kraken-engine", "kraken-tls"]),
     ("kraken-actors", &["kraken-engine", "kraken-identity", "kraken-tls"]),
-    ("kraken-modules", &["kraken-module", "kraken-engine", "kraken-actors"]),
+    ("kraken-modules", &["kraken-module", "kraken-engine", "kraken-tls", "kraken-actors"]),
     ("kraken-http", &["kraken-engine", "kraken-identity", "kraken-tls", "kraken-actors"]),
     (
         "kraken-testkit",

@@ -13,6 +13,7 @@ mod local;
 mod places;
 mod secured;
 mod stream;
+pub mod unbuffered;
 mod upkeep;
 pub mod web;
 

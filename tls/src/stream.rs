@@ -68,7 +68,11 @@ impl fmt::Debug for Stream {
 
 impl Stream {
     pub(crate) fn new(io: impl Io, peer: Peer) -> Self {
-        Self { io: Box::new(io), peer: Arc::new(peer), tracked: None }
+        Self::boxed(Box::new(io), peer)
+    }
+
+    pub(crate) fn boxed(io: Box<dyn Io>, peer: Peer) -> Self {
+        Self { io, peer: Arc::new(peer), tracked: None }
     }
 
     pub(crate) fn secured(tls: impl Into<TlsStream<TcpStream>>, peer: Peer) -> Self {

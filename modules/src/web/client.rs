@@ -8,7 +8,9 @@ use std::{
     future::poll_fn,
     pin::pin,
     rc::Rc,
+    sync::Arc,
     task::{Context, Waker},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,22 +21,33 @@ use hyper::{
     client::conn::http1::{self, Connection, SendRequest},
     header::{HOST, HeaderValue},
     http::response::Parts,
-    rt::{Read as _, ReadBuf},
 };
-use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use tokio::{net::TcpStream, time::Instant};
+use kraken_tls::unbuffered::Unbuffered;
+use tokio::{
+    io::{AsyncRead as _, ReadBuf},
+    net::TcpStream,
+    time::Instant,
+};
+use tokio_rustls::rustls::{ClientConfig, pki_types::ServerName};
+use tokio_util::either::Either;
 use tower_service::Service as _;
 
-use super::{ANSWER_BYTES_MAX, IDLE, lines::Lines, root_cause};
+use super::{ANSWER_BYTES_MAX, lines::Lines, root_cause};
 
-type Socket = Box<MaybeHttpsStream<TokioIo<TcpStream>>>;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// After how long an idle connection is not used again, and one that waits is probed.
+const IDLE: Duration = Duration::from_secs(30);
+
+type Socket = Either<TcpStream, Box<Unbuffered<TcpStream>>>;
 /// An answer that is read as it comes.
-pub(crate) type Stream = Lines<TokioIo<Socket>>;
+pub(crate) type Stream = Lines<Socket>;
 
 /// A client. Its requests must be such that one may be sent twice.
 pub(crate) struct Web {
-    connector: HttpsConnector<HttpConnector>,
+    tls: Arc<ClientConfig>,
+    /// The name in the certificates of servers, if it is not their host.
+    server_name: Option<ServerName<'static>>,
     idle: Rc<RefCell<Vec<Idle>>>,
 }
 
@@ -56,7 +69,7 @@ pub(crate) struct Answer {
 struct Exchange {
     sender: SendRequest<Full<Bytes>>,
     /// None once it has ended.
-    connection: Option<Connection<Socket, Full<Bytes>>>,
+    connection: Option<Connection<TokioIo<Socket>, Full<Bytes>>>,
 }
 
 impl Exchange {
@@ -75,15 +88,13 @@ impl Idle {
     /// A server that has closed the connection, or said anything, is done with it.
     fn is_open(&mut self) -> bool {
         let (mut byte, mut context) = ([0], Context::from_waker(Waker::noop()));
-        pin!(&mut self.stream)
-            .poll_read(&mut context, ReadBuf::new(&mut byte).unfilled())
-            .is_pending()
+        pin!(&mut self.stream).poll_read(&mut context, &mut ReadBuf::new(&mut byte)).is_pending()
     }
 }
 
 impl Web {
-    pub(super) fn new(connector: HttpsConnector<HttpConnector>) -> Self {
-        Self { connector, idle: Rc::default() }
+    pub(super) fn new(tls: ClientConfig, server_name: Option<ServerName<'static>>) -> Self {
+        Self { tls: tls.into(), server_name, idle: Rc::default() }
     }
 
     /// Sends a request, and waits for the head of its answer.
@@ -108,13 +119,23 @@ impl Web {
         request: hyper::http::Result<Request<Full<Bytes>>>,
     ) -> Result<Stream, String> {
         let (origin, request) = split(request.map_err(|why| why.to_string())?)?;
-        let stream = TokioIo::new(self.connect(&origin).await?);
+        let stream = self.connect(&origin).await?;
         Lines::get(stream, &request).await.map_err(|why| root_cause(&why))
     }
 
     async fn connect(&self, origin: &Uri) -> Result<Socket, String> {
-        let stream = self.connector.clone().call(origin.clone()).await;
-        stream.map(Box::new).map_err(|why| root_cause(&*why))
+        let name = match (origin.scheme_str(), &self.server_name) {
+            (Some("http"), _) => return dial(origin).await.map(Either::Left),
+            (Some("https"), Some(name)) => name.clone(),
+            (Some("https"), None) => {
+                let host = origin.host().unwrap_or_default().trim_matches(['[', ']']);
+                ServerName::try_from(host.to_owned()).map_err(|why| why.to_string())?
+            }
+            _ => return Err("the URL must begin with http:// or https://".to_owned()),
+        };
+        let secured =
+            Box::pin(Unbuffered::connect(dial(origin).await?, self.tls.clone(), name)).await;
+        secured.map(|stream| Either::Right(Box::new(stream))).map_err(|why| root_cause(&why))
     }
 
     /// The connection that was used last, so that those which are not needed grow old.
@@ -131,12 +152,21 @@ impl Web {
         origin: &Uri,
         request: Request<Full<Bytes>>,
     ) -> hyper::Result<Answer> {
-        let (mut sender, connection) = http1::handshake(stream).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let answered = sender.send_request(request);
         let mut exchange = Box::new(Exchange { sender, connection: Some(connection) });
         let (head, body) = exchange.until(answered).await?.into_parts();
         Ok(Answer { head, body, exchange, origin: origin.clone(), idle: self.idle.clone() })
     }
+}
+
+async fn dial(origin: &Uri) -> Result<TcpStream, String> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    tcp.set_keepalive(Some(IDLE));
+    tcp.call(origin.clone()).await.map(TokioIo::into_inner).map_err(|why| root_cause(&why))
 }
 
 /// Where a request goes, and the request as it is sent there: RFC 9112, 3.2.1.
@@ -174,7 +204,10 @@ impl Answer {
         let Exchange { sender, connection } = *exchange;
         let parts = connection.filter(|_| sender.is_ready()).map(Connection::into_parts);
         if let Some(parts) = parts.filter(|parts| parts.read_buf.is_empty()) {
-            idle.borrow_mut().push(Idle { origin, since: Instant::now(), stream: parts.io });
+            let mut idle = idle.borrow_mut();
+            // Most clients never have a second.
+            idle.reserve_exact(1);
+            idle.push(Idle { origin, since: Instant::now(), stream: parts.io.into_inner() });
         }
         Ok(body)
     }
