@@ -174,7 +174,20 @@ impl Terminal {
         let ended = wait_until("the program has ended", bound, async || {
             self.child.try_wait()?.context("it still runs")
         });
-        ended.await.with_context(|| self.screen())
+        let status = ended.await.with_context(|| self.screen())?;
+        self.catch_up(bound).await.map(|()| status)
+    }
+
+    /// Waits until all that was written is on the screen, by a byte after it that draws nothing.
+    async fn catch_up(&self, bound: Duration) -> Result<()> {
+        let Some(slave) = &self.slave else { return Ok(()) };
+        File::from(slave.try_clone()?).write_all(&[0])?;
+        wait_until("all is drawn", bound, async || {
+            let bytes = &mut self.drawn().bytes;
+            bytes.remove(bytes.iter().rposition(|byte| *byte == 0).context("not yet")?);
+            Ok(())
+        })
+        .await
     }
 
     /// Whether the terminal is as a shell wants it: lines are read and shown as they are typed, the
