@@ -110,5 +110,6 @@ fn small(folder: &Path, relays: usize) -> Load {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_fleet_enrols_with_one_token() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    found(&small(folder.path(), 0).enrol().await?, &["enrol.40", "enrol.idle.memory.40"]).map(drop)
+    let rows = ["enrol.40", "enrol.idle.memory.40", "enrol.idle.connection.40"];
+    found(&small(folder.path(), 0).enrol().await?, &rows).map(drop)
 }

@@ -1,4 +1,7 @@
 //! Many leaves enrol with one token and attach with TLS: how long that takes, and what each costs.
+//!
+//! One member has no leaf attached. It knows as much of each as the others do, so what those hold
+//! beyond that is the connections.
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::view::security::{KeyState, SecurityView, TokenView};
@@ -8,8 +11,8 @@ use super::{
     Load, Outcome,
     crew::Crew,
     figure::{Figure, float, size},
-    idle, micros_between, now,
-    system::{MEMBERS, System},
+    micros_between, now,
+    system::{MEMBERS, System, pass},
     workers,
 };
 
@@ -27,12 +30,15 @@ impl Load {
             .await?;
         let token = token.json::<TokenView>()?.token.context("no token")?;
         system.require_security().await?;
-        let before = idle::rest(&system, self.time).await?.memory;
+        let (spared, parents) = system.parents_but_one().await?;
+        pass(self.time).await;
+        let before = system.heaps(&spared)?;
 
         let since = now();
-        crew.attach(leaves, &system.parents()?, &self.labels()?, Some(&token)).await?;
+        crew.attach(leaves, &parents, &self.labels()?, Some(&token)).await?;
         let took = micros_between(since, crew.attached(leaves, |_| true).await?.attached_at) / 1e6;
-        let grown = idle::rest(&system, self.time).await?.memory.saturating_sub(before);
+        pass(self.time).await;
+        let after = system.heaps(&spared)?;
         let status: SecurityView = client.raw_get("/v1/security").await?.json()?;
         ensure!(
             status.nodes == [(KeyState::Active, leaves + self.relays + MEMBERS)].into(),
@@ -40,11 +46,19 @@ impl Load {
         );
         drop(crew);
         system.end()?;
-        let each = float(usize::try_from(grown)? / leaves);
-        let figures = vec![
+        let each =
+            |from: u64, to: u64| usize::try_from(to.saturating_sub(from)).map(|it| it / leaves);
+        let (all, known) = (each(before.0, after.0)?, each(before.1, after.1)?);
+        let bytes = |what: &str, bytes: usize| {
+            Figure::new(format!("enrol.idle.{what}.{named}"), float(bytes), "bytes", leaves)
+        };
+        let mut figures = vec![
             Figure::new(format!("enrol.{named}"), took, "s", leaves).target(30.0),
-            Figure::new(format!("enrol.idle.memory.{named}"), each, "bytes", leaves),
+            bytes("memory", all),
         ];
+        if self.relays == 0 {
+            figures.push(bytes("connection", all.saturating_sub(known * MEMBERS)).target(16_384.0));
+        }
         Ok(Outcome { figures, curves: Vec::new() })
     }
 }

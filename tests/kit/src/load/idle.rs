@@ -27,7 +27,7 @@ const LENGTH_BYTES: usize = 4;
 /// What members use by themselves: memory, and cores.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rest {
-    pub(super) memory: u64,
+    memory: u64,
     cores: f64,
 }
 

@@ -127,6 +127,22 @@ impl System {
         })
     }
 
+    /// A member that does not lead, and where leaves attach if not to that one.
+    pub(super) async fn parents_but_one(&self) -> Result<(String, Vec<SocketAddr>)> {
+        let leader = self.cluster.leader().await?;
+        let spared = self.members().into_iter().find(|member| *member != leader);
+        let spared = spared.context("only one member")?;
+        let others = self.parent_nodes().into_iter().filter(|parent| *parent != spared);
+        let others = others.map(|parent| self.cluster.sync(&parent)).collect::<Result<_>>()?;
+        Ok((spared, others))
+    }
+
+    /// Bytes that all members hold, and that one of them does, without the pages of the program.
+    pub(super) fn heaps(&self, one: &str) -> Result<(u64, u64)> {
+        let all = self.processes()?.iter().map(Process::anonymous_memory).sum::<Result<u64>>()?;
+        Ok((all, self.cluster.job(one)?.process()?.anonymous_memory()?))
+    }
+
     /// Has one leaf be asked for a word; returns when that was sent and when it was accepted.
     pub(super) async fn ask_one(&self, leaf: usize, word: i64) -> Result<(u64, u64)> {
         let (sent, how) = (now(), WriteQuery::default());
