@@ -8,7 +8,7 @@ use kraken_sim::Options;
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 53] = [
+const SEEDS: [u64; 55] = [
     0,
     1,
     2,
@@ -62,6 +62,8 @@ const SEEDS: [u64; 53] = [
     7_723_458_647_915_796_030,
     7_723_480_877_744_816_425,
     7_723_481_084_337_722_549,
+    7_723_509_895_304_384_234,
+    7_723_509_895_304_385_248,
 ];
 
 /// The seed that was asked for, if one was.

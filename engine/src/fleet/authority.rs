@@ -59,6 +59,11 @@ impl Fleet {
         told
     }
 
+    /// Whether a node is another member, as far as this one has met them.
+    pub(super) fn has_met(&self, member: &Name) -> bool {
+        self.peers.contains(member)
+    }
+
     /// Whether this node speaks for another: that is attached here, or is this one itself.
     pub fn is_authoritative_for_node(&self, node: &Name) -> bool {
         *node == self.me || self.attached.contains(node)

@@ -48,6 +48,11 @@ impl Sent {
         carrier.map_or(last, |carrier| *carrier.session.get_or_insert(last))
     }
 
+    /// Whether a copy of an order has gone out.
+    pub fn has_gone(&self, attempt: &AttemptId) -> bool {
+        self.0.get(attempt).is_some_and(|carrier| carrier.session.is_some())
+    }
+
     /// The node to which an attempt went.
     pub fn node_of(&self, attempt: &AttemptId) -> Option<Name> {
         self.0.get(attempt).map(|carrier| carrier.node.clone())

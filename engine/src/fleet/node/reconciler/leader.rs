@@ -86,6 +86,11 @@ impl Leader {
         }
         let way = match found {
             Ok(Route { first: None, .. }) => Way::Here,
+            // A member that was started again could not tell a second copy from a first one.
+            Ok(Route { to, .. }) if self.sent.has_gone(attempt) && at.fleet.has_met(&to) => {
+                actions.extend(self.ask(to, attempt.clone(), &at.standing));
+                Way::Nowhere
+            }
             Ok(Route { first: Some(first), to }) => {
                 let session = self.sent.first_session(attempt, at.fleet.session_of(&to));
                 actions.push(Action::Report(attempt.clone(), Attempted::Handed(to.clone())));

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{Action, OrderUpdate, Reconciler, Situation, Way};
 use crate::{
+    decide::machine::ACKNOWLEDGE_MS,
     fleet::{
         Fleet,
         order::{Answer, Holds, Recall, Said, router::Input},
@@ -16,6 +17,7 @@ use crate::{
         id::{AttemptId, SessionEpoch, Term},
         link::Link,
         path::Path,
+        time::Millis,
     },
 };
 
@@ -24,6 +26,7 @@ const TERM: Term = Term::new(3);
 struct Bench {
     fleet: Fleet,
     reconciler: Reconciler,
+    now: Millis,
 }
 
 impl Bench {
@@ -35,7 +38,7 @@ impl Bench {
         let seen = [("/level", "0"), ("/power", "0"), ("/modules/level/state", "RUN")];
         fleet.merge(uid(1), seen.map(|(at, value)| sighting(at, value, NOW.get())).into(), NOW);
         fleet.set_link(uid(1), SessionEpoch::new(1), Link::Up, NOW);
-        let mut bench = Self { fleet, reconciler: Reconciler::new(name("n9"), NOW) };
+        let mut bench = Self { fleet, reconciler: Reconciler::new(name("n9"), NOW), now: NOW };
         assert_eq!(bench.step(|it, at| it.lead(Some(TERM), at)), [Action::Revisit(uid(1))]);
         bench
     }
@@ -46,7 +49,8 @@ impl Bench {
     ) -> Vec<Action> {
         let (fleet, members) = (&self.fleet, BTreeSet::new());
         let standing = Seen::new(fleet, &members);
-        step(&mut self.reconciler, &Situation { fleet, standing, now: NOW.into(), hybrid_ms: 0 })
+        let now = self.now.into();
+        step(&mut self.reconciler, &Situation { fleet, standing, now, hybrid_ms: 0 })
     }
 
     /// Looks at the leaf: the attempt that is decided, and its way.
@@ -88,6 +92,22 @@ fn a_node_is_asked_for_what_it_has_acknowledged_and_does_not_hold() {
     let answer = Answer { node: name("n1"), attempt: attempt.clone(), said: Said::Acknowledged };
     let asked = bench.step(|it, at| it.update(vec![OrderUpdate::Answer(answer), nothing()], at));
     assert!(asked.contains(&recall(&attempt, Some(TERM))), "{asked:?}");
+}
+
+#[test]
+fn what_is_not_acknowledged_is_sent_again_to_a_leaf_and_asked_of_a_member() {
+    for is_member in [false, true] {
+        let mut bench = Bench::leader();
+        if is_member {
+            bench.fleet.set_lost(&name("n1"), false);
+        }
+        let (attempt, _) = bench.dispatch().unwrap();
+        bench.now = NOW.after_ms(ACKNOWLEDGE_MS);
+        let again = bench.step(|it, at| it.look([uid(1)], at));
+        let is_sent = again.iter().any(|it| matches!(it, Action::Dispatch(_, _, Way::Order(..))));
+        let is_asked = again.contains(&recall(&attempt, Some(TERM)));
+        assert_eq!((is_sent, is_asked), (!is_member, is_member), "{again:?}");
+    }
 }
 
 #[test]

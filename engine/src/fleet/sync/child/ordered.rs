@@ -54,7 +54,8 @@ impl Child {
     }
 
     /// Whether a copy of an order may have been taken before this node started: what became of it
-    /// nobody knows. A member has a session with each other one, which do not order its lives.
+    /// nobody knows. A member has a session with each other one, which do not order its lives:
+    /// it is sent no second copy.
     fn is_of_an_earlier_life(&self, order: &Order) -> bool {
         let known = order.session != SessionEpoch::default() && order.to == self.identity.node;
         let born = self.born.filter(|_| known && self.identity.role.is_below());
