@@ -174,6 +174,8 @@ struct Due {
     place: Place,
     life: u64,
     event: Event,
+    /// Whether it was put off because its node slept.
+    has_waited: bool,
 }
 
 struct World {
@@ -305,7 +307,8 @@ impl World {
     fn later(&mut self, after_ms: u64, place: Place, event: Event) {
         let life = self.sites.get(place).map_or(0, |site| site.life);
         self.sequence += 1;
-        self.agenda.insert((self.now + after_ms, self.sequence), Due { place, life, event });
+        let due = Due { place, life, event, has_waited: false };
+        self.agenda.insert((self.now + after_ms, self.sequence), due);
     }
 
     /// A short while, mostly.
@@ -338,7 +341,7 @@ impl World {
     }
 
     fn happen(&mut self, due: Due) {
-        let Due { place, life, event } = due;
+        let Due { place, life, event, has_waited } = due;
         let of_nobody = matches!(
             event,
             Event::Trouble
@@ -354,10 +357,13 @@ impl World {
         if !stays && (site.life != life || !site.is_up) {
             return;
         }
-        if !of_nobody && site.paused_until > self.now {
+        // A frame that comes just as its node wakes stays behind those that have waited.
+        let overtakes =
+            site.paused_until == self.now && !has_waited && matches!(event, Event::Frame { .. });
+        if !of_nobody && site.paused_until > self.now || overtakes {
             self.sequence += 1;
             let at = (site.paused_until, self.sequence);
-            self.agenda.insert(at, Due { place, life, event });
+            self.agenda.insert(at, Due { place, life, event, has_waited: true });
             return;
         }
         self.happen_at(place, event);

@@ -123,8 +123,11 @@ impl World {
         let place = if self.chance.percent(70) { any } else { place };
         let longest = if self.chance.percent(20) { 30_000 } else { 6_000 };
         let sleeps = self.chance.between(100, longest);
-        // Whoever sleeps at the end of the chaos wakes up with it.
-        self.sites[place].paused_until = (self.now + sleeps).min(self.chaos_until);
+        // Another end of a sleep would let frames overtake those that wait for this one.
+        if self.sites[place].paused_until < self.now {
+            // Whoever sleeps at the end of the chaos wakes up with it.
+            self.sites[place].paused_until = (self.now + sleeps).min(self.chaos_until);
+        }
     }
 
     /// Now and then the power of all members fails.
