@@ -381,6 +381,8 @@ impl Session {
 
     fn attached(&mut self, frame: Frame, authority: Authority<'_>) -> Vec<Effect> {
         match frame {
+            // What the child has said so far cannot be judged before it is sent Cfg.
+            Frame::CfgAck { .. } if self.sequence == 0 => Vec::new(),
             Frame::CfgAck { seq } => {
                 let mut effects = self.merge_early(authority);
                 self.acknowledged = self.acknowledged.max(seq.min(self.sequence));

@@ -234,6 +234,8 @@ fn what_a_leaf_says_waits_until_its_parent_has_caught_up_with_its_cfg() {
     let mut session = early();
     assert!(says(&mut session, delta(1, vec![sighting("/level", "1", 1)])).is_empty());
     assert!(!resyncs(&beats(&mut session, 5)), "nothing to compare with yet");
+    let unsent = session.receive(Frame::CfgAck { seq: 1 }, authority(&catalog), NOW);
+    assert_eq!(unsent, [], "it acknowledges what was not sent");
     assert!(cfg(&session.offer(Revision::new(9), vec![object(1, 9)])).is_some());
     let effects = session.receive(Frame::CfgAck { seq: 1 }, authority(&catalog), NOW);
     assert_eq!(merged(&effects), ["/level"]);
