@@ -8,7 +8,7 @@ use kraken_sim::Options;
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 57] = [
+const SEEDS: [u64; 58] = [
     0,
     1,
     2,
@@ -66,6 +66,7 @@ const SEEDS: [u64; 57] = [
     7_723_509_895_304_385_248,
     7_723_509_895_304_387_003,
     7_723_509_895_304_393_604,
+    7_723_509_895_304_397_531,
 ];
 
 /// The seed that was asked for, if one was.

@@ -126,23 +126,31 @@ impl Fleet {
 
     /// Whether an observation is to be told to whoever this node is attached to: it speaks for it,
     /// or that member wrote it itself, and may have forgotten it since.
-    fn tells(&self, observed: &Observed, parent: Option<&Name>) -> bool {
-        let is_of_parent = parent == Some(&observed.stamp.writer);
-        self.is_authoritative_for(observed) || is_of_parent && !observed.is_remembered()
+    ///
+    /// Members tell each other all links, whoever has said them. The next parent of a relay finds
+    /// out who has left it, which it can only of those that it knows to have been there.
+    fn tells(&self, (path, observed): (&Path, &Observed), parent: Option<&Name>) -> bool {
+        let is_wanted =
+            parent.is_some_and(|it| *it == observed.stamp.writer || path.as_str() == LINK_PATH);
+        self.is_authoritative_for(observed) || is_wanted && !observed.is_remembered()
+    }
+
+    /// The links that relays at other members have said. A member that is gone may have told them
+    /// to this one alone.
+    pub(super) fn links_from_afar(&self) -> Touched {
+        let is_from_afar = |link: &Observed| {
+            !self.is_authoritative_for(link) && !self.peers.contains(&link.stamp.writer)
+        };
+        let held = self.dsc.iter().filter(|(_, dsc)| dsc.get(LINK_PATH).is_some_and(is_from_afar));
+        Touched { paths: held.map(|(uid, _)| (*uid, Path::constant(LINK_PATH))).collect() }
     }
 
     /// All that this node has to tell whoever it has attached to. What others say later in the name
     /// of that one is told to it as well.
-    ///
-    /// Members tell each other all links, whoever has said them. The next parent of a relay finds
-    /// out who has left it, which it can only of those that it knows to have been there.
     pub fn outgoing(&mut self, parent: Option<&Name>) -> Vec<(Uid, Vec<Sighting>)> {
         self.peers.extend(parent.cloned());
         let of = |dsc: &Dsc| -> Vec<Sighting> {
-            let told = dsc.iter().filter(|(path, observed)| {
-                let is_link = path.as_str() == LINK_PATH && !observed.is_remembered();
-                self.tells(observed, parent) || is_link && parent.is_some()
-            });
+            let told = dsc.iter().filter(|seen| self.tells(*seen, parent));
             told.map(|(path, observed)| (path.clone(), observed.clone())).collect()
         };
         let all = self.dsc.iter().map(|(uid, dsc)| (*uid, of(dsc)));
@@ -166,7 +174,8 @@ impl Fleet {
             };
             of = Some((*uid, dsc));
             let observed = dsc.and_then(|dsc| dsc.get(path.as_str()));
-            let Some(observed) = observed.filter(|observed| self.tells(observed, parent)) else {
+            let Some(observed) = observed.filter(|observed| self.tells((path, observed), parent))
+            else {
                 continue;
             };
             let sighting = (path.clone(), observed.clone());

@@ -269,6 +269,7 @@ impl Downlink {
         let (own, now) = (&mut *parent.node, parent.clock.now());
         if role == Role::Member {
             own.look_again();
+            own.changes.outgoing.extend(own.fleet.links_from_afar().paths);
         }
         if !is_newest {
             return actions;

@@ -259,6 +259,19 @@ fn a_member_tells_another_of_links_that_it_has_only_heard_of() {
 }
 
 #[test]
+fn what_a_member_that_is_gone_has_told_of_links_at_its_relays_is_told_to_the_others() {
+    let mut bench = Bench::new("m1");
+    let (mut member, _) = bench.attach(5, Role::Member);
+    bench.node.fleet.set_object(object(2, 1));
+    bench.node.fleet.say_link(uid(2), SessionEpoch::new(1), (Link::Up, name("r1")), NOW);
+    bench.node.changes();
+    bench.step(|parent| member.end("it has gone", parent));
+    let paths = bench.node.changes().outgoing.into_iter().collect();
+    let told = bench.node.fleet.outgoing_at(&paths, Some(&name("m2")));
+    assert!(told.iter().any(|(of, _)| *of == uid(2)), "{told:?}");
+}
+
+#[test]
 fn a_leaf_that_is_told_cfg_says_by_which_declarations_it_decides() {
     let Bench { mut node, mut clock, .. } = Bench::new("n1");
     assert!(node.hear(&UP, vec![Effect::SetCfg(vec![object(1, 2)])], &mut clock).is_empty());
