@@ -37,6 +37,10 @@ pub struct Page {
     session: String,
 }
 
+/// Ends after two frames; a page that is hidden has none.
+const TWO_FRAMES: &str = "new Promise((done) => { setTimeout(done, 500); \
+                          requestAnimationFrame(() => requestAnimationFrame(() => done())); })";
+
 impl Page {
     pub(super) async fn new(wire: Wire, session: String) -> Result<Self> {
         let page = Self { wire, session };
@@ -136,6 +140,9 @@ impl Page {
         let place = wait_until(&format!("{what} can be clicked"), SHOW_MAX, async || {
             let place = self.eval(&look).await?;
             ensure!(place.is_array(), "it is not there; there is: {}", self.text().await?);
+            // The next frames may still move it from under the pointer.
+            self.eval(TWO_FRAMES).await?;
+            ensure!(self.eval(&look).await? == place, "it moves");
             Ok(place)
         })
         .await?;
