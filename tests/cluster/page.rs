@@ -517,7 +517,9 @@ async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
         let name = format!("edge.page.200.{name}");
         let figure = figures.iter().find(|figure| figure.name() == name);
         let figure = figure.with_context(|| format!("no {name} among {figures:?}"))?;
-        assert!(figure.value() > 0.0 && figure.runs() > 0, "{figure:?}");
+        // On a busy machine few changes come, and most frames have nothing to do.
+        let is_measured = figure.value() > 0.0 || name.ends_with("p50");
+        assert!(is_measured && figure.runs() > 0, "{figure:?}");
     }
     Ok(())
 }
