@@ -1,5 +1,6 @@
 //! How members talk: TCP, one connection a purpose, bounded frames, answers paired by number.
 
+mod coalesce;
 mod link;
 mod network;
 mod server;

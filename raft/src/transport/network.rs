@@ -24,6 +24,7 @@ use openraft::{
 };
 
 use super::{
+    coalesce::coalesce,
     link::{Link, LinkError},
     wire::{Channel, Hello, Reply, Request, VERSION, decode, encode},
 };
@@ -209,7 +210,7 @@ impl RaftNetworkV2<Types> for Client {
                 let nothing: BoxStream<'s, _> = Box::pin(stream::empty());
                 return Ok(nothing);
             };
-            let input = stream::once(std::future::ready(first)).chain(input);
+            let input = stream::once(std::future::ready(first)).chain(coalesce(input));
             let link = Arc::clone(&self.append);
             let failed = |error| self.failed(RPCTypes::AppendEntries, error, APPEND_TIMEOUT);
             let connection = link.connection().await.map_err(failed)?;
