@@ -17,7 +17,7 @@ use std::{
     ops::{Bound, Range, RangeBounds, RangeInclusive},
     os::unix::fs::FileExt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread::JoinHandle,
+    thread::{JoinHandle, Thread},
 };
 
 use openraft::{
@@ -46,6 +46,7 @@ pub(crate) const READ_BYTES_MAX: u64 = 1 << 20;
 pub(crate) struct Log {
     index: Arc<Mutex<Index>>,
     jobs: mpsc::Sender<Job>,
+    writer: Thread,
 }
 
 /// The writer's thread, to be waited for at the end.
@@ -59,6 +60,7 @@ impl WriterThread {
     pub(crate) async fn stop(self) {
         let (done, stopped) = oneshot::channel();
         if self.jobs.send(Job::Stop(done)).await.is_ok() {
+            self.thread.thread().unpark();
             drop(stopped.await);
         }
         let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;
@@ -97,7 +99,8 @@ impl Log {
             Ok((index, thread))
         };
         let (index, thread) = writer.and_then(spawn).map_err(io_error)?;
-        Ok((Self { index, jobs: jobs.clone() }, WriterThread { jobs, thread }))
+        let writer = thread.thread().clone();
+        Ok((Self { index, jobs: jobs.clone(), writer }, WriterThread { jobs, thread }))
     }
 
     /// The last vote of this member, if it ever had one.
@@ -136,9 +139,16 @@ impl Log {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Hands the writer something that must not wait.
+    async fn urge(&self, job: Job) -> io::Result<()> {
+        self.jobs.send(job).await.map_err(|_| closed())?;
+        self.writer.unpark();
+        Ok(())
+    }
+
     async fn put(&self, change: Change) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.jobs.send(Job::Put(change, done)).await.map_err(|_| closed())?;
+        self.urge(Job::Put(change, done)).await?;
         written.await.map_err(|_| closed())?
     }
 
@@ -240,7 +250,7 @@ impl RaftLogStorage<Types> for Log {
                 index.push(entry.clone()).map_err(io::Error::other)?;
             }
         }
-        self.jobs.send(Job::Append(entries, callback)).await.map_err(|_| closed())
+        self.urge(Job::Append(entries, callback)).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {

@@ -12,6 +12,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     thread::JoinHandle,
+    time::Duration,
 };
 
 use openraft::{entry::RaftEntry, storage::IOFlushed};
@@ -35,6 +36,8 @@ pub(crate) const JOBS_MAX: usize = 4096;
 const PIECE_JOBS_MAX: usize = 1024;
 /// Bytes that are gathered before they are written.
 const PIECE_BYTES_MAX: usize = 4 << 20;
+/// How long a commit position waits for the next piece, so that it needs no wake-up of its own.
+const PAUSE: Duration = Duration::from_millis(5);
 /// Bytes kept free in a new segment for what begins it: mark, vote, commit and purge position.
 const STATE_BYTES_MAX: u64 = 256;
 
@@ -162,6 +165,9 @@ impl Writer {
             }
             if answer(piece, failed.as_ref()) {
                 break;
+            }
+            if jobs.is_empty() {
+                std::thread::park_timeout(PAUSE);
             }
         }
         self.join_spare();
