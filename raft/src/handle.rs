@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kraken_engine::{
     model::{
         command::{Outcome, Proposal},
@@ -28,6 +29,7 @@ use crate::{
     history::{HistoryError, Reading},
     options::Options,
     status::{Standings, Status, Which},
+    types::Data,
 };
 
 /// A member of the quorum. Cheap to clone; it runs on threads of its own, so that nothing that its
@@ -60,6 +62,12 @@ fn spawn_core(
     options: Options,
 ) -> JoinHandle<Result<(Arc<Core>, SocketAddr), StartError>> {
     spawner.spawn(Core::start(options))
+}
+
+/// Waits on the caller's runtime, so that the member's own is woken once a batch. In a box for the
+/// same reason as [`spawn_core`].
+fn propose(core: &Core, data: Data) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+    Box::pin(core.propose(data))
 }
 
 impl Handle {
@@ -157,8 +165,7 @@ impl Handle {
     /// between costs time only: the proposal carries a request id (one is made where it has none)
     /// and is applied once. When this is dropped, it may be applied all the same.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, ProposeError> {
-        let data = prepare(proposal)?;
-        self.run(|core| async move { core.propose(data).await }, ProposeError::stopped).await
+        propose(&self.inner.core, prepare(proposal)?).await
     }
 
     /// Looks at the store as of now. The closure is run under a read lock while entries wait to be
