@@ -1,7 +1,13 @@
 //! Metrics: counted through the `metrics` facade by whoever has something to count, rendered here
 //! in Prometheus's text form.
 
-use std::{sync::OnceLock, time::Duration};
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use metrics::{counter, gauge, histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -18,7 +24,11 @@ const SECONDS_BUCKETS: [f64; 12] =
 /// The outcome of a write that was done.
 pub(crate) const APPLIED: &str = "applied";
 
+/// Times of requests that the recorder holds one by one, before it counts them into buckets.
+const SAMPLES_MAX: usize = 4_096;
+
 static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+static SAMPLES: AtomicUsize = AtomicUsize::new(0);
 
 /// The recorder of this process; the first call installs it.
 pub(crate) fn recorder() -> PrometheusHandle {
@@ -88,6 +98,10 @@ pub(crate) fn answered(route: &'static str, status: u16, after: Duration) {
     let status = status.to_string();
     counter!("kraken_http_requests_total", "route" => route, "status" => status).increment(1);
     histogram!("kraken_http_request_seconds", "route" => route).record(after);
+    // Else only a scrape does it, and a member that nobody scrapes grows with every request.
+    if SAMPLES.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLES_MAX) {
+        RECORDER.get().inspect(|recorder| recorder.run_upkeep());
+    }
 }
 
 /// A write was proposed.
