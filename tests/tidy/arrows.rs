@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// Who may depend on whom; the test kit counts as a dependency like any other.
-const ARROWS: [(&str, &[&str]); 13] = [
+const ARROWS: [(&str, &[&str]); 14] = [
+    ("base2histogram", &[]),
     ("kraken-module", &[]),
     ("kraken-contract", &["kraken", "kraken-engine", "kraken-actors"]),
     ("kraken-figure", &[]),
