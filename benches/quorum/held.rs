@@ -25,6 +25,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What runs came to.
 struct Runs {
+    empty: Both<f64>,
     memory: Both<f64>,
     disk: Both<f64>,
     one: Both<f64>,
@@ -47,9 +48,12 @@ pub(crate) async fn measure(bench: &mut Bench<'_>) -> Result<()> {
 async fn hold(bench: &mut Bench<'_>, size: &str, objects: u64, restarts: bool) -> Result<()> {
     let fills = if objects >= ONCE_FROM { 1 } else { bench.runs() };
     let new = Both::new;
-    let mut runs = Runs { memory: new(), disk: new(), one: new(), all: new() };
+    let mut runs = Runs { empty: new(), memory: new(), disk: new(), one: new(), all: new() };
     for _ in 0..fills {
         let mut pair = bench.pair().await?;
+        for system in &pair.systems {
+            runs.empty.add(system.who(), system.memory()?);
+        }
         pair.fill(objects).await?;
         for system in &pair.systems {
             runs.memory.add(system.who(), system.memory()?);
@@ -70,6 +74,7 @@ async fn hold(bench: &mut Bench<'_>, size: &str, objects: u64, restarts: bool) -
     let value = |run: &f64| *run;
     let mut figures = vec![
         runs.memory.figure(&format!("memory.{size}"), "bytes", value),
+        runs.empty.figure(&format!("memory.{size}.empty"), "bytes", value),
         runs.disk.figure(&format!("disk.{size}"), "bytes", value),
     ];
     if restarts {

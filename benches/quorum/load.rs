@@ -173,11 +173,20 @@ pub(crate) fn with_warm_up(time: Duration) -> Duration {
 
 /// Puts a load on a system.
 pub(crate) async fn run(system: &System, plan: Plan) -> Result<Outcome> {
-    let mut clients = Vec::new();
     // The first client goes to the leader, the others evenly to all.
     let leader = system.leader().await?;
+    drive(plan, |client| system.place(leader + client), &system.processes()?).await
+}
+
+/// Has each client ask at its place, and counts the processor time of `members`.
+pub(crate) async fn drive(
+    plan: Plan,
+    place: impl Fn(usize) -> Place,
+    members: &[Process],
+) -> Result<Outcome> {
+    let mut clients = Vec::new();
     for number in 0..plan.clients {
-        clients.push(Client::new(number, system.place(leader + number), plan).await?);
+        clients.push(Client::new(number, place(number), plan).await?);
     }
     let begun = Instant::now();
     let from = begun + plan.time / WARM_UP_PART;
@@ -193,11 +202,11 @@ pub(crate) async fn run(system: &System, plan: Plan) -> Result<Outcome> {
         tasks.spawn(client.run(window, turn));
     }
     sleep_until(window.from.into()).await;
-    let (members, own) = (cpu_of(system)?, own_cpu()?);
+    let (theirs, own) = (cpu_of(members)?, own_cpu()?);
     let counted = Instant::now();
     sleep_until(window.to.into()).await;
     let seconds = counted.elapsed().as_secs_f64();
-    let (cpu, generator) = (cpu_of(system)? - members, own_cpu()? - own);
+    let (cpu, generator) = (cpu_of(members)? - theirs, own_cpu()? - own);
     let (mut latencies, mut failed) = (Vec::new(), 0);
     while let Some(ended) = tasks.join_next().await {
         let (own, refused) = ended??;
@@ -233,8 +242,8 @@ pub(crate) async fn fill(system: &System, objects: u64) -> Result<()> {
 }
 
 /// Seconds that all members have had of processors.
-fn cpu_of(system: &System) -> Result<f64> {
-    system.processes()?.iter().map(Process::cpu_seconds).sum()
+fn cpu_of(members: &[Process]) -> Result<f64> {
+    members.iter().map(Process::cpu_seconds).sum()
 }
 
 /// Seconds that this process has had of processors.

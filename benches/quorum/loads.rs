@@ -44,9 +44,13 @@ impl Group {
     }
 }
 
+/// How many clients there are, row by row.
+pub(super) fn clients(bench: &Bench<'_>) -> &'static [usize] {
+    if bench.args.quick { &CLIENTS_QUICK } else { &CLIENTS }
+}
+
 /// All closed loads.
 fn groups(bench: &Bench<'_>) -> Vec<Group> {
-    let clients = if bench.args.quick { &CLIENTS_QUICK[..] } else { &CLIENTS };
     let (objects, time) = (bench.objects(), bench.time());
     let plan = |ask, clients| Plan { ask, clients, objects, time, rate: None };
     let mut groups = Vec::new();
@@ -55,7 +59,7 @@ fn groups(bench: &Bench<'_>) -> Vec<Group> {
         ("read_linearizable", Ask::Read(Read::Linearizable)),
         ("read_stale", Ask::Read(Read::Stale)),
     ] {
-        groups.extend(clients.iter().map(|&count| Group {
+        groups.extend(clients(bench).iter().map(|&count| Group {
             name: format!("{name}.{count}"),
             cpu: (ask == Ask::Put).then(|| format!("cpu_per_put.{count}")),
             plan: plan(ask, count),
@@ -104,7 +108,7 @@ async fn closed(bench: &mut Bench<'_>, pair: &Pair, group: &Group) -> Result<()>
     figures.extend(quantiles(&both, name));
     let cpu = group.cpu.clone().unwrap_or_else(|| format!("{name}.cpu"));
     figures.push(both.figure(&cpu, "us", Outcome::cpu_each));
-    figures.push(generator(&both, name));
+    figures.extend(shares(&both, name));
     figures.push(both.figure(&format!("{name}.failed"), "count", |run| float(run.failed)));
     bench.take(figures);
     Ok(())
@@ -128,7 +132,7 @@ async fn open(bench: &mut Bench<'_>, pair: &Pair) -> Result<()> {
     let mut figures = vec![both.figure(OPEN, "per_s", |run| run.per_s)];
     figures.extend(quantiles(&both, OPEN));
     figures.push(both.figure(&format!("{OPEN}.cpu"), "us", Outcome::cpu_each));
-    figures.push(generator(&both, OPEN));
+    figures.extend(shares(&both, OPEN));
     bench.take(figures);
     Ok(())
 }
@@ -152,11 +156,13 @@ fn quantiles(both: &Both<Outcome>, name: &str) -> Vec<Figure> {
     rows.map(row).collect()
 }
 
-/// The share of the machine that the generator took.
-fn generator(both: &Both<Outcome>, name: &str) -> Figure {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let machine = float(cores as u64);
-    both.figure(&format!("{name}.generator"), "share", |run| run.generator / run.seconds / machine)
+/// The share of the machine that the generator took, and that it and the members took together.
+fn shares(both: &Both<Outcome>, name: &str) -> [Figure; 2] {
+    let cores = float(std::thread::available_parallelism().map_or(1, NonZero::get) as u64);
+    let row = |row: &str, of: fn(&Outcome) -> f64| {
+        both.figure(&format!("{name}.{row}"), "share", |run| of(run) / run.seconds / cores)
+    };
+    [row("generator", |run| run.generator), row("busy", |run| run.generator + run.cpu)]
 }
 
 /// The highest term of each system.

@@ -2,6 +2,7 @@
 
 mod endure;
 mod held;
+mod limits;
 mod load;
 mod loads;
 mod lost;
@@ -20,7 +21,10 @@ use anyhow::{Context as _, Result};
 use clap::Parser;
 use kraken::Figure;
 
-use self::pair::Pair;
+use self::{
+    pair::Pair,
+    system::{System, Who},
+};
 pub(crate) use kraken_testkit::etcd::program as etcd_program;
 
 /// Objects that are held while loads run.
@@ -110,6 +114,16 @@ impl Bench<'_> {
         Pair::start(self.program, &self.args.folder, self.args.alone).await
     }
 
+    /// The peer alone, filled; nothing if there is none.
+    async fn peer(&self) -> Result<Option<System>> {
+        if self.args.alone || etcd_program().is_none() {
+            return Ok(None);
+        }
+        let peer = System::start(Who::Etcd, self.program, &self.args.folder).await?;
+        load::fill(&peer, self.objects()).await?;
+        Ok(Some(peer))
+    }
+
     fn take(&mut self, figures: Vec<Figure>) {
         (self.take)(figures);
     }
@@ -130,6 +144,7 @@ pub(crate) async fn measure(
     fs::create_dir_all(&args.folder).with_context(named)?;
     let mut bench = Bench { args, program, take };
     loads::measure(&mut bench).await?;
+    limits::measure(&mut bench).await?;
     tls::measure(&mut bench).await?;
     held::measure(&mut bench).await?;
     endure::measure(&mut bench).await

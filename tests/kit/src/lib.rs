@@ -6,6 +6,7 @@
 //! [`lock::Lock`] lets one cluster run at a time.
 
 pub mod appends;
+pub mod bare;
 pub mod browser;
 mod chance;
 pub mod cli;
