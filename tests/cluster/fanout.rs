@@ -113,3 +113,12 @@ async fn a_small_fleet_enrols_with_one_token() -> Result<()> {
     let rows = ["enrol.40", "enrol.idle.memory.40", "enrol.idle.connection.40"];
     found(&small(folder.path(), 0).enrol().await?, &rows).map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_fleet_stays_attached_beside_a_busy_thread() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let outcome = small(folder.path(), 2).calm(1).await?;
+    let figures = found(&outcome, &["calm.attach.40", "calm.lost.40", "calm.down.40"])?;
+    ensure!(figures[2..].iter().all(|figure| figure["value"] == 0.0), "{figures:?}");
+    Ok(())
+}

@@ -5,6 +5,7 @@
 //! protocol is written here: a light leaf is the child and the line of an agent without its actors.
 
 mod agents;
+mod calm;
 mod change;
 mod crew;
 mod echo;

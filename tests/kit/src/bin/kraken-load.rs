@@ -37,6 +37,9 @@ struct Args {
     /// Instead, have so many leaves enrol with a token and attach with TLS
     #[arg(long, conflicts_with_all = ["leaves", "agents", "ones", "alls", "plots", "alone"])]
     enrol: Option<usize>,
+    /// Instead, have the leaves attach and stay for --seconds, beside so many threads that spin
+    #[arg(long, conflicts_with_all = ["agents", "enrol", "ones", "alls", "plots", "alone"])]
+    busy: Option<usize>,
     /// Without watchers of etcd beside, which are measured too where etcd is installed, leaves are
     /// at most 10,000, and there are no relays
     #[arg(long)]
@@ -118,6 +121,8 @@ async fn measure(args: Args) -> Result<()> {
         };
         let outcome = if args.enrol.is_some() {
             load.enrol().await?
+        } else if let Some(hogs) = args.busy {
+            load.calm(hogs).await?
         } else {
             load.run(|what| note(&format_args!("{leaves}: {what}"))).await?
         };
