@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    clock,
     cluster::{Shape, TestCluster},
     edge::call,
-    measured, promised, wait_until,
+    measured, needs, promised, wait_until,
     writer::{Writers, registers},
 };
 use serde_json::{Value as Json, json};
@@ -187,5 +188,20 @@ async fn a_member_whose_majority_is_gone_says_that_it_is_not_ready() -> Result<(
         })
         .await?;
     }
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_comes_back_with_an_earlier_clock_is_up() -> Result<()> {
+    if !needs("libfaketime", clock::library().is_some())? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
+    cluster.linked(&["m3"], "UP", CONVERGED_MAX).await?;
+    cluster.kill9("m3")?;
+    cluster.linked(&["m3"], "DOWN", CONVERGED_MAX).await?;
+    cluster.set_clock("m3", -1_800)?;
+    cluster.start_node("m3")?;
+    cluster.linked(&["m3"], "UP", CONVERGED_MAX).await?;
     cluster.pass()
 }

@@ -48,11 +48,12 @@ pub fn check_name(below: &Below, me: &Name) -> Result<(), Refused> {
 
 /// Whether a session that a Hello begins may stand: it must be newer than the last one of the node
 /// that was heard of, wherever that was, which is `held`. A relay that is attached anew tells of
-/// sessions that go on. Those of a member are counted by each of its parents.
+/// sessions that go on. A member has one with each other member, so any will do while its link is
+/// up; an older one could not bring it up again.
 pub fn check_session(below: &Below, held: SessionEpoch, is_up: bool) -> Result<(), Refused> {
     let Hello { node, role, epoch, .. } = &below.hello;
-    let goes_on = below.hops > 0 && is_up && *epoch == held;
-    if *role == Role::Member || *epoch > held || goes_on {
+    let goes_on = below.hops > 0 && *epoch == held;
+    if *epoch > held || is_up && (goes_on || *role == Role::Member) {
         return Ok(());
     }
     let text = format!("session {epoch} of {node} is not newer than {held}");

@@ -343,6 +343,8 @@ fn a_session_must_be_newer_or_go_on_below_a_relay() {
         (Role::Leaf, 6, 1, true, refused),
         (Role::Relay, 6, 0, true, refused),
         (Role::Member, 6, 0, true, Ok(())),
+        (Role::Member, 7, 0, false, refused),
+        (Role::Member, 8, 0, false, Ok(())),
     ] {
         let hello = Hello { epoch: SessionEpoch::new(epoch), ..hello(role) };
         let checked = check_session(&Below { hello, hops }, SessionEpoch::new(7), is_up);
