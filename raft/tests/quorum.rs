@@ -688,17 +688,12 @@ async fn a_full_house_is_told_at_once() {
     }
     let member = quorum.any().clone();
     let mut waiting = tokio::task::JoinSet::new();
-    for _ in 0..PROPOSALS_MAX {
+    for _ in 0..=PROPOSALS_MAX {
         let member = member.clone();
         waiting.spawn(async move { member.propose(put("n1", "1")).await });
     }
-    wait_until("there is no room", async || {
-        let one_more = timeout(Duration::from_millis(500), member.propose(put("n1", "2"))).await;
-        matches!(one_more, Ok(Err(ProposeError::Overloaded)))
-    })
-    .await;
-    while let Some(ended) = waiting.join_next().await {
-        let error = ended.unwrap().unwrap_err();
-        assert!(error.is_transient(), "{error}");
-    }
+    let ended: Vec<_> = waiting.join_all().await.into_iter().map(Result::unwrap_err).collect();
+    let (first, others) = ended.split_first().unwrap();
+    assert_eq!(*first, ProposeError::Overloaded);
+    assert!(others.iter().all(|error| error.is_transient() && error != first), "{others:?}");
 }
