@@ -127,7 +127,10 @@ pub(crate) async fn measure(
 
 /// Three members, of which the leader is asked.
 struct Edge {
+    leader: String,
     url: String,
+    /// Objects of one write.
+    batch: usize,
     pool: Pool<HttpConnector, Full<Bytes>>,
     /// Before the folder, which goes only after its users.
     cluster: TestCluster,
@@ -145,9 +148,10 @@ impl Edge {
         let cluster =
             TestCluster::start(program, &Shape { data, ..Shape::of(MEMBERS, 0) }.measured())
                 .await?;
-        let url = cluster.url(&cluster.leader().await?)?;
+        let leader = cluster.leader().await?;
+        let (url, batch) = (cluster.url(&leader)?, args.count(BATCH));
         let pool = Pool::builder(TokioExecutor::new()).build_http();
-        Ok(Self { url, pool, cluster, _folder: folder })
+        Ok(Self { leader, url, batch, pool, cluster, _folder: folder })
     }
 
     async fn ask(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
@@ -180,15 +184,15 @@ impl Edge {
     /// Creates nodes of a label, with a text of the size that values have elsewhere.
     async fn create(&self, label: &str, count: usize) -> Result<()> {
         let text = "x".repeat(200);
-        for first in (1..=count).step_by(BATCH) {
-            let last = (first + BATCH - 1).min(count);
+        for first in (1..=count).step_by(self.batch) {
+            let last = (first + self.batch - 1).min(count);
             let manifest = serde_json::json!({
                 "kind": "node",
                 "name": format!("{label}[{first}-{last}]"),
                 "labels": { "part": label },
                 "cfg": { "measured": { "turn": 0, "text": text } },
             });
-            self.send("POST", "/v1/apply", manifest.to_string()).await?;
+            self.cluster.edge_of(&self.leader)?.apply(&manifest.to_string()).await?;
         }
         Ok(())
     }

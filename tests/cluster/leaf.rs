@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::fleet::journal;
 use kraken_testkit::{
     cluster::{Shape, TestCluster, text},
     edge::call,
@@ -84,9 +85,9 @@ async fn members_that_were_all_lost_remember_what_they_saw_last_and_say_that_it_
     for member in cluster.members() {
         let file = cluster.folder().join(&member).join("data/dsc/journal");
         wait_until(&format!("{member} has written down what it saw"), REMEMBERED_MAX, async || {
-            let bytes = fs::read(&file)?;
-            let has = |text: &[u8]| bytes.windows(text.len()).any(|window| window == text);
-            ensure!(has(PATH.as_bytes()), "{} bytes without {PATH}", bytes.len());
+            let (remembered, _) = journal::read(&fs::read(&file)?)?;
+            let mut states = remembered.values().flatten().filter(|(at, _)| at.as_str() == PATH);
+            ensure!(states.any(|(_, seen)| seen.value == Some("RUN".into())), "{remembered:?}");
             Ok(())
         })
         .await?;
