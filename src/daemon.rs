@@ -6,6 +6,7 @@ use std::{
     future::Future,
     io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -32,6 +33,8 @@ const QUIET: &str = "openraft=error";
 /// Who signals a process and then its group, as timeout(1) does, has one request: what comes so
 /// soon after the first is no second one.
 const SAME_REQUEST: Duration = Duration::from_millis(500);
+/// How long a process that has failed waits for its threads: they may wait for the disk that did.
+const FAILED_END_MAX: Duration = Duration::from_secs(2);
 /// The file that is locked as long as a process uses the data folder.
 const LOCK_FILE: &str = "lock";
 
@@ -123,7 +126,14 @@ pub(crate) fn run<T>(serve: impl Future<Output = Result<T, Failure>>) -> Result<
         .enable_all()
         .build()
         .context("cannot start threads")?;
-    actix_rt::System::with_tokio_rt(move || runtime).block_on(serve)
+    let runtime = Arc::new(runtime);
+    let served = actix_rt::System::with_tokio_rt(|| runtime.clone()).block_on(serve);
+    if served.is_err()
+        && let Some(runtime) = Arc::into_inner(runtime)
+    {
+        runtime.shutdown_timeout(FAILED_END_MAX);
+    }
+    served
 }
 
 /// A mistake of who started this process, like one on the command line.
@@ -310,6 +320,20 @@ mod tests {
     use nix::sys::signal::{Signal::SIGTERM, raise};
 
     use super::*;
+
+    #[test]
+    fn a_process_that_has_failed_ends_though_a_thread_hangs() {
+        let (release, hang) = std::sync::mpsc::sync_channel(1);
+        let ended = run::<()>(async {
+            let (begins, begun) = oneshot::channel();
+            let hangs = move || (begins.send(()), hang.recv_timeout(Duration::from_mins(1)));
+            drop(tokio::task::spawn_blocking(hangs));
+            begun.await.unwrap();
+            Err(Failure::failed("the disk has failed"))
+        });
+        assert!(ended.is_err());
+        assert_eq!(release.send(()), Ok(()), "the thread was waited for");
+    }
 
     #[tokio::test]
     async fn a_signal_that_is_sent_twice_at_once_is_one_request() {
