@@ -17,7 +17,7 @@ use kraken_testkit::{
     edge::call,
     needs,
     page::PageLoad,
-    wait_until,
+    promised, wait_until,
 };
 use serde_json::{Value as Json, json};
 
@@ -509,7 +509,7 @@ async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
         program: KRAKEN.to_owned(),
         nodes: 200,
         changes_per_s: 20,
-        time: Duration::from_secs(2),
+        time: promised(Duration::from_secs(2)),
         pictures: None,
     };
     let figures = load.run(|_| ()).await?;

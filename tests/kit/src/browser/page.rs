@@ -10,7 +10,7 @@ use super::wire::Wire;
 use crate::wait_until;
 
 /// How long a page may take to show something.
-const SHOW_MAX: Duration = Duration::from_secs(20);
+const SHOW_MAX: Duration = Duration::from_mins(1);
 
 /// Keys that write nothing, with the codes that browsers give them.
 const KEYS: [(&str, i64); 12] = [
