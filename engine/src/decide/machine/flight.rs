@@ -1,5 +1,7 @@
 //! One attempt on its way: what it changes, what was seen of that so far, and when to look again.
 
+use std::collections::BTreeSet;
+
 use super::{ACKNOWLEDGE_MS, CLOSE_MS, Dispatch, flaps::flaps_max};
 use crate::{
     model::{
@@ -12,6 +14,7 @@ use crate::{
         value::Value,
     },
     plan::{
+        catalog::KindCatalog,
         planner::Step,
         view::{Presumed, Presumption, Subject},
     },
@@ -103,7 +106,7 @@ impl Flight {
         let kind = subject.catalog.kind(&subject.object.key.kind);
         let discovered =
             |path: &Path| kind.and_then(|k| k.schema.rule(path)).is_some_and(|(r, _)| r.discovered);
-        let may_end = |path: &Path| kind.is_some_and(|kind| flaps_max(kind, path) == u32::MAX);
+        let may_end = |path: &Path| kind.is_some_and(|kind| may_end(kind, path));
         let changes = instance.changes().filter(|(path, _)| discovered(path));
         // Room for no more than there are: there is one of these for each machine under way.
         let mut legs = Vec::with_capacity(instance.mutation.changes.len());
@@ -236,6 +239,24 @@ impl Flight {
         })
     }
 
+    /// Something that may end by itself, and by its end hides what the step leads to: the digest of
+    /// a process that is gone never comes. What the step changes itself is left to its leg.
+    pub(super) fn lapsed(&self, subject: Subject<'_>) -> Option<Path> {
+        let kind = subject.catalog.kind(&subject.object.key.kind)?;
+        let has_ended = |path: &Path, allowed: &BTreeSet<Value>| {
+            may_end(kind, path)
+                && self.legs.iter().all(|leg| leg.path != *path)
+                && seen(subject, path).is_some_and(|value| !allowed.contains(value))
+        };
+        self.legs.iter().filter(|leg| leg.from.is_some()).find_map(|leg| {
+            let rule = kind.schema.rule_at(&leg.path)?;
+            let bindings = rule.pattern.matches(&leg.path)?;
+            rule.known_while.iter().find_map(|condition| {
+                condition.pattern.bind(&bindings).filter(|path| has_ended(path, &condition.allowed))
+            })
+        })
+    }
+
     /// What is to be presumed of paths, now that it has failed.
     pub(super) fn presumptions(&self, subject: Subject<'_>) -> Presumed {
         let presumed = self.instance.fail_to().map(|(path, value)| {
@@ -267,6 +288,10 @@ impl Flight {
                 planned.is_none_or(|planned| planned.to == leg.to)
             })
     }
+}
+
+fn may_end(kind: &KindCatalog, path: &Path) -> bool {
+    flaps_max(kind, path) == u32::MAX
 }
 
 fn stamp<'a>(subject: Subject<'a>, path: &Path) -> Option<&'a Stamp> {

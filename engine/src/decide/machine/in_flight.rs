@@ -48,6 +48,10 @@ impl Machine {
                 let error = "it answered ok and led elsewhere";
                 return self.strayed(&flight, error, subject, scope);
             }
+            if let Some(path) = flight.lapsed(subject) {
+                let error = format!("it answered ok, but {path} has not lasted");
+                return self.strayed(&flight, &error, subject, scope);
+            }
             if flight.came_back(subject) {
                 return self.step_done(&flight, subject, scope);
             }

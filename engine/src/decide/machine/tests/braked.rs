@@ -1,9 +1,9 @@
 //! Rows of the flap brake, of what ends by itself, and of presumptions that outlive their decider.
 
-use super::kit::{Bench, dispatched};
+use super::kit::{Bench, dispatched, told};
 use crate::{
     decide::machine::{FLAPS_MAX, RELAPSE_MS, RELAPSE_PAUSE_MS_MAX, WALKED_MAX},
-    model::{attempt::Attempted, mutation::Lane, status::PhaseName},
+    model::{attempt::Attempted, event::EventKind, mutation::Lane, status::PhaseName},
 };
 
 /// Has the fan run, and stop by itself a while later, so often.
@@ -137,6 +137,23 @@ fn what_has_ended_again_before_anybody_looked_has_run() {
     bench.see("/pump/state", "DONE");
     bench.said(Attempted::Succeeded);
     assert_eq!(bench.phase(), PhaseName::InFlight);
+}
+
+#[test]
+fn what_ends_before_its_change_is_seen_is_not_waited_for() {
+    let mut bench = Bench::new(Lane::Itself);
+    for (path, seen, asked) in [("/pump/state", "RUN", "RUN"), ("/pump/speed", "slow", "fast")] {
+        bench.see(path, seen);
+        bench.cfg(path, asked);
+    }
+    assert_eq!(dispatched(&bench.look()), ["pump/Tune"]);
+    bench.see("/pump/state", "DONE");
+    bench.said(Attempted::Acknowledged);
+    assert_eq!(bench.phase(), PhaseName::InFlight, "its module may be starting it anew");
+    let ended = bench.said(Attempted::Succeeded);
+    let why = "pump/Tune ended, and is not counted: it answered ok, but /pump/state has not lasted";
+    assert_eq!(told(&ended, EventKind::AttemptFailed), [why]);
+    assert_eq!(dispatched(&ended), ["pump/Pump"]);
 }
 
 #[test]

@@ -139,12 +139,18 @@ fn pump() -> Manifest {
     let paths = Extension::new("pump")
         .path(PathSpec::new("/pump/state", state).flaps_max(u32::MAX))
         .path(PathSpec::fact("/pump/exit", Type::Text))
+        .path(PathSpec::new("/pump/speed", Type::Text).known_while("/pump/state = RUN"))
         .path(PathSpec::new("/hatch", hatch).flaps_max(u32::MAX))
         .path(PathSpec::new("/oil", Type::enum_of(["LOW", "FULL"])));
-    ["/pump/state", "/pump/exit", "/hatch", "/oil"]
+    ["/pump/state", "/pump/exit", "/pump/speed", "/hatch", "/oil"]
         .into_iter()
         .fold(Manifest::new("pump").extension(paths), Manifest::discovers)
         .mutation(mutation("Pump").changes("/pump/state", "DONE", "RUN"))
+        .mutation(
+            mutation("Tune")
+                .changes("/pump/speed", From::Any, To::Cfg)
+                .requires("/pump/state = RUN"),
+        )
         .mutation(mutation("Open").changes("/hatch", "CLOSED", "OPEN"))
         .mutation(mutation("Close").changes("/hatch", "OPEN", "CLOSED"))
         .mutation(mutation("Fill").changes("/oil", "LOW", "FULL").requires("/hatch = OPEN"))
