@@ -10,6 +10,7 @@ mod change;
 mod check;
 mod error;
 mod lead;
+mod limit;
 mod propose;
 mod read;
 mod restore;
@@ -35,13 +36,13 @@ use openraft::{
 };
 use tokio::{
     net::TcpListener,
-    sync::{Semaphore, watch},
+    sync::watch,
     time::{Instant, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::propose::prepare;
-use self::{abstain::Abstention, awake::Awake, read::Rounds, tend::Heard};
+use self::{abstain::Abstention, awake::Awake, limit::Limit, read::Rounds, tend::Heard};
 pub use self::{
     change::{MEMBERS_MAX, MembershipError},
     error::StartError,
@@ -72,6 +73,7 @@ pub const PROPOSALS_MAX: usize = 2_048;
 const PROPOSALS_KIB_MAX: usize = 256 << 10;
 /// Proposals of other members that are under way at the leader.
 const FORWARDED_MAX: usize = 2 * PROPOSALS_MAX;
+const FORWARDED_KIB_MAX: usize = 2 * PROPOSALS_KIB_MAX;
 
 /// One member of the quorum, or somebody about to become one.
 pub(crate) struct Core {
@@ -84,10 +86,9 @@ pub(crate) struct Core {
     node: OnceLock<Arc<Node>>,
     becoming: tokio::sync::Mutex<()>,
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
-    proposals: Semaphore,
-    proposed_kib: Semaphore,
+    proposals: Limit,
     /// For what other members pass on.
-    forwarded: Semaphore,
+    forwarded: Limit,
     rounds: Rounds,
     /// The task that holds the listener.
     accepting: TaskTracker,
@@ -204,9 +205,8 @@ impl Core {
             node: OnceLock::new(),
             becoming: tokio::sync::Mutex::default(),
             leadership: Arc::default(),
-            proposals: Semaphore::new(PROPOSALS_MAX),
-            proposed_kib: Semaphore::new(PROPOSALS_KIB_MAX),
-            forwarded: Semaphore::new(FORWARDED_MAX),
+            proposals: Limit::new(PROPOSALS_MAX, PROPOSALS_KIB_MAX),
+            forwarded: Limit::new(FORWARDED_MAX, FORWARDED_KIB_MAX),
             rounds: Rounds::default(),
             accepting: TaskTracker::new(),
             ended: CancellationToken::new(),

@@ -10,7 +10,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{FORWARDED_MAX, PROPOSALS_MAX, propose::Missed};
+use super::{FORWARDED_MAX, PROPOSALS_MAX, limit::Permit, propose::Missed};
 use crate::types::Data;
 
 /// Proposals in a batch. One that is full when the last has left follows it at once.
@@ -19,7 +19,11 @@ const BATCH_MAX: usize = 256;
 const LINGER: Duration = Duration::from_millis(5);
 
 /// Who waits for what becomes of a proposal.
-pub(super) type Proposer = oneshot::Sender<Result<Outcome, Missed>>;
+pub(super) struct Proposer {
+    answer: oneshot::Sender<Result<Outcome, Missed>>,
+    _permit: Permit,
+}
+
 pub(super) type Batch = Vec<(Data, Proposer)>;
 
 /// Where proposals are handed in.
@@ -32,11 +36,19 @@ pub(super) fn queue() -> (Queue, Batcher) {
     (Queue(sender), Batcher(receiver))
 }
 
+impl Proposer {
+    pub(super) fn tell(self, result: Result<Outcome, Missed>) {
+        // Who asked may have given up.
+        drop(self.answer.send(result));
+    }
+}
+
 impl Queue {
-    pub(super) async fn submit(&self, data: Data) -> Result<Outcome, Missed> {
-        let (proposer, answer) = oneshot::channel();
+    pub(super) async fn submit(&self, data: Data, permit: Permit) -> Result<Outcome, Missed> {
+        let (answer, answered) = oneshot::channel();
+        let proposer = Proposer { answer, _permit: permit };
         self.0.try_send((data, proposer)).map_err(|_| Missed::clean("the member takes no more"))?;
-        answer.await.unwrap_or_else(|_| Err(Missed::unanswered()))
+        answered.await.unwrap_or_else(|_| Err(Missed::unanswered()))
     }
 }
 
@@ -76,13 +88,29 @@ mod tests {
     };
     use tokio::time::Instant;
 
-    use super::*;
+    use super::{super::limit::Limit, *};
+
+    fn data() -> Data {
+        let (author, command) = (String::new(), Command::Mark);
+        Data::encode(Proposal { request: None, by: None, author, at: Millis::ZERO, command })
+            .unwrap()
+    }
+
+    #[test]
+    fn a_proposal_counts_until_it_is_answered_although_its_caller_has_given_up() {
+        for limit in [Limit::new(1, 9), Limit::new(9, 1)] {
+            let (queue, mut batcher) = queue();
+            assert!(queue.submit(data(), limit.admit(&data()).unwrap()).now_or_never().is_none());
+            let (data, proposer) = batcher.0.try_recv().unwrap();
+            assert!(limit.admit(&data).is_none());
+            proposer.tell(Err(Missed::unanswered()));
+            assert!(limit.admit(&data).is_some());
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_waits_for_the_one_before_it_but_not_for_long() {
-        let (author, command) = (String::new(), Command::Mark);
-        let proposal = Proposal { request: None, by: None, author, at: Millis::ZERO, command };
-        let (data, (queue, batcher)) = (Data::encode(proposal).unwrap(), queue());
+        let (permit, (queue, batcher)) = (Limit::new(1, 1).admit(&data()).unwrap(), queue());
         let (sends, mut sent) = mpsc::channel(9);
         tokio::spawn(batcher.run(move |batch| {
             let (done, answered) = oneshot::channel::<()>();
@@ -92,7 +120,7 @@ mod tests {
         let mut step = async |proposals, expected| {
             let since = Instant::now();
             for _ in 0..proposals {
-                assert!(queue.submit(data.clone()).now_or_never().is_none());
+                assert!(queue.submit(data(), permit.clone()).now_or_never().is_none());
             }
             let (size, done) = sent.recv().await.unwrap();
             assert_eq!((size, since.elapsed() >= LINGER), expected);

@@ -7,7 +7,7 @@ use kraken_engine::model::command::{Outcome, PROPOSAL_BYTES_MAX, Proposal};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Core, Node};
+use super::{Core, Node, limit::Permit};
 use crate::{
     entropy,
     transport::{Channel, LinkError, Reply, Request, decode, encoded},
@@ -145,14 +145,10 @@ impl Core {
     /// Proposes until there is an outcome or the time is up.
     pub(crate) async fn propose(&self, data: Data) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + self.options.timers.request;
-        // Who has to wait here would wait without a bound: it is told at once.
-        let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
-        let kib = u32::try_from(data.bytes().len().div_ceil(1_024)).unwrap_or(u32::MAX);
-        let room = self.proposed_kib.try_acquire_many(kib);
-        let _room = room.map_err(|_| ProposeError::Overloaded)?;
+        let permit = self.proposals.admit(&data).ok_or(ProposeError::Overloaded)?;
         let (mut pauses, mut unknown) = (Pauses::new(), false);
         loop {
-            let missed = match self.propose_once(&data, deadline).await {
+            let missed = match self.propose_once(&data, &permit, deadline).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(missed) => missed,
             };
@@ -175,11 +171,16 @@ impl Core {
         }
     }
 
-    async fn propose_once(&self, data: &Data, deadline: Instant) -> Result<Outcome, Missed> {
+    async fn propose_once(
+        &self,
+        data: &Data,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<Outcome, Missed> {
         let node = self.node().ok_or_else(|| Missed::clean("this is no member yet"))?;
         let leader = node.leader().ok_or_else(|| Missed::clean("no leader is known"))?;
         let queue = if leader == node.member { &node.appends } else { &node.forwards };
-        let answer = timeout_at(deadline, queue.submit(data.clone())).await;
+        let answer = timeout_at(deadline, queue.submit(data.clone(), permit.clone())).await;
         answer.unwrap_or_else(|_| Err(Missed::unanswered()))
     }
 }

@@ -78,10 +78,10 @@ impl Service for Core {
                 Reply::Refused("the proposal is too large".to_owned())
             }
             Request::Propose(data) => {
-                let Ok(_permit) = self.forwarded.try_acquire() else {
+                let Some(permit) = self.forwarded.admit(&data) else {
                     return Reply::Overloaded;
                 };
-                match node.appends.submit(data).await {
+                match node.appends.submit(data, permit).await {
                     Ok(outcome) => Reply::Outcome(outcome),
                     Err(missed) => reply_missed(missed),
                 }

@@ -29,7 +29,7 @@ impl Core {
 /// Tells all that their proposals were not sent.
 fn reject(batch: Batch, missed: &Missed) {
     for (_, proposer) in batch {
-        drop(proposer.send(Err(missed.clone())));
+        proposer.tell(Err(missed.clone()));
     }
 }
 
@@ -47,8 +47,7 @@ impl Node {
                 }
                 Err(error) => Err(Missed::clean(error.to_string())),
             };
-            // Who asked may have given up.
-            drop(proposer.send(result));
+            proposer.tell(result);
         }
         Some(())
     }
@@ -81,7 +80,7 @@ async fn pass_on(batch: Batch, link: &Link, connection: &Connection) {
     for (answer, proposer) in batch.into_iter().map(send) {
         match answer {
             Ok(answer) => sent.push((answer, proposer)),
-            Err(error) => drop(proposer.send(Err(Missed::link(&error)))),
+            Err(error) => proposer.tell(Err(Missed::link(&error))),
         }
     }
     for (answer, proposer) in sent {
@@ -91,6 +90,6 @@ async fn pass_on(batch: Batch, link: &Link, connection: &Connection) {
             Ok(Err(error)) => Err(Missed::unknown(error.to_string())),
             Err(_) => Err(Missed::link(&link.closed())),
         };
-        drop(proposer.send(result));
+        proposer.tell(result);
     }
 }
