@@ -30,17 +30,20 @@ use tokio::{
 pub(crate) struct RaftQuorum {
     raft: Handle,
     tls: Tls,
+    name: Name,
     /// Whether a cluster that is founded here has security enabled.
     is_secure: bool,
 }
 
 /// How long founding waits for the CA, so that the next command finds it.
 const CA_WITHIN: Duration = Duration::from_secs(10);
+/// How long the answer to `init` and `join` waits for the member's own node, for the same reason.
+const NODE_WITHIN: Duration = Duration::from_secs(5);
 
 impl RaftQuorum {
     /// Puts a member behind the port.
-    pub(crate) fn new(raft: Handle, tls: Tls, is_secure: bool) -> Arc<Self> {
-        Arc::new(Self { raft, tls, is_secure })
+    pub(crate) fn new(raft: Handle, tls: Tls, name: Name, is_secure: bool) -> Arc<Self> {
+        Arc::new(Self { raft, tls, name, is_secure })
     }
 
     /// Whether it belongs to a cluster.
@@ -80,6 +83,21 @@ impl RaftQuorum {
     ) -> Result<MemberId, MembershipError> {
         self.begin(false).await?;
         self.raft.join(via, learner).await
+    }
+
+    /// Waits until this member has registered its node. It is a member also where that is late.
+    async fn registered(&self) {
+        let mut commits = self.raft.subscribe();
+        let is_missing = |store: &Store| store.node(&self.name).is_none();
+        let registering = async {
+            while self.raft.read_with(kraken_raft::Consistency::Stale, is_missing).await == Ok(true)
+            {
+                if matches!(commits.recv().await, Err(broadcast::error::RecvError::Closed)) {
+                    return;
+                }
+            }
+        };
+        drop(timeout(NODE_WITHIN, registering).await);
     }
 }
 
@@ -233,7 +251,11 @@ impl Quorum for RaftQuorum {
     }
 
     fn init(&self) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async move { self.found().await.map_err(membership_error) })
+        Box::pin(async move {
+            let member = self.found().await.map_err(membership_error)?;
+            self.registered().await;
+            Ok(member)
+        })
     }
 
     fn join(
@@ -241,7 +263,11 @@ impl Quorum for RaftQuorum {
         via: Vec<String>,
         learner: bool,
     ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
-        Box::pin(async move { self.enter(via, learner).await.map_err(membership_error) })
+        Box::pin(async move {
+            let member = self.enter(via, learner).await.map_err(membership_error)?;
+            self.registered().await;
+            Ok(member)
+        })
     }
 
     fn remove(&self, member: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {

@@ -120,7 +120,8 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let tls = identity::open(daemon, Class::Member)?;
     registrar::resume(&tls);
     let raft = start_raft(daemon, &listeners, &tls).await?;
-    let quorum = RaftQuorum::new(raft.clone(), tls.clone(), identity::is_secure(&daemon.config));
+    let is_secure = identity::is_secure(&daemon.config);
+    let quorum = RaftQuorum::new(raft.clone(), tls.clone(), daemon.name.clone(), is_secure);
     let sync = tokio::net::TcpListener::from_std(listeners.sync).context("sync.listen")?;
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
     let (role, spans) = (Role::Member { quorum: quorum.clone(), sync }, traces.spans());

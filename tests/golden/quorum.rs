@@ -99,6 +99,7 @@ async fn a_cluster_by_hand() -> Result<()> {
 
     book.ends(&first.cli, "cluster_init", "cluster status", 0).await?;
     book.ends(&first.cli, "cluster_init", "cluster init", 0).await?;
+    first.cli.run(&["describe", "a"]).await?;
     book.ends(&first.cli, "cluster_init", "cluster init", 4).await?;
     first.sees(1).await?;
     book.ends(&first.cli, "cluster_init", "cluster status", 0).await?;
@@ -106,6 +107,7 @@ async fn a_cluster_by_hand() -> Result<()> {
     book.ends(&second.cli, "cluster_join", "get nodes", 1).await?;
     let join = format!("cluster join {}", first.raft);
     book.ends(&second.cli, "cluster_join", &join, 0).await?;
+    second.cli.run(&["describe", "b"]).await?;
     second.sees(2).await?;
     book.ends(&second.cli, "cluster_join", &join, 4).await?;
     book.ends(&first.cli, "cluster_join", "cluster status", 0).await?;
