@@ -13,7 +13,7 @@ mod watcher;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -124,7 +124,7 @@ impl RunState {
 /// All watches of a run.
 struct Watches {
     tasks: JoinSet<Result<Vec<WatchSegment>>>,
-    reached: Vec<(String, Arc<AtomicU64>)>,
+    reached: Vec<(String, Arc<Mutex<watcher::Progress>>)>,
     enough: CancellationToken,
 }
 
@@ -133,8 +133,8 @@ impl Watches {
         let (mut tasks, mut reached) = (JoinSet::new(), Vec::new());
         let enough = CancellationToken::new();
         for member in cluster.members() {
-            let (url, here) = (cluster.url(&member)?, Arc::<AtomicU64>::default());
-            reached.push((member.clone(), here.clone()));
+            let (url, here) = (cluster.url(&member)?, Arc::default());
+            reached.push((member.clone(), Arc::clone(&here)));
             tasks.spawn(watcher::watch((member, url), here, enough.clone()));
         }
         Ok(Self { tasks, reached, enough })

@@ -2,20 +2,18 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::model::mutex::lock;
 use kraken_http::{
     client::ListQuery,
     view::{List, ObjectView},
 };
 
-use super::{RunState, clients};
+use super::{RunState, clients, watcher::Progress};
 use crate::{
     appends::Sets,
     cluster::TestCluster,
@@ -75,11 +73,12 @@ pub(super) async fn settle(
 }
 
 /// Waits until each watch has told what was written last.
-pub(super) async fn told(last: u64, watches: &[(String, Arc<AtomicU64>)]) -> Result<()> {
-    for (member, reached) in watches {
+pub(super) async fn told(last: u64, watches: &[(String, Arc<Mutex<Progress>>)]) -> Result<()> {
+    for (member, progress) in watches {
         wait_until(&format!("the watch of {member} tells all of it"), CALM_MAX, async || {
-            let reached = reached.load(Ordering::Relaxed);
-            ensure!(reached >= last, "{reached} of {last}");
+            let Progress { reached, error } = lock(progress).clone();
+            let error = error.as_deref().unwrap_or("no error");
+            ensure!(reached >= last, "{reached} of {last}: {error}");
             Ok(())
         })
         .await?;

@@ -1,14 +1,12 @@
 //! A watcher: everything that one member tells of changes, over its deaths and returns.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use anyhow::Result;
+use kraken_engine::model::mutex::lock;
 use kraken_http::client::{WatchKind, WatchLine, WatchQuery};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -29,11 +27,19 @@ struct Record {
     told: Option<WatchSegment>,
 }
 
+/// How far a watch is.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Progress {
+    /// The revision up to which it was told without a break.
+    pub(super) reached: u64,
+    /// What it met last, unless that was a line.
+    pub(super) error: Option<String>,
+}
+
 /// Watches a member until told that it is enough: everything that it was told without a break.
-/// `reached` is the revision up to which that is.
 pub(super) async fn watch(
     (member, url): (String, String),
-    reached: Arc<AtomicU64>,
+    progress: Arc<Mutex<Progress>>,
     enough: CancellationToken,
 ) -> Result<Vec<WatchSegment>> {
     let wanted = WatchQuery { states: Some("cfg".to_owned()), ..WatchQuery::default() };
@@ -44,6 +50,7 @@ pub(super) async fn watch(
             line = lines.next() => line,
             () = enough.cancelled() => return Ok(record.end()),
         };
+        let error = line.as_ref().err().map(ToString::to_string);
         match line {
             Ok(line) => record.take(line),
             Err(error) => {
@@ -53,7 +60,7 @@ pub(super) async fn watch(
                 }
             }
         }
-        reached.store(record.upto(), Ordering::Relaxed);
+        *lock(&progress) = Progress { reached: record.upto(), error };
     }
 }
 
