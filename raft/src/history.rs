@@ -97,7 +97,7 @@ impl Reading {
                 let is_told = record.revision > self.after && !record.changes.is_empty();
                 if is_told { see(record) } else { ControlFlow::Continue(()) }
             };
-            if part.each(wanted).map_err(HistoryError::Read)?.is_break() {
+            if part.each(self.after, wanted).map_err(HistoryError::Read)?.is_break() {
                 break;
             }
         }

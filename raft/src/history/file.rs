@@ -44,13 +44,14 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Hands over its records until told to stop.
+    /// Hands over its records after a revision until told to stop.
     pub(super) fn each(
         &self,
+        after: Revision,
         mut see: impl FnMut(Record) -> ControlFlow<()>,
     ) -> io::Result<ControlFlow<()>> {
         let mut reader = Reader { file: &self.file, at: HEADER_BYTES as u64, end: self.end };
-        while let Some(record) = reader.next()? {
+        while let Some(record) = reader.next(Some(after))? {
             if see(record).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
@@ -66,45 +67,60 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The next record; `None` at the end. What is broken is an error of kind `InvalidData`.
-    fn next(&mut self) -> io::Result<Option<Record>> {
-        let broken = |why: &str| {
-            let why = format!("broken at byte {}: {why}", self.at);
-            io::Error::new(io::ErrorKind::InvalidData, why)
-        };
+    /// The next record; `None` at the end. What is broken is an error of kind `InvalidData`. Those
+    /// up to `after` are checked and not decoded, which is most of the work.
+    fn next(&mut self, after: Option<Revision>) -> io::Result<Option<Record>> {
+        while let Some(body) = self.body()? {
+            let is_passed = revision_of(&body).is_some_and(|revision| Some(revision) <= after);
+            let record = (!is_passed).then(|| rmp_serde::from_slice(&body)).transpose();
+            let record = record.map_err(|error| self.broken(&error.to_string()))?;
+            self.at += (RECORD_HEAD_BYTES + body.len()) as u64;
+            if record.is_some() {
+                return Ok(record);
+            }
+        }
+        Ok(None)
+    }
+
+    fn broken(&self, why: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, format!("broken at byte {}: {why}", self.at))
+    }
+
+    fn body(&self) -> io::Result<Option<Vec<u8>>> {
         let left = self.end.saturating_sub(self.at);
         if left == 0 {
             return Ok(None);
         }
         let mut head = [0; RECORD_HEAD_BYTES];
         if left < RECORD_HEAD_BYTES as u64 {
-            return Err(broken("half a record"));
+            return Err(self.broken("half a record"));
         }
         self.file.read_exact_at(&mut head, self.at)?;
         let mut rest = &head[..];
         let (length, crc) = (rest.get_u32_le(), rest.get_u32_le());
         if u64::from(length) > left - RECORD_HEAD_BYTES as u64 {
-            return Err(broken("a record that is longer than the file"));
+            return Err(self.broken("a record that is longer than the file"));
         }
         let mut body = vec![0; length as usize];
         self.file.read_exact_at(&mut body, self.at + RECORD_HEAD_BYTES as u64)?;
         if crc32fast::hash(&body) != crc {
-            return Err(broken("the checksum does not match"));
+            return Err(self.broken("the checksum does not match"));
         }
-        let record = rmp_serde::from_slice(&body).map_err(|error| broken(&error.to_string()))?;
-        self.at += RECORD_HEAD_BYTES as u64 + u64::from(length);
-        Ok(Some(record))
+        Ok(Some(body))
     }
-}
 
-impl Reader<'_> {
     /// The next record; `None` also where the rest is broken.
     fn next_whole(&mut self) -> io::Result<Option<Record>> {
-        match self.next() {
+        match self.next(None) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             next => next,
         }
     }
+}
+
+/// The first field of an encoded record.
+pub(super) fn revision_of(body: &[u8]) -> Option<Revision> {
+    rmp_serde::from_slice(body.get(1..)?.strip_prefix(b"\xa8revision")?).ok()
 }
 
 /// A file that is kept, with what retention has to know of it.
