@@ -29,7 +29,7 @@ use super::{
 use crate::{
     call::Call,
     document,
-    offload::offload,
+    offload::offload_reading,
     problem::Problem,
     query::Which,
     reply::{json, with_revision},
@@ -97,6 +97,15 @@ impl Time {
         Err(Problem::Unavailable("the history moves on too fast".to_owned()))
     }
 
+    /// Reads it where that holds up nobody.
+    pub(super) async fn offload<R: Send + 'static>(
+        self,
+        read: impl FnOnce(Self) -> R + Send + 'static,
+    ) -> Result<R, Problem> {
+        let Self { store, records } = self;
+        offload_reading(records, move |records| read(Self { store, records })).await
+    }
+
     pub(super) fn each(
         &self,
         mut see: impl FnMut(Record) -> ControlFlow<()>,
@@ -157,7 +166,7 @@ async fn of_object(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let (time, horizon) = Time::all(consistency, &call).await?;
     let revision = time.store.revision();
-    let view = offload(move || {
+    let view = time.offload(move |time| {
         let found = family.find(&time.store, &name).map(|object| object.key.clone());
         let key = match (found, kraken_engine::model::id::Name::new(&name)) {
             (Some(key), _) => key,
@@ -188,7 +197,7 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let (time, horizon) = Time::all(consistency, &call).await?;
     let revision = time.store.revision();
-    let list = offload(move || {
+    let list = time.offload(move |time| {
         let mut newest: VecDeque<Record> = VecDeque::with_capacity(limit + 1);
         time.each(|record| {
             if before.is_some_and(|before| record.revision >= before) {
@@ -215,7 +224,7 @@ async fn one(at: String, mut call: Call) -> Result<Response, Problem> {
     let before = Revision::new(at.get().saturating_sub(1));
     let time = Time::since(before, consistency, &call).await?;
     let revision = time.store.revision();
-    let view = offload(move || {
+    let view = time.offload(move |time| {
         let (mut found, mut after) = (None, Past::at(at));
         time.each(|record| {
             after.see(&record);
@@ -257,7 +266,7 @@ async fn diff(mut call: Call) -> Result<Response, Problem> {
     check_reached("from", from, &time.store)?;
     let to = to.unwrap_or(revision);
     check_reached("to", to, &time.store)?;
-    let view = offload(move || {
+    let view = time.offload(move |time| {
         let (mut before, mut after) = (Past::at(from), Past::at(to));
         time.each(|record| {
             before.see(&record);
@@ -304,7 +313,7 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let now = time.store.revision();
         return Err(Problem::body(format!("Cfg is at revision {now}, {to} is yet to come")));
     }
-    let txn = offload(move || {
+    let txn = time.offload(move |time| {
         let wanted = |object: &Object| match &targets {
             // What has happened is not taken back: a token stays spent.
             _ if object.key.kind.as_str() == RECORD_KIND => false,

@@ -159,13 +159,13 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
         }
         Some(at) => {
             let time = Time::at(at, consistency, &call).await?;
-            let read = move || {
+            let read = move |time: Time| {
                 let past = time.past(at)?.of_kind(family.kind.as_str(), &time.store);
                 let chosen = past.iter().filter(|object| family.chooses(&which, object));
                 let (found, next) = page(&time.store, chosen, after, limit);
                 Ok::<_, Problem>((Found { revision: at, ..found }, next))
             };
-            offload(read).await??
+            time.offload(read).await??
         }
     };
     let revision = found.revision;
@@ -223,13 +223,13 @@ async fn get(mut call: Call) -> Result<Response, Problem> {
         Some(at) => {
             let time = Time::at(at, consistency, &call).await?;
             let (family, name) = (family.clone(), name.clone());
-            let read = move || {
+            let read = move |time: Time| {
                 let past = time.past(at)?.of_kind(family.kind.as_str(), &time.store);
                 let mut named = past.into_iter().filter(|object| family.is_called(object, &name));
                 let object = named.next().ok_or_else(|| family.missing(&name))?;
                 Ok::<_, Problem>(Found { revision: at, ..Found::of(&time.store, vec![object]) })
             };
-            offload(read).await??
+            time.offload(read).await??
         }
     };
     let revision = found.revision;

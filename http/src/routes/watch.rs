@@ -12,6 +12,10 @@ mod past;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, ready},
+};
 use kraken_actors::dirty::Dirty;
 use kraken_engine::{
     fleet::Fleet,
@@ -26,6 +30,7 @@ use kraken_engine::{
 };
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 use warp::{reply::Response, ws::Ws};
 
 use super::handlers::Handlers;
@@ -47,6 +52,9 @@ const COMMITS_BATCH_MAX: usize = 16;
 const OBJECTS_BATCH_MAX: usize = 256;
 /// What changes within this time is told once.
 const COALESCE: Duration = Duration::from_millis(20);
+/// How long the answer waits for the history to be read. After that the stream begins and the
+/// reading goes on behind it: a client that gives up sooner would never catch up.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.follow("watch", watch);
@@ -155,57 +163,49 @@ async fn watch(socket: Option<Ws>, mut call: Call) -> Result<Response, Problem> 
     hub.reached(now).await;
     let epoch = call.shared.api.quorum.epoch();
     let is_ours = of_epoch.is_none_or(|of| of == epoch);
-    let begun = match from {
-        None => Ok(Beginning::at(hub.start_at(now))),
-        Some(from) if is_ours => Beginning::after(from, &call).await,
-        Some(from) => Err(Problem::Gone { from: from.get(), oldest: now.get() }),
+    let (position, start) = hub.start_at(now);
+    let mut beginning = match from {
+        None => ready(Ok(Beginning::at(position))).boxed(),
+        Some(from) if is_ours => Beginning::after(from, call.shared.clone()).boxed(),
+        Some(from) => ready(Err(Problem::Gone { from: from.get(), oldest: now.get() })).boxed(),
     };
-    let (beginning, is_lost) = match begun {
-        Err(Problem::Gone { .. }) if comes_again => (Beginning::at(hub.start_at(now)), true),
-        begun => (begun?, false),
-    };
-    let Beginning { position, revision, missed } = beginning;
+    match timeout(ANSWER_WITHIN, &mut beginning).await {
+        Ok(Err(problem)) if !(comes_again && matches!(problem, Problem::Gone { .. })) => {
+            return Err(problem);
+        }
+        Ok(begun) => beginning = ready(begun).boxed(),
+        Err(_) => {}
+    }
     let (lines, response) = open(&call, socket).await?;
-    let shared = call.shared.clone();
+    let (shared, revision) = (call.shared.clone(), from.unwrap_or(start));
     let shutdown = shared.shutdown.clone();
-    let mut watcher = Watcher { shared, wanted, lines, dirty, position, revision, epoch };
-    tokio::spawn(async move {
-        let watching = async {
-            if is_lost {
-                // A browser comes for what follows on that by itself.
-                watcher.lag().await.unwrap_or_default();
-            } else {
-                watcher.run(missed).await;
-            }
-        };
-        shutdown.run_until_cancelled(watching).await;
-    });
+    let watcher = Watcher { shared, wanted, lines, dirty, position, revision, epoch };
+    tokio::spawn(shutdown.run_until_cancelled_owned(watcher.run(beginning, start)));
     Ok(response)
 }
 
 /// Where a watch begins.
 struct Beginning {
     position: Position,
-    revision: Revision,
     /// What came before that and after what the client knows.
     missed: Vec<Replayed>,
 }
 
 impl Beginning {
-    fn at((position, revision): (Position, Revision)) -> Self {
-        Self { position, revision, missed: Vec::new() }
+    fn at(position: Position) -> Self {
+        Self { position, missed: Vec::new() }
     }
 
     /// After a revision, from the last commits or else from the history.
-    async fn after(from: Revision, call: &Call) -> Result<Self, Problem> {
-        let hub = &call.shared.hub;
+    async fn after(from: Revision, shared: Arc<Shared>) -> Result<Self, Problem> {
+        let hub = &shared.hub;
         if let Ok(position) = hub.after(from) {
-            return Ok(Self::at((position, from)));
+            return Ok(Self::at(position));
         }
-        let (missed, until) = past::since(from, call).await?;
+        let (missed, until) = past::since(from, &shared).await?;
         let gone =
             |too_old: TooOld| Problem::Gone { from: from.get(), oldest: too_old.oldest.get() };
-        Ok(Self { position: hub.after(until).map_err(gone)?, revision: from, missed })
+        Ok(Self { position: hub.after(until).map_err(gone)?, missed })
     }
 }
 
@@ -229,9 +229,9 @@ fn shown(change: &Change, narrowed: Option<&Store>) -> Option<Change> {
 }
 
 impl Watcher {
-    async fn run(mut self, missed: Vec<Replayed>) {
+    async fn run(mut self, beginning: BoxFuture<'_, Result<Beginning, Problem>>, now: Revision) {
         let mut moved = self.shared.hub.moved();
-        if self.bookmark().await.is_err() || self.catch_up_with(missed).await.is_err() {
+        if self.begin(beginning, now).await.is_err() {
             return;
         }
         loop {
@@ -247,12 +247,44 @@ impl Watcher {
                     }
                 }
                 () = self.marked() => {}
-                () = tokio::time::sleep(self.shared.limits.heartbeat) => {
+                () = sleep(self.shared.limits.heartbeat) => {
                     if self.bookmark().await.is_err() {
                         return;
                     }
                 }
             }
+        }
+    }
+
+    /// Writes the first line and what was missed; signs of life while that is still being read.
+    async fn begin(
+        &mut self,
+        mut beginning: BoxFuture<'_, Result<Beginning, Problem>>,
+        now: Revision,
+    ) -> Result<(), Gone> {
+        let mut pause = Duration::ZERO;
+        let begun = loop {
+            tokio::select! {
+                biased;
+                begun = &mut beginning => break begun,
+                () = self.lines.closed() => return Err(Gone),
+                () = sleep(pause) => self.bookmark().await?,
+            }
+            pause = self.shared.limits.heartbeat;
+        };
+        match begun {
+            Ok(Beginning { position, missed }) => {
+                self.position = position;
+                self.bookmark().await?;
+                self.catch_up_with(missed).await
+            }
+            Err(Problem::Gone { .. }) => {
+                // A browser comes for what follows on that by itself.
+                self.revision = now;
+                self.lag().await
+            }
+            // The client comes again, and is told then.
+            Err(_) => Err(Gone),
         }
     }
 
@@ -272,7 +304,7 @@ impl Watcher {
     /// Waits until something was seen, and a little more for what comes with it.
     async fn marked(&self) {
         self.dirty.marked().await;
-        tokio::time::sleep(COALESCE).await;
+        sleep(COALESCE).await;
     }
 
     async fn bookmark(&mut self) -> Result<(), Gone> {

@@ -94,6 +94,32 @@ async fn a_watch_goes_on_from_a_revision_or_is_told_that_it_cannot() {
     assert_eq!(next(&mut watch).await.r#type, WatchKind::Connected, "then from now on");
 }
 
+#[test]
+fn a_watch_begins_while_the_history_is_still_being_read() {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.worker_threads(2).max_blocking_threads(1).enable_all().build().unwrap().block_on(
+        async {
+            let (_fixture, client) =
+                member_with(Limits { watch_history_max: 1, ..Limits::default() }).await;
+            client.apply("kind: node\nname: n1\n", &WriteQuery::default()).await.unwrap();
+            let mut revisions = Vec::new();
+            for slots in 1..=3 {
+                revisions.push(set_slots(&client, "n1", slots).await);
+            }
+            // The one thread that could read it is taken.
+            let (free, freed) = std::sync::mpsc::sync_channel(1);
+            tokio::task::spawn_blocking(move || freed.recv());
+            let mut watch = client.watch(WatchQuery { from: Some(revisions[0]), ..cfg() });
+            let first = next(&mut watch).await;
+            assert_eq!((first.r#type, first.revision), (WatchKind::Connected, revisions[0]));
+            free.send(()).unwrap();
+            for revision in &revisions[1..] {
+                assert_eq!(next_change(&mut watch).await.revision, *revision);
+            }
+        },
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_falls_behind_is_told_and_others_go_on() {
     let (fixture, client) = fleet().await;

@@ -75,7 +75,7 @@ async fn noted(call: &Call, by: String, limit: usize) -> Result<Vec<AuditView>, 
 /// What the engines of members write is shown only to who asks for it by name.
 async fn written(call: &Call, by: String, limit: usize) -> Result<VecDeque<AuditView>, Problem> {
     let (history, _) = Time::all(Consistency::Linearizable, call).await?;
-    let read = move || {
+    let read = move |history: Time| {
         let mut newest = VecDeque::new();
         history.each(|record| {
             let subject = record.by.as_deref();
@@ -87,7 +87,7 @@ async fn written(call: &Call, by: String, limit: usize) -> Result<VecDeque<Audit
         })?;
         Ok(newest)
     };
-    offload(read).await?
+    history.offload(read).await?
 }
 
 fn of_write(Record { revision, at, by, mut changes, .. }: Record) -> AuditView {

@@ -15,22 +15,22 @@ use kraken_engine::{
     },
 };
 
-use crate::{call::Call, hub::WATCH_CHANGES_MAX, offload::offload, problem::Problem};
+use crate::{api::Shared, hub::WATCH_CHANGES_MAX, offload::offload_reading, problem::Problem};
 
 /// What came after a revision, up to another one; 410 where that is not remembered, or where there
 /// are more changes than [`WATCH_CHANGES_MAX`]: who is so far behind has less to read in a list.
 pub(super) async fn since(
     from: Revision,
-    call: &Call,
+    shared: &Shared,
 ) -> Result<(Vec<Replayed>, Revision), Problem> {
-    let quorum = &call.shared.api.quorum;
+    let quorum = &shared.api.quorum;
     let gone = |oldest: Revision| Problem::Gone { from: from.get(), oldest: oldest.get() };
     let unread = |error: QuorumError| match error {
         QuorumError::Gone { horizon } => gone(horizon),
         error => error.into(),
     };
     let records = quorum.history(from).await.map_err(unread)?;
-    let replay = offload(move || {
+    let replay = offload_reading(records, move |records| {
         let mut replay = Replay::after(from, WATCH_CHANGES_MAX);
         records.each(&mut |record| replay.see(record))?;
         Ok::<_, QuorumError>(replay)
@@ -46,7 +46,7 @@ pub(super) async fn since(
         (store.revision(), found.collect())
     };
     // A member that has started holds in its history what its store is yet to apply again.
-    call.shared.hub.reached(until).await;
+    shared.hub.reached(until).await;
     // All objects are replayed; the watcher leaves out what its reader does not see.
     // The store before the rest of the history, which then holds all that the store has.
     let (revision, now) = read(&**quorum, Consistency::Stale, find).await?;
@@ -55,7 +55,7 @@ pub(super) async fn since(
         return Err(QuorumError::Unavailable(why).into());
     }
     let rest = quorum.history(until).await.map_err(unread)?;
-    let told = offload(move || {
+    let told = offload_reading(rest, move |rest| {
         let mut then = AtThatTime::of(until, revision, now);
         rest.each(&mut |record| then.see(&record))?;
         Ok::<_, QuorumError>(then.finish().and_then(|then| replay.tell(then)))
