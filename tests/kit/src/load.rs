@@ -28,6 +28,7 @@ use kraken_engine::{
     fleet::sync::pace::{BULK, HEARTBEAT_LABEL, NORMAL, Pace},
     model::{id::Name, object::Labels},
 };
+use tempfile::TempDir;
 
 pub use self::{
     agents::Agents,
@@ -100,6 +101,15 @@ impl Outcome {
 }
 
 impl Load {
+    /// The members, and the workers that will be their leaves, in a folder of their own.
+    async fn set_up(&self) -> Result<(TempDir, System, Crew)> {
+        ensure!(self.leaves > 0, "a fleet has a leaf at least");
+        let folder = tempfile::Builder::new().prefix("kraken-load-").tempdir_in(&self.folder)?;
+        let system = System::start(self, folder.path()).await?;
+        let crew = Crew::start(workers(self.leaves), &self.hands, folder.path()).await?;
+        Ok((folder, system, crew))
+    }
+
     /// The labels of the leaves.
     fn labels(&self) -> Result<Labels> {
         let labels = [LABEL, (HEARTBEAT_LABEL, if self.pace.is_normal() { NORMAL } else { BULK })];
@@ -111,12 +121,9 @@ impl Load {
     pub async fn run(&self, mut note: impl FnMut(&dyn Display)) -> Result<Outcome> {
         let mut outcome = Outcome::default();
         let leaves = self.leaves;
-        ensure!(leaves > 0, "a fleet has a leaf at least");
-        let folder = tempfile::Builder::new().prefix("kraken-load-").tempdir_in(&self.folder)?;
         let named = size(leaves);
         note(&format_args!("three members, and objects for {leaves} leaves"));
-        let mut system = System::start(self, folder.path()).await?;
-        let mut crew = Crew::start(workers(leaves), &self.hands, folder.path()).await?;
+        let (folder, mut system, mut crew) = self.set_up().await?;
         note(&"bare connections beside");
         let bare = idle::bare(self, &mut crew, folder.path()).await?;
         let before = idle::rest(&system, self.time).await?;

@@ -7,12 +7,10 @@ use tokio::time::Instant;
 
 use super::{
     Load, Outcome,
-    crew::Crew,
     figure::{Figure, float, size},
     micros_between, now,
     orders::Report,
     system::{MEMBERS, System, pass},
-    workers,
 };
 use crate::{starve::Hogs, wait_until};
 
@@ -25,10 +23,7 @@ impl Load {
     /// Has all attach and stay, beside so many threads that spin.
     pub async fn calm(&self, hogs: usize) -> Result<Outcome> {
         let (leaves, nodes) = (self.leaves, self.leaves + self.relays + MEMBERS);
-        ensure!(leaves > 0, "a fleet has a leaf at least");
-        let folder = tempfile::Builder::new().prefix("kraken-load-").tempdir_in(&self.folder)?;
-        let system = System::start(self, folder.path()).await?;
-        let mut crew = Crew::start(workers(leaves), &self.hands, folder.path()).await?;
+        let (_folder, system, mut crew) = self.set_up().await?;
         let (_hogs, since) = (Hogs::start(hogs)?, now());
         crew.attach(leaves, &system.parents()?, &self.labels()?, None).await?;
         let first = crew.attached(leaves, |_| true).await?;

@@ -9,21 +9,16 @@ use serde_json::json;
 
 use super::{
     Load, Outcome,
-    crew::Crew,
     figure::{Figure, float, size},
     micros_between, now,
-    system::{MEMBERS, System, pass},
-    workers,
+    system::{MEMBERS, pass},
 };
 
 impl Load {
     /// Measures enrolment, in a cluster where security is required.
     pub async fn enrol(&self) -> Result<Outcome> {
         let (leaves, named) = (self.leaves, size(self.leaves));
-        ensure!(leaves > 0, "a fleet has a leaf at least");
-        let folder = tempfile::Builder::new().prefix("kraken-load-").tempdir_in(&self.folder)?;
-        let system = System::start(self, folder.path()).await?;
-        let mut crew = Crew::start(workers(leaves), &self.hands, folder.path()).await?;
+        let (_folder, system, mut crew) = self.set_up().await?;
         let (client, nodes) = (system.client_of("m1")?, format!("load-[000000-{:06}]", leaves - 1));
         let token = client
             .raw_post("/v1/security/tokens", &json!({ "for": "leaf", "nodes": nodes }))
