@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use kraken_engine::model::id::{ClusterId, MemberId};
 use kraken_tls::EnrolError;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     Core, StartError,
@@ -23,6 +23,8 @@ use crate::{
 
 /// Time for one member to answer a change before another one is asked.
 pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Elections that one handover of the lead may cause; writes wait during each.
+const HANDOVERS_MAX: usize = 3;
 /// Members of a cluster, learners included.
 pub const MEMBERS_MAX: usize = 9;
 
@@ -210,13 +212,31 @@ impl Core {
         self.change(|| Request::Promote(member)).await
     }
 
-    /// Hands the lead over and waits until it is taken.
+    /// Hands the lead over and waits until it is taken. It takes an election, which another member
+    /// may win where the chosen one is slow: the winner is then asked to hand it on.
     pub(crate) async fn transfer(self: &Arc<Self>, to: MemberId) -> Result<(), MembershipError> {
-        self.change(|| Request::Lead(to.get())).await?;
+        let ask = async || self.change(|| Request::Lead(to.get())).await;
+        let mut term = self.node().map_or(0, |node| node.metrics().current_term);
+        ask().await?;
         let node = self.node().ok_or_else(MembershipError::stopped)?;
         let deadline = Instant::now() + self.options.timers.request;
-        let taken = node.until(deadline, |metrics| metrics.current_leader == Some(to.get()));
-        taken.await.map(|_| ()).ok_or(MembershipError::Timeout)
+        let (mut pauses, mut left) = (Pauses::new(), HANDOVERS_MAX - 1);
+        loop {
+            let decided = node.until(deadline, |now| {
+                now.current_leader
+                    .is_some_and(|leader| leader == to.get() || left > 0 && now.current_term > term)
+            });
+            let decided = decided.await.ok_or(MembershipError::Timeout)?;
+            if decided.current_leader == Some(to.get()) {
+                return Ok(());
+            }
+            // The winner refuses until it has heard of the chosen one.
+            if timeout_at(deadline, ask()).await.is_ok_and(|asked| asked.is_ok()) {
+                (term, left) = (decided.current_term, left - 1);
+            } else if !pauses.wait(deadline).await {
+                return Err(MembershipError::Timeout);
+            }
+        }
     }
 
     fn find(&self, which: &Which) -> Result<u64, MembershipError> {

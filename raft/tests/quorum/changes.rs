@@ -131,3 +131,24 @@ async fn the_feature_level_is_raised_when_every_member_knows_it_and_not_before()
     };
     assert!(older.contains(&wanted), "{older}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handover_that_another_member_wins_is_made_again() {
+    let mut quorum = Quorum::start(3).await;
+    // Each step has a few seconds, which a busy machine may miss.
+    wait_until("the lead comes to one that was away at first", async || {
+        let (leader, chosen) = (quorum.leader().await, quorum.follower().await);
+        let (asked, to) = (quorum.members[&leader].clone(), quorum.id(chosen));
+        let before = asked.status().term;
+        quorum.stop(chosen).await;
+        let handover = tokio::spawn(async move { asked.transfer(to).await });
+        wait_until("another one is elected", async || {
+            let status = quorum.any().status();
+            status.term > before && status.leader.is_some() || handover.is_finished()
+        })
+        .await;
+        quorum.restart(chosen).await;
+        handover.await.unwrap().is_ok()
+    })
+    .await;
+}
