@@ -47,9 +47,7 @@ async fn quorum_grows_to_five_replaces_a_dead_member_and_shrinks_to_one_under_lo
     assert_eq!(come(&mut cluster).await?, "m6");
     writers.progress(20, WRITES_MAX).await?;
     // The one that leads leaves too, and hands the lead over.
-    let cli = cluster.cli_of("m1")?;
-    wait_until("m6 leads", WRITES_MAX, async || cli.run(&["cluster", "leader", "m6"]).await)
-        .await?;
+    cluster.cli_of("m1")?.hand_lead_to("m6").await?;
     for member in ["m6", "m5", "m4", "m2"] {
         wait_until("the lead is taken again", WRITES_MAX, async || {
             ensure!(cluster.edge_of("m1")?.cluster().await?.leader.is_some(), "nobody leads");

@@ -45,7 +45,7 @@ async fn a_kind_of_ones_own_lives_and_goes_in_a_running_fleet() -> Result<()> {
     let leads = cli.run(&["cluster", "status", "-o", "json"]).await?;
     let leads: serde_json::Value = serde_json::from_str(&leads)?;
     let next = if leads["leader"] == "m1" { "m2" } else { "m1" };
-    cli.run(&["cluster", "leader", next]).await?;
+    cli.hand_lead_to(next).await?;
     let modules = cli.run(&["module", "list", "-o", "name"]).await?;
     assert!(modules.lines().any(|module| module == "racks"), "{modules}");
 

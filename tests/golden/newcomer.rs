@@ -155,7 +155,7 @@ async fn first_mistakes() -> Result<()> {
     // A write after somebody else's.
     class.ends("set n3 lamp- --expect 1", 4).await?;
     // Without a majority nothing is written, and what is held can still be read.
-    class.cli.run(&["cluster", "leader", "m3"]).await?;
+    class.cli.hand_lead_to("m3").await?;
     for member in ["m2", "m3"] {
         class.cluster.kill9(member)?;
     }

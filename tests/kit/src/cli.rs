@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::{process::Command, time::timeout};
 
-use crate::{job::Job, pty::Program};
+use crate::{job::Job, pty::Program, wait_until};
 
 /// How long a verb may take that sets no bound of its own.
 const VERB_MAX: Duration = Duration::from_secs(90);
@@ -66,6 +66,12 @@ impl Cli {
         let Said { code, out, err } = said;
         ensure!(code == 0, "kraken {}: code {code}: {err}{out}", args.join(" "));
         Ok(out)
+    }
+
+    /// Has a member lead. On a busy machine it may lose more elections than one command tries.
+    pub async fn hand_lead_to(&self, member: &str) -> Result<()> {
+        let ask = async || self.run(&["cluster", "leader", member]).await.map(drop);
+        wait_until(&format!("{member} leads"), Duration::from_mins(1), ask).await
     }
 
     /// Runs a script of the shell that calls the program `kraken`, and must succeed.
