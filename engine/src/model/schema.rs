@@ -350,14 +350,22 @@ impl Schema {
     /// Whether a reader must not show what is held at `path`: a condition of it was seen, and does
     /// not hold now. A condition of which nothing was ever seen hides nothing.
     pub fn is_hidden(&self, dsc: &Dsc, path: &Path) -> bool {
-        let Some(rule) = self.rule_at(path).filter(|rule| !rule.known_while.is_empty()) else {
-            return false;
-        };
-        let Some(bindings) = rule.pattern.matches(path) else { return false };
-        rule.known_while.iter().any(|condition| {
-            let seen = condition.pattern.bind(&bindings).and_then(|path| dsc.get(path.as_str()));
-            seen.is_some_and(|seen| {
-                !seen.value.as_ref().is_some_and(|value| condition.allowed.contains(value))
+        self.known_while(path).any(|(condition, allowed)| {
+            let seen = dsc.get(condition.as_str());
+            seen.is_some_and(|seen| !seen.value.as_ref().is_some_and(|it| allowed.contains(it)))
+        })
+    }
+
+    /// The conditions under which `path` is known: other paths, each with the values it must have.
+    pub(crate) fn known_while(
+        &self,
+        path: &Path,
+    ) -> impl Iterator<Item = (Path, &BTreeSet<Value>)> {
+        let rule = self.rule_at(path).filter(|rule| !rule.known_while.is_empty());
+        let bound = rule.and_then(|rule| Some((rule, rule.pattern.matches(path)?)));
+        bound.into_iter().flat_map(|(rule, bindings)| {
+            rule.known_while.iter().filter_map(move |condition| {
+                Some((condition.pattern.bind(&bindings)?, &condition.allowed))
             })
         })
     }

@@ -1,7 +1,5 @@
 //! One attempt on its way: what it changes, what was seen of that so far, and when to look again.
 
-use std::collections::BTreeSet;
-
 use super::{ACKNOWLEDGE_MS, CLOSE_MS, Dispatch, flaps::flaps_max};
 use crate::{
     model::{
@@ -243,18 +241,14 @@ impl Flight {
     /// a process that is gone never comes. What the step changes itself is left to its leg.
     pub(super) fn lapsed(&self, subject: Subject<'_>) -> Option<Path> {
         let kind = subject.catalog.kind(&subject.object.key.kind)?;
-        let has_ended = |path: &Path, allowed: &BTreeSet<Value>| {
+        let legs = self.legs.iter().filter(|leg| leg.from.is_some());
+        let mut conditions = legs.flat_map(|leg| kind.schema.known_while(&leg.path));
+        let ended = conditions.find(|(path, allowed)| {
             may_end(kind, path)
                 && self.legs.iter().all(|leg| leg.path != *path)
                 && seen(subject, path).is_some_and(|value| !allowed.contains(value))
-        };
-        self.legs.iter().filter(|leg| leg.from.is_some()).find_map(|leg| {
-            let rule = kind.schema.rule_at(&leg.path)?;
-            let bindings = rule.pattern.matches(&leg.path)?;
-            rule.known_while.iter().find_map(|condition| {
-                condition.pattern.bind(&bindings).filter(|path| has_ended(path, &condition.allowed))
-            })
-        })
+        });
+        ended.map(|(path, _)| path)
     }
 
     /// What is to be presumed of paths, now that it has failed.
