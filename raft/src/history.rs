@@ -94,8 +94,7 @@ impl Reading {
         for part in &self.parts {
             let wanted = |record: Record| {
                 // What changes nothing only marks up to where the history was durable.
-                let is_told = record.revision > self.after && !record.changes.is_empty();
-                if is_told { see(record) } else { ControlFlow::Continue(()) }
+                if record.changes.is_empty() { ControlFlow::Continue(()) } else { see(record) }
             };
             if part.each(self.after, wanted).map_err(HistoryError::Read)?.is_break() {
                 break;

@@ -75,7 +75,7 @@ impl Reader<'_> {
             let record = (!is_passed).then(|| rmp_serde::from_slice(&body)).transpose();
             let record = record.map_err(|error| self.broken(&error.to_string()))?;
             self.at += (RECORD_HEAD_BYTES + body.len()) as u64;
-            if record.is_some() {
+            if record.as_ref().is_some_and(|record: &Record| Some(record.revision) > after) {
                 return Ok(record);
             }
         }
