@@ -38,7 +38,12 @@ impl Records for Awaited {
     fn each(&self, see: &mut dyn FnMut(Record) -> ControlFlow<()>) -> Result<(), QuorumError> {
         self.records.each(&mut |record| {
             if self.abandoned.is_cancelled() { ControlFlow::Break(()) } else { see(record) }
-        })
+        })?;
+        // Nobody may take a part of the history for all of it.
+        if self.abandoned.is_cancelled() {
+            return Err(QuorumError::Unavailable("the reading was given up".to_owned()));
+        }
+        Ok(())
     }
 }
 
@@ -57,15 +62,16 @@ mod tests {
         let record = Record { revision, at, author, by: None, note: None, changes: Vec::new() };
         let ((sees, seen), (go_on, goes_on)) = (mpsc::sync_channel(9), mpsc::sync_channel::<()>(0));
         let mut reading = Box::pin(offload_reading(Box::new(vec![record; 9]), move |records| {
-            records.each(&mut |_| {
-                sees.send(()).unwrap();
+            let read = records.each(&mut |_| {
+                sees.send("a record").unwrap();
                 goes_on.recv().unwrap_or_default();
                 ControlFlow::Continue(())
-            })
+            });
+            sees.send(if read.is_ok() { "all records" } else { "an error" }).unwrap();
         }));
         assert!((&mut reading).now_or_never().is_none());
         seen.recv().unwrap();
         drop((reading, go_on));
-        assert_eq!(seen.iter().count(), 0);
+        assert_eq!(Vec::from_iter(seen), ["an error"]);
     }
 }
