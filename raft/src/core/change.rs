@@ -282,7 +282,7 @@ impl Core {
         request: Request,
         deadline: Instant,
     ) -> Result<Reply, Missed> {
-        let node = self.node().ok_or_else(|| Missed::clean("this is no member yet"))?;
+        let node = self.serving()?;
         let leader = node.leader().ok_or_else(|| Missed::clean("no leader is known"))?;
         if leader == node.member {
             return Ok(node.lead_change(request, deadline).await);

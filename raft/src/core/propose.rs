@@ -19,6 +19,9 @@ pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// First pause before another attempt; it doubles up to the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// What a client is told where no cluster was founded or joined while its request waited.
+pub(super) const NO_CLUSTER: &str =
+    "this member belongs to no cluster yet (found one with cluster init, or join one)";
 
 /// A proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -171,13 +174,18 @@ impl Core {
         }
     }
 
+    /// The member that takes a client's request.
+    pub(super) fn serving(&self) -> Result<&Arc<Node>, Missed> {
+        self.node().ok_or_else(|| Missed::clean(NO_CLUSTER))
+    }
+
     async fn propose_once(
         &self,
         data: &Data,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<Outcome, Missed> {
-        let node = self.node().ok_or_else(|| Missed::clean("this is no member yet"))?;
+        let node = self.serving()?;
         let leader = node.leader().ok_or_else(|| Missed::clean("no leader is known"))?;
         let queue = if leader == node.member { &node.appends } else { &node.forwards };
         let answer = timeout_at(deadline, queue.submit(data.clone(), permit.clone())).await;

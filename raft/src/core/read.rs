@@ -152,7 +152,7 @@ impl Core {
     }
 
     async fn read_index_once(&self, lease: bool, deadline: Instant) -> Result<u64, Missed> {
-        let node = self.node().ok_or_else(|| Missed::clean("this is no member yet"))?;
+        let node = self.serving()?;
         let leader = node.leader().ok_or_else(|| Missed::clean("no leader is known"))?;
         if leader == node.member {
             return node.confirm(lease).await;

@@ -16,7 +16,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Core, MembershipError, ReadError};
+use super::{Core, MembershipError, ReadError, propose::NO_CLUSTER};
 use crate::{
     background,
     backup::{self, BackupError, BackupHeader},
@@ -33,7 +33,7 @@ impl Core {
     /// What this member has applied, as the pieces of a backup.
     pub(crate) fn backup(&self) -> Result<Receiver<Bytes>, ReadError> {
         let held = self.shared.held_last();
-        let why = "this is no member yet".to_owned();
+        let why = NO_CLUSTER.to_owned();
         let (store, last, _) = held.ok_or(ReadError::Unavailable { why })?;
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let header = BackupHeader {
