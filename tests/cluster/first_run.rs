@@ -48,7 +48,7 @@ struct Up {
 impl Up {
     /// Starts it, and returns when it has printed its table.
     async fn start(args: &[&str]) -> Result<Self> {
-        let lock = Lock::take()?;
+        let lock = Lock::share()?;
         let place = tempfile::Builder::new().prefix("kraken-up-").tempdir()?;
         let temporary = place.path().join("tmp");
         fs::create_dir(&temporary)?;

@@ -19,7 +19,7 @@ const BOUND: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn up_until_interrupted() -> Result<()> {
-    let _lock = Lock::take()?;
+    let _lock = Lock::share()?;
     let folder = tempfile::Builder::new().prefix("kraken-golden-").tempdir()?;
     let _sweep = Sweep::of(folder.path());
     let temporary = folder.path().join("tmp");
