@@ -5,8 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long after a look the next one follows.
+/// How long after a look the next one follows, at first.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// Looks cost the nodes time, so the pause grows with the wait, to a twentieth of it and this.
+const LOOK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 const CALM_LOOK_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Looks until `look` succeeds and returns what it found. Its error says how things are instead;
@@ -34,7 +36,8 @@ async fn look_every<T>(
     bound: Duration,
     mut look: impl AsyncFnMut() -> Result<T>,
 ) -> Result<T> {
-    let end = Instant::now() + bound;
+    let since = Instant::now();
+    let end = since + bound;
     let mut last = anyhow!("the first look has not ended");
     loop {
         match timeout_at(end, look()).await {
@@ -45,7 +48,7 @@ async fn look_every<T>(
         if Instant::now() >= end {
             return Err(last.context(format!("waited {bound:?} until {what}")));
         }
-        sleep(interval).await;
+        sleep(interval.max((since.elapsed() / 20).min(LOOK_INTERVAL_MAX))).await;
     }
 }
 
