@@ -16,6 +16,7 @@ mod read;
 mod rest;
 mod show;
 mod socket;
+mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -24,7 +25,6 @@ pub(crate) use self::{cfg::applied, rest::acts, socket::routes as socket_routes}
 
 use std::{net::SocketAddr, sync::Arc};
 
-use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 use warp::{
     Filter,
@@ -41,8 +41,7 @@ use warp::{
 use crate::{
     access::allow_old_origin,
     api::Shared,
-    problem::Problem,
-    routes::{Routes, named, or_unknown},
+    routes::{Routes, first_of, or_unknown},
 };
 
 /// What the paths of the old surface begin with.
@@ -112,9 +111,11 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
         if method == Method::OPTIONS { Ok(()) } else { Err(warp::reject::not_found()) }
     });
     let asks = asks.untuple_one().and(warp::header::optional(WANTED_HEADERS)).map(preflight);
-    let known = cfg::routes(shared).or(dsc::routes(shared)).unify();
-    let known = known.or(graph::routes(shared)).unify().or(rest::routes(shared)).unify();
-    let known = or_unknown(known.or(asks).unify().boxed());
+    let mut table = table::Table::new(shared);
+    for routes in [cfg::routes, dsc::routes, graph::routes, rest::routes] {
+        routes(&mut table);
+    }
+    let known = or_unknown(first_of([table.routes(), asks.boxed()]));
     let shared = shared.clone();
     let allow = move |origin, mut response: Response| {
         allow_old_origin(origin, response.headers_mut(), &shared);
@@ -126,19 +127,6 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
 /// Whether a path is of the old surface.
 pub(crate) fn is_its(path: &str) -> bool {
     path.split('/').find(|segment| !segment.is_empty()).is_some_and(|root| ROOTS.contains(&root))
-}
-
-/// Runs a handler and names its answer. A node that is not there is answered with an empty body.
-fn answer(
-    route: &'static str,
-    handler: impl Future<Output = Result<Response, Problem>> + Send + 'static,
-) -> BoxFuture<'static, Response> {
-    Box::pin(async move {
-        match handler.await {
-            Err(Problem::NoSuchObject(_)) => named(route, Ok(empty(StatusCode::NOT_FOUND))),
-            answer => named(route, answer),
-        }
-    })
 }
 
 fn empty(status: StatusCode) -> Response {

@@ -19,55 +19,39 @@ use kraken_engine::{
     store::Store,
 };
 use serde_json::{Map, Value as Json, json};
-use warp::{Filter, reply::Response};
+use warp::reply::Response;
 
 use super::{
-    answer,
     ids::{self, by_id, id_of},
     names::Enums,
     paths::{ID, PARENT_ID},
     read::{self, Submitted},
     show,
+    table::{
+        Table,
+        Write::{Delete, Post, Put},
+    },
 };
 use crate::{
-    call::{Call, call, call_with_body},
+    call::Call,
     document::{self, tree::Tree, typed},
     offload::offload,
     problem::{Fault, Problem},
     reply::{json, with_revision},
-    routes::Routes,
-    target::Named,
 };
 
 /// The word that writes leave in the history.
 const NOTE: &str = "over the old surface";
 
-pub(super) fn routes(shared: &Arc<crate::api::Shared>) -> Routes {
-    let many = || warp::path!("cfg" / "nodes");
-    let named = || warp::path!("cfg" / "node" / Named).map(|Named(id)| Some(id));
-    let one = || warp::path!("cfg" / "node").map(|| None).or(named()).unify();
-    let body = call_with_body(shared);
-    let list = many().and(warp::get()).and(call(shared));
-    let list = list.then(|call| answer("old.cfg.list", list_all(call)));
-    let put_many = many().and(warp::put()).and(body.clone());
-    let put_many =
-        put_many.then(|call, body| answer("old.cfg.putMany", change(call, body, Whom::Many)));
-    let post_many = many().and(warp::post()).and(body.clone());
-    let post_many =
-        post_many.then(|call, body| answer("old.cfg.createMany", create(call, body, Whom::Many)));
-    let get = one().and(warp::get()).and(call(shared));
-    let get = get.then(|id, call| answer("old.cfg.get", get_one(id, call)));
-    let put = one().and(warp::put()).and(body.clone());
-    let put = put.then(|id, call, body| answer("old.cfg.put", change(call, body, Whom::One(id))));
-    let post = one().and(warp::post()).and(body.clone());
-    let post =
-        post.then(|id, call, body| answer("old.cfg.create", create(call, body, Whom::One(id))));
-    let delete = one().and(warp::delete()).and(body);
-    let delete = delete.then(|id, call, body| answer("old.cfg.delete", remove(id, call, body)));
-    let reads = list.or(get).unify();
-    let puts = put_many.or(put).unify();
-    let posts = post_many.or(post).unify();
-    reads.or(puts).unify().or(posts).unify().or(delete).unify().boxed()
+pub(super) fn routes(table: &mut Table) {
+    let (many, one) = (&["cfg/nodes"], &["cfg/node", "cfg/node/{id}"]);
+    table.read("old.cfg.list", many, |_, call| list_all(call));
+    table.read("old.cfg.get", one, get_one);
+    table.write("old.cfg.putMany", (Put, many), |_, call, body| change(call, body, Whom::Many));
+    table.write("old.cfg.put", (Put, one), |id, call, body| change(call, body, Whom::One(id)));
+    table.write("old.cfg.createMany", (Post, many), |_, call, body| create(call, body, Whom::Many));
+    table.write("old.cfg.create", (Post, one), |id, call, body| create(call, body, Whom::One(id)));
+    table.write("old.cfg.delete", (Delete, one), remove);
 }
 
 /// Whom a body speaks of.

@@ -11,42 +11,29 @@ use kraken_engine::{
     store::Store,
 };
 use serde_json::Value as Json;
-use warp::{Filter, reply::Response};
+use warp::reply::Response;
 
 use super::{
-    answer,
     cfg::{Whom, list_of, members, named_or_own, read_body},
     ids::{self, by_id, id_of},
     names::{Enums, url_of},
     read::{self, Submitted},
     show,
+    table::{Table, Write::Put},
 };
 use crate::{
-    api::Shared,
-    call::{Call, call, call_with_body},
+    call::Call,
     offload::offload,
     problem::{Fault, Problem},
     reply::{json, with_revision},
-    routes::Routes,
-    target::Named,
 };
 
-pub(super) fn routes(shared: &Arc<Shared>) -> Routes {
-    let many = || warp::path!("dsc" / "nodes");
-    let named = || warp::path!("dsc" / "node" / Named).map(|Named(id)| Some(id));
-    let one = || warp::path!("dsc" / "node").map(|| None).or(named()).unify();
-    let body = call_with_body(shared);
-    let list = many().and(warp::get()).and(call(shared));
-    let list = list.then(|call| answer("old.dsc.list", list_all(call)));
-    let put_many = many().and(warp::put()).and(body.clone());
-    let put_many =
-        put_many.then(|call, body| answer("old.dsc.putMany", put(call, body, Whom::Many)));
-    let get = one().and(warp::get()).and(call(shared));
-    let get = get.then(|id, call| answer("old.dsc.get", get_one(id, call)));
-    let put_one = one().and(warp::put()).and(body);
-    let put_one =
-        put_one.then(|id, call, body| answer("old.dsc.put", put(call, body, Whom::One(id))));
-    list.or(get).unify().or(put_many).unify().or(put_one).unify().boxed()
+pub(super) fn routes(table: &mut Table) {
+    let (many, one) = (&["dsc/nodes"], &["dsc/node", "dsc/node/{id}"]);
+    table.read("old.dsc.list", many, |_, call| list_all(call));
+    table.read("old.dsc.get", one, get_one);
+    table.write("old.dsc.putMany", (Put, many), |_, call, body| put(call, body, Whom::Many));
+    table.write("old.dsc.put", (Put, one), |id, call, body| put(call, body, Whom::One(id)));
 }
 
 /// Cfg and what this member has seen, at one moment.

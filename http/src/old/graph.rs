@@ -3,10 +3,7 @@
 //! The graph of all: what a mutation starts from and what it leads to, with what it requires and
 //! excludes at both. The graph of one node: the states that it can come to, its path in colour.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
@@ -28,17 +25,14 @@ use kraken_engine::{
     store::Store,
 };
 use serde::Serialize;
-use warp::{Filter, reply::Response};
+use warp::reply::Response;
 
-use super::{answer, ids, names::url_of, show::text};
+use super::{ids, names::url_of, show::text, table::Table};
 use crate::{
-    api::Shared,
-    call::{Call, call},
+    call::Call,
     offload::offload,
     problem::Problem,
     reply::{json, with_revision},
-    routes::Routes,
-    target::Named,
 };
 
 const GREY: &str = "#848484";
@@ -51,12 +45,10 @@ const ROOT: &str = "root";
 /// How the engine's graphs write what is not known.
 const UNKNOWN: &str = "unknown";
 
-pub(super) fn routes(shared: &Arc<Shared>) -> Routes {
-    let all = warp::path!("graph" / "json").and(warp::get()).and(call(shared));
-    let all = all.then(|call| answer("old.graph", graph_of_all(call)));
-    let one = warp::path!("graph" / "node" / Named / "json").and(warp::get()).and(call(shared));
-    let one = one.then(|Named(id), call| answer("old.graph.node", graph_of_one(id, call)));
-    all.or(one).unify().boxed()
+pub(super) fn routes(table: &mut Table) {
+    table.read("old.graph", &["graph/json"], |_, call| graph_of_all(call));
+    let one = |id: Option<String>, call| graph_of_one(id.unwrap_or_default(), call);
+    table.read("old.graph.node", &["graph/node/{id}/json"], one);
 }
 
 /// A graph as the dashboard draws it.

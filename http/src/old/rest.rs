@@ -1,6 +1,6 @@
 //! What else the old surface answers: enumerations, where its WebSocket is, freeze and thaw.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
@@ -9,38 +9,27 @@ use kraken_engine::{
 };
 use serde_json::json;
 use warp::{
-    Filter,
     http::{header::HOST, uri::Authority},
     reply::Response,
 };
 
 use super::{
-    answer,
     names::Enums,
     paths::{PHYS_STATE, RUN_STATE},
+    table::Table,
 };
 use crate::{
-    api::Shared,
-    call::{Call, call},
+    call::Call,
     problem::Problem,
     reply::{json, with_revision},
-    routes::Routes,
 };
 
-pub(super) fn routes(shared: &Arc<Shared>) -> Routes {
-    let get = || warp::get().and(call(shared));
-    let enumerables = warp::path!("enumerables").and(get());
-    let enumerables = enumerables.then(|call| answer("old.enumerables", enumerables_of(call)));
-    let socket = warp::path!("ws").and(get());
-    let socket = socket.then(|call| answer("old.socket", async move { socket_of(&call) }));
-    let freeze = warp::path!("sme" / "freeze").and(get());
-    let freeze = freeze.then(|call| answer("old.freeze", set_frozen(call, true)));
-    let thaw = warp::path!("sme" / "thaw").and(get());
-    let thaw = thaw.then(|call| answer("old.thaw", set_frozen(call, false)));
-    let frozen = warp::path!("sme" / "frozen").and(get());
-    let frozen = frozen.then(|call| answer("old.frozen", is_frozen(call)));
-    let moves = freeze.or(thaw).unify().or(frozen).unify();
-    enumerables.or(socket).unify().or(moves).unify().boxed()
+pub(super) fn routes(table: &mut Table) {
+    table.read("old.enumerables", &["enumerables"], |_, call| enumerables_of(call));
+    table.read("old.socket", &["ws"], |_, call| async move { socket_of(&call) });
+    table.read("old.freeze", &["sme/freeze"], |_, call| set_frozen(call, true));
+    table.read("old.thaw", &["sme/thaw"], |_, call| set_frozen(call, false));
+    table.read("old.frozen", &["sme/frozen"], |_, call| is_frozen(call));
 }
 
 /// Whether a GET of this path changes something: then a HEAD is none.
