@@ -257,14 +257,9 @@ impl Schema {
         let mut suspended = BTreeSet::new();
         loop {
             let is_moot = |path: &&Path| {
-                let Some((rule, bindings)) = self.rule(path) else { return false };
-                rule.known_while.iter().any(|condition| {
-                    let cause = condition.pattern.bind(&bindings);
-                    cause.is_some_and(|cause| {
-                        let wanted = goal.get(&cause);
-                        suspended.contains(&cause)
-                            || wanted.is_some_and(|wanted| !condition.allowed.contains(wanted))
-                    })
+                self.known_while(path).any(|(cause, allowed)| {
+                    suspended.contains(&cause)
+                        || goal.get(&cause).is_some_and(|wanted| !allowed.contains(wanted))
                 })
             };
             let moot: Vec<Path> = goal.keys().filter(is_moot).cloned().collect();

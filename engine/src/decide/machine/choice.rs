@@ -282,10 +282,8 @@ impl Footprint {
         let guards = guards.filter(|guard| guard.on == On::Itself);
         let mut reads: BTreeSet<Path> =
             guards.filter_map(|guard| guard.path(&instance.bindings)).collect();
-        for path in &changed {
-            let Some((rule, bindings)) = schema.rule(path) else { continue };
-            reads.extend(rule.known_while.iter().filter_map(|c| c.pattern.bind(&bindings)));
-        }
+        let conditions = changed.iter().flat_map(|path| schema.known_while(path));
+        reads.extend(conditions.map(|(cause, _)| cause));
         let led = step.changes.iter().map(|change| change.path.clone());
         Self { writes: changed.into_iter().chain(led).collect(), reads }
     }
