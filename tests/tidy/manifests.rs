@@ -127,19 +127,6 @@ fn every_dependency_is_used() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// dhcproto brings `idna` for options that Kraken neither reads nor writes. With its tables of
-/// Unicode that is twenty crates more to compile.
-#[test]
-fn lock_has_idna_without_unicode() -> anyhow::Result<()> {
-    let tree = Tree::load()?;
-    let lock = tree.files.iter().find(|file| file.path == "Cargo.lock").context("a lock")?;
-    assert!(
-        !lock.text.contains("name = \"icu_normalizer\""),
-        "run: cargo update idna_adapter --precise 1.0.0"
-    );
-    Ok(())
-}
-
 fn sample(text: &str) -> File {
     File { path: "raft/Cargo.toml".to_owned(), text: text.to_owned() }
 }

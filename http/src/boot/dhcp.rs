@@ -5,6 +5,7 @@
 //! Besides, or beside another server alone (`proxy`, as PXE 2.1 has it), each is told what to load:
 //! a network card iPXE, and iPXE the script of its machine.
 
+mod message;
 mod reply;
 mod request;
 #[cfg(test)]
@@ -12,13 +13,11 @@ mod tests;
 
 use std::net::SocketAddrV4;
 
-use dhcproto::{
-    Encodable as _,
-    v4::{MIN_PACKET_SIZE, MessageType},
-};
 use kraken_engine::model::object::Object;
 
+pub(super) use self::message::SERVER_PORT;
 use self::{
+    message::MessageType,
     reply::{Answer, Server},
     request::{Client, Request},
 };
@@ -83,10 +82,7 @@ impl Service {
             self.publish(boot, node, &request, &answer).await;
         }
         let Ok(Answer::Reply(message, to)) = answer else { return None };
-        let mut packet = message.to_vec().ok()?;
-        // Relays and cards of old take nothing shorter.
-        packet.resize(packet.len().max(MIN_PACKET_SIZE), 0);
-        Some((packet, to))
+        Some((message.to_bytes(), to))
     }
 
     /// Publishes that a machine has its address, or what people must mend.
@@ -107,7 +103,7 @@ impl Service {
             ),
             Ok(Answer::Reply(message, _)) => {
                 let is_given =
-                    request.kind == MessageType::Request && !message.yiaddr().is_unspecified();
+                    request.kind == MessageType::Request && !message.yiaddr.is_unspecified();
                 if is_given && request.client != Client::Other {
                     boot.reached(node.uid, "ADDRESS", None).await;
                 }

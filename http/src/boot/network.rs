@@ -10,14 +10,13 @@ use std::{
     time::Duration,
 };
 
-use dhcproto::v4::SERVER_PORT;
 use futures_util::future::join_all;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
 use super::{
     Boot,
-    dhcp::{Dhcp, Service},
+    dhcp::{Dhcp, SERVER_PORT, Service},
     router, tftp,
 };
 

@@ -10,13 +10,15 @@
 //! | DECLINE | nothing; told: somebody else has its address | nothing |
 //! | REQUEST at port 4011 | | ACK: what it loads |
 
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-
-use dhcproto::v4::{
-    CLIENT_PORT, DhcpOption, HType, Message, MessageType, Opcode, OptionCode, UnknownOption,
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
 };
 
-use super::request::{BY_HTTP, BY_TFTP, Client, IPXE, Request};
+use super::{
+    message::{CLIENT_PORT, Message, MessageType, option},
+    request::{BY_HTTP, BY_TFTP, Client, Request},
+};
 use crate::boot::machines::Lease;
 
 /// How long a system keeps its address without asking again, in seconds: a day.
@@ -63,7 +65,7 @@ impl Server {
             }
             (MessageType::Inform, _) => {
                 let mut message = self.message(request, MessageType::Ack);
-                message.opts_mut().insert(DhcpOption::SubnetMask(lease.mask));
+                message.set(option::SUBNET_MASK, &lease.mask.octets());
                 self.name_file(request, &mut message);
                 Answer::Reply(message, client(request.has.unwrap_or(Ipv4Addr::BROADCAST)))
             }
@@ -87,13 +89,12 @@ impl Server {
         };
         let mut message = self.message(request, kind);
         self.name_file(request, &mut message);
-        let options = message.opts_mut();
-        options.insert(DhcpOption::ClassIdentifier(class.to_vec()));
+        message.set(option::CLASS, class);
         if class == BY_TFTP {
-            options.insert(DhcpOption::VendorExtensions(NO_MENU.to_vec()));
+            message.set(option::VENDOR, &NO_MENU);
         }
         if let Some(machine) = &request.machine {
-            options.insert(DhcpOption::ClientMachineIdentifier(machine.clone()));
+            message.set(option::MACHINE, machine);
         }
         Answer::Reply(message, to)
     }
@@ -101,16 +102,14 @@ impl Server {
     /// The address of Cfg, and what is loaded with it.
     fn give(&self, request: &Request, lease: Lease, kind: MessageType) -> Answer {
         let mut message = self.message(request, kind);
-        message.set_yiaddr(lease.ip);
-        let options = message.opts_mut();
-        options.insert(DhcpOption::SubnetMask(lease.mask));
+        message.yiaddr = lease.ip;
+        message.set(option::SUBNET_MASK, &lease.mask.octets());
         if let Some(gateway) = lease.gateway {
-            options.insert(DhcpOption::Router(vec![gateway]));
+            message.set(option::ROUTER, &gateway.octets());
         }
-        options.insert(DhcpOption::AddressLeaseTime(LEASE_SECONDS));
+        message.set(option::LEASE_TIME, &LEASE_SECONDS.to_be_bytes());
         if request.client == Client::Ipxe {
-            let no_proxy = UnknownOption::new(OptionCode::Unknown(IPXE), NO_PROXY.to_vec());
-            options.insert(DhcpOption::Unknown(no_proxy));
+            message.set(option::IPXE, &NO_PROXY);
         }
         self.name_file(request, &mut message);
         // Who has an address hears what is sent there; who has none hears what all do.
@@ -118,16 +117,20 @@ impl Server {
     }
 
     fn message(&self, request: &Request, kind: MessageType) -> Message {
-        let mut message = Message::default();
-        message
-            .set_opcode(Opcode::BootReply)
-            .set_htype(HType::Eth)
-            .set_xid(request.number)
-            .set_flags(request.flags)
-            .set_chaddr(&request.mac.0);
-        message.opts_mut().insert(DhcpOption::MessageType(kind));
-        message.opts_mut().insert(DhcpOption::ServerIdentifier(self.ip));
-        message
+        Message {
+            is_reply: true,
+            xid: request.number,
+            flags: request.flags,
+            ciaddr: Ipv4Addr::UNSPECIFIED,
+            yiaddr: Ipv4Addr::UNSPECIFIED,
+            siaddr: Ipv4Addr::UNSPECIFIED,
+            chaddr: request.mac,
+            file: Vec::new(),
+            options: BTreeMap::from([
+                (option::MESSAGE_TYPE, vec![kind as u8]),
+                (option::SERVER, self.ip.octets().to_vec()),
+            ]),
+        }
     }
 
     /// Names the file that the client loads, and the server that has it.
@@ -138,12 +141,11 @@ impl Server {
             Client::Ipxe => format!("http://{http}/boot/{}", request.mac),
             Client::Card(loader) => loader.to_owned(),
             Client::Url(loader) => {
-                let class = DhcpOption::ClassIdentifier(BY_HTTP.to_vec());
-                message.opts_mut().insert(class);
+                message.set(option::CLASS, BY_HTTP);
                 format!("http://{http}/boot/loader/{loader}")
             }
         };
-        message.set_siaddr(*ip).set_fname_str(file);
+        (message.siaddr, message.file) = (*ip, file.into_bytes());
     }
 }
 

@@ -3,15 +3,12 @@
 
 use std::net::Ipv4Addr;
 
-use dhcproto::v4::{Flags, HType, MessageType, Opcode, OptionCode, borrowed::Message};
-
+use super::message::{Message, MessageType, option};
 use crate::boot::{
     loaders::{BIOS, UEFI_ARM64, UEFI_X64},
     mac::Mac,
 };
 
-/// Options that are iPXE's own.
-pub(super) const IPXE: u8 = 175;
 /// How clients that load something call themselves.
 pub(super) const BY_TFTP: &[u8] = b"PXEClient";
 pub(super) const BY_HTTP: &[u8] = b"HTTPClient";
@@ -50,7 +47,7 @@ pub(super) struct Request {
     pub(super) kind: MessageType,
     /// By which the client knows the answer again.
     pub(super) number: u32,
-    pub(super) flags: Flags,
+    pub(super) flags: u16,
     pub(super) mac: Mac,
     /// The address that it has.
     pub(super) has: Option<Ipv4Addr>,
@@ -67,44 +64,23 @@ impl Request {
     /// Reads a packet. One that came by way of a relay agent is passed over: it is of another
     /// network, from which nothing else here is reached.
     pub(super) fn read(packet: &[u8]) -> Option<Self> {
-        let message = Message::new(packet).ok()?;
-        let is_ours = message.opcode() == Opcode::BootRequest
-            && message.htype() == HType::Eth
-            && message.hlen() == 6
-            && message.giaddr().is_unspecified();
-        if !is_ours {
-            return None;
-        }
-        let mac = Mac(message.chaddr().try_into().ok()?);
-        let (mut kind, mut wants, mut server, mut machine) = (None, None, None, None);
-        let (mut class, mut system, mut is_ipxe) = (Vec::new(), None, false);
-        for option in message.opts() {
-            let data = option.data();
-            let address = || <[u8; 4]>::try_from(data).ok().map(Ipv4Addr::from);
-            match option.code() {
-                OptionCode::MessageType => kind = data.first().map(|kind| (*kind).into()),
-                OptionCode::RequestedIpAddress => wants = address(),
-                OptionCode::ServerIdentifier => server = address(),
-                OptionCode::ClassIdentifier => class = data.to_vec(),
-                OptionCode::ClientSystemArchitecture => {
-                    system = data.first_chunk().map(|bytes| u16::from_be_bytes(*bytes));
-                }
-                OptionCode::ClientMachineIdentifier => machine = Some(data.to_vec()),
-                OptionCode::UserClass => is_ipxe |= data.ends_with(b"iPXE"),
-                OptionCode::Unknown(IPXE) => is_ipxe = true,
-                _ => {}
-            }
-        }
+        let message = Message::read(packet).filter(|message| !message.is_reply)?;
+        let address = |code| <[u8; 4]>::try_from(message.get(code)?).ok().map(Ipv4Addr::from);
+        let is_ipxe = message.get(option::IPXE).is_some()
+            || message.get(option::USER_CLASS).is_some_and(|class| class.ends_with(b"iPXE"));
+        let class = message.get(option::CLASS).unwrap_or_default();
+        let system = message.get(option::ARCHITECTURE).and_then(<[u8]>::first_chunk);
+        let system = system.copied().map(u16::from_be_bytes);
         Some(Self {
-            kind: kind?,
-            number: message.xid(),
-            flags: message.flags(),
-            mac,
-            has: Some(message.ciaddr()).filter(|has| !has.is_unspecified()),
-            wants,
-            server,
-            client: if is_ipxe { Client::Ipxe } else { Client::of(&class, system) },
-            machine,
+            kind: MessageType::of(*message.get(option::MESSAGE_TYPE)?.first()?)?,
+            number: message.xid,
+            flags: message.flags,
+            mac: message.chaddr,
+            has: Some(message.ciaddr).filter(|has| !has.is_unspecified()),
+            wants: address(option::REQUESTED_ADDRESS),
+            server: address(option::SERVER),
+            client: if is_ipxe { Client::Ipxe } else { Client::of(class, system) },
+            machine: message.get(option::MACHINE).map(<[u8]>::to_vec),
         })
     }
 }

@@ -1,9 +1,13 @@
 //! What is answered to what real clients have sent. `clients.txt` has their packets, as captured:
 //! the name of each, then its bytes without the names of server and file, which are empty.
+//! Answers are read by the crate dhcproto, which has nothing in common with what wrote them.
 
 use std::net::Ipv4Addr;
 
-use dhcproto::v4::{DhcpOption, Message, OptionCode};
+use dhcproto::{
+    Decodable as _, Encodable as _,
+    v4::{self, DhcpOption, MIN_PACKET_SIZE, Message, OptionCode},
+};
 
 use super::*;
 use crate::{
@@ -36,6 +40,7 @@ fn packet(client: &str) -> Vec<u8> {
 /// An answer in one line.
 fn shown(answer: &Answer) -> String {
     let Answer::Reply(message, to) = answer else { return format!("{answer:?}") };
+    let message = Message::from_bytes(&message.to_bytes()).unwrap();
     let options = message.opts();
     let kind = format!("{:?}", options.msg_type().unwrap()).to_uppercase();
     let file = message.fname_str().map(|file| format!(" {}", file.unwrap())).unwrap_or_default();
@@ -73,6 +78,39 @@ fn each_client_gets_its_address_and_what_it_can_load() {
         let arm64 = Request { client: Client::Card(loaders::UEFI_ARM64), ..request };
         let answer = shown(&server().serve(&arm64, LEASE));
         assert_eq!(answer, format!("OFFER 10.1.0.7 arm64-efi/snponly.efi to {all}"));
+    }
+}
+
+#[test]
+fn an_offer_has_the_lease_and_answers_its_request() {
+    let (asked, gateway) = (packet("iPXE of UEFI"), Ipv4Addr::new(10, 1, 0, 254));
+    let lease = Lease { gateway: Some(gateway), ..LEASE };
+    let answer = server().serve(&Request::read(&asked).unwrap(), lease);
+    let Answer::Reply(offer, _) = answer else { panic!("{answer:?}") };
+    let [asked, offer] = [asked, offer.to_bytes()].map(|it| Message::from_bytes(&it).unwrap());
+    let of_client = |it: &Message| (it.xid(), it.flags(), it.chaddr().to_vec());
+    assert_eq!(of_client(&offer), of_client(&asked));
+    assert_eq!((offer.opcode(), offer.siaddr()), (v4::Opcode::BootReply, *US.ip()));
+    for option in [
+        DhcpOption::SubnetMask(LEASE.mask),
+        DhcpOption::Router(vec![gateway]),
+        DhcpOption::AddressLeaseTime(86_400),
+        DhcpOption::ServerIdentifier(*US.ip()),
+    ] {
+        assert_eq!(offer.opts().get((&option).into()), Some(&option));
+    }
+}
+
+#[test]
+fn an_option_of_any_length_is_said_again_whole() {
+    for length in [0, 1, 255, 256, 600] {
+        let mut asked = message::Message::read(&packet("UEFI by PXE")).unwrap();
+        asked.set(message::option::MACHINE, &vec![7; length]);
+        let answer = server().stand_by(&Request::read(&asked.to_bytes()).unwrap(), None);
+        let Answer::Reply(offer, _) = answer else { panic!("{answer:?}") };
+        let offer = Message::from_bytes(&offer.to_bytes()).unwrap();
+        let machine = offer.opts().get(OptionCode::ClientMachineIdentifier);
+        assert_eq!(machine, Some(&DhcpOption::ClientMachineIdentifier(vec![7; length])));
     }
 }
 
@@ -177,7 +215,7 @@ async fn a_machine_that_a_node_describes_is_answered_and_its_stage_is_told() {
     let mut request = Message::default();
     request.set_chaddr(&[0x52, 0x54, 0, 0x4b, 0, 1]);
     for option in [
-        DhcpOption::MessageType(MessageType::Request),
+        DhcpOption::MessageType(v4::MessageType::Request),
         DhcpOption::ServerIdentifier(*US.ip()),
         DhcpOption::RequestedIpAddress(LEASE.ip),
         DhcpOption::ClassIdentifier(b"PXEClient".to_vec()),
@@ -209,7 +247,11 @@ mod properties {
             if let Some(request) = Request::read(&packet) {
                 for answer in [server().serve(&request, LEASE), server().stand_by(&request, None)] {
                     if let Answer::Reply(message, _) = answer {
-                        prop_assert!(message.to_vec().is_ok());
+                        let ours = message.to_bytes();
+                        let mut theirs = Message::from_bytes(&ours).unwrap().to_vec().unwrap();
+                        theirs.resize(theirs.len().max(MIN_PACKET_SIZE), 0);
+                        prop_assert_eq!(&ours, &theirs);
+                        prop_assert_eq!(message::Message::read(&ours), Some(message));
                     }
                 }
             }
