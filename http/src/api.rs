@@ -20,7 +20,6 @@ use kraken_engine::{
     },
     store::Store,
 };
-use metrics_exporter_prometheus::PrometheusHandle;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use tokio::sync::Semaphore;
@@ -105,7 +104,6 @@ pub(crate) struct Shared {
     pub(crate) hub: Hub,
     pub(crate) access: Access,
     pub(crate) limits: Limits,
-    pub(crate) metrics: PrometheusHandle,
     /// Cancelled when the server stops: streams end by themselves.
     pub(crate) shutdown: CancellationToken,
     /// One permit for each open stream.

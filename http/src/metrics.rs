@@ -1,16 +1,12 @@
-//! Metrics: counted through the `metrics` facade by whoever has something to count, rendered here
-//! in Prometheus's text form.
+//! What the servers of this process count, for Prometheus.
 
-use std::{
-    sync::{
-        OnceLock,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
+use std::{sync::LazyLock, time::Duration};
+
+use prometheus::{
+    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
+    core::Collector, proto::MetricFamily,
 };
-
-use metrics::{counter, gauge, histogram};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use warp::http::StatusCode;
 
 use crate::{
     openapi::{problems, table},
@@ -24,109 +20,111 @@ const SECONDS_BUCKETS: [f64; 12] =
 /// The outcome of a write that was done.
 pub(crate) const APPLIED: &str = "applied";
 
-/// Times of requests that the recorder holds one by one, before it counts them into buckets.
-const SAMPLES_MAX: usize = 4_096;
+#[expect(clippy::expect_used, reason = "only a name in this file can be wrong")]
+static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics::new().expect("valid names"));
 
-static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
-static SAMPLES: AtomicUsize = AtomicUsize::new(0);
-
-/// The recorder of this process; the first call installs it.
-pub(crate) fn recorder() -> PrometheusHandle {
-    RECORDER.get_or_init(install).clone()
+struct Metrics {
+    all: Registry,
+    requests: IntCounterVec,
+    seconds: HistogramVec,
+    proposals: IntCounterVec,
+    refused: IntCounter,
+    connections: IntGauge,
+    streams: IntGauge,
 }
 
-fn install() -> PrometheusHandle {
-    let suffix = Matcher::Suffix("_seconds".to_owned());
-    let builder = PrometheusBuilder::new();
-    let builder = builder
-        .set_buckets_for_metric(suffix, &SECONDS_BUCKETS)
-        .unwrap_or_else(|_| PrometheusBuilder::new());
-    let recorder = builder.build_recorder();
-    let handle = recorder.handle();
-    if metrics::set_global_recorder(recorder).is_err() {
-        tracing::warn!("another metrics recorder is installed; /metrics shows gauges only");
+impl Metrics {
+    fn new() -> prometheus::Result<Self> {
+        let requests =
+            Opts::new("kraken_http_requests_total", "Requests answered, by route and status");
+        let seconds = HistogramOpts::new(
+            "kraken_http_request_seconds",
+            "Time until an answer starts, by route",
+        );
+        let proposals = Opts::new("kraken_proposals_total", "Writes proposed here, by outcome");
+        let refused =
+            Opts::new("kraken_http_refused_connections_total", "Connections over the limit");
+        let connections = Opts::new("kraken_http_connections", "Open connections of clients");
+        let streams = Opts::new("kraken_http_streams", "Open streams of changes and events");
+        let (all, seconds) = (Registry::new(), seconds.buckets(SECONDS_BUCKETS.into()));
+        let metrics = Self {
+            requests: register(&all, IntCounterVec::new(requests, &["route", "status"])?)?,
+            seconds: register(&all, HistogramVec::new(seconds, &["route"])?)?,
+            proposals: register(&all, IntCounterVec::new(proposals, &["outcome"])?)?,
+            refused: register(&all, IntCounter::with_opts(refused)?)?,
+            connections: register(&all, IntGauge::with_opts(connections)?)?,
+            streams: register(&all, IntGauge::with_opts(streams)?)?,
+            all,
+        };
+        metrics.begin();
+        Ok(metrics)
     }
-    describe();
-    begin();
-    handle
-}
 
-/// Has all be there from the start whose labels are known: what appears with its first count has no
-/// rate before the second, and an alert would miss the first.
-fn begin() {
-    counter!("kraken_http_refused_connections_total").increment(0);
-    let codes: Vec<&str> = problems::every().iter().map(Problem::code).collect();
-    for outcome in codes.into_iter().chain([APPLIED]) {
-        counter!("kraken_proposals_total", "outcome" => outcome).increment(0);
-    }
-    for operation in table::all() {
-        for status in operation.statuses() {
-            let (route, status) = (operation.name, status.to_string());
-            counter!("kraken_http_requests_total", "route" => route, "status" => status)
-                .increment(0);
+    /// Has all be there from the start whose labels are known: what appears with its first count
+    /// has no rate before the second, and an alert would miss the first.
+    fn begin(&self) {
+        for outcome in problems::every().iter().map(Problem::code).chain([APPLIED]) {
+            self.proposals.with_label_values(&[outcome]);
+        }
+        for operation in table::all() {
+            for status in operation.statuses() {
+                self.requests.with_label_values(&[operation.name, &status.to_string()]);
+            }
         }
     }
-    for open in ["kraken_http_connections", "kraken_http_streams"] {
-        gauge!(open).increment(0.0);
-    }
 }
 
-fn describe() {
-    use metrics::{describe_counter, describe_gauge, describe_histogram};
-    describe_counter!("kraken_http_requests_total", "Requests answered, by route and status");
-    describe_histogram!("kraken_http_request_seconds", "Time until an answer starts, by route");
-    describe_gauge!("kraken_http_connections", "Open connections of clients");
-    describe_gauge!("kraken_http_streams", "Open streams of changes and events");
-    describe_counter!("kraken_http_refused_connections_total", "Connections over the limit");
-    describe_counter!("kraken_proposals_total", "Writes proposed here, by outcome");
-    describe_gauge!("kraken_revision", "Revision of the last write that is applied here");
-    describe_gauge!("kraken_raft_applied_index", "Last log index that is applied here");
-    describe_gauge!("kraken_raft_log_index", "Last log index that is held here");
-    describe_gauge!("kraken_raft_term", "Term of the quorum");
-    describe_gauge!("kraken_raft_is_leader", "1 where this member leads");
-    describe_gauge!("kraken_raft_has_leader", "1 where a leader is known");
-    describe_gauge!("kraken_raft_members", "Members of the quorum");
-    describe_gauge!("kraken_certificate_seconds_left", "Until this member's certificate expires");
-    describe_gauge!("kraken_objects", "Objects in Cfg");
-    describe_gauge!("kraken_nodes_attached", "Nodes whose link is up");
-    describe_gauge!("kraken_objects_in_phase", "Objects by phase");
-    describe_gauge!("kraken_events_arrived", "Events that have arrived here");
+/// Adds a metric to a registry, and gives it back.
+pub(crate) fn register<M: Collector + Clone + 'static>(
+    registry: &Registry,
+    metric: M,
+) -> prometheus::Result<M> {
+    registry.register(Box::new(metric.clone())).map(|()| metric)
+}
+
+/// All that was counted so far.
+pub(crate) fn counted() -> Vec<MetricFamily> {
+    METRICS.all.gather()
 }
 
 /// A request was answered.
-pub(crate) fn answered(route: &'static str, status: u16, after: Duration) {
-    let status = status.to_string();
-    counter!("kraken_http_requests_total", "route" => route, "status" => status).increment(1);
-    histogram!("kraken_http_request_seconds", "route" => route).record(after);
-    // Else only a scrape does it, and a member that nobody scrapes grows with every request.
-    if SAMPLES.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLES_MAX) {
-        RECORDER.get().inspect(|recorder| recorder.run_upkeep());
-    }
+pub(crate) fn answered(route: &'static str, status: StatusCode, after: Duration) {
+    METRICS.requests.with_label_values(&[route, status.as_str()]).inc();
+    METRICS.seconds.with_label_values(&[route]).observe(after.as_secs_f64());
 }
 
 /// A write was proposed.
 pub(crate) fn proposed(outcome: &'static str) {
-    counter!("kraken_proposals_total", "outcome" => outcome).increment(1);
+    METRICS.proposals.with_label_values(&[outcome]).inc();
 }
 
 /// A connection was refused because there are too many.
 pub(crate) fn refused() {
-    counter!("kraken_http_refused_connections_total").increment(1);
+    METRICS.refused.inc();
 }
 
 /// Counts something up while it lives.
-pub(crate) struct Alive(&'static str);
+pub(crate) struct Alive(&'static IntGauge);
 
 impl Alive {
-    /// Counts one more of `name`.
-    pub(crate) fn new(name: &'static str) -> Self {
-        gauge!(name).increment(1.0);
-        Self(name)
+    /// Counts one more connection.
+    pub(crate) fn connection() -> Self {
+        Self::new(&METRICS.connections)
+    }
+
+    /// Counts one more stream.
+    pub(crate) fn stream() -> Self {
+        Self::new(&METRICS.streams)
+    }
+
+    fn new(gauge: &'static IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge)
     }
 }
 
 impl Drop for Alive {
     fn drop(&mut self) {
-        gauge!(self.0).decrement(1.0);
+        self.0.dec();
     }
 }

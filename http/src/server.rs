@@ -198,7 +198,6 @@ pub fn serve_with_old(
     let told = told.flatten().map(Place::Advertised).or_else(|| old_addr.map(Place::Listens));
     let shared = Arc::new(Shared {
         hub: Hub::start(api.quorum.clone(), limits.watch_history_max, shutdown.clone()),
-        metrics: metrics::recorder(),
         access: Access::default(),
         streams: Arc::new(Semaphore::new(limits.streams_max)),
         boot: api.clock.wall(),
@@ -291,8 +290,7 @@ impl Acceptor {
         if place.is_none() && !is_trusted {
             return refuse(&stream);
         }
-        let (acceptor, held) =
-            (self.clone(), (permit, place, Alive::new("kraken_http_connections")));
+        let (acceptor, held) = (self.clone(), (permit, place, Alive::connection()));
         self.connections.spawn(async move {
             let Shared { limits, shutdown, .. } = &*acceptor.shared;
             let accepted = acceptor.port.accept(stream, limits.head_timeout);
@@ -305,7 +303,7 @@ impl Acceptor {
     /// The Unix socket is not counted: it lets an operator in when the network has taken all
     /// places.
     fn admit_local(&self, stream: Stream) {
-        self.connect(stream, Alive::new("kraken_http_connections"));
+        self.connect(stream, Alive::connection());
     }
 
     fn connect(&self, stream: Stream, held: impl Send + Unpin + 'static) {
@@ -384,7 +382,7 @@ where
     audited.note(&response, &shared).await;
     let response = front.finish(response, &shared).await;
     let route = response.extensions().get::<Route>().map_or("none", |route| route.0);
-    metrics::answered(route, response.status().as_u16(), started.elapsed());
+    metrics::answered(route, response.status(), started.elapsed());
     Ok(response)
 }
 

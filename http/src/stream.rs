@@ -78,7 +78,7 @@ pub(crate) async fn open(call: &Call, socket: Option<Ws>) -> Result<(Lines, Resp
         (None, Some(SSE)) => (Framing::Sse, body(receiver, SSE)),
         (None, Some(_) | None) => (Framing::Ndjson, body(receiver, NDJSON)),
     };
-    let alive = Alive::new("kraken_http_streams");
+    let alive = Alive::stream();
     let gathered = BytesMut::new();
     Ok((
         Lines { sender, gathered, framing, narrowed, reader, _permit: permit, _alive: alive },

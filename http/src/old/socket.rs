@@ -129,7 +129,7 @@ struct Client {
 impl Client {
     async fn serve(socket: WebSocket, shared: Arc<Shared>, permit: OwnedSemaphorePermit) {
         let (to, from) = socket.split();
-        let alive = Alive::new("kraken_http_streams");
+        let alive = Alive::stream();
         let news = News::new(shared.clone());
         let mut client = Self { to, shared, news, _permit: permit, _alive: alive };
         let shutdown = client.shared.shutdown.clone();

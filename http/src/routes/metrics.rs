@@ -14,11 +14,17 @@ use kraken_engine::{
         status::{PhaseName, Status},
     },
 };
-use metrics::gauge;
+use prometheus::{Gauge, GaugeVec, Opts, Registry, TextEncoder};
 use warp::reply::Response;
 
 use super::handlers::Handlers;
-use crate::{call::Call, problem::Problem, reply::typed};
+use crate::{
+    api::Api,
+    call::Call,
+    metrics::{self, register},
+    problem::Problem,
+    reply::typed,
+};
 
 /// Stands for the phase of an object of which no decider has spoken.
 const NO_PHASE: &str = "None";
@@ -29,9 +35,6 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OF_MODULES: &str =
     "# HELP kraken_module_metric What a module measures\n# TYPE kraken_module_metric gauge\n";
 
-/// Gauges belong to the process: each answer is to show those that it has set.
-static RENDERING: std::sync::Mutex<()> = std::sync::Mutex::new(());
-
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("metrics", render);
 }
@@ -40,35 +43,45 @@ async fn render(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let api = &call.shared.api;
     let fleet = Counts::all(&api.state).await?;
-    let _turn = RENDERING.lock();
-    gauge_quorum(&call);
-    gauge!("kraken_objects").set(float(fleet.objects));
-    gauge!("kraken_nodes_attached").set(float(fleet.attached));
+    let text = gauges(api, &fleet).and_then(|gauges| {
+        TextEncoder.encode_to_string(&[metrics::counted(), gauges.gather()].concat())
+    });
+    let text = text.map_err(|error| Problem::Internal(error.to_string()))?;
+    let head = if fleet.of_modules.is_empty() { "" } else { OF_MODULES };
+    Ok(typed((text + head + &fleet.of_modules).into_bytes(), TEXT))
+}
+
+/// How quorum and fleet stand now.
+fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
+    let (status, leadership) = (api.quorum.status(), *api.quorum.leadership().borrow());
+    let left = api.registrar.tls().keyring().seconds_left();
+    let left = left.map(|left| {
+        ("kraken_certificate_seconds_left", "Until this member's certificate expires", left)
+    });
+    let plain = [
+        ("kraken_revision", "Revision of the last write applied here", status.revision.get()),
+        ("kraken_raft_applied_index", "Last log index that is applied here", status.applied),
+        ("kraken_raft_log_index", "Last log index that is held here", status.last_log),
+        ("kraken_raft_term", "Term of the quorum", status.term.get()),
+        ("kraken_raft_is_leader", "1 where this member leads", leadership.is_me.into()),
+        ("kraken_raft_has_leader", "1 where a leader is known", leadership.leader.is_some().into()),
+        ("kraken_raft_members", "Members of the quorum", status.members.len() as u64),
+        ("kraken_objects", "Objects in Cfg", fleet.objects),
+        ("kraken_nodes_attached", "Nodes whose link is up", fleet.attached),
+        ("kraken_events_arrived", "Events that have arrived here", *api.state.arrivals().borrow()),
+    ];
+    let all = Registry::new();
+    for (name, help, value) in plain.into_iter().chain(left) {
+        register(&all, Gauge::new(name, help)?)?.set(float(value));
+    }
+    let phases = Opts::new("kraken_objects_in_phase", "Objects by phase");
+    let phases = register(&all, GaugeVec::new(phases, &["phase"])?)?;
     // Also those that nothing is in any more.
     for phase in PhaseName::all().map(PhaseName::as_str).chain([NO_PHASE]) {
         let count = fleet.phases.get(phase).copied().unwrap_or_default();
-        gauge!("kraken_objects_in_phase", "phase" => phase).set(float(count));
+        phases.with_label_values(&[phase]).set(float(count));
     }
-    gauge!("kraken_events_arrived").set(float(*api.state.arrivals().borrow()));
-    if let Some(left) = api.registrar.tls().keyring().seconds_left() {
-        gauge!("kraken_certificate_seconds_left").set(float(left));
-    }
-    call.shared.metrics.run_upkeep();
-    let head = if fleet.of_modules.is_empty() { "" } else { OF_MODULES };
-    Ok(typed((call.shared.metrics.render() + head + &fleet.of_modules).into_bytes(), TEXT))
-}
-
-fn gauge_quorum(call: &Call) {
-    let quorum = &call.shared.api.quorum;
-    let status = quorum.status();
-    let leadership = *quorum.leadership().borrow();
-    gauge!("kraken_revision").set(float(status.revision.get()));
-    gauge!("kraken_raft_applied_index").set(float(status.applied));
-    gauge!("kraken_raft_log_index").set(float(status.last_log));
-    gauge!("kraken_raft_term").set(float(status.term.get()));
-    gauge!("kraken_raft_is_leader").set(float(u64::from(leadership.is_me)));
-    gauge!("kraken_raft_has_leader").set(float(u64::from(leadership.leader.is_some())));
-    gauge!("kraken_raft_members").set(float(status.members.len() as u64));
+    Ok(all)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float by its format")]
@@ -83,7 +96,7 @@ struct Counts {
     attached: u64,
     phases: BTreeMap<&'static str, u64>,
     last: Option<Uid>,
-    /// The metrics of modules, as lines. No recorder has them, as they go with their nodes.
+    /// The metrics of modules, as lines. They are written out at once, as there may be many.
     of_modules: String,
 }
 
