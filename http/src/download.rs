@@ -3,7 +3,7 @@
 use std::{error::Error, fs::File, io::Write as _, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{
     Request, Uri,
     header::{LOCATION, USER_AGENT},
@@ -44,7 +44,8 @@ async fn follow(url: &str, mut file: File) -> Result<(), Box<dyn Error + Send + 
         .build(Connector::new(Credentials::default(), SILENT_MAX));
     let mut uri: Uri = url.parse()?;
     for _ in 0..=REDIRECTS_MAX {
-        let request = Request::get(&uri).header(USER_AGENT, "kraken").body(Empty::<Bytes>::new())?;
+        let request =
+            Request::get(&uri).header(USER_AGENT, "kraken").body(Full::<Bytes>::default())?;
         let (head, body) = timeout(SILENT_MAX, pool.request(request)).await??.into_parts();
         if let Some(to) = head.headers.get(LOCATION).filter(|_| head.status.is_redirection()) {
             uri = resolve(&uri, to.to_str()?).parse()?;

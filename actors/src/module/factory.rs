@@ -51,6 +51,7 @@ pub struct Factory {
 
 /// The last work of an actor: see [`Module::shutdown`].
 pub type Shutdown<A> = fn(&mut A, Stopping) -> ResponseFuture<()>;
+type Begin = Box<dyn FnOnce(Lifeline) -> Begun + Send>;
 type Begun = LocalBoxFuture<'static, Result<Mailboxes, ConfigureError>>;
 type Starting = LocalBoxFuture<'static, Result<Running, ConfigureError>>;
 type StartModule = dyn Fn(Json, Kit, Home) -> Starting + Send + Sync;
@@ -236,9 +237,7 @@ impl Drop for Running {
     }
 }
 
-async fn start_on_own_thread(
-    begin: impl FnOnce(Lifeline) -> Begun + Send + 'static,
-) -> Result<Running, ConfigureError> {
+async fn start_on_own_thread(begin: Begin) -> Result<Running, ConfigureError> {
     if System::try_current().is_none() {
         return Err(ConfigureError::Start("no actix system runs here".to_owned()));
     }
@@ -269,7 +268,7 @@ async fn start_on_own_thread(
     Ok(Running::new(mailboxes, ask_to_stop, (lost, over), Some(thread)))
 }
 
-async fn start_here(begin: impl FnOnce(Lifeline) -> Begun) -> Result<Running, ConfigureError> {
+async fn start_here(begin: Begin) -> Result<Running, ConfigureError> {
     let (lost, over) = (CancellationToken::new(), CancellationToken::new());
     let (ask_to_stop, stop) = oneshot::channel();
     let guards = vec![lost.clone().drop_guard(), over.clone().drop_guard()];
@@ -311,8 +310,8 @@ where
             })
         };
         match home {
-            Home::Own => Box::pin(start_on_own_thread(begin)),
-            Home::Current => Box::pin(start_here(begin)),
+            Home::Own => Box::pin(start_on_own_thread(Box::new(begin))),
+            Home::Current => Box::pin(start_here(Box::new(begin))),
         }
     })
 }

@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use http_body_util::Empty;
+use http_body_util::Full;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
@@ -76,7 +76,7 @@ async fn tcp(address: &str) -> Result<(), String> {
 }
 
 async fn http(uri: &hyper::Uri) -> Result<(), String> {
-    let client: Client<HttpConnector, Empty<bytes::Bytes>> =
+    let client: Client<HttpConnector, Full<bytes::Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http();
     match client.get(uri.clone()).await {
         Ok(response) if response.status().as_u16() < 400 => Ok(()),
