@@ -41,7 +41,7 @@ use warp::{
 use crate::{
     access::allow_old_origin,
     api::Shared,
-    routes::{Routes, first_of, or_unknown},
+    routes::{Routes, or_unknown},
 };
 
 /// What the paths of the old surface begin with.
@@ -115,7 +115,7 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     for routes in [cfg::routes, dsc::routes, graph::routes, rest::routes] {
         routes(&mut table);
     }
-    let known = or_unknown(first_of([table.routes(), asks.boxed()]));
+    let known = or_unknown(table.routes().or(asks).unify().boxed());
     let shared = shared.clone();
     let allow = move |origin, mut response: Response| {
         allow_old_origin(origin, response.headers_mut(), &shared);

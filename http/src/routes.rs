@@ -101,17 +101,10 @@ pub(crate) fn handlers() -> Handlers {
 
 /// All routes.
 pub(crate) fn all(shared: &Arc<Shared>) -> Routes {
-    let known = first_of([handlers().routes(shared), page::routes()]);
+    let known = handlers().routes(shared).or(page::routes()).unify().boxed();
     let quorum = shared.api.quorum.clone();
-    let answers = first_of([old::routes(shared), or_unknown(known)]);
+    let answers = old::routes(shared).or(or_unknown(known)).unify();
     answers.map(move |response| with_epoch(response, || quorum.epoch())).boxed()
-}
-
-/// The first of these routes that takes a request. Boxed at each step: the type of a long chain of
-/// filters takes seconds to compile.
-pub(crate) fn first_of(routes: impl IntoIterator<Item = Routes>) -> Routes {
-    let none = || warp::any().and_then(|| async { Err(warp::reject::not_found()) }).boxed();
-    routes.into_iter().reduce(|first, next| first.or(next).unify().boxed()).unwrap_or_else(none)
 }
 
 /// These routes, and a problem for all that they do not take.
@@ -122,7 +115,7 @@ pub(crate) fn or_unknown(known: Routes) -> Routes {
             Err::<Response, _>(warp::reject::custom(RequestLine { whole, path, method }))
         },
     );
-    first_of([known, unknown.boxed()]).recover(recover).unify().boxed()
+    known.or(unknown).unify().recover(recover).unify().boxed()
 }
 
 /// What was asked for and not found; only to be said back.

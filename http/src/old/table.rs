@@ -1,6 +1,7 @@
 //! The routes of the old surface, as they are added: each a name, a path, a method and a handler.
 //!
-//! All are made of the same few types of filters, which are thus compiled once.
+//! All are made of the same few types of filters, compiled once: a chain of all
+//! routes would have a type that takes ten seconds.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::{
     api::Shared,
     call::{Call, call, call_with_body},
     problem::Problem,
-    routes::{Routes, first_of, named},
+    routes::{Routes, named},
     target::Named,
 };
 
@@ -33,12 +34,13 @@ pub(super) enum Write {
 /// The routes so far. In a path, `{id}` stands for any segment.
 pub(super) struct Table {
     shared: Arc<Shared>,
-    routes: Vec<Routes>,
+    routes: Routes,
 }
 
 impl Table {
     pub(super) fn new(shared: &Arc<Shared>) -> Self {
-        Self { shared: shared.clone(), routes: Vec::new() }
+        let none = warp::any().and_then(|| async { Err(warp::reject::not_found()) });
+        Self { shared: shared.clone(), routes: none.boxed() }
     }
 
     /// Answers a GET of one of these paths.
@@ -82,12 +84,14 @@ impl Table {
         let answer = move |id, call, body| handler(id, call, body).map(move |it| answer(name, it));
         for path in paths {
             let asked = segments(path).and(method.clone()).and(request.clone());
-            self.routes.push(asked.then(answer.clone()).boxed());
+            let route = asked.then(answer.clone()).boxed();
+            self.routes = self.routes.clone().or(route).unify().boxed();
         }
     }
 
+    /// Leads a request to the first route that takes it.
     pub(super) fn routes(self) -> Routes {
-        first_of(self.routes)
+        self.routes
     }
 }
 
