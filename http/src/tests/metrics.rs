@@ -18,7 +18,7 @@ const BUCKET: &str = "le";
 type Metrics = BTreeMap<String, (String, Vec<String>)>;
 
 /// What stands in the table of the page.
-fn told() -> Metrics {
+pub(super) fn told() -> Metrics {
     let rows = PAGE.lines().filter_map(|line| line.strip_prefix("| `kraken_"));
     let unquoted = |text: &str| text.trim().trim_matches('`').to_owned();
     let row = |row: &str| {

@@ -43,7 +43,8 @@ fn shown(answer: &Answer) -> String {
     let message = Message::from_bytes(&message.to_bytes()).unwrap();
     let options = message.opts();
     let kind = format!("{:?}", options.msg_type().unwrap()).to_uppercase();
-    let file = message.fname_str().map(|file| format!(" {}", file.unwrap())).unwrap_or_default();
+    let file = message.fname_str().map(|file| file.unwrap().strip_suffix('\0').unwrap());
+    let file = file.map(|file| format!(" {file}")).unwrap_or_default();
     let class = match options.get(OptionCode::ClassIdentifier) {
         Some(DhcpOption::ClassIdentifier(class)) => {
             format!(" {}", std::str::from_utf8(class).unwrap())
