@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::{process::Command, time::timeout};
 
-use crate::wait_calmly;
+use crate::{promised, wait_calmly};
 
 /// How long a line may take: it may build a program.
 const LINE_MAX: Duration = Duration::from_mins(5);
@@ -78,7 +78,7 @@ impl Shell {
 
     /// Repeats a line until it [says](Self::says) this.
     pub async fn soon(&self, line: &str, expected: &str) -> Result<()> {
-        wait_calmly("it is said", BOUND, async || self.says(line, expected).await).await
+        wait_calmly("it is said", promised(BOUND), async || self.says(line, expected).await).await
     }
 }
 
