@@ -8,6 +8,10 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{is_root, needs, process::Process, wait_until};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 
 use crate::KRAKEN;
 
@@ -42,10 +46,12 @@ async fn first_process_reaps_what_others_leave_and_ends_as_its_agent_does() -> R
     wait_until("only the agent is left below it", STEP_MAX, async || {
         let left = children(first)?;
         ensure!(left.len() == 1, "there are {left:?}");
+        let agent = Process::of(left[0]).context("it has ended")?;
+        ensure!(agent.catches(Signal::SIGTERM)?, "a signal would still kill it");
         Ok(())
     })
     .await?;
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(first), nix::sys::signal::Signal::SIGTERM)?;
+    kill(Pid::from_raw(first), Signal::SIGTERM)?;
     let ended = tokio::task::spawn_blocking(move || outer.wait()).await??;
     assert_eq!(ended.code(), Some(0));
     Ok(())

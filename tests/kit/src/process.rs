@@ -107,11 +107,20 @@ impl Process {
     }
 
     fn resident(&self, field: &str) -> Result<u64> {
+        Ok(self.status(field)?.trim_end_matches(" kB").parse::<u64>()? << 10)
+    }
+
+    /// Whether it has a handler for a signal.
+    pub fn catches(&self, signal: Signal) -> Result<bool> {
+        let mask = u64::from_str_radix(&self.status("SigCgt:")?, 16)?;
+        Ok(mask & (1 << (signal as i32 - 1)) != 0)
+    }
+
+    fn status(&self, field: &str) -> Result<String> {
         let file = format!("/proc/{}/status", self.pid);
         let status = String::from_utf8_lossy(&fs::read(&file).context(file)?).into_owned();
         let line = status.lines().find_map(|line| line.strip_prefix(field));
-        let words = line.with_context(|| format!("no {field}"))?.trim().trim_end_matches(" kB");
-        Ok(words.parse::<u64>()? << 10)
+        Ok(line.with_context(|| format!("no {field}"))?.trim().to_owned())
     }
 
     /// Seconds that it has had of processors, all its threads together.
