@@ -44,7 +44,9 @@ async fn render(mut call: Call) -> Result<Response, Problem> {
     let api = &call.shared.api;
     let fleet = Counts::all(&api.state).await?;
     let text = gauges(api, &fleet).and_then(|gauges| {
-        TextEncoder.encode_to_string(&[metrics::counted(), gauges.gather()].concat())
+        let mut families = metrics::counted();
+        families.extend(gauges.gather());
+        TextEncoder.encode_to_string(&families)
     });
     let text = text.map_err(|error| Problem::Internal(error.to_string()))?;
     let head = if fleet.of_modules.is_empty() { "" } else { OF_MODULES };
@@ -59,7 +61,11 @@ fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
         ("kraken_certificate_seconds_left", "Until this member's certificate expires", left)
     });
     let plain = [
-        ("kraken_revision", "Revision of the last write applied here", status.revision.get()),
+        (
+            "kraken_revision",
+            "Revision of the last write that is applied here",
+            status.revision.get(),
+        ),
         ("kraken_raft_applied_index", "Last log index that is applied here", status.applied),
         ("kraken_raft_log_index", "Last log index that is held here", status.last_log),
         ("kraken_raft_term", "Term of the quorum", status.term.get()),
