@@ -1,7 +1,7 @@
 //! The routes of the old surface, as they are added: each a name, a path, a method and a handler.
 //!
-//! All are made of the same few types of filters, compiled once: a chain of all
-//! routes would have a type that takes ten seconds.
+//! All are made of the same few types of filters, compiled once: a chain of all routes would have a
+//! type that takes ten seconds.
 
 use std::sync::Arc;
 
@@ -81,10 +81,10 @@ impl Table {
             None => call(&self.shared).map(|call| (call, Bytes::new())).untuple_one().boxed(),
             Some(_) => call_with_body(&self.shared),
         };
-        let answer = move |id, call, body| handler(id, call, body).map(move |it| answer(name, it));
+        let handle = move |id, call, body| handler(id, call, body).map(move |it| answer(name, it));
         for path in paths {
             let asked = segments(path).and(method.clone()).and(request.clone());
-            let route = asked.then(answer.clone()).boxed();
+            let route = asked.then(handle.clone()).boxed();
             self.routes = self.routes.clone().or(route).unify().boxed();
         }
     }
