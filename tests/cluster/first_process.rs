@@ -8,10 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{is_root, needs, process::Process, wait_until};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 
 use crate::KRAKEN;
 
@@ -51,7 +48,7 @@ async fn first_process_reaps_what_others_leave_and_ends_as_its_agent_does() -> R
         Ok(())
     })
     .await?;
-    kill(Pid::from_raw(first), Signal::SIGTERM)?;
+    Process::of(first).context("it has ended")?.signal(Signal::SIGTERM)?;
     let ended = tokio::task::spawn_blocking(move || outer.wait()).await??;
     assert_eq!(ended.code(), Some(0));
     Ok(())
