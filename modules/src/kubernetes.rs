@@ -9,6 +9,7 @@ pub(crate) mod object;
 #[cfg(test)]
 mod tests;
 mod watch;
+mod yaml;
 
 use std::{
     cell::RefCell,

@@ -3,6 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::Value as Json;
 
+use super::yaml;
 use crate::web::Trust;
 
 const FLATTEN: &str = "it names a file; use kubectl config view --minify --flatten";
@@ -30,7 +31,7 @@ pub(super) struct Config {
 
 /// No error quotes the text.
 pub(super) fn read(text: &str) -> Result<Config, String> {
-    let all: Json = serde_saphyr::from_str(text).map_err(|_| "it is no kubeconfig: not YAML")?;
+    let all = yaml::read(text).ok_or("it is no kubeconfig: not YAML")?;
     let named = |what: &str, name: &Json| {
         let list = all[format!("{what}s")].as_array().map_or(&[][..], Vec::as_slice);
         let found = list
@@ -43,7 +44,6 @@ pub(super) fn read(text: &str) -> Result<Config, String> {
     let context = named("context", &all["current-context"])?;
     let (cluster, user) =
         (named("cluster", &context["cluster"])?, named("user", &context["user"])?);
-    let is_set = |value: &Json| !(value.is_null() || *value == false || *value == "");
     if let Some((key, remedy)) =
         REFUSED.iter().find(|(key, _)| is_set(&cluster[key]) || is_set(&user[key]))
     {
@@ -73,6 +73,12 @@ pub(super) fn read(text: &str) -> Result<Config, String> {
     })
 }
 
+/// `kubectl` reads YAML 1.1, which has many words for false.
+fn is_set(value: &Json) -> bool {
+    let is = |word: &str| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(word));
+    !value.is_null() && !["", "false", "no", "n", "off"].into_iter().any(is)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,6 +98,23 @@ mod tests {
         ] {
             let why = read(&text.replace(right, wrong)).err().unwrap();
             assert!(why.contains(expected) && !why.contains("hush"), "{why}");
+        }
+    }
+
+    #[test]
+    fn names_of_digits_are_names_and_false_sets_nothing() {
+        let text = |skip: &str| {
+            format!(
+                "contexts: [{{context: {{namespace: 2024}}}}]\nusers: [{{user: {{token: 007}}}}]\n\
+                 clusters: [{{cluster: {{server: a, insecure-skip-tls-verify: {skip}}}}}]"
+            )
+        };
+        for unset in ["false", "False", "no", "off", "null", "''"] {
+            let config = read(&text(unset)).unwrap();
+            assert_eq!((&*config.namespace, config.token.as_deref()), ("2024", Some("007")));
+        }
+        for set in ["true", "yes", "1"] {
+            assert!(read(&text(set)).is_err_and(|why| why.contains("not supported")), "{set}");
         }
     }
 }
