@@ -93,8 +93,8 @@ pub struct Verified {
 }
 
 /// Reads a backup to its end, all of Cfg included: what passes can be restored by this release.
-pub fn verify(backup: impl Read) -> Result<Verified, BackupError> {
-    let (header, _, bytes) = read(backup)?;
+pub fn verify(mut backup: impl Read) -> Result<Verified, BackupError> {
+    let (header, _, bytes) = read(&mut backup)?;
     Ok(Verified { header, bytes })
 }
 
@@ -167,7 +167,7 @@ impl<F: FnMut(Bytes) -> io::Result<()>> Write for Blocks<F> {
 }
 
 /// Reads a backup: what it says of itself, the store, and its size in bytes.
-pub(crate) fn read(backup: impl Read) -> Result<(BackupHeader, Store, u64), BackupError> {
+pub(crate) fn read(backup: &mut dyn Read) -> Result<(BackupHeader, Store, u64), BackupError> {
     let mut source = Source { inner: backup, offset: 0, sum: crc32fast::Hasher::new() };
     let mut head = [0; 12];
     let (magic, version) = match source.fill(&mut head) {

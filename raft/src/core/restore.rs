@@ -91,7 +91,7 @@ impl Core {
             let file = receive(&path, &mut pieces).map_err(unreadable);
             // Its name is not needed while it is open.
             drop(std::fs::remove_file(&path));
-            backup::read(io::BufReader::new(file?))
+            backup::read(&mut io::BufReader::new(file?))
         };
         let read = tokio::task::spawn_blocking(receive).await;
         let unavailable = |why: String| MembershipError::Unavailable { why };
