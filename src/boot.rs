@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_actors::state::StateHandle;
+use kraken_actors::{state::StateHandle, task};
 use kraken_http::{
     Api,
     blobs::Blobs,
@@ -73,12 +73,12 @@ pub(crate) fn serve(
     ports: Option<Ports>,
     shutdown: &CancellationToken,
 ) -> Result<JoinHandle<()>, Failure> {
-    let Some(Ports { http, sockets }) = ports else { return Ok(tokio::spawn(async {})) };
+    let Some(Ports { http, sockets }) = ports else { return Ok(task::spawn(async {})) };
     let (http, boot) = (advertised(http, config, &api.state)?, &config.boot);
     let discovery = boot.discover.then(|| Discovery::new(boot.pool));
     let boot = Boot::new(api.clone(), files(boot).as_deref(), discovery)
         .attested_by(config.attest.command.clone());
-    Ok(tokio::spawn(boot.serve(http, sockets, shutdown.clone())))
+    Ok(task::spawn(boot.serve(http, sockets, shutdown.clone())))
 }
 
 /// The port of an agent, where one is configured.
@@ -105,7 +105,7 @@ pub(crate) fn relay(
     }
     let upstream = Mirrors::new(upstream.iter().map(String::as_str))?;
     let relay = Relay::new(upstream, Blobs::at(config.node.data.join(CHUNKS_FOLDER)));
-    tokio::spawn(relay.serve(advertised(port, config, state)?));
+    task::spawn(relay.serve(advertised(port, config, state)?));
     Ok(())
 }
 
@@ -122,7 +122,7 @@ fn advertised(
         local.to_string()
     };
     tracing::warn!(%address, "the boot network is trusted: anyone on it can boot as any node");
-    tokio::spawn(boot::advertise(state.clone(), address));
+    task::spawn(boot::advertise(state.clone(), address));
     Ok(tokio::net::TcpListener::from_std(port).context("boot.listen")?)
 }
 

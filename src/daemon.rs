@@ -11,7 +11,8 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_actors::{clock::Clock, node::Node};
+use futures_util::FutureExt as _;
+use kraken_actors::{clock::Clock, node::Node, task};
 use kraken_engine::model::id::Name;
 use sd_notify::NotifyState;
 use tokio::{
@@ -127,7 +128,7 @@ pub(crate) fn run<T>(serve: impl Future<Output = Result<T, Failure>>) -> Result<
         .build()
         .context("cannot start threads")?;
     let runtime = Arc::new(runtime);
-    let served = actix_rt::System::with_tokio_rt(|| runtime.clone()).block_on(serve);
+    let served = actix_rt::System::with_tokio_rt(|| runtime.clone()).block_on(serve.boxed_local());
     if served.is_err()
         && let Some(runtime) = Arc::into_inner(runtime)
     {
@@ -302,7 +303,7 @@ pub(crate) fn keep_watchdog(node: &Node) {
     let Some(limit) = sd_notify::watchdog_enabled() else { return };
     let beat = (limit / 3).max(Duration::from_millis(100));
     let observe = node.observer();
-    tokio::spawn(async move {
+    task::spawn(async move {
         let mut beats = interval(beat);
         loop {
             beats.tick().await;

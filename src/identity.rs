@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::Context as _;
-use kraken_actors::registrar::IDENTITY_FOLDER;
+use kraken_actors::{registrar::IDENTITY_FOLDER, task};
 use kraken_engine::model::security::Class;
 use kraken_tls::{Options, Protocol, Tls, TokenSource, web::Certificate};
 
@@ -48,7 +48,7 @@ pub(crate) fn open(daemon: &Daemon, class: Class) -> Result<Tls, Failure> {
         let hint = "write a token into that file: kraken token create, on a member";
         token.read().map_err(|why| Failure::usage(why).within(key).hint(hint))?;
     }
-    tokio::spawn(tls.clone().keep());
+    task::spawn(tls.clone().keep());
     Ok(tls)
 }
 

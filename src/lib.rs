@@ -39,6 +39,7 @@ mod verb;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use futures_util::FutureExt as _;
 use kraken_actors::module::Factory;
 use kraken_modules::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
 
@@ -127,7 +128,8 @@ fn dispatch(cli: Cli, factories: Vec<Factory>, console: &Console) -> Result<(), 
 fn on_tokio<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
-    let done = runtime.block_on(work);
+    // Boxed, as tasks are: the runtime is not compiled anew for each verb.
+    let done = runtime.block_on(work.boxed_local());
     // What is left may wait for an answer that nobody needs any more.
     runtime.shutdown_background();
     done

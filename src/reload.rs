@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_actors::{host::HostHandle, module::ConfigureError, node::Node};
+use kraken_actors::{host::HostHandle, module::ConfigureError, node::Node, task};
 use kraken_engine::model::id::Name;
 use serde_json::Value as Json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,7 +41,7 @@ pub(crate) fn on_hangup(daemon: &Daemon, node: &Node) -> Result<(), Failure> {
         modules: daemon.config.modules().context("modules")?,
         others: others(daemon.config.clone()),
     };
-    actix_rt::spawn(async move {
+    task::spawn_local(async move {
         while hangups.recv().await.is_some() {
             if let Err(error) = reload.again().await {
                 tracing::error!("keeps its configuration: {error:#}");

@@ -16,6 +16,7 @@ use kraken_actors::{
     node::{Node, Role},
     registrar::{self, Registrar, RegistrarOptions},
     spans::Spans,
+    task,
 };
 use kraken_engine::model::{id::Name, security::Class};
 use kraken_http::{Api, Limits, Server, blobs::Blobs, images::Images};
@@ -127,10 +128,10 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let (role, spans) = (Role::Member { quorum: quorum.clone(), sync }, traces.spans());
     let node = start_node(daemon, factories, role, &spans, tls.clone()).await?;
     let api = api(daemon, &node, quorum.clone(), spans, tls);
-    tokio::spawn(api.registrar.clone().keep());
+    task::spawn(api.registrar.clone().keep());
     let shutdown = CancellationToken::new();
     let boot = boot::serve(&daemon.config, &api, listeners.boot, &shutdown)?;
-    tokio::spawn(api.images.clone().keep(api.clone(), shutdown.clone()));
+    task::spawn(api.images.clone().keep(api.clone(), shutdown.clone()));
     let edge = Edge::serve(daemon, api, (listeners.http, listeners.old), shutdown)?;
     keep_watchdog(&node);
     reload::on_hangup(daemon, &node)?;
@@ -229,7 +230,7 @@ async fn until_the_end(
 ) -> Result<(), Failure> {
     let (refused, refusal) = oneshot::channel();
     let coming = come_to_a_cluster(daemon.config.clone(), quorum, refused);
-    let _coming = AbortOnDropHandle::new(tokio::spawn(coming));
+    let _coming = AbortOnDropHandle::new(task::spawn(coming));
     tokio::select! {
         why = endings.next() => {
             tracing::info!(why, "ending");

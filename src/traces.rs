@@ -17,7 +17,10 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use kraken_actors::spans::{SpanSink, Spans};
+use kraken_actors::{
+    spans::{SpanSink, Spans},
+    task,
+};
 use kraken_engine::model::{
     id::Name,
     span::{Attribute, Micros, Share, Span, SpanContext, SpanKind},
@@ -92,7 +95,7 @@ impl Traces {
         let Some((sink, _)) = self.sink else { return };
         // A thread of its own: the exporter's waits for this runtime.
         let stop = move || sink.processor.shutdown_with_timeout(LAST_WITHIN);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(stop).await {
+        if let Ok(Err(error)) = task::spawn_blocking(stop).await {
             tracing::warn!(%error, "the last spans were not sent");
         }
     }

@@ -13,7 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use self::ring::{FILE_BYTES_MAX, Ring};
-use crate::clock::Clock;
+use crate::{clock::Clock, task};
 
 /// Refusals that are written in one second; more are counted, so that nobody floods out the rest.
 pub const REFUSALS_PER_S_MAX: u64 = 20;
@@ -72,7 +72,7 @@ impl Audit {
                     tracing::warn!(%error, ?entry, "the audit cannot be written");
                 }
             };
-            tokio::task::spawn_blocking(write).await.unwrap_or_default();
+            task::spawn_blocking(write).await.unwrap_or_default();
         }
     }
 

@@ -40,7 +40,7 @@ use self::{
 };
 use crate::{
     above::Above, clock::Clock, dirty::Dirty, orders::Orders, quorum::Quorum, state::StateHandle,
-    upstream::Upstream,
+    task, upstream::Upstream,
 };
 
 /// Messages that wait for the register at once. More wait with the sessions that send them, one
@@ -128,9 +128,9 @@ impl DownlinkHandle {
         });
         let changed = options.state.watch_objects().await;
         let to = address.clone();
-        actix_rt::spawn(forward(changed, to, options.clone()));
-        actix_rt::spawn(lost::look_after(options.clone()));
-        actix_rt::spawn(accept(listener, address.clone(), gate, options));
+        task::spawn_local(forward(changed, to, options.clone()));
+        task::spawn_local(lost::look_after(options.clone()));
+        task::spawn_local(accept(listener, address.clone(), gate, options));
         Ok(Self { address, local_addr })
     }
 
@@ -183,9 +183,9 @@ async fn accept(
             Ok((tcp, _)) => {
                 let (port, to, options) =
                     (port.clone(), (address.clone(), gate.clone()), options.clone());
-                actix_rt::spawn(async move {
+                task::spawn_local(async move {
                     if let Some(stream) = port.accept(tcp, FIRST_BYTE_TIMEOUT).await {
-                        actix_rt::spawn(session::run(stream, to, options));
+                        task::spawn_local(session::run(stream, to, options));
                     }
                 });
             }

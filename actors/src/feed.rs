@@ -32,6 +32,7 @@ use crate::{
     registration::Registration,
     spans::Spans,
     state::StateHandle,
+    task,
     uplink::{UplinkHandle, UplinkOptions, input::UplinkSnapshot},
 };
 
@@ -58,10 +59,10 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
     let commits = Batches::new(options.quorum.commits());
     reread(&options).await;
     let peers = Peers::default();
-    actix_rt::spawn(feed(options.clone(), commits));
-    actix_rt::spawn(note_contact(options.clone()));
-    actix_rt::spawn(crate::steward::run(options.clone()));
-    actix_rt::spawn(upkeep(options, peers.clone()));
+    task::spawn_local(feed(options.clone(), commits));
+    task::spawn_local(note_contact(options.clone()));
+    task::spawn_local(crate::steward::run(options.clone()));
+    task::spawn_local(upkeep(options, peers.clone()));
     peers
 }
 

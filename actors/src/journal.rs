@@ -22,7 +22,7 @@ use kraken_engine::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{dirty::Dirty, state::StateHandle, whole};
+use crate::{dirty::Dirty, state::StateHandle, task, whole};
 
 /// How often what has changed is written.
 const EVERY: Duration = Duration::from_secs(5);
@@ -51,13 +51,13 @@ struct Book {
 pub(crate) async fn start(folder: PathBuf, state: StateHandle, stop: CancellationToken) {
     let changed = state.watch_objects().await;
     let book = Book::new(folder);
-    let read = tokio::task::spawn_blocking(move || {
+    let read = task::spawn_blocking(move || {
         let remembered = book.read();
         (book, remembered)
     });
     let Ok((book, remembered)) = read.await else { return };
     state.recall(remembered).await;
-    actix_rt::spawn(async move {
+    task::spawn_local(async move {
         stop.run_until_cancelled(keep(book, changed, state)).await;
     });
 }
@@ -79,7 +79,7 @@ async fn keep(mut book: Book, changed: Dirty<Uid>, state: StateHandle) {
             others.filter_map(|uid| Some((uid, fleet.all_seen().get(&uid)?.clone()))).collect()
         };
         let Ok(held) = state.read(read).await else { return };
-        let written = tokio::task::spawn_blocking(move || {
+        let written = task::spawn_blocking(move || {
             book.write(&held, is_complete);
             book
         });

@@ -23,6 +23,7 @@ mod registration;
 pub mod spans;
 pub mod state;
 mod steward;
+pub mod task;
 pub mod uplink;
 pub mod upstream;
 mod whole;

@@ -42,6 +42,7 @@ use crate::{
     reconciler::{ANSWERS_MAX, ReconcilerHandle, ReconcilerOptions},
     spans::Spans,
     state::StateHandle,
+    task,
     uplink::{CfgCache, UplinkHandle, UplinkOptions},
     upstream::{Calls, Server, Upstream},
 };
@@ -197,7 +198,12 @@ impl Node {
             stop: stop.clone(),
         });
         let reconciler = reconciler.await;
-        actix_rt::spawn(take_reports(reported, state.clone(), reconciler.clone(), orders.clone()));
+        task::spawn_local(take_reports(
+            reported,
+            state.clone(),
+            reconciler.clone(),
+            orders.clone(),
+        ));
         let parts = Parts {
             state: &state,
             reconciler: &reconciler,

@@ -32,6 +32,7 @@ use crate::{
     clock::Clock,
     quorum::{Consistency, Quorum, QuorumError, read},
     state::StateHandle,
+    task,
 };
 
 /// The folder of a node's keys, below its data folder.
@@ -145,7 +146,7 @@ impl Registrar {
         let (folder, root) = (self.options.data.join(IDENTITY_FOLDER), root.clone());
         let line = format!("{}\n", root.recovery_key());
         let save = move || write_private(&folder, &root_file(root.id()), line.as_bytes());
-        tokio::task::spawn_blocking(save).await?
+        task::spawn_blocking(save).await?
     }
 
     /// The store with all that is committed.

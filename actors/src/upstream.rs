@@ -23,6 +23,7 @@ use crate::{
     clock::Clock,
     quorum::{Consistency, Quorum, read},
     state::StateHandle,
+    task,
 };
 
 /// Calls of one connection that are not answered yet; more wait for their turn.
@@ -127,7 +128,7 @@ impl Server {
             self.compiled.get(call.module.as_str()).cloned(),
             self.quorum.leadership().borrow().term,
         );
-        let served = tokio::task::spawn_blocking(move || store.serve(&call, reach.as_ref(), term));
+        let served = task::spawn_blocking(move || store.serve(&call, reach.as_ref(), term));
         served.await.map_err(unavailable)?.map_err(ReachError::Refused)
     }
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::quorum::Consistency;
+use kraken_actors::{quorum::Consistency, task};
 use kraken_engine::{
     explain::change::{ChangePlan, ObjectChange, Proposed, Unplanned, plan_change},
     fleet::Fleet,
@@ -208,7 +208,7 @@ pub(crate) async fn answer(
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
-        tokio::spawn(async move {
+        task::spawn(async move {
             // A client that has gone has no need of the rest.
             tell(lines, work, &far, revision).await.ok();
         });
@@ -283,7 +283,7 @@ async fn tell(
     revision: Revision,
 ) -> Result<(), Gone> {
     let _stop = Stop(far);
-    let mut work = tokio::task::spawn_blocking(work);
+    let mut work = task::spawn_blocking(work);
     let done = loop {
         tokio::select! {
             done = &mut work => break done,
@@ -302,7 +302,7 @@ async fn tell(
         }
     };
     // Putting a hundred thousand plans into words takes a while too.
-    let told = tokio::task::spawn_blocking(move || lines.plan(plan, revision)).await;
+    let told = task::spawn_blocking(move || lines.plan(plan, revision)).await;
     told.unwrap_or(Err(Gone))
 }
 

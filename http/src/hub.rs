@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::quorum::{Batches, Commit, Consistency, Quorum, read};
+use kraken_actors::{
+    quorum::{Batches, Commit, Consistency, Quorum, read},
+    task,
+};
 use kraken_engine::{
     model::{id::Revision, mutex::lock},
     store::Store,
@@ -78,7 +81,7 @@ impl Hub {
         };
         let ring = Arc::new(Mutex::new(ring));
         let (moving, moved) = watch::channel(quorum.status().revision);
-        tokio::spawn(shutdown.run_until_cancelled_owned(keep(
+        task::spawn(shutdown.run_until_cancelled_owned(keep(
             quorum,
             commits,
             ring.clone(),

@@ -1,9 +1,13 @@
 //! Work that takes a while, off the threads that serve everybody.
 
-use std::ops::ControlFlow;
+use std::{fmt::Display, ops::ControlFlow};
 
-use kraken_actors::quorum::{QuorumError, Records};
+use kraken_actors::{
+    quorum::{QuorumError, Records},
+    task,
+};
 use kraken_engine::store::history::Record;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::problem::Problem;
@@ -12,10 +16,12 @@ use crate::problem::Problem;
 pub(crate) async fn offload<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, Problem> {
-    let failed = |error| Problem::Internal(format!("the work ended early: {error}"));
-    // One kind of task is compiled for each result, not for each caller.
-    let work: Box<dyn FnOnce() -> R + Send> = Box::new(work);
-    tokio::task::spawn_blocking(work).await.map_err(failed)
+    let failed = |why: &dyn Display| Problem::Internal(format!("the work ended early: {why}"));
+    // The result goes by a channel, so that one kind of task is compiled for all of them.
+    let (done, result) = oneshot::channel();
+    let ran = task::spawn_blocking(move || drop(done.send(work()))).await;
+    ran.map_err(|error| failed(&error))?;
+    result.await.map_err(|error| failed(&error))
 }
 
 /// The same for work that reads the history. The reading ends when nobody waits for it any more,

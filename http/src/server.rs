@@ -20,6 +20,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use kraken_actors::task;
 use kraken_tls::{Places, Port, Protocol, Stream, web::Certificate};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -210,7 +211,7 @@ pub fn serve_with_old(
     let main = Acceptor::new((routes::all(&shared), false), &permits, &shared);
     let beside = Acceptor::new((old::socket_routes(&shared), true), &permits, &shared);
     let local = shared.limits.socket.as_deref().and_then(unix::Socket::bind);
-    let task = tokio::spawn(async move {
+    let task = task::spawn(async move {
         let beside = async {
             if let Some(socket) = socket {
                 accept(socket, None, beside).await;

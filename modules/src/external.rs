@@ -28,8 +28,9 @@ use actix::{
     ResponseFuture, WrapFuture as _,
 };
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
-use kraken_actors::module::{
-    Configure, ConfigureError, Factory, Kit, Mutate, MutateError, Poll, Stopping,
+use kraken_actors::{
+    module::{Configure, ConfigureError, Factory, Kit, Mutate, MutateError, Poll, Stopping},
+    task,
 };
 use kraken_engine::model::program::Program;
 use kraken_module::{Simple, serve_on};
@@ -135,7 +136,7 @@ impl<M: actix::Message> actix::dev::MessageResponse<External, M> for Pending<M::
         _: &mut Context<External>,
         answer: Option<actix::dev::OneshotSender<M::Result>>,
     ) {
-        actix::spawn(async move {
+        task::spawn_local(async move {
             if let Some((result, answer)) = self.0.await.zip(answer) {
                 drop(answer.send(result));
             }

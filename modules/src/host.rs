@@ -24,7 +24,10 @@ mod room;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Reporter};
+use kraken_actors::{
+    module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Reporter},
+    task,
+};
 use kraken_engine::model::{
     boot::{IMAGE, SPEC},
     manifest::{Extension, Manifest, PathSpec, Type},
@@ -129,7 +132,7 @@ impl Handler<Poll> for Host {
                 return tracing::warn!("the machine is still being looked at");
             };
             let rooms = machine.rooms(&Mounts::of_process()).await;
-            let looking = tokio::task::spawn_blocking(move || {
+            let looking = task::spawn_blocking(move || {
                 for (path, value) in &object.dsc {
                     if ours.iter().any(|pattern| pattern.matches(path).is_some()) {
                         shown.entry(path.clone()).or_insert_with(|| value.clone());

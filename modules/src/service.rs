@@ -66,7 +66,10 @@ mod writer;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use actix::{Actor, AsyncContext, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Stopping};
+use kraken_actors::{
+    module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Stopping},
+    task,
+};
 use kraken_engine::model::{
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
@@ -228,11 +231,11 @@ impl Actor for Service {
         self.keeper.adopt();
         ctx.run_interval(log::ROTATE_INTERVAL, |service, _| {
             let keeper = service.keeper.clone();
-            drop(tokio::task::spawn_blocking(move || keeper.rotate()));
+            drop(task::spawn_blocking(move || keeper.rotate()));
         });
         ctx.run_interval(POLL_INTERVAL, |service, _| {
             let keeper = service.keeper.clone();
-            drop(tokio::task::spawn_blocking(move || keeper.remember()));
+            drop(task::spawn_blocking(move || keeper.remember()));
         });
     }
 }

@@ -4,8 +4,9 @@
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{
-    ConfigureError, Kit, Look, Module, Mutate, MutateError, ObjectView, Poll, Stopping,
+use kraken_actors::{
+    module::{ConfigureError, Kit, Look, Module, Mutate, MutateError, ObjectView, Poll, Stopping},
+    task,
 };
 use kraken_engine::model::{
     id::Uid, manifest::Manifest, path::Path, value::Value, workload::DIGEST,
@@ -86,7 +87,7 @@ impl<B: Backend> Tracker<B> {
             });
             let (backend, own, end) =
                 (self.backend.clone(), tracked.clone(), CancellationToken::new());
-            actix::spawn(end.clone().run_until_cancelled_owned(async move {
+            task::spawn_local(end.clone().run_until_cancelled_owned(async move {
                 loop {
                     own.wake.notified().await;
                     Box::pin(backend.look(&own)).await;
@@ -142,7 +143,7 @@ impl<B: Backend> Handler<Poll> for Tracker<B> {
         };
         for (_, Entry { tracked, .. }) in self.entries.extract_if(.., is_gone) {
             let backend = self.backend.clone();
-            actix::spawn(async move { backend.forget(&tracked).await });
+            task::spawn_local(async move { backend.forget(&tracked).await });
         }
     }
 }

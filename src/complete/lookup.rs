@@ -11,7 +11,7 @@ use kraken_http::{
 use serde_json::Value as Json;
 
 use super::words::Words;
-use crate::fleet::Servers;
+use crate::{fleet::Servers, on_tokio};
 
 /// How long a fleet may take for all that it is asked: a person has pressed a key.
 const ANSWER_MAX: Duration = Duration::from_millis(700);
@@ -39,12 +39,9 @@ impl Lookup {
     /// Asks, as long as there is time.
     fn ask<T, F: Future<Output = Option<T>>>(&self, ask: impl FnOnce(Client) -> F) -> Option<T> {
         let client = self.client.clone()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         let left = self.deadline.saturating_duration_since(std::time::Instant::now());
-        let answer = runtime.block_on(async { tokio::time::timeout(left, ask(client)).await });
-        // Nobody waits for what is still under way.
-        runtime.shutdown_background();
-        answer.ok().flatten()
+        let answer = on_tokio(async { Ok(tokio::time::timeout(left, ask(client)).await.ok()) });
+        answer.ok()??
     }
 
     /// Objects of a kind: one page of what the server holds.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use kraken_actors::task;
 use kraken_engine::model::id::Name;
 use kraken_http::{
     boot::Pool,
@@ -82,7 +83,7 @@ impl Machines {
         if let Some(State { file, text }) = &self.new {
             console.note("making the image that machines boot");
             let (parts, folder) = (self.parts.clone(), self.folder.clone());
-            let made = tokio::task::spawn_blocking(move || parts.make(Cards::Virtual, &folder));
+            let made = task::spawn_blocking(move || parts.make(Cards::Virtual, &folder));
             made.await.context("cannot make the image")??;
             let image = publish(client, &Name::constant(IMAGE), &self.folder, console).await?;
             std::fs::remove_dir_all(&self.folder)

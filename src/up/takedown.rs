@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kraken_actors::task;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -39,7 +40,7 @@ pub(super) async fn clear(nodes: &[Node], at_once: bool, console: &Console) -> R
                 .map(|folder| kraken_modules::service::stop_all(folder, grace))
                 .sum::<Result<usize, _>>()
         };
-        match tokio::task::spawn_blocking(stop).await {
+        match task::spawn_blocking(stop).await {
             Ok(Ok(0)) => {}
             Ok(Ok(1)) => console.note(format!("{}: ended 1 process", node.name)),
             Ok(Ok(ended)) => console.note(format!("{}: ended {ended} processes", node.name)),

@@ -44,6 +44,7 @@ use super::{
 use crate::{
     dirty::Dirty,
     orders::{DOWN_QUEUE_MAX, DownQueue, Message},
+    task,
     wire::{self, FrameReader, FrameWriter},
 };
 
@@ -257,7 +258,7 @@ impl Driver {
                 Action::Order(input) => self.options.orders.tell(input).await,
                 Action::OrderAt(moment, input) => {
                     let (orders, clock) = (self.options.orders.clone(), self.options.clock);
-                    actix_rt::spawn(async move {
+                    task::spawn_local(async move {
                         sleep(moment.since(clock.steady())).await;
                         orders.tell(input).await;
                     });

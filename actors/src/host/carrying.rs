@@ -19,7 +19,7 @@ use super::{
     supervision::{Demand, ModuleState},
     switching::is_own,
 };
-use crate::module::Mutate;
+use crate::{module::Mutate, task};
 
 impl ModuleHost {
     /// Takes an attempt, or says why not; one that was refused is refused again.
@@ -93,7 +93,7 @@ impl ModuleHost {
         let (ends, over) = (self.options.ends.clone(), self.over.clone());
         // A task of its own, so that the end is told even if the host is restarted meanwhile; and
         // none of the actor's, which looks at all of its own whenever one of them moves.
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let (outcome, conduct) = work.await;
             run.end(&outcome);
             let ended = AttemptEnded { attempt: start.attempt, outcome };

@@ -22,7 +22,10 @@ use super::{
     programs::Added,
     snapshot::HostSnapshot,
 };
-use crate::module::{ConfigureError, Home, ObjectView};
+use crate::{
+    module::{ConfigureError, Home, ObjectView},
+    task,
+};
 
 /// How long the host may take to answer what it answers at once.
 pub const HOST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,7 +61,7 @@ impl HostHandle {
         let home = options.home;
         let keeper = keep(options, shared.clone(), ready_tx);
         match home {
-            Home::Current => drop(actix_rt::spawn(keeper)),
+            Home::Current => drop(task::spawn_local(keeper)),
             Home::Own => {
                 System::try_current().ok_or(HostError::NoSystem)?;
                 let thread = Arbiter::try_new().map_err(HostError::Thread)?;

@@ -16,7 +16,7 @@ use super::{
     states::HOST_MODULE,
     supervision::{ModuleState, Then},
 };
-use crate::module::Stopping;
+use crate::{module::Stopping, task};
 
 const STOP: &str = "Stop";
 const START: &str = "Start";
@@ -103,7 +103,7 @@ impl ModuleHost {
         let ended = AttemptEnded { attempt: attempt.clone(), outcome };
         self.attempts.end(&attempt, ended.clone());
         let ends = self.options.ends.clone();
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             if ends.send(ended).await.is_err() {
                 tracing::debug!(%attempt, "ended after the node has stopped");
             }

@@ -22,7 +22,7 @@ use super::{
     Configure, ConfigureError, Kit, MODULE_MAILBOX_MAX, Module, Mutate, Poll, Stopping,
     reach::Reach, read_config, secrets::Secrets,
 };
-use crate::upstream::Upstream;
+use crate::{task, upstream::Upstream};
 
 /// How long a module may take to be built.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -254,7 +254,7 @@ async fn start_on_own_thread(begin: Begin) -> Result<Running, ConfigureError> {
     let lifeline = Lifeline { stop, guards: vec![lost.clone().drop_guard()] };
     let (tx, rx) = oneshot::channel();
     thread.0.spawn_fn(move || {
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             if tx.send(begin(lifeline).await).is_err() {
                 tracing::warn!("a module was built after it had been given up");
             }

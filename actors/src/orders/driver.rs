@@ -22,6 +22,7 @@ use crate::{
     host::{AttemptEnded, Fault, HostHandle},
     quorum::Quorum,
     state::StateHandle,
+    task,
 };
 
 /// Messages that are taken at one time.
@@ -52,7 +53,7 @@ pub(crate) fn start(
     let stop = options.stop.clone();
     let router = OrderRouter::new(options.node.clone());
     let mut driver = Driver { orders, options, router };
-    actix_rt::spawn(async move {
+    task::spawn_local(async move {
         let (mut batch, mut ended) = (Vec::new(), Vec::new());
         loop {
             tokio::select! {
@@ -130,11 +131,11 @@ impl Driver {
             Effect::Start(..) => {}
             Effect::Cancel(attempt) => {
                 let host = self.options.host.clone();
-                actix_rt::spawn(async move { host.cancel(attempt).await });
+                task::spawn_local(async move { host.cancel(attempt).await });
             }
             Effect::Fence(answer) => {
                 let (host, orders) = (self.options.host.clone(), self.orders.clone());
-                actix_rt::spawn(async move {
+                task::spawn_local(async move {
                     // Without an answer, and for what runs, the leader asks again.
                     if host.fence(answer.attempt.clone()).await == Some(true) {
                         orders.tell(Input::Answers(vec![answer])).await;

@@ -18,6 +18,7 @@ use super::{Input, driver::Driver};
 use crate::{
     host::{HostHandle, Start},
     reconciler::subject::ObjectSnapshot,
+    task,
 };
 
 impl Driver {
@@ -54,7 +55,7 @@ impl Driver {
     fn begin(&self, starts: Vec<Start>) {
         let (host, orders) = (self.options.host.clone(), self.orders.clone());
         let node = self.options.node.clone();
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let asked = starts.iter().map(|start| start.attempt.clone()).collect();
             let input = match begin(&host, starts, node).await {
                 Some(answers) => Input::Answers(answers),

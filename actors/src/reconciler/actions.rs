@@ -19,7 +19,7 @@ use kraken_engine::{
 };
 
 use super::{Answers, driver::Driver, subject::ObjectSnapshot};
-use crate::{host::Start, module::ObjectView, orders::Input};
+use crate::{host::Start, module::ObjectView, orders::Input, task};
 
 /// What came of a step.
 pub(super) struct Decided {
@@ -58,7 +58,7 @@ impl Driver {
                 Action::Dispatch(lane, dispatch, way) => dispatches.push((lane, dispatch, way)),
                 Action::Cancel(attempt) => {
                     let host = self.host.clone();
-                    actix_rt::spawn(async move { host.cancel(attempt).await });
+                    task::spawn_local(async move { host.cancel(attempt).await });
                 }
                 Action::Look(uid) => self.host.look(uid),
                 Action::Route(input) => drop(self.orders.try_tell(input)),
@@ -123,7 +123,7 @@ impl Driver {
             return;
         }
         let (host, answers) = (self.host.clone(), self.answers.clone());
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let asked: Vec<(AttemptId, Name)> = starts
                 .iter()
                 .map(|start| (start.attempt.clone(), start.mutation.module.clone()))
@@ -144,7 +144,7 @@ impl Driver {
         if !told.is_empty() {
             let answers = self.answers.clone();
             // Fails only when the node stops.
-            actix_rt::spawn(async move { answers.send(told).await.ok() });
+            task::spawn_local(async move { answers.send(told).await.ok() });
         }
     }
 
@@ -154,7 +154,7 @@ impl Driver {
         let attempts: Vec<AttemptId> = intents.iter().map(|i| i.attempt.clone()).collect();
         let answers = self.answers.clone();
         let proposal = self.proposal(Command::OpenIntents { term, intents });
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let outcome = quorum.propose(proposal).await;
             let answer = |attempt: AttemptId| {
                 let what = match &outcome {
@@ -171,7 +171,7 @@ impl Driver {
     fn propose(&self, command: Command) {
         let Some(quorum) = self.quorum.clone() else { return };
         let proposal = self.proposal(command);
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             match quorum.propose(proposal).await {
                 Ok(Outcome::Applied { .. }) => {}
                 Ok(Outcome::Refused(why)) => tracing::debug!(%why, "the engine's write is refused"),

@@ -47,6 +47,7 @@ use crate::{
     orders::Orders,
     quorum::{Consistency, Leadership, Quorum, read},
     state::{StateHandle, Stopped},
+    task,
 };
 
 /// Most objects that are looked at, and attempts that are taken note of, at one time: a bound on
@@ -81,7 +82,7 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         has_led: false,
     };
     let heard = Heard { ends: options.ends, answered, updates: options.updates };
-    actix_rt::spawn(driver.run(heard, options.stop));
+    task::spawn_local(driver.run(heard, options.stop));
 }
 
 pub(super) struct Driver {

@@ -34,6 +34,7 @@ use crate::{
     dirty::Dirty,
     orders::Up,
     state::Stopped,
+    task,
 };
 
 /// How often it is logged that another machine has the name of this one.
@@ -68,7 +69,7 @@ pub(super) async fn spawn(
     let line = Line::new(driver, Destination { node, parents, from: None }, traffic)
         .with_tls(tls)
         .with_calls(calls);
-    actix_rt::spawn(async move {
+    task::spawn_local(async move {
         tokio::select! {
             () = stop.cancelled() => {}
             () = line.keep_attached() => {}
@@ -219,7 +220,7 @@ impl Driver {
             None => keep.remove(),
         };
         // It fails only where it panicked; what is on the disk is as it was or gone then.
-        drop(tokio::task::spawn_blocking(write).await);
+        drop(task::spawn_blocking(write).await);
         Ok(())
     }
 

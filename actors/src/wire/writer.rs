@@ -20,6 +20,7 @@ use tokio::{
 use tokio_util::io::poll_write_buf;
 
 use super::keepalive::Keepalive;
+use crate::task;
 
 /// Bytes that wait to be written to one connection, the length before each frame included. The
 /// protocol bounds what is on the way, so that a full queue means that the other side reads late or
@@ -148,7 +149,7 @@ impl FrameWriter {
         });
         let shared = Arc::new(Shared { queue, room: Notify::new() });
         let sender = Sender(shared.clone());
-        tokio::spawn(poll_fn(move |context| shared.poll_task(context)));
+        task::spawn(poll_fn(move |context| shared.poll_task(context)));
         Self(Arc::new(sender))
     }
 

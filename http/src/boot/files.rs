@@ -18,7 +18,8 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{Method, body::Frame, header::CONTENT_LENGTH};
-use tokio::{io::AsyncReadExt as _, task::spawn_blocking};
+use kraken_actors::task;
+use tokio::io::AsyncReadExt as _;
 use tokio_util::io::ReaderStream;
 
 use super::{
@@ -52,7 +53,7 @@ pub(super) trait Source: Send + Sync + 'static {
 impl Source for Boot {
     async fn chunks(&self, file: &Digest) -> io::Result<Arc<[Blob]>> {
         let (blobs, file) = (self.api.images.blobs.clone(), file.clone());
-        Ok(spawn_blocking(move || blobs.chunks(&file)).await??.into())
+        Ok(task::spawn_blocking(move || blobs.chunks(&file)).await??.into())
     }
 
     async fn locate(
@@ -118,7 +119,7 @@ async fn open(
 ) -> io::Result<impl Stream<Item = io::Result<Bytes>>> {
     let (path, start) = source.locate(&file, (number, &chunk)).await?;
     let bytes = chunk.bytes;
-    let opened = spawn_blocking(move || {
+    let opened = task::spawn_blocking(move || {
         let mut opened = File::open(&path)?;
         opened.seek(SeekFrom::Start(start))?;
         if verifier == Verifier::Sender {

@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::{net::TcpListener, sync::Mutex, task::spawn_blocking};
+use kraken_actors::task;
+use tokio::{net::TcpListener, sync::Mutex};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -52,7 +53,7 @@ impl Relay {
             loop {
                 let chunks = chunks.clone();
                 if let Ok(Err(error)) =
-                    spawn_blocking(move || chunks.collect(&BTreeSet::new())).await
+                    task::spawn_blocking(move || chunks.collect(&BTreeSet::new())).await
                 {
                     tracing::warn!(%error, "chunks of images cannot be removed");
                 }
@@ -74,7 +75,7 @@ impl Relay {
 
     async fn holds(&self, chunk: &Blob) -> io::Result<bool> {
         let (chunks, chunk) = (self.chunks.clone(), chunk.clone());
-        spawn_blocking(move || chunks.renew(&chunk)).await?
+        task::spawn_blocking(move || chunks.renew(&chunk)).await?
     }
 
     async fn fetch(&self, file: &Digest, (number, chunk): (usize, &Blob)) -> io::Result<()> {
@@ -86,7 +87,9 @@ impl Relay {
         let fetched = self.upstream.chunk(file, (number, chunk), &mut mirror).await;
         let bytes = fetched.map_err(io::Error::other)?.bytes;
         let (chunks, chunk) = (self.chunks.clone(), chunk.clone());
-        spawn_blocking(move || chunks.add(&chunk, 0, &bytes)).await?.map_err(io::Error::other)?;
+        task::spawn_blocking(move || chunks.add(&chunk, 0, &bytes))
+            .await?
+            .map_err(io::Error::other)?;
         tracing::debug!(%file, number, "fetched a chunk");
         Ok(())
     }

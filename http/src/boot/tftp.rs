@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kraken_actors::task;
 use tokio::{
     net::UdpSocket,
     sync::Semaphore,
@@ -208,7 +209,7 @@ pub(super) async fn serve(socket: &UdpSocket, address: IpAddr, loaders: &Arc<Loa
         };
         let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
         let loaders = loaders.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let answered = timeout(TRANSFER_MAX, answer(request, address, client, &loaders)).await;
             match answered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(what) => tracing::debug!(%client, what, "TFTP"),

@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kraken_actors::task;
 use kraken_engine::{
     model::{
         event::{Event, EventKind},
@@ -126,7 +127,7 @@ async fn events(
         let (lines, response) = open(&call, socket).await?;
         let follower = Follower { shared: call.shared.clone(), series, filter, lines };
         let shutdown = call.shared.shutdown.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             shutdown.run_until_cancelled(follower.run(after, limit)).await;
         });
         return Ok(response);

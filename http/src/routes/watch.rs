@@ -16,7 +16,7 @@ use futures_util::{
     FutureExt as _,
     future::{BoxFuture, ready},
 };
-use kraken_actors::dirty::Dirty;
+use kraken_actors::{dirty::Dirty, task};
 use kraken_engine::{
     fleet::Fleet,
     model::{
@@ -180,7 +180,7 @@ async fn watch(socket: Option<Ws>, mut call: Call) -> Result<Response, Problem> 
     let (shared, revision) = (call.shared.clone(), from.unwrap_or(start));
     let shutdown = shared.shutdown.clone();
     let watcher = Watcher { shared, wanted, lines, dirty, position, revision, epoch };
-    tokio::spawn(shutdown.run_until_cancelled_owned(watcher.run(beginning, start)));
+    task::spawn(shutdown.run_until_cancelled_owned(watcher.run(beginning, start)));
     Ok(response)
 }
 

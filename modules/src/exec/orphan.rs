@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use kraken_actors::task;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::time::Instant;
 
 use super::record::RUN_VARIABLE;
 use crate::processes;
@@ -24,7 +25,7 @@ pub(super) async fn end_all(run: &str) -> Result<(), usize> {
     loop {
         let sought = mark.clone();
         // The module ends where the work is cancelled; then nothing is begun either.
-        let Ok(found) = spawn_blocking(move || find(&sought)).await else { return Err(0) };
+        let Ok(found) = task::spawn_blocking(move || find(&sought)).await else { return Err(0) };
         if found.is_empty() {
             return Ok(());
         }

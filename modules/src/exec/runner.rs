@@ -16,18 +16,17 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView, Reporter, secrets::Secrets};
+use kraken_actors::{
+    module::{Kit, Mutate, MutateError, ObjectView, Reporter, secrets::Secrets},
+    task,
+};
 use kraken_engine::model::{
     id::{Name, Uid},
     mutex::lock,
     path::Path,
     value::Value,
 };
-use tokio::{
-    sync::Semaphore,
-    task::{JoinError, spawn_blocking},
-    time::timeout,
-};
+use tokio::{sync::Semaphore, task::JoinError, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -132,7 +131,7 @@ impl Runner {
                     let looking = Looking::begin(self.slot(&name, object));
                     looks.extend(looking.map(|looking| {
                         let runner = self.clone();
-                        tokio::spawn(async move { runner.look(&looking.0, uid).await })
+                        task::spawn(async move { runner.look(&looking.0, uid).await })
                     }));
                 }
                 Err(error) => self.report_misnamed(uid, name, &error.to_string()).await,
@@ -422,7 +421,7 @@ async fn save(slot: &Slot, known: &mut ExecState) -> Outcome {
 
 async fn write(slot: &Slot, record: Record) -> Outcome {
     let folder = slot.folder.clone();
-    match spawn_blocking(move || folder.write(&record)).await {
+    match task::spawn_blocking(move || folder.write(&record)).await {
         Ok(written) => written.map_err(MutateError::transient),
         // The module ends.
         Err(_) => Err(MutateError::Cancelled),

@@ -10,7 +10,10 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
-use kraken_actors::module::{ConfigureError, Kit, ObjectView, Stopping};
+use kraken_actors::{
+    module::{ConfigureError, Kit, ObjectView, Stopping},
+    task,
+};
 use kraken_engine::model::{
     id::{Name, Uid},
     program::Program,
@@ -97,7 +100,7 @@ impl Session {
         &self,
         work: impl Future<Output = T> + 'static,
     ) -> JoinHandle<Option<T>> {
-        actix::spawn(self.while_open(work))
+        task::spawn_local(self.while_open(work))
     }
 
     pub(super) fn close(&self) {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use kraken_actors::task;
 use serde_json::Value as Json;
 use tokio::{
     sync::Notify,
@@ -93,7 +94,7 @@ impl Api {
             (path.rsplit_once('/').unwrap_or_default(), self.watches.borrow_mut());
         let watch = watches.get(collection).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (readers, end) = (Rc::<Readers>::default(), CancellationToken::new());
-            actix::spawn(end.clone().run_until_cancelled_owned(keep(
+            task::spawn_local(end.clone().run_until_cancelled_owned(keep(
                 self.clone(),
                 collection.to_owned(),
                 readers.clone(),

@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, FutureExt};
+use kraken_actors::task;
 use kraken_engine::model::mutex::lock;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -71,7 +72,7 @@ impl Powerman {
             }
         };
         if is_first {
-            tokio::spawn(run(self.waiting.clone(), address));
+            task::spawn(run(self.waiting.clone(), address));
         }
         answered.await.unwrap_or_else(|_| Err(Failure::Failed("the driver has ended".to_owned())))
     }

@@ -9,7 +9,10 @@ use std::{
 };
 
 use futures_util::future::OptionFuture;
-use kraken_actors::module::{Mutate, MutateError, ObjectView, Reporter};
+use kraken_actors::{
+    module::{Mutate, MutateError, ObjectView, Reporter},
+    task,
+};
 use kraken_engine::model::{
     boot::STAGE,
     id::{Name, Uid},
@@ -148,7 +151,7 @@ impl Switch {
         after: Duration,
     ) -> JoinHandle<()> {
         let tracked = self.tracked(&object);
-        tokio::spawn(async move {
+        task::spawn(async move {
             sleep(after).await;
             if !tracked.begins_look() {
                 return;

@@ -137,7 +137,7 @@ impl Keeper {
     pub(super) async fn mutate(self: &Arc<Self>, ask: &Mutate) -> Outcome {
         let (keeper, ask) = (self.clone(), ask.clone());
         let cancel = ask.cancel.clone();
-        let work = tokio::spawn(async move { keeper.carry_out(&ask).await });
+        let work = kraken_actors::task::spawn(async move { keeper.carry_out(&ask).await });
         tokio::select! {
             biased;
             done = work => match done {
@@ -353,7 +353,7 @@ impl Keeper {
         slot.set_up(up.clone());
         self.keep_log(slot, &up);
         let (keeper, slot, watched) = (self.clone(), slot.clone(), up.clone());
-        tokio::spawn(async move {
+        kraken_actors::task::spawn(async move {
             let exit = watched.identity.ended().await;
             let asked = watched.asked.load(Ordering::Acquire);
             let mut end = ending::end_of(&watched.identity, exit, asked);
@@ -377,7 +377,7 @@ impl Keeper {
     /// Sees to it that what a service writes gets into its log, until all of it has.
     fn keep_log(&self, slot: &Slot, up: &Arc<Up>) {
         let (shim, path, up) = (self.shim.clone(), slot.folder.log(), up.clone());
-        tokio::spawn(async move {
+        kraken_actors::task::spawn(async move {
             if let Some(writer) = up.writer.clone() {
                 writer::keep(&shim, &path, writer).await;
             }

@@ -4,7 +4,10 @@
 use std::{cell::OnceCell, fs, io, path::PathBuf, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView};
+use kraken_actors::{
+    module::{Kit, Mutate, MutateError, ObjectView},
+    task,
+};
 use kraken_engine::model::{
     id::Name,
     manifest::{Manifest, PathSpec},
@@ -102,7 +105,7 @@ impl Backend for Tasks {
         let (Ok(keeper), view) = (self.keeper(task), task.view()) else { return };
         keeper.poll(&self.shown(&view)).await;
         let (own, look) = (keeper.clone(), self.kit.reporter.look());
-        drop(tokio::task::spawn_blocking(move || own.rotate()).await);
+        drop(task::spawn_blocking(move || own.rotate()).await);
         if view.cfg.below("/health/").next().is_some()
             && let Some(checked) = keeper.probe(&as_service(&view, "/health/"), HEALTH_MAX).await
         {
@@ -166,7 +169,7 @@ impl Backend for Tasks {
         let Some(keeper) = task.state.get() else { return };
         keeper.shut_down(SHUTDOWN_GRACE).await;
         let folder = self.folder(&task.view());
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
+        if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
             tracing::warn!(%error, "the folder of a task stays");
         }
     }

@@ -9,6 +9,7 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Subcommand;
+use kraken_actors::task;
 use kraken_http::client::Client;
 use kraken_raft::{BackupError, Verified, verify};
 use tokio::sync::mpsc::{self, Receiver};
@@ -144,6 +145,6 @@ fn pieces(file: &Path) -> Result<Receiver<Bytes>, Failure> {
             }
         }
     };
-    drop(tokio::task::spawn_blocking(read));
+    drop(task::spawn_blocking(read));
     Ok(taken)
 }

@@ -7,12 +7,12 @@ use std::{
 };
 
 use anyhow::Context as _;
+use kraken_actors::task;
 use kraken_engine::model::text;
 use tempfile::NamedTempFile;
 use tokio::{
     process::Command,
     signal::unix::{Signal, SignalKind, signal},
-    task::spawn_blocking,
 };
 
 use crate::{
@@ -61,7 +61,7 @@ impl Editor {
         let asked = console.clone();
         let question = "write this? y: yes, e: edit it again, anything else: no:";
         tokio::select! {
-            answer = spawn_blocking(move || asked.ask(question)) => {
+            answer = task::spawn_blocking(move || asked.ask(question)) => {
                 answer.ok().flatten().ok_or_else(|| {
                     let hint = "without a terminal say it before: kraken edit --yes";
                     Failure::new(Exit::Refused, "there is nobody to confirm it").hint(hint)

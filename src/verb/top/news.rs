@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kraken_actors::task;
 use kraken_http::{
     client::{Client, Error, ListQuery, WatchKind, WatchQuery},
     view::{List, ObjectView},
@@ -43,8 +44,8 @@ impl Feed {
         query: ListQuery,
         inputs: mpsc::Sender<Input>,
     ) -> Self {
-        let nodes = tokio::spawn(nodes(client.clone(), kind.to_owned(), query, inputs.clone()));
-        let quorum = tokio::spawn(quorum(client.clone(), inputs.clone()));
+        let nodes = task::spawn(nodes(client.clone(), kind.to_owned(), query, inputs.clone()));
+        let quorum = task::spawn(quorum(client.clone(), inputs.clone()));
         Self {
             client,
             kind: kind.to_owned(),
@@ -58,7 +59,7 @@ impl Feed {
     pub(super) fn why(&self, name: String) {
         let Ok(asking) = self.asking.clone().try_lock_owned() else { return };
         let (client, kind, inputs) = (self.client.clone(), self.kind.clone(), self.inputs.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let why = client.why(&kind, &name).await.map(Box::new).map_err(words);
             // Who has left wants no answer.
             drop(inputs.send(Input::Why(name, why)).await);

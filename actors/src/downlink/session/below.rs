@@ -25,6 +25,7 @@ use super::{Driver, admission};
 use crate::{
     above::Above,
     downlink::{AdmissionPolicy, DownlinkOptions},
+    task,
 };
 
 /// Nodes below one child about which it is decided at a time; others wait their turn.
@@ -54,7 +55,7 @@ impl Arrivals {
     /// Has it decided about a node.
     fn ask(&self, below: Box<Below>, from: String, options: DownlinkOptions) {
         let (turns, tell) = (self.turns.clone(), self.tell.clone());
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let turn = timeout(TURN_MAX, turns.acquire_owned()).await;
             let decided = match turn {
                 Ok(Ok(_)) => {
@@ -111,7 +112,7 @@ impl Driver {
         let Some(above) = self.above().cloned() else { return };
         let (state, downlink, close) =
             (self.options.state.clone(), self.downlink.clone(), self.close.clone());
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             loop {
                 let asker = downlink.clone();
                 let awaits =

@@ -9,6 +9,7 @@ use kraken_engine::{
 
 use super::Driver;
 use crate::{
+    task,
     upstream::{CALLS_MAX, unavailable},
     wire::FrameWriter,
 };
@@ -23,7 +24,7 @@ impl Driver {
         let is_its = child == call.node || self.keys.is_below(&call.node);
         let (upstream, writer, counted) =
             (self.options.upstream.clone(), writer.clone(), self.calls.clone());
-        actix_rt::spawn(async move {
+        task::spawn_local(async move {
             let answer = if is_its {
                 upstream.pass(call).await
             } else {

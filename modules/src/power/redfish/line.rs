@@ -11,6 +11,7 @@ use hyper::{
     header::{ACCEPT, CONTENT_TYPE, ETAG, HOST, HeaderName, LOCATION},
 };
 use hyper_util::rt::TokioIo;
+use kraken_actors::task;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -149,7 +150,7 @@ async fn handshake(
     let (sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| Failure::Silent(format!("BMC {authority}: {error}")))?;
-    tokio::spawn(async move {
+    task::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to a BMC has ended");
         }
