@@ -82,12 +82,12 @@ impl Args {
                 let begun = Instant::now();
                 let total = standing.as_ref().map_or(0, |before: &Standing| before.total);
                 let now = self.look(&client, &nodes, total).await?;
-                if now.is_done() {
-                    return Ok::<_, Failure>(now.total);
-                }
                 let what = format!("{}s {}", self.kind(), self.r#for.done());
                 let slowest = now.slowest(SystemTime::now());
                 progress.detail(&what, now.done, now.total, &slowest);
+                if now.is_done() {
+                    return Ok::<_, Failure>(now.total);
+                }
                 if standing.replace(now).is_none() {
                     client = patient(&client)?;
                 }
