@@ -3,11 +3,12 @@
 //! Each is a newtype with one fallible constructor, so that a value of the type is a valid one;
 //! an identity that arrives from outside passes the same constructor when it is deserialized.
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{fmt, str::FromStr};
 
+use lean_string::LeanStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::model::intern::{intern, serde_as_text};
+use crate::model::intern::{intern_name, serde_as_text};
 
 /// Longest name in bytes.
 pub const NAME_BYTES_MAX: usize = 128;
@@ -28,7 +29,7 @@ pub enum InvalidId {
 
 /// A name of an object, a node, a module, a mutation or a writer. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<str>);
+pub struct Name(LeanStr);
 
 impl Name {
     /// A name that stands in the program text; that it is one is checked in debug builds alone.
@@ -44,13 +45,14 @@ impl Name {
         let head = bytes.next().is_some_and(|b| b.is_ascii_alphanumeric());
         let tail = bytes.all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-'));
         if head && tail && text.len() <= NAME_BYTES_MAX {
-            Ok(Self(intern(text)))
+            Ok(Self(intern_name(text)))
         } else {
             Err(InvalidId::Name(text.chars().take(NAME_BYTES_MAX).collect()))
         }
     }
 
     /// The name as text.
+    #[inline]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -86,7 +88,7 @@ impl TryFrom<String> for Name {
 
 impl From<Name> for String {
     fn from(name: Name) -> Self {
-        name.0.as_ref().to_owned()
+        name.as_str().to_owned()
     }
 }
 
@@ -120,6 +122,8 @@ impl fmt::Display for AttemptId {
 ///
 /// 16 bytes on disk and wire, a UUID (version 8) in text.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// Aligned as a pointer, so that the entries of maps by uid have no padding.
+#[repr(Rust, packed(8))]
 pub struct Uid(u128);
 
 impl Uid {
@@ -157,7 +161,7 @@ impl Uid {
 
 impl fmt::Display for Uid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", self.0);
+        let hex = format!("{:032x}", { self.0 });
         let (first, last) = (&hex[..8], &hex[20..]);
         write!(f, "{first}-{}-{}-{}-{last}", &hex[8..12], &hex[12..16], &hex[16..20])
     }

@@ -2,45 +2,58 @@
 //! few dozen paths, names and values of enumerations a million times. What comes out is equal to
 //! what went in, whatever is held; nothing else can tell that there is this module.
 //!
-//! Each thread holds its own, at most [`SLOTS`] texts of at most [`TEXT_BYTES_MAX`] bytes: a table
-//! in which a text has one place and the newcomer wins it.
+//! Each thread has its own tables of [`SLOTS`] texts of at most [`TEXT_BYTES_MAX`] bytes, in
+//! which a text has one place and the newcomer wins it.
 
-use std::{cell::RefCell, fmt, marker::PhantomData, sync::Arc};
+use std::{cell::RefCell, fmt, marker::PhantomData, ops::Deref, sync::Arc};
 
+use lean_string::LeanStr;
 use serde::de;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Texts that a thread holds at most; a power of two.
+/// Texts that a table holds at most; a power of two.
 const SLOTS: usize = 4_096;
 /// Longer texts are not held, in bytes: they are rarely the same.
 const TEXT_BYTES_MAX: usize = 64;
 
+type Table<T> = RefCell<Vec<Option<T>>>;
+
 thread_local! {
-    static HELD: RefCell<Vec<Option<Arc<str>>>> = const { RefCell::new(Vec::new()) };
+    static TEXTS: Table<Arc<str>> = const { RefCell::new(Vec::new()) };
+    static NAMES: Table<LeanStr> = const { RefCell::new(Vec::new()) };
 }
 
 /// The text, shared with whoever else holds it where that is known.
 pub(crate) fn intern(text: &str) -> Arc<str> {
+    // Fails only while the thread ends.
+    TEXTS.try_with(|table| shared(table, text)).unwrap_or_else(|_| text.into())
+}
+
+/// The same for a name. A short one is held inline: to compare or clone it follows no
+/// pointer, and touches no count that other threads touch too.
+pub(crate) fn intern_name(text: &str) -> LeanStr {
+    if text.len() <= size_of::<LeanStr>() {
+        return text.into();
+    }
+    NAMES.try_with(|table| shared(table, text)).unwrap_or_else(|_| text.into())
+}
+
+fn shared<T>(table: &Table<T>, text: &str) -> T
+where
+    T: Clone + Deref<Target = str> + for<'a> From<&'a str>,
+{
     if text.len() > TEXT_BYTES_MAX {
         return text.into();
     }
-    // Fails only while the thread ends.
-    HELD.try_with(|held| shared(&mut held.borrow_mut(), text)).unwrap_or_else(|_| text.into())
-}
-
-fn shared(held: &mut Vec<Option<Arc<str>>>, text: &str) -> Arc<str> {
+    #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
+    let place = xxh3_64(text.as_bytes()) as usize % SLOTS;
+    let mut held = table.borrow_mut();
     if held.is_empty() {
         held.resize(SLOTS, None);
     }
-    #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
-    let place = xxh3_64(text.as_bytes()) as usize % SLOTS;
-    match &held[place] {
+    match &mut held[place] {
         Some(known) if **known == *text => known.clone(),
-        Some(_) | None => {
-            let new: Arc<str> = text.into();
-            held[place] = Some(new.clone());
-            new
-        }
+        slot => slot.insert(text.into()).clone(),
     }
 }
 
@@ -99,10 +112,20 @@ mod tests {
     }
 
     #[test]
+    fn a_name_is_held_inline_or_once() {
+        let (short, long) =
+            ("k".repeat(size_of::<LeanStr>()), "k".repeat(size_of::<LeanStr>() + 1));
+        assert!(!intern_name(&short).is_heap_allocated());
+        let (one, other) = (intern_name(&long), intern_name(&long));
+        assert_eq!(one.as_ptr(), other.as_ptr());
+    }
+
+    #[test]
     fn every_text_comes_out_as_it_went_in() {
         for number in 0..4 * SLOTS {
             let text = format!("{number}").repeat(1 + number % 40);
             assert_eq!(&*intern(&text), text);
+            assert_eq!(&*intern_name(&text), text);
         }
         let long = "x".repeat(TEXT_BYTES_MAX + 1);
         assert!(!Arc::ptr_eq(&intern(&long), &intern(&long)));
