@@ -286,7 +286,7 @@ impl Store {
     }
 
     /// The answer that was given to a request, while it is remembered.
-    pub fn answer(&self, request: &RequestId) -> Option<&Outcome> {
+    pub fn answer(&self, request: &RequestId) -> Option<Outcome> {
         self.requests.answer(request)
     }
 
@@ -294,7 +294,7 @@ impl Store {
     /// chance, so that every replica does the same.
     pub fn apply(&mut self, index: Revision, term: Term, proposal: &Proposal) -> Applied {
         let given = proposal.request.as_ref().and_then(|request| self.requests.answer(request));
-        if let Some(outcome) = given.cloned() {
+        if let Some(outcome) = given {
             return Applied { outcome, changes: Vec::new(), declared: false };
         }
         let applied = match self.execute_as_caller(index, term, proposal) {
@@ -308,7 +308,7 @@ impl Store {
             }
         };
         if let Some(request) = &proposal.request {
-            self.requests.keep(request.clone(), applied.outcome.clone(), proposal.at);
+            self.requests.keep(request.clone(), &applied.outcome, proposal.at);
         }
         applied
     }

@@ -226,7 +226,7 @@ impl Call {
     /// again, and finds what it expected moved by itself.
     pub(crate) async fn earlier(&self) -> Result<Option<Done>, Problem> {
         let Some(request) = self.request_id()? else { return Ok(None) };
-        let answer = |store: &Store| store.answer(&request).cloned();
+        let answer = |store: &Store| store.answer(&request);
         let answer = self.read(Consistency::Linearizable, answer).await?;
         answer.map(|outcome| self.done(&outcome)).transpose()
     }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::model::{
     command::{Outcome, RequestId},
+    id::{Revision, Uid},
     time::Millis,
 };
 
@@ -20,11 +22,62 @@ pub const REQUESTS_GAP_MS: u64 = 10_000;
 /// Changed objects that all kept answers name together.
 pub const REQUESTS_UIDS_MAX: usize = 1_000_000;
 
+/// An outcome in little room. It is stored as the outcome.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "Outcome")]
+pub(super) enum Packed {
+    /// A write that changed one object, as most do.
+    One(Revision, Uid),
+    Other(Arc<Outcome>),
+}
+
+impl Packed {
+    fn new(outcome: &Outcome) -> Self {
+        if let Outcome::Applied { revision, changed, refused_intents } = outcome
+            && let ([uid], []) = (&changed[..], &refused_intents[..])
+        {
+            return Self::One(*revision, *uid);
+        }
+        Self::Other(Arc::new(outcome.clone()))
+    }
+
+    fn unpack(&self) -> Outcome {
+        match *self {
+            Self::One(revision, uid) => {
+                Outcome::Applied { revision, changed: vec![uid], refused_intents: Vec::new() }
+            }
+            Self::Other(ref outcome) => Outcome::clone(outcome),
+        }
+    }
+
+    fn uids(&self) -> usize {
+        match self {
+            Self::One(..) => 1,
+            Self::Other(outcome) => match &**outcome {
+                Outcome::Applied { changed, .. } => changed.len(),
+                Outcome::Refused(_) => 0,
+            },
+        }
+    }
+}
+
+impl From<Outcome> for Packed {
+    fn from(outcome: Outcome) -> Self {
+        Self::new(&outcome)
+    }
+}
+
+impl Serialize for Packed {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.unpack().serialize(serializer)
+    }
+}
+
 /// An answer that is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CachedOutcome {
     pub(super) request: RequestId,
-    pub(super) outcome: Arc<Outcome>,
+    pub(super) outcome: Packed,
     /// The time of its entry; that of a release which wrote no times has none, and goes by its
     /// number alone.
     pub(super) at: Option<Millis>,
@@ -35,7 +88,9 @@ pub(super) struct CachedOutcome {
 pub(super) struct Requests {
     /// In order.
     order: Vector<CachedOutcome>,
-    outcomes: OrdMap<RequestId, Arc<Outcome>>,
+    /// Where each stands in that order, counting those that are gone.
+    places: OrdMap<RequestId, u64>,
+    gone: u64,
     uids: usize,
     /// The latest time in any entry. Clocks of proposers differ, this does not go back.
     now: Millis,
@@ -43,18 +98,20 @@ pub(super) struct Requests {
 
 impl Requests {
     /// The answer given to a request, while it is kept.
-    pub(super) fn answer(&self, request: &RequestId) -> Option<&Outcome> {
-        self.outcomes.get(request).map(Arc::as_ref)
+    pub(super) fn answer(&self, request: &RequestId) -> Option<Outcome> {
+        let place = usize::try_from(self.places.get(request)? - self.gone).ok()?;
+        Some(self.order.get(place)?.outcome.unpack())
     }
 
     /// Keeps an answer to an entry of a time, and lets go of what is too old or too much.
-    pub(super) fn keep(&mut self, request: RequestId, outcome: Outcome, at: Millis) {
+    pub(super) fn keep(&mut self, request: RequestId, outcome: &Outcome, at: Millis) {
         self.pass_time(at);
-        self.push(CachedOutcome { request, outcome: Arc::new(outcome), at: Some(self.now) });
+        self.push(CachedOutcome { request, outcome: Packed::new(outcome), at: Some(self.now) });
         while self.is_over() {
             let Some(oldest) = self.order.pop_front() else { return };
-            self.outcomes.remove(&oldest.request);
-            self.uids -= uids(&oldest.outcome);
+            self.places.remove(&oldest.request);
+            self.gone += 1;
+            self.uids -= oldest.outcome.uids();
         }
     }
 
@@ -70,8 +127,8 @@ impl Requests {
     }
 
     fn push(&mut self, kept: CachedOutcome) {
-        self.uids += uids(&kept.outcome);
-        self.outcomes.insert(kept.request.clone(), kept.outcome.clone());
+        self.uids += kept.outcome.uids();
+        self.places.insert(kept.request.clone(), self.gone + self.order.len() as u64);
         self.order.push_back(kept);
     }
 
@@ -101,15 +158,57 @@ impl FromIterator<CachedOutcome> for Requests {
 
 #[cfg(test)]
 impl Requests {
-    /// How many answers stand in leaves that a copy does not share; each is held twice anyhow.
-    pub(super) fn unshared(&self) -> usize {
-        self.outcomes.values().filter(|outcome| Arc::strong_count(outcome) > 2).count()
+    /// How many answers stand in leaves that an earlier copy does not share.
+    pub(super) fn unshared(&self, copy: &Self) -> usize {
+        let is_shared = |(own, other): &(&CachedOutcome, &CachedOutcome)| {
+            let places = self.places.get(&own.request).zip(copy.places.get(&own.request));
+            std::ptr::eq(*own, *other) && places.is_some_and(|(one, two)| std::ptr::eq(one, two))
+        };
+        self.kept().zip(copy.kept()).filter(|both| !is_shared(both)).count()
     }
 }
 
-fn uids(outcome: &Outcome) -> usize {
-    match outcome {
-        Outcome::Applied { changed, .. } => changed.len(),
-        Outcome::Refused(_) => 0,
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{
+        command::Refusal,
+        id::{AttemptId, ClusterId, Name},
+    };
+
+    /// Outcomes of every shape, no two alike.
+    fn outcome(number: u32) -> Outcome {
+        let revision = Revision::new(number.into());
+        let changed = (0..number % 3).map(|at| Uid::derive(ClusterId::new(1), revision, at));
+        let refused = (AttemptId::derive(&Name::constant("m1"), 1, 1), "busy".to_owned());
+        let refused_intents = vec![refused; number as usize % 2];
+        match number % 7 {
+            0 => Outcome::Refused(Refusal::Unfit(number.to_string())),
+            _ => Outcome::Applied { revision, changed: changed.collect(), refused_intents },
+        }
+    }
+
+    #[test]
+    fn a_packed_outcome_is_stored_as_the_outcome() {
+        for outcome in (0..7).map(outcome) {
+            let (packed, bytes) =
+                (Packed::new(&outcome), rmp_serde::to_vec_named(&outcome).unwrap());
+            assert_eq!(rmp_serde::to_vec_named(&packed).unwrap(), bytes);
+            assert_eq!(rmp_serde::from_slice::<Packed>(&bytes).unwrap(), packed);
+        }
+    }
+
+    #[test]
+    fn each_request_keeps_its_own_answer_while_older_ones_go() {
+        let id = |number: u32| RequestId(number.to_string().into());
+        let ms = |number: u32| u64::from(number) * REQUESTS_GAP_MS;
+        let mut requests = Requests::default();
+        for last in 0..100 {
+            requests.keep(id(last), &outcome(last), Millis::new(ms(last)));
+            for number in 0..=last {
+                let expected = (ms(last - number) <= REQUESTS_AGE_MS).then(|| outcome(number));
+                assert_eq!(requests.answer(&id(number)), expected, "{number} of {last}");
+            }
+        }
     }
 }

@@ -52,13 +52,13 @@ fn answers_are_kept_up_to_their_limits() {
         refused_intents: Vec::new(),
     };
     for number in 0..=REQUESTS_MAX {
-        requests.keep(id(number), outcome(1), Millis::ZERO);
+        requests.keep(id(number), &outcome(1), Millis::ZERO);
     }
     assert_eq!(requests.answer(&id(0)), None);
     assert!(requests.answer(&id(1)).is_some());
     assert!(requests.answer(&id(REQUESTS_MAX)).is_some());
     let last = id(REQUESTS_MAX + 1);
-    requests.keep(last.clone(), outcome(REQUESTS_UIDS_MAX), Millis::ZERO);
+    requests.keep(last.clone(), &outcome(REQUESTS_UIDS_MAX), Millis::ZERO);
     assert_eq!(requests.answer(&id(REQUESTS_MAX)), None);
     assert!(requests.answer(&last).is_some(), "the last one is always kept");
 }
@@ -71,12 +71,12 @@ fn answers_are_kept_for_a_time_that_no_clock_turns_back() {
     let at = |ms: u64| Millis::new(1_000 + ms);
     let gaps = usize::try_from(REQUESTS_AGE_MS / REQUESTS_GAP_MS).unwrap();
     for number in 0..=gaps {
-        requests.keep(id(number), outcome.clone(), at(number as u64 * REQUESTS_GAP_MS));
+        requests.keep(id(number), &outcome, at(number as u64 * REQUESTS_GAP_MS));
     }
     let late = id(gaps + 1);
-    requests.keep(late.clone(), outcome.clone(), at(5));
+    requests.keep(late.clone(), &outcome, at(5));
     assert!((0..=gaps + 1).all(|number| requests.answer(&id(number)).is_some()));
-    requests.keep(id(gaps + 2), outcome.clone(), at(REQUESTS_AGE_MS + 1));
+    requests.keep(id(gaps + 2), &outcome, at(REQUESTS_AGE_MS + 1));
     assert_eq!(requests.answer(&id(0)), None);
     assert!(requests.answer(&id(1)).is_some());
     let kept = || requests.kept().cloned();
@@ -85,7 +85,7 @@ fn answers_are_kept_for_a_time_that_no_clock_turns_back() {
     for requests in [&mut requests, &mut again, &mut untimed] {
         for gap in 1..=gaps as u64 {
             let now = at(REQUESTS_AGE_MS + gap * REQUESTS_GAP_MS);
-            requests.keep(RequestId(format!("more{gap}").into()), outcome.clone(), now);
+            requests.keep(RequestId(format!("more{gap}").into()), &outcome, now);
         }
         assert!(requests.answer(&id(gaps + 2)).is_some());
     }
@@ -102,16 +102,16 @@ fn a_jump_of_a_proposers_clock_forgets_no_answer() {
     let outcome = Outcome::Refused(Refusal::Founded);
     let days = |count: u64| Millis::new(1_000 + count * 86_400_000);
     for day in 0..4 {
-        requests.keep(id(2 * day), outcome.clone(), days(day));
+        requests.keep(id(2 * day), &outcome, days(day));
         // Another proposer whose clock is right.
-        requests.keep(id(2 * day + 1), outcome.clone(), days(0));
+        requests.keep(id(2 * day + 1), &outcome, days(0));
     }
     assert!((0..8).all(|number| requests.answer(&id(number)).is_some()));
     let mut again: Requests = requests.kept().cloned().collect();
     for requests in [&mut requests, &mut again] {
         for gap in 1..=REQUESTS_AGE_MS / REQUESTS_GAP_MS {
             let now = days(3).after_ms(gap * REQUESTS_GAP_MS);
-            requests.keep(id(100 + gap), outcome.clone(), now);
+            requests.keep(id(100 + gap), &outcome, now);
         }
         assert_eq!(requests.answer(&id(5)), None, "it was kept for as long as any");
         assert!(requests.answer(&id(7)).is_some());

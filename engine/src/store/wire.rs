@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::{
     Freeze, Store, is_level_first, level_first,
     programs::Packages,
-    requests::{CachedOutcome, Requests},
+    requests::{CachedOutcome, Packed, Requests},
 };
 use crate::{
     model::{
-        command::{Intent, Outcome, RequestId},
+        command::{Intent, RequestId},
         id::{AttemptId, ClusterId, Epoch, Revision, Uid},
         manifest::Manifest,
         object::Object,
@@ -43,7 +43,7 @@ pub(super) struct Stored {
     manifests: Vec<Manifest>,
     freezes: Vec<Freeze>,
     intents: Vec<Intent>,
-    requests: Vec<(RequestId, Arc<Outcome>)>,
+    requests: Vec<(RequestId, Packed)>,
     /// The times of their entries. Absent in what older releases wrote.
     #[serde(default)]
     request_times: Vec<Option<Millis>>,

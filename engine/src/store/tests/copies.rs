@@ -30,7 +30,7 @@ fn fleet() -> Fleet {
             changed: Vec::new(),
             refused_intents: Vec::new(),
         };
-        fleet.store.requests.keep(request(number), outcome, Millis::ZERO);
+        fleet.store.requests.keep(request(number), &outcome, Millis::ZERO);
     }
     fleet
 }
@@ -39,18 +39,18 @@ fn request(number: usize) -> RequestId {
     RequestId(format!("r{number}").into())
 }
 
-/// How many objects and answers stand in leaves that the copy does not share: each such leaf
-/// holds its items once more.
-fn unshared(store: &Store) -> (usize, usize) {
-    let objects = store.objects.values().filter(|object| Arc::strong_count(object) > 1).count();
-    (objects, store.requests.unshared())
+/// How many objects stand in leaves that the copy does not share: each such leaf holds its items
+/// once more.
+fn held_twice(store: &Store) -> usize {
+    store.objects.values().filter(|object| Arc::strong_count(object) > 1).count()
 }
 
 #[test]
 fn one_write_after_a_copy_copies_no_more_than_it_touches() {
     let mut fleet = fleet();
-    assert_eq!(unshared(&fleet.store), (0, 0));
+    assert_eq!(held_twice(&fleet.store), 0);
     let copy = fleet.store.clone();
+    let unshared = |store: &Store| (held_twice(store), store.requests.unshared(&copy.requests));
     assert_eq!(unshared(&fleet.store), (0, 0), "a copy alone copies nothing");
     let put = Fleet::put("n77", &[("/power", "ON")]);
     let txn = Txn { ops: vec![put], ..Txn::default() };
@@ -59,7 +59,7 @@ fn one_write_after_a_copy_copies_no_more_than_it_touches() {
     assert!((1..TOUCHED_MAX).contains(&objects), "{objects} objects are held twice");
     assert!((1..TOUCHED_MAX).contains(&answers), "{answers} answers are held twice");
     drop(copy);
-    assert_eq!(unshared(&fleet.store), (0, 0));
+    assert_eq!(held_twice(&fleet.store), 0);
 }
 
 #[test]
