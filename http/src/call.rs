@@ -151,6 +151,12 @@ impl Call {
         if is_exempt && view.grants.is_empty() || !is_exempt && writes {
             return Ok(());
         }
+        // In a box, or the future of every write would have room for copies of the store.
+        Box::pin(self.try_out(proposal, is_exempt)).await
+    }
+
+    /// Applies a proposal to a copy of the store, with the caller's rights.
+    async fn try_out(&self, proposal: &Proposal, is_exempt: bool) -> Result<(), Problem> {
         let consistency = if is_exempt { Consistency::Stale } else { Consistency::Linearizable };
         let store = self.read(consistency, Store::clone).await?;
         let (mut store, proposal) =
@@ -237,14 +243,13 @@ impl Call {
     }
 
     fn request_id(&self) -> Result<Option<RequestId>, Problem> {
-        let id = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)?;
+        let Some(id) = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)? else { return Ok(None) };
         // Nobody gets the answer that another was given.
         let by = &self.caller.by;
         let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
         let whose = if is_shared { String::new() } else { format!("\n{}", by.subject) };
-        let whole = id.map(|id| format!("{id}\n{}\n{}{whose}", self.part, self.line));
-        let digest = |whole: String| format!("{:032x}", xxh3_128(whole.as_bytes()));
-        Ok(whole.map(digest).map(|digest| RequestId(digest.into())))
+        let whole = format!("{id}\n{}\n{}{whose}", self.part, self.line);
+        Ok(Some(RequestId(format!("{:032x}", xxh3_128(whole.as_bytes())).into())))
     }
 
     /// The text of a header; `None` where it is absent or empty.

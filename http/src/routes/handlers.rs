@@ -120,7 +120,7 @@ impl Handlers {
                     };
                     let answer = match (answer, reader) {
                         (Ok(answer), Some((shared, caller))) => {
-                            redact::answer(answer, &caller, &shared).await
+                            Box::pin(redact::answer(answer, &caller, &shared)).await
                         }
                         (answer, _) => answer,
                     };

@@ -87,7 +87,8 @@ impl WriteOptions {
         mut txn: Txn,
     ) -> Result<Response, Problem> {
         txn.note = txn.note.or(self.note);
-        dry_run::answer(call, (declared, txn), self.expect).await
+        // In a box, so that the future of a write is not as large as that of a plan.
+        Box::pin(dry_run::answer(call, (declared, txn), self.expect)).await
     }
 
     /// Takes what is expected into a transaction that follows another write: what it touches must
