@@ -17,7 +17,10 @@ use std::{
     io,
     ops::ControlFlow,
     path::PathBuf,
-    sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    sync::{
+        Arc,
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
     thread::JoinHandle,
     time::Duration,
 };
@@ -105,7 +108,7 @@ impl Reading {
 }
 
 enum Job {
-    Write(Record),
+    Write(Arc<Commit>),
     /// Everything before this revision is unknown from now on.
     Restart(Revision),
     /// Make everything up to this revision durable.
@@ -157,18 +160,10 @@ impl History {
     }
 
     /// Remembers a write. Waits where the disk does not keep up.
-    pub(crate) fn write(&self, entry: &Commit) {
-        if entry.changes.is_empty() {
-            return;
+    pub(crate) fn write(&self, commit: &Arc<Commit>) {
+        if !commit.changes.is_empty() {
+            self.ask(Job::Write(Arc::clone(commit)));
         }
-        self.ask(Job::Write(Record {
-            revision: entry.revision,
-            at: entry.at,
-            author: entry.author.clone(),
-            by: entry.by.clone(),
-            note: entry.note.clone(),
-            changes: entry.changes.iter().map(Changed::of).collect(),
-        }));
     }
 
     /// Forgets everything: the state was replaced by one whose past is not known.
@@ -203,6 +198,17 @@ impl Drop for History {
     }
 }
 
+fn record_of(commit: &Commit) -> Record {
+    Record {
+        revision: commit.revision,
+        at: commit.at,
+        author: commit.author.clone(),
+        by: commit.by.clone(),
+        note: commit.note.clone(),
+        changes: commit.changes.iter().map(Changed::of).collect(),
+    }
+}
+
 struct Keeper {
     files: Files,
     in_trouble: bool,
@@ -225,8 +231,8 @@ impl Keeper {
 
     fn take(&mut self, job: Job) {
         match job {
-            Job::Write(record) => {
-                let written = self.files.append(&record);
+            Job::Write(commit) => {
+                let written = self.files.append(&record_of(&commit));
                 // What was only taken into memory does not say that the disk takes it again.
                 if written.is_err() {
                     self.judge(written);

@@ -288,7 +288,7 @@ impl Shared {
             | Command::Steer(_)
             | Command::Decide { .. } => None,
         };
-        let entry = Commit {
+        let entry = Arc::new(Commit {
             revision,
             author: proposal.author.clone(),
             by: proposal.by.as_ref().map(|by| by.subject.clone()),
@@ -297,12 +297,12 @@ impl Shared {
             changes,
             declared,
             reset: false,
-        };
+        });
         if let Some(history) = self.history.get() {
             history.write(&entry);
         }
         // Without subscribers nobody has to know.
-        drop(self.events.send(Arc::new(entry)));
+        drop(self.events.send(entry));
     }
 
     fn replace(&self, meta: &SnapshotMeta, store: Store) -> io::Result<()> {

@@ -2,11 +2,14 @@
 
 use std::{fmt::Write, fs, path::Path, sync::Arc};
 
-use kraken_engine::model::{
-    id::{Name, Uid},
-    object::{Labels, Object, ObjectRef, Tenure},
-    state::State,
-    time::Millis,
+use kraken_engine::{
+    model::{
+        id::{Name, Uid},
+        object::{Labels, Object, ObjectRef, Tenure},
+        state::State,
+        time::Millis,
+    },
+    store::Change,
 };
 use tempfile::TempDir;
 
@@ -240,7 +243,11 @@ async fn a_revision_before_the_horizon_is_said_to_be_gone() {
     let history = History::open(shelf, Revision::new(40)).unwrap();
     let gone = history.read(Revision::new(39)).await.unwrap_err();
     assert_eq!(gone.to_string(), "the history of this member begins after revision 40");
-    history.ask(Job::Write(record(41)));
+    let Record { revision, at, author, by, note, changes } = record(41);
+    let before = changes[0].before.clone();
+    let changes = vec![Change::Put { object: before.clone().unwrap(), before }];
+    let commit = Commit { revision, at, author, by, note, changes, declared: false, reset: false };
+    history.write(&Arc::new(commit));
     let reading = history.read(Revision::new(40)).await.unwrap();
     let mut told = Vec::new();
     let see = |record: Record| {
