@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    system::System,
+    system::{System, sign},
     times::{Times, float, micros},
     wire::{Place, Read, Value, Wire},
 };
@@ -94,7 +94,6 @@ struct Client {
     place: Place,
     chance: Chance,
     plan: Plan,
-    asked: u64,
     failed: u64,
 }
 
@@ -109,12 +108,12 @@ impl Client {
     async fn new(number: usize, place: Place, plan: Plan) -> Result<Self> {
         let wire = Wire::connect(place).await?;
         let seed = (number as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        Ok(Self { wire, place, chance: Chance(seed), plan, asked: 0, failed: 0 })
+        Ok(Self { wire, place, chance: Chance(seed), plan, failed: 0 })
     }
 
     async fn ask(&mut self) -> Result<()> {
-        self.asked += 1;
-        let value = Value::new(self.asked);
+        // Never the same twice: a put that changes nothing is cheaper for us, but not for etcd.
+        let value = Value::new(sign());
         let first = self.chance.below(self.plan.objects);
         let asked = async {
             match self.plan.ask {

@@ -164,9 +164,9 @@ pub(crate) async fn standing(place: Place) -> Result<Standing> {
     timeout(LOOK_MAX, asked).await.context("no answer")?
 }
 
-/// A sign that was not written before.
+/// A number that no value had before. Objects begin with 0.
 pub(crate) fn sign() -> u64 {
-    static LAST: AtomicU64 = AtomicU64::new(0);
+    static LAST: AtomicU64 = AtomicU64::new(1);
     LAST.fetch_add(1, Ordering::Relaxed)
 }
 
