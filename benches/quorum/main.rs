@@ -16,6 +16,10 @@ use self::{
     told::{note, tell},
 };
 
+/// That of the program, for the members that run in this process.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let args = Args::parse();
     if etcd_program().is_none() {

@@ -2,6 +2,7 @@
 
 mod endure;
 mod held;
+mod layers;
 mod limits;
 mod load;
 mod loads;
@@ -21,10 +22,7 @@ use anyhow::{Context as _, Result};
 use clap::Parser;
 use kraken::Figure;
 
-use self::{
-    pair::Pair,
-    system::{System, Who},
-};
+use self::pair::Pair;
 pub(crate) use kraken_testkit::etcd::program as etcd_program;
 
 /// Objects that are held while loads run.
@@ -112,16 +110,6 @@ impl Bench<'_> {
     /// Both systems, with nothing in them yet.
     async fn pair(&self) -> Result<Pair> {
         Pair::start(self.program, &self.args.folder, self.args.alone).await
-    }
-
-    /// The peer alone, filled; nothing if there is none.
-    async fn peer(&self) -> Result<Option<System>> {
-        if self.args.alone || etcd_program().is_none() {
-            return Ok(None);
-        }
-        let peer = System::start(Who::Etcd, self.program, &self.args.folder).await?;
-        load::fill(&peer, self.objects()).await?;
-        Ok(Some(peer))
     }
 
     fn take(&mut self, figures: Vec<Figure>) {

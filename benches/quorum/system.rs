@@ -20,7 +20,7 @@ use super::{
 };
 
 /// How long a system may take until it serves.
-const READY_MAX: Duration = Duration::from_mins(3);
+pub(crate) const READY_MAX: Duration = Duration::from_mins(3);
 /// How long one look may take.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 /// Bytes of a block in which the file system counts.

@@ -2,6 +2,7 @@
 //! three replicas, and a map. There is no consensus, TLS, schema or history. It runs on threads of
 //! this process, and counts what each part costs.
 
+mod edge;
 mod meter;
 mod replica;
 
@@ -9,18 +10,19 @@ use std::{
     io::Write as _,
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
     path::Path,
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
+    sync::mpsc::{Receiver, sync_channel},
     thread::{JoinHandle, spawn},
     time::Duration,
 };
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use serde::Deserialize;
 use tokio::sync::oneshot;
-use warp::{Filter as _, http::StatusCode};
 
-pub use self::meter::{Part, Spent};
+pub use self::{
+    edge::{Edge, value_of},
+    meter::{Part, Spent},
+};
 use self::{meter::Meter, replica::Replica};
 
 const ANY_PORT: &str = "127.0.0.1:0";
@@ -32,20 +34,9 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 /// A name, the body of its request, and who waits for the answer.
 type Put = (String, Bytes, oneshot::Sender<()>);
 
-#[derive(Deserialize)]
-struct Body {
-    cfg: Cfg,
-}
-
-#[derive(Deserialize)]
-struct Cfg {
-    data: String,
-}
-
 /// A leader and two followers.
 pub struct Bare {
-    address: SocketAddr,
-    stop: oneshot::Sender<()>,
+    edge: Edge,
     threads: Vec<JoinHandle<Result<Spent>>>,
 }
 
@@ -67,49 +58,27 @@ impl Bare {
         let (replica, (puts, waiting)) =
             (Replica::new(folder, objects)?, sync_channel(WAITING_MAX));
         threads.push(spawn(move || lead(replica, &waiting, &followers, &acks)));
-        let socket = tokio::net::TcpSocket::new_v4()?;
-        socket.bind(ANY_PORT.parse()?)?;
-        let (address, (stop, stopped)) = (socket.local_addr()?, oneshot::channel());
-        let listener = socket.listen(u32::try_from(WAITING_MAX)?)?.into_std()?;
-        threads.push(spawn(move || serve(listener, puts, stopped)));
-        Ok(Self { address, stop, threads })
+        let edge = Edge::start(move |name, body| {
+            let (answer, answered) = oneshot::channel();
+            drop(puts.try_send((name, body, answer)));
+            async { Ok(answered.await?) }
+        })?;
+        Ok(Self { edge, threads })
     }
 
     /// Where it takes `PUT /v1/objects/blob/NAME`.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.edge.address()
     }
 
     /// Ends it, and says what all threads have spent.
     pub fn end(self) -> Result<Spent> {
-        drop(self.stop);
-        let mut all = Spent::default();
+        let mut all = self.edge.end()?;
         for thread in self.threads {
             all.add(&thread.join().map_err(|_| anyhow!("a replica panicked"))??);
         }
         Ok(all)
     }
-}
-
-fn serve(
-    listener: TcpListener,
-    puts: SyncSender<Put>,
-    stopped: oneshot::Receiver<()>,
-) -> Result<Spent> {
-    let put = move |name, body| {
-        let (answer, answered) = oneshot::channel();
-        drop(puts.try_send((name, body, answer)));
-        async { answered.await.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK) }
-    };
-    let route = warp::path!("v1" / "objects" / "blob" / String).and(warp::body::bytes()).then(put);
-    let mut meter = Meter::start();
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let listener = tokio::net::TcpListener::from_std(listener)?;
-        tokio::spawn(warp::serve(route).incoming(listener).run());
-        drop(stopped.await);
-        meter.lap(Part::Http);
-        Ok(meter.spent)
-    })
 }
 
 fn lead(
@@ -124,7 +93,7 @@ fn lead(
         meter.lap(Part::Wake);
         let (mut batch, mut answers) = (Vec::new(), Vec::new());
         for (name, body, answer) in puts {
-            batch.push((name, serde_json::from_slice::<Body>(&body)?.cfg.data));
+            batch.push((name, value_of(&body)?));
             answers.push(answer);
         }
         meter.lap(Part::Admission);
