@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 /// Deepest nesting, through aliases too.
 const DEPTH_MAX: usize = 64;
-/// Most that is read: a byte for each node and the bytes of its text, as often as aliases repeat it.
+/// Most that is read: a byte for each node, and its text, as often as aliases repeat it.
 const BYTES_MAX: usize = 4 << 20;
 /// Takes over the keys of other mappings.
 const MERGE: &str = "<<";
