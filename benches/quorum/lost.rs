@@ -12,7 +12,7 @@ use tokio::{
 use super::{
     Bench,
     pair::{Both, Pair},
-    system::{MEMBERS, System, standing},
+    system::{MEMBERS, System, sign, standing},
     wire::{Place, Value, Wire},
 };
 
@@ -114,7 +114,7 @@ async fn first_write(since: Instant, others: [Place; 2]) -> Result<f64> {
                 tries.spawn(async move {
                     let put = async {
                         let mut wire = Wire::connect(place).await?;
-                        wire.put(WRITTEN, &Value::new(0)).await
+                        wire.put(WRITTEN, &Value::new(sign())).await
                     };
                     timeout(TRY_MAX, put).await.context("no answer")?
                 });
