@@ -165,21 +165,28 @@ impl Node {
         self.commit_change(change, true, *stored.log_id()).await
     }
 
-    /// Hands the lead to whoever has most of the log, so that nobody has to notice that this
-    /// leader is gone.
+    /// Hands the lead over, so that nobody has to notice that this leader is gone.
     pub(super) async fn resign(&self) {
-        let metrics = self.metrics();
-        let answering = self.answering(&metrics);
+        let knows = |now: &_| self.successor(now).is_some() || !self.expects_answers(now);
+        let Some(metrics) = self.until(Instant::now() + RESIGN_TIMEOUT, knows).await else {
+            return;
+        };
+        let Some(next) = self.successor(&metrics) else { return };
+        if self.give_lead(next, metrics.current_term).await.is_ok() {
+            let deadline = Instant::now() + RESIGN_TIMEOUT;
+            self.until(deadline, |metrics| metrics.current_leader == Some(next)).await;
+        }
+    }
+
+    /// Of the other voters that answer, the one with most of the log.
+    fn successor(&self, metrics: &RaftMetrics<Types>) -> Option<u64> {
+        let answering = self.answering(metrics);
         let replication = metrics.replication.iter().flatten();
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
-        let next = replication
+        replication
             .filter(|(id, _)| **id != self.member && voters.contains(id) && answering.contains(id))
-            .max_by_key(|(_, matched)| **matched);
-        let Some((next, _)) = next else { return };
-        if self.give_lead(*next, metrics.current_term).await.is_ok() {
-            let deadline = Instant::now() + RESIGN_TIMEOUT;
-            self.until(deadline, |metrics| metrics.current_leader == Some(*next)).await;
-        }
+            .max_by_key(|(_, matched)| **matched)
+            .map(|(id, _)| *id)
     }
 
     /// A member votes only once it has nearly everything; else the quorum would wait for it.
@@ -214,7 +221,7 @@ impl Node {
         }
         let remaining: BTreeSet<u64> = voters.difference(&gone).copied().collect();
         if let Some(why) = quorum_lost(&voters, &remaining, &self.answering(&metrics)) {
-            return Err(refused(why));
+            return Err(self.refuse_for_silence(&metrics, why));
         }
         self.commit_change(ChangeMembers::RemoveVoters(gone), false, *stored.log_id()).await
     }
@@ -228,6 +235,19 @@ impl Node {
         recent.map(|(id, _)| *id).chain([self.member]).collect()
     }
 
+    /// Whether this leader is too new to tell a silent voter from a dead one.
+    fn expects_answers(&self, metrics: &RaftMetrics<Types>) -> bool {
+        let answering = self.answering(metrics);
+        metrics.current_leader == Some(self.member)
+            && self.leads_since(metrics).elapsed() < ANSWERED_MAX
+            && metrics.membership_config.voter_ids().any(|voter| !answering.contains(&voter))
+    }
+
+    /// A refusal is final, so a new leader has the caller ask again instead.
+    fn refuse_for_silence(&self, metrics: &RaftMetrics<Types>, why: String) -> Reply {
+        if self.expects_answers(metrics) { Reply::Unavailable(why) } else { refused(why) }
+    }
+
     async fn lead_transfer(&self, to: u64) -> Result<Reply, Reply> {
         let metrics = self.metrics();
         if metrics.current_leader == Some(to) {
@@ -238,7 +258,7 @@ impl Node {
             return Err(refused(format!("{to} is no voting member")));
         }
         if !self.answering(&metrics).contains(&to) {
-            return Err(refused(format!("member {to} does not answer")));
+            return Err(self.refuse_for_silence(&metrics, format!("member {to} does not answer")));
         }
         let asked = self.give_lead(to, metrics.current_term).await;
         asked.map(|()| Reply::Done).map_err(|error| Reply::Unavailable(error.to_string()))

@@ -152,3 +152,48 @@ async fn a_handover_that_another_member_wins_is_made_again() {
     })
     .await;
 }
+
+/// Returns as soon as a member leads: it has votes then, and no answer to a heartbeat yet.
+async fn take_lead(member: &Handle) {
+    let id = member.status().member.unwrap();
+    wait_until("it leads", async || member.transfer(id).await.is_ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_removes_a_member() {
+    let mut quorum = Quorum::start(5).await;
+    for gone in 0..3 {
+        let leader = &quorum.members[&(gone + 1)];
+        take_lead(leader).await;
+        leader.remove(quorum.id(gone)).await.unwrap();
+        assert_eq!(leader.status().members.len(), 4 - gone);
+        quorum.stop(gone).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_does_not_refuse_to_hand_the_lead_on() {
+    let quorum = Quorum::start(3).await;
+    for _ in 0..3 {
+        take_lead(&quorum.members[&1]).await;
+        let asked = quorum.members[&1].transfer(quorum.id(2)).await;
+        assert!(asked.as_ref().err().is_none_or(MembershipError::is_transient), "{asked:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_that_ends_leaves_a_successor() {
+    let mut quorum = Quorum::start(3).await;
+    // A busy machine may miss the time that a handover has.
+    for _ in 0..5 {
+        let new = quorum.follower().await;
+        take_lead(&quorum.members[&new]).await;
+        let term = quorum.members[&new].status().term;
+        quorum.stop(new).await;
+        if quorum.members.values().any(|member| member.status().term > term) {
+            return;
+        }
+        quorum.restart(new).await;
+    }
+    panic!("the others had to notice that it was gone");
+}
