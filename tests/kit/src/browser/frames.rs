@@ -35,6 +35,8 @@ const WORK: [&str; 14] = [
 ];
 /// All that a thread does.
 const ANYTHING: [&str; 1] = ["RunTask"];
+/// What tells which page is traced.
+const STARTS: &str = "TracingStartedInBrowser";
 /// Where a frame ends.
 const ENDS: &str = "Commit";
 /// How long a trace may take to be handed over.
@@ -85,7 +87,8 @@ impl<'a> Trace<'a> {
 
 impl Frames {
     fn of(events: &[Json]) -> Result<Self> {
-        let main = busiest(events).context("the trace has no frame")?;
+        let process = renderer(events).context("the trace names no process of the page")?;
+        let main = busiest(events, process).context("the trace has no frame")?;
         let here: Vec<&Json> = events
             .iter()
             .filter(|event| thread(event) == Some(main) && event["ph"] == "X")
@@ -143,10 +146,16 @@ fn thread(event: &Json) -> Option<(u64, u64)> {
     Some((event["pid"].as_u64()?, event["tid"].as_u64()?))
 }
 
-/// The thread with the most frames: that of the page.
-fn busiest(events: &[Json]) -> Option<(u64, u64)> {
+/// The process of the page. The browser's own window has frames too, and sometimes more.
+fn renderer(events: &[Json]) -> Option<u64> {
+    let start = events.iter().find(|event| event["name"] == STARTS)?;
+    start["args"]["data"]["frames"][0]["processId"].as_u64()
+}
+
+/// The thread of a process with the most frames.
+fn busiest(events: &[Json], process: u64) -> Option<(u64, u64)> {
     let mut counts = BTreeMap::new();
-    for event in events.iter().filter(|event| event["name"] == ENDS) {
+    for event in events.iter().filter(|event| event["name"] == ENDS && event["pid"] == process) {
         *counts.entry(thread(event)?).or_insert(0_u64) += 1;
     }
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(thread, _)| thread)
@@ -171,9 +180,23 @@ mod tests {
         json!({ "name": name, "ph": "X", "pid": 1, "tid": thread, "ts": at, "dur": lasts })
     }
 
+    fn start() -> Json {
+        json!({ "name": STARTS, "args": { "data": { "frames": [{ "processId": 1 }] } } })
+    }
+
+    #[test]
+    fn frames_of_the_browsers_window_are_not_those_of_the_page() {
+        let window = |at| json!({ "name": ENDS, "ph": "X", "pid": 2, "tid": 2, "ts": at });
+        let mut events =
+            vec![start(), event(ENDS, 1, 0, 1), event("Layout", 1, 5, 7), event(ENDS, 1, 20, 1)];
+        events.extend((0..9).map(window));
+        assert_eq!(Frames::of(&events).unwrap().work, [7]);
+    }
+
     #[test]
     fn what_lies_within_is_counted_once_and_other_threads_are_not() {
         let events = [
+            start(),
             event(ENDS, 1, 100, 5),
             event("RunTask", 1, 105, 700),
             event("FireAnimationFrame", 1, 110, 50),
@@ -188,6 +211,6 @@ mod tests {
         let frames = Frames::of(&events).unwrap();
         assert_eq!(frames, Frames { work: vec![7, 60], all: vec![0, 700] });
         assert_eq!((frames.count(), frames.work(0), frames.all(1_000)), (2, 7, 700));
-        assert!(Frames::of(&[]).is_err());
+        assert!(Frames::of(&[start()]).is_err());
     }
 }
