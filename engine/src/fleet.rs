@@ -24,7 +24,6 @@ pub mod update;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    ops::Bound,
     sync::Arc,
 };
 
@@ -34,6 +33,7 @@ pub use crate::model::link::{LINK_PATH, Link, latest_ms, up_link};
 use crate::{
     fleet::journal::is_memorable,
     model::{
+        dense::DenseMap,
         dsc::{Dsc, Observed, Sighting, Stamp},
         id::{Name, Revision, Uid},
         object::Object,
@@ -54,7 +54,7 @@ pub const REMOVED_OBJECTS_MAX: usize = 10_000;
 pub struct Fleet {
     me: Name,
     catalog: Arc<Catalog>,
-    objects: BTreeMap<Uid, Arc<Object>>,
+    objects: DenseMap<Uid, Arc<Object>>,
     /// Up to which write of Cfg the objects were told.
     revision: Revision,
     nodes: BTreeMap<Name, Uid>,
@@ -103,7 +103,7 @@ impl Fleet {
         Self {
             me,
             catalog,
-            objects: BTreeMap::new(),
+            objects: DenseMap::default(),
             revision: Revision::default(),
             nodes: BTreeMap::new(),
             charges: BTreeMap::new(),
@@ -248,8 +248,7 @@ impl Fleet {
 
     /// The objects that follow one in order of uid; all of them after nothing.
     pub fn objects_after(&self, last: Option<Uid>) -> impl Iterator<Item = &Arc<Object>> {
-        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
-        self.objects.range((from, Bound::Unbounded)).map(|(_, object)| object)
+        self.objects.after(last.as_ref()).map(|(_, object)| object)
     }
 
     /// A node by name.

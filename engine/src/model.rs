@@ -5,6 +5,7 @@
 pub mod attempt;
 pub mod boot;
 pub mod command;
+pub(crate) mod dense;
 pub mod dsc;
 pub mod event;
 pub mod id;

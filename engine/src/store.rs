@@ -35,7 +35,7 @@ use std::{
     sync::Arc,
 };
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdSet;
 use serde::Deserialize;
 
 pub use self::{
@@ -50,6 +50,7 @@ use self::{keys::Keys, part::Part, requests::Requests, txn::Decided};
 use crate::{
     model::{
         command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
+        dense::DenseMap,
         id::{AttemptId, ClusterId, Epoch, Name, Revision, Term, Uid},
         manifest::{Manifest, NODE_KIND},
         object::{Object, ObjectRef},
@@ -69,7 +70,7 @@ pub struct Store {
     level: u32,
     epoch: Epoch,
     revision: Revision,
-    objects: OrdMap<Uid, Arc<Object>>,
+    objects: DenseMap<Uid, Arc<Object>>,
     keys: Keys,
     manifests: Part<BTreeMap<String, Manifest>>,
     catalog: Arc<Catalog>,
@@ -159,7 +160,7 @@ impl Default for Store {
             level: LEVEL_FIRST,
             epoch: Epoch::FIRST,
             revision: Revision::default(),
-            objects: OrdMap::new(),
+            objects: DenseMap::default(),
             keys: Keys::default(),
             manifests: Part::default(),
             catalog: Arc::default(),
@@ -273,7 +274,17 @@ impl Store {
 
     /// The objects of a kind in order of namespace and name.
     pub fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
-        self.keys.of_kind(kind, None).filter_map(|uid| self.object(uid))
+        self.of_kind_after(kind, None, None)
+    }
+
+    /// Those of them that follow a key: of one namespace, or of all.
+    pub fn of_kind_after<'a>(
+        &'a self,
+        kind: &'a str,
+        namespace: Option<&'a Name>,
+        after: Option<&'a ObjectRef>,
+    ) -> impl Iterator<Item = &'a Arc<Object>> {
+        self.keys.of_kind_after(kind, namespace, after).filter_map(|uid| self.object(uid))
     }
 
     /// The objects of a kind that a selector matches, in order of name.

@@ -3,6 +3,7 @@
 use imbl::OrdMap;
 
 use crate::model::{
+    dense::DenseMap,
     id::{Name, Uid},
     object::ObjectRef,
 };
@@ -16,7 +17,7 @@ fn scope(key: &ObjectRef) -> Scope {
 
 /// Copies share what neither has changed.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Keys(OrdMap<Scope, OrdMap<Name, Uid>>);
+pub(super) struct Keys(OrdMap<Scope, DenseMap<Name, Uid>>);
 
 impl Keys {
     pub(super) fn get(&self, key: &ObjectRef) -> Option<&Uid> {
@@ -31,7 +32,7 @@ impl Keys {
         let scope = scope(key);
         let Some(names) = self.0.get_mut(&scope) else { return };
         names.remove(&key.name);
-        if names.is_empty() {
+        if names.len() == 0 {
             self.0.remove(&scope);
         }
     }
@@ -42,7 +43,19 @@ impl Keys {
         kind: &'a str,
         namespace: Option<&'a Name>,
     ) -> impl Iterator<Item = Uid> + 'a {
+        self.of_kind_after(kind, namespace, None)
+    }
+
+    /// Those of them that follow a key.
+    pub(super) fn of_kind_after<'a>(
+        &'a self,
+        kind: &'a str,
+        namespace: Option<&'a Name>,
+        after: Option<&'a ObjectRef>,
+    ) -> impl Iterator<Item = Uid> + 'a {
         let first = Name::new(kind).ok().map(|kind| (kind, namespace.cloned()));
+        let first = first.max(after.map(scope));
+        let last_in = move |of: &Scope| after.filter(|key| scope(key) == *of).map(|key| &key.name);
         let is_meant = move |scope: &Scope| {
             scope.0.as_str() == kind && (namespace.is_none() || scope.1.as_ref() == namespace)
         };
@@ -50,7 +63,8 @@ impl Keys {
             .into_iter()
             .flat_map(|first| self.0.range(first..))
             .take_while(move |(scope, _)| is_meant(scope))
-            .flat_map(|(_, names)| names.values().copied())
+            .flat_map(move |(scope, names)| names.after(last_in(scope)))
+            .map(|(_, uid)| *uid)
     }
 }
 

@@ -69,7 +69,10 @@ impl From<Outcome> for Packed {
 
 impl Serialize for Packed {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.unpack().serialize(serializer)
+        match self {
+            Self::One(..) => self.unpack().serialize(serializer),
+            Self::Other(outcome) => outcome.serialize(serializer),
+        }
     }
 }
 

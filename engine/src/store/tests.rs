@@ -5,6 +5,7 @@ mod copies;
 mod declare;
 mod freeze;
 mod kit;
+mod lists;
 mod owners;
 mod programs;
 mod refusals;

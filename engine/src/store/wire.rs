@@ -5,8 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use imbl::OrdMap;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeSeq as _};
 
 use super::{
     Freeze, Store, is_level_first, level_first,
@@ -16,6 +15,7 @@ use super::{
 use crate::{
     model::{
         command::{Intent, RequestId},
+        dense::DenseMap,
         id::{AttemptId, ClusterId, Epoch, Revision, Uid},
         manifest::Manifest,
         object::Object,
@@ -69,7 +69,7 @@ struct Writing<'a> {
     level: u32,
     revision: Revision,
     #[serde(serialize_with = "objects")]
-    objects: &'a OrdMap<Uid, Arc<Object>>,
+    objects: &'a DenseMap<Uid, Arc<Object>>,
     #[serde(serialize_with = "values")]
     manifests: &'a BTreeMap<String, Manifest>,
     freezes: &'a [Freeze],
@@ -111,10 +111,13 @@ impl Serialize for Store {
 }
 
 fn objects<S: Serializer>(
-    objects: &OrdMap<Uid, Arc<Object>>,
+    objects: &DenseMap<Uid, Arc<Object>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(objects.values())
+    // Without the length, the encoder would buffer the whole list.
+    let mut list = serializer.serialize_seq(Some(objects.len()))?;
+    objects.values().try_for_each(|object| list.serialize_element(object))?;
+    list.end()
 }
 
 fn values<K, V: Serialize, S: Serializer>(

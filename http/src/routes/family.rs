@@ -95,22 +95,20 @@ impl Family {
         named || (object.key.kind == self.kind && text.parse() == Ok(object.uid))
     }
 
-    /// The chosen objects of the family that are there, in order of name.
-    pub(super) fn choose<'a>(&'a self, store: &'a Store, which: &'a Which) -> Vec<&'a Arc<Object>> {
-        let of_namespace = |object: &&Arc<Object>| {
-            self.namespace.is_none() || object.key.namespace == self.namespace
+    /// The chosen objects of the family that are there and follow a key, in order of name.
+    pub(super) fn choose<'a>(
+        &'a self,
+        store: &'a Store,
+        which: &'a Which,
+        after: Option<&'a ObjectRef>,
+    ) -> Box<dyn Iterator<Item = &'a Arc<Object>> + 'a> {
+        let Which::Names(names) = which else {
+            let all = store.of_kind_after(self.kind.as_str(), self.namespace.as_ref(), after);
+            return Box::new(all.filter(|object| self.chooses(which, object)));
         };
-        match which {
-            Which::All => store.of_kind(self.kind.as_str()).filter(of_namespace).collect(),
-            Which::Selector(selector) => {
-                store.matching(self.kind.as_str(), selector).filter(of_namespace).collect()
-            }
-            Which::Names(names) => {
-                let mut keys: Vec<ObjectRef> =
-                    names.iter().map(|name| self.key(name.clone())).collect();
-                keys.sort_unstable();
-                keys.iter().filter_map(|key| store.find(key)).collect()
-            }
-        }
+        let keys = names.iter().map(|name| self.key(name.clone()));
+        let mut keys: Vec<ObjectRef> = keys.filter(|key| Some(key) > after).collect();
+        keys.sort_unstable();
+        Box::new(keys.into_iter().filter_map(|key| store.find(&key)))
     }
 }

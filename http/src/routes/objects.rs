@@ -152,8 +152,8 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     let (found, next) = match at {
         None => {
             let read = |store: &Store| {
-                let chosen = family.choose(store, &which).into_iter();
-                page(store, chosen, after, limit)
+                let chosen = family.choose(store, &which, after.as_ref());
+                page(store, chosen, limit)
             };
             call.read(consistency, read).await?
         }
@@ -161,8 +161,9 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
             let time = Time::at(at, consistency, &call).await?;
             let read = move |time: Time| {
                 let past = time.past(at)?.of_kind(family.kind.as_str(), &time.store);
-                let chosen = past.iter().filter(|object| family.chooses(&which, object));
-                let (found, next) = page(&time.store, chosen, after, limit);
+                let rest = past.iter().filter(|object| Some(&object.key) > after.as_ref());
+                let chosen = rest.filter(|object| family.chooses(&which, object));
+                let (found, next) = page(&time.store, chosen, limit);
                 Ok::<_, Problem>((Found { revision: at, ..found }, next))
             };
             time.offload(read).await??
@@ -195,11 +196,9 @@ fn continued(family: &Family, text: &str) -> Result<ObjectRef, Problem> {
 
 fn page<'a>(
     store: &Store,
-    chosen: impl Iterator<Item = &'a Arc<Object>>,
-    after: Option<ObjectRef>,
+    mut rest: impl Iterator<Item = &'a Arc<Object>>,
     limit: usize,
 ) -> (Found, Option<String>) {
-    let mut rest = chosen.filter(|object| after.as_ref().is_none_or(|after| object.key > *after));
     let objects: Vec<Arc<Object>> = rest.by_ref().take(limit).cloned().collect();
     let is_more = rest.next().is_some();
     let last = objects.last().filter(|_| is_more);
@@ -423,7 +422,7 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         // The store selects within a kind; a namespace narrows that here.
         which @ Which::Selector(_) => {
             let choose = |store: &Store| -> Vec<Target> {
-                let chosen = family.choose(store, &which).into_iter();
+                let chosen = family.choose(store, &which, None);
                 chosen.map(|object| Target::One(object.key.clone())).collect()
             };
             call.read(Consistency::Linearizable, choose).await?
