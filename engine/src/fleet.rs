@@ -79,7 +79,7 @@ pub struct Fleet {
     /// Where the modules of this node look; `None`: that was not said.
     looks: Option<Vec<Pattern>>,
     /// Objects of which everything is to be told afresh: what was stamped before this.
-    renewed: BTreeMap<Uid, u64>,
+    renewed: BTreeMap<Uid, Stamp>,
     /// On a relay, the nodes below it whose Cfg is held here up to the revision.
     synced: Option<BTreeSet<Name>>,
     /// What a leaf was told of elsewhere.
@@ -280,7 +280,7 @@ impl Fleet {
     /// somebody wants to know that it still is.
     pub fn renew(&mut self, uid: Uid, stamp: &Stamp) {
         if self.objects.contains_key(&uid) {
-            self.renewed.insert(uid, stamp.ms);
+            self.renewed.insert(uid, stamp.clone());
         }
     }
 
@@ -300,7 +300,7 @@ impl Fleet {
         }
         let Some(object) = self.objects.get(&uid) else { return touched };
         let schema = self.catalog.kind(&object.key.kind).map(|kind| &kind.schema);
-        let renewed = self.renewed.get(&uid).copied();
+        let renewed = self.renewed.get(&uid);
         let dsc = Arc::make_mut(self.dsc.entry(uid).or_default());
         let born = self.born.as_ref().filter(|born| stamp < *born);
         let stamp = born.unwrap_or(stamp);
@@ -310,8 +310,9 @@ impl Fleet {
             if born.is_some_and(|born| held.is_some_and(|held| held.stamp >= *born)) {
                 continue;
             }
+            // Whole stamps: a clock that was moved ahead stays in one millisecond for long.
             let renews = |held: &Observed| {
-                renewed.is_some_and(|since| held.stamp.ms < since && since <= stamp.ms)
+                renewed.is_some_and(|since| held.stamp < *since && since <= stamp)
             };
             let same = held.filter(|held| held.value == value && held.stamp.writer == self.me);
             if same.is_some_and(|held| !renews(held) && !held.is_remembered()) {

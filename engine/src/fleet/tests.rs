@@ -104,6 +104,26 @@ fn the_same_value_seen_again_moves_only_when_it_was_seen() {
 }
 
 #[test]
+fn the_first_look_after_a_renewal_is_told_also_within_one_millisecond() {
+    let at = |ms, counter| Stamp { counter, ..stamp(ms, "n1") };
+    for [seen, early, asked, first, second] in [
+        [at(10, 0), at(11, 0), at(12, 0), at(13, 0), at(14, 0)],
+        [at(10, 0), at(10, 1), at(10, 2), at(60, 0), at(61, 0)],
+        [at(10, 0), at(10, 1), at(10, 2), at(10, 3), at(10, 4)],
+    ] {
+        let is_told = |fleet: &mut Fleet, stamp: &Stamp| {
+            let values = vec![(path("/power"), Some("ON".into()))];
+            !fleet.observe(uid(1), stamp, values, NOW).paths.is_empty()
+        };
+        let mut fleet = fleet();
+        assert!(is_told(&mut fleet, &seen));
+        fleet.renew(uid(1), &asked);
+        let told = [early, first, second].map(|stamp| is_told(&mut fleet, &stamp));
+        assert_eq!(told, [false, true, false], "asked at {asked:?}");
+    }
+}
+
+#[test]
 fn what_depends_on_a_value_that_went_is_forgotten_with_the_same_stamp() {
     let mut fleet = fleet();
     for (at, value) in [("/power", "ON"), ("/run", "UP"), ("/step", "9")] {

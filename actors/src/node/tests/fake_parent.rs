@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kraken_engine::{
     fleet::{
-        order::{Answer, Holds, Order, Recall, Said},
+        order::{Answer, Holds, LookAt, Order, Recall, Said},
         sync::{
             delta::ObjectDelta,
             frame::{CfgDelta, Frame, Welcome},
@@ -211,6 +211,13 @@ impl Parent {
         last(self).unwrap().said
     }
 
+    /// Asks for a look, and waits until the pump is told afresh.
+    async fn have_look(&mut self) {
+        let before = self.seen["/pump"].stamp.clone();
+        self.writer.send(&Frame::Look(LookAt { to: name("n1"), uid: uid() })).unwrap();
+        self.until("it is told afresh", |p| p.seen["/pump"].stamp > before).await;
+    }
+
     fn deeds(&self) -> Vec<String> {
         pump::deeds(self.folder.path(), "n1")
     }
@@ -339,15 +346,22 @@ async fn what_a_leaf_said_in_an_earlier_life_does_not_win_over_what_it_sees_in_t
 #[actix_rt::test]
 async fn a_look_that_is_asked_for_tells_afresh_what_is_as_before() {
     let mut parent = Parent::start().await;
-    let before = parent.seen["/pump"].stamp.clone();
-    let look = kraken_engine::fleet::order::LookAt { to: name("n1"), uid: uid() };
-    parent.writer.send(&Frame::Look(look)).unwrap();
-    parent.until("it is told afresh", |p| p.seen["/pump"].stamp > before).await;
+    parent.have_look().await;
     assert!(parent.sees("/pump", "OFF"));
     let recall = Recall { to: name("n1"), attempt: attempt(99), asks: None };
     parent.writer.send(&Frame::Cancel(recall)).unwrap();
     let order = parent.order(1, "Start");
     assert_eq!(parent.last_answer(&order).await, Said::Succeeded, "nothing was recalled");
+    parent.leaf.stop().await;
+}
+
+#[actix_rt::test]
+async fn a_leaf_whose_clock_was_moved_ahead_tells_afresh_too() {
+    let mut parent = Parent::start().await;
+    let ahead = parent.seen["/pump"].stamp.ms + 60_000;
+    parent.dial_another(ahead).await;
+    parent.until("it is stamped anew", |p| p.seen["/pump"].stamp.ms >= ahead).await;
+    parent.have_look().await;
     parent.leaf.stop().await;
 }
 
