@@ -103,6 +103,12 @@ impl Stamps {
         self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp(now)
     }
 
+    /// The stamp of a look that began so long ago.
+    fn since(&self, age: Duration) -> Stamp {
+        let now = self.clock.latest();
+        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp_since(now, whole_ms(age))
+    }
+
     /// Moves the clock beyond a stamp that was seen elsewhere.
     pub fn advance_to(&self, ms: u64) {
         self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).advance_to(ms);
@@ -187,9 +193,7 @@ impl Reporter {
 
     /// A look that has begun so long ago.
     pub fn look_since(&self, age: Duration) -> Look {
-        let mut look = self.look();
-        look.stamp.ms = look.stamp.ms.saturating_sub(whole_ms(age));
-        look
+        Look { reporter: self.clone(), stamp: self.stamps.since(age) }
     }
 
     /// The secrets that the node's objects name.
@@ -245,5 +249,24 @@ impl Look {
         let module = self.reporter.module.clone();
         let sighted = Sighted { module, uid, stamp: self.stamp.clone(), values };
         self.reporter.send(Report::Seen(sighted)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_look_with_an_age_wins_over_an_earlier_one_while_the_clock_is_a_day_ahead() {
+        let (name, clock) = (Name::new("n1").unwrap(), Clock::new());
+        let stamps = Stamps::new(name.clone(), clock);
+        stamps.advance_to(clock.latest().after(Duration::from_hours(24)).get());
+        let reporter = Reporter::new(name, stamps, mpsc::channel(1).0);
+        let earlier = reporter.look();
+        advance(Duration::from_secs(10)).await;
+        assert!(reporter.look_since(Duration::from_secs(1)).stamp > earlier.stamp);
+        assert!(reporter.look_since(Duration::from_hours(1)).stamp < earlier.stamp);
     }
 }

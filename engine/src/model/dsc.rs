@@ -178,35 +178,55 @@ pub fn sighting_digest(path: &Path, observed: &Observed) -> u64 {
 pub struct HybridClock {
     writer: Name,
     ms: u64,
+    /// Counts the stamps of `ms`, and `stood_ms` too, so that an age can be taken off it.
     counter: u32,
+    /// How much physical time has passed since the first stamp of `ms`: a clock that is ahead
+    /// stands still.
+    stood_ms: u32,
+    /// The physical time of the last stamp of `ms`.
+    last: Option<Millis>,
 }
 
 impl HybridClock {
     /// A clock that signs with `writer`.
     pub fn new(writer: Name) -> Self {
-        Self { writer, ms: 0, counter: 0 }
+        Self { writer, ms: 0, counter: 0, stood_ms: 0, last: None }
     }
 
     /// The next stamp at physical time `now`; later than all before.
     pub fn stamp(&mut self, now: Millis) -> Stamp {
+        let passed = self.last.map_or(0, |last| now.since_ms(last));
+        let passed = u32::try_from(passed).unwrap_or(u32::MAX);
         if now.get() > self.ms {
-            self.ms = now.get();
-            self.counter = 0;
-        } else if self.counter == u32::MAX {
-            self.ms += 1;
-            self.counter = 0;
+            self.move_to(now.get());
+        } else if self.counter >= u32::MAX - passed {
+            self.move_to(self.ms + 1);
         } else {
-            self.counter += 1;
+            self.counter += passed + 1;
+            self.stood_ms += passed;
         }
+        self.last = Some(now);
         Stamp { ms: self.ms, counter: self.counter, writer: self.writer.clone() }
+    }
+
+    /// The stamp of a look that began `age_ms` before `now`.
+    pub fn stamp_since(&mut self, now: Millis, age_ms: u64) -> Stamp {
+        let mut stamp = self.stamp(now);
+        let stood = u32::try_from(age_ms).unwrap_or(u32::MAX).min(self.stood_ms);
+        stamp.counter -= stood;
+        stamp.ms = stamp.ms.saturating_sub(age_ms - u64::from(stood));
+        stamp
     }
 
     /// Moves the clock to at least `ms`, so that later stamps are beyond it.
     pub fn advance_to(&mut self, ms: u64) {
         if ms >= self.ms {
-            self.ms = ms.saturating_add(1);
-            self.counter = 0;
+            self.move_to(ms.saturating_add(1));
         }
+    }
+
+    fn move_to(&mut self, ms: u64) {
+        (self.ms, self.counter, self.stood_ms, self.last) = (ms, 0, 0, None);
     }
 
     /// The highest time the clock has given or been shown.
@@ -240,6 +260,31 @@ mod tests {
             dsc.merge(path.clone(), observed.clone());
         }
         dsc
+    }
+
+    #[test]
+    fn a_slow_look_is_stamped_by_its_beginning_also_on_a_clock_that_is_ahead() {
+        let at = Millis::new;
+        for moved_to in [0, 1_500, 86_400_000] {
+            let mut clock = HybridClock::new(Name::new("w").unwrap());
+            clock.advance_to(moved_to);
+            let (before, meanwhile) = (clock.stamp(at(1_000)), clock.stamp(at(1_200)));
+            let slow = clock.stamp_since(at(1_300), 200);
+            assert!(before < slow && slow < meanwhile, "{moved_to}: {slow:?}");
+            let next = clock.stamp_since(at(1_400), 50);
+            assert!(meanwhile < next, "{moved_to}: {next:?}");
+            assert!(clock.stamp_since(at(1_400), 900) < before, "{moved_to}");
+        }
+    }
+
+    #[test]
+    fn a_clock_whose_counter_is_full_goes_on_to_the_next_millisecond() {
+        let (mut clock, far) = (HybridClock::new(Name::new("w").unwrap()), 1 << 40);
+        clock.advance_to(far);
+        let stamps = [0, u64::from(u32::MAX) - 2, u64::from(u32::MAX) - 2]
+            .map(|ms| clock.stamp(Millis::new(ms)))
+            .map(|stamp| (stamp.ms - far, stamp.counter));
+        assert_eq!(stamps, [(1, 1), (1, u32::MAX), (2, 0)]);
     }
 
     mod properties {
