@@ -7,13 +7,14 @@
 mod act;
 pub mod change;
 mod scene;
+mod status;
 #[cfg(test)]
 mod tests;
 mod walked;
 
 use serde::Serialize;
 
-pub use self::{act::who_must_act, scene::Scene};
+pub use self::{act::who_must_act, scene::Scene, status::status};
 use self::{act::with_namesake, walked::walked};
 use crate::{
     model::{
@@ -158,10 +159,10 @@ pub struct StepView {
 pub fn why(subject: Subject<'_>, planner: &mut Planner, now: impl Into<Moment>) -> Why {
     let object = subject.object;
     let now = now.into();
-    let status = Status::of_object(object, subject.dsc);
+    let said = Status::of_object(object, subject.dsc);
     let plan = plan(subject, planner);
     let differences = differences(subject, now.steady);
-    let acts = who_must_act(subject, status.as_ref(), &plan, !differences.is_empty());
+    let acts = who_must_act(subject, said.as_ref(), &plan, !differences.is_empty());
     Why {
         object: object.key.clone(),
         uid: object.uid,
@@ -177,7 +178,7 @@ pub fn why(subject: Subject<'_>, planner: &mut Planner, now: impl Into<Moment>) 
             itself: Status::of_lane(subject.dsc, Lane::Itself),
             quorum: Status::of_lane(subject.dsc, Lane::Quorum),
         },
-        status: Status::told(object, subject.dsc, now),
+        status: status(object, subject.dsc, subject.catalog, now),
         plan,
     }
 }

@@ -9,6 +9,7 @@ mod why;
 use std::collections::BTreeMap;
 
 use kraken_engine::{
+    explain,
     model::{
         dsc::Dsc,
         id::{Name, Uid},
@@ -204,7 +205,7 @@ impl ObjectView {
             dsc: shows_dsc.then(|| nest(seen.values())),
             state: (shown == Shown::Merged).then(|| nest(seen.merged())),
             stale: (shown != Shown::Cfg).then(|| seen.stale()),
-            status: Status::told(object, dsc, now)
+            status: explain::status(object, dsc, catalog, now)
                 .as_ref()
                 .map(StatusView::of)
                 .filter(|_| shown != Shown::Cfg),

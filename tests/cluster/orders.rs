@@ -91,6 +91,15 @@ async fn leader_that_slept_takes_nothing_back_and_repeats_nothing() -> Result<()
     drained_once(&cluster).await?;
     cluster.resume(&leader)?;
     let slept = cluster.edge_of(&leader)?;
+    // It hears the new leader's word and the leaf's value by two connections, in any order.
+    let first = wait_until("it says converged", CONVERGED_MAX, async || {
+        let view = slept.node("n1").await?;
+        let phase = view.status.as_ref().map(|status| status.phase.as_str());
+        ensure!(phase == Some("Converged"), "{phase:?}");
+        Ok(view)
+    })
+    .await?;
+    assert_eq!(text(&first, "/drainState"), "DRAINED");
     wait_until("it follows", Duration::from_secs(15), async || {
         let quorum = slept.cluster().await?;
         ensure!(quorum.role == "FOLLOWER", "{quorum:?}");

@@ -1,7 +1,7 @@
 //! Who must act for an object to move on, in words: the one question that everybody has who looks
 //! at an object that stands still.
 
-use super::{PlanView, seen_of_host};
+use super::{PlanView, seen_of_host, status::is_steered};
 use crate::{
     fleet::handover::Held,
     model::{
@@ -9,12 +9,9 @@ use crate::{
         link::{LINK_PATH, Link},
         mutation::Lane,
         namesake::namesake_of,
-        object::HOST_PATH,
-        path::Path,
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
-        workload::{APPLICATION, GROUP},
     },
     plan::view::Subject,
 };
@@ -142,10 +139,7 @@ fn moving(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
 /// Who acts for a group, an application, or a task that has no place yet.
 fn steered(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
     let object = subject.object;
-    let kind = subject.catalog.kind(&object.key.kind).filter(|it| it.schema.is_workload())?;
-    let is_steered = matches!(object.key.kind.as_str(), GROUP | APPLICATION)
-        || object.cfg.get("/node").is_some()
-        || kind.schema.rule_at(&Path::constant(HOST_PATH)).is_some() && object.host().is_none();
+    subject.catalog.kind(&object.key.kind).filter(|kind| is_steered(kind, object))?;
     let who = match status.filter(|it| it.revision >= object.revision).map(|it| it.phase) {
         Some(PhaseName::Converged) => return None,
         Some(PhaseName::BackingOff) => {
@@ -154,7 +148,7 @@ fn steered(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
         Some(PhaseName::Waiting) => "the leader, when what the reason names is over",
         _ => "the leader: it is under way",
     };
-    is_steered.then(|| who.to_owned())
+    Some(who.to_owned())
 }
 
 fn seconds(ms: u64) -> String {

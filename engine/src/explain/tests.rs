@@ -172,6 +172,31 @@ fn a_node_that_is_away_is_for_somebody_unless_it_is_asked_to_be() {
 }
 
 #[test]
+fn converged_is_shown_only_beside_the_values_that_it_rests_on() {
+    let led = [("n1", "/engine/quorum/phase", "Converged"), ("n1", "/engine/quorum/revision", "2")];
+    let (on, off) = (("n1", "/power", "ON"), ("n1", "/power", "OFF"));
+    let (runs, stands) = (("n1", "/run", "YES"), ("n1", "/run", "NO"));
+    let lacks = Some("this member has not heard that /run is as asked");
+    for (seen, expected) in [
+        (vec![on, runs], (PhaseName::Converged, None)),
+        (vec![on, stands], (PhaseName::Waiting, lacks)),
+        (vec![on], (PhaseName::Waiting, lacks)),
+        (vec![off, runs], (PhaseName::Waiting, lacks)),
+    ] {
+        let scene = scene(&[("/run", "YES"), ("/pdu", "pdu")], &[&led[..], &seen].concat());
+        let status = explain(&scene, NOW).status.unwrap();
+        assert_eq!((status.phase, status.reason.as_deref()), expected, "{seen:?}");
+    }
+}
+
+#[test]
+fn converged_at_an_earlier_revision_is_not_held_against_the_present_one() {
+    let led = [("n1", "/engine/quorum/phase", "Converged"), ("n1", "/engine/quorum/revision", "1")];
+    let status = explain(&scene(&[("/run", "YES")], &led), NOW).status.unwrap();
+    assert_eq!((status.phase, status.revision), (PhaseName::Converged, Revision::new(1)));
+}
+
+#[test]
 fn somebody_must_act() {
     let asked = [("/run", "YES")];
     let differs = [("n1", "/power", "ON"), ("n1", "/run", "NO")];

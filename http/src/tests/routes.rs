@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use hyper::Method;
+use kraken_engine::model::{mutation::Lane, status::PhaseName};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
-use super::kit::{FLEET, ask, call, fleet, member, see, uid};
+use super::kit::{FLEET, ask, call, fleet, member, say, see, status, uid};
 use crate::{
     client::{Call, Client, EventsQuery, ListQuery, TargetsQuery, WriteQuery},
     testing::{BACKUP, Fixture},
@@ -53,6 +54,17 @@ async fn views_show_what_they_say() {
         let at = |state: &str| body[state]["physState"].clone();
         assert_eq!((at("cfg"), at("dsc"), at("state")), (cfg, dsc, state), "{view}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leaders_word_that_comes_before_its_value_is_not_shown_as_converged() {
+    let (fixture, client) = fleet().await;
+    let phase = async || client.get("node", "n3").await.unwrap().status.unwrap().phase;
+    see(&fixture, "n3", &[("/physState", "POWER_OFF".into())]).await;
+    say(&fixture, "n3", Lane::Quorum, &status(PhaseName::Converged, 3)).await;
+    assert_eq!(phase().await, "Waiting");
+    see(&fixture, "n3", &[("/physState", "POWER_ON".into())]).await;
+    assert_eq!(phase().await, "Converged");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,60 @@
+//! The status that a member shows beside the values that it holds.
+//!
+//! The leader's word and the values that it rests on reach another member by different
+//! connections, so that either may come first. Until both have, the object has not converged there.
+
+use crate::{
+    model::{
+        dsc::Dsc,
+        mutation::Lane,
+        object::{HOST_PATH, Object},
+        path::Path,
+        status::{PhaseName, Status},
+        time::Moment,
+        workload::{APPLICATION, GROUP},
+    },
+    plan::{
+        catalog::{Catalog, KindCatalog},
+        view::shown,
+    },
+};
+
+/// What the deciders said of an object, but never `Converged` beside a value that is not as asked.
+pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Option<Status> {
+    let told = Status::told(object, dsc, now)?;
+    let is_claimed = told.is_converged_at(object.revision)
+        && Status::of_lane(dsc, Lane::Quorum).is_some_and(|it| it.is_converged_at(object.revision));
+    let kind = catalog.kind(&object.key.kind).filter(|_| is_claimed);
+    let Some(path) = kind.and_then(|kind| unconfirmed(kind, object, dsc)) else {
+        return Some(told);
+    };
+    Some(Status {
+        phase: PhaseName::Waiting,
+        reason: Some(format!("this member has not heard that {path} is as asked")),
+        waits_for: Some("the next report of it".to_owned()),
+        ..told
+    })
+}
+
+/// The first path that a decider must have seen to be as asked, and that is not so here.
+fn unconfirmed(kind: &KindCatalog, object: &Object, dsc: &Dsc) -> Option<Path> {
+    if object.is_leaving() || is_steered(kind, object) {
+        return None;
+    }
+    let is_observed = |path: &Path| kind.schema.rule_at(path).is_some_and(|rule| rule.discovered);
+    let mut goal = kind.schema.goal(&object.cfg, false).into_iter();
+    let differs =
+        goal.find(|(path, asked)| is_observed(path) && shown(kind, dsc, path) != Some(asked));
+    differs.map(|(path, _)| path)
+}
+
+/// Whether an object is a group, an application or a task without a place: its status follows from
+/// other objects.
+pub(super) fn is_steered(kind: &KindCatalog, object: &Object) -> bool {
+    let has_no_place =
+        kind.schema.rule_at(&Path::constant(HOST_PATH)).is_some() && object.host().is_none();
+    kind.schema.is_workload()
+        && (matches!(object.key.kind.as_str(), GROUP | APPLICATION)
+            || object.cfg.get("/node").is_some()
+            || has_no_place)
+}
