@@ -168,7 +168,7 @@ impl Day {
     /// something.
     async fn begins(&self, name: &str, line: &str) -> Result<Job> {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let mut job = self.cli.job(name, self.cluster.folder(), &words);
+        let mut job = self.cli.job(name, self.cluster.folder(), &words).interruptible();
         job.start()?;
         self.prints(&job, "\n").await?;
         Ok(job)

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kraken_testkit::{
+    job::INTERRUPTIBLE,
     lock::Lock,
     ports,
     process::{Process, Sweep},
@@ -95,9 +96,9 @@ impl Terminal {
         std::os::unix::fs::symlink(env!("CARGO_MANIFEST_DIR"), source)?;
         let sweep = Sweep::of(place.path());
         let bin = Path::new(KRAKEN).parent().context("the program is in a folder")?;
-        // Tests that a script starts with `&` inherit an ignored SIGINT, which bash cannot undo.
-        let mut bash = Command::new("env");
-        bash.args(["--default-signal=INT", "bash"]);
+        let [env, option] = INTERRUPTIBLE;
+        let mut bash = Command::new(env);
+        bash.args([option, "bash"]);
         let ours = std::env::vars_os().map(|(name, _)| name);
         for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"KRAKEN_")) {
             bash.env_remove(name);

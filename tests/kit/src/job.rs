@@ -19,6 +19,10 @@ use crate::{process::Process, wait_until};
 /// The end of what a process wrote that is shown when a test fails, in bytes.
 const SHOWN_BYTES_MAX: usize = 6_000;
 
+/// Goes before a program that is to get Ctrl-C: tests that a script starts with `&` inherit an
+/// ignored SIGINT, and so does all that they start.
+pub const INTERRUPTIBLE: [&str; 2] = ["env", "--default-signal=INT"];
+
 /// A program with its arguments, and the process that it is at the moment.
 #[derive(Debug)]
 pub struct Job {
@@ -50,6 +54,14 @@ impl Job {
     /// Gives it arguments.
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<OsString>>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
+        self
+    }
+
+    /// Lets SIGINT end it, although it has no handler of its own.
+    pub fn interruptible(mut self) -> Self {
+        let [env, option] = INTERRUPTIBLE;
+        let program = std::mem::replace(&mut self.program, env.into());
+        self.args.splice(..0, [option.into(), program.into()]);
         self
     }
 

@@ -24,7 +24,7 @@ use nix::{
 };
 use rustix::termios::{Winsize as Size, tcsetwinsize};
 
-use crate::wait_until;
+use crate::{job::INTERRUPTIBLE, wait_until};
 
 /// What starts a program as the leader of a session whose terminal is its standard input.
 const SETSID: &str = "setsid";
@@ -76,7 +76,7 @@ impl Program {
         for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"KRAKEN_")) {
             command.env_remove(name);
         }
-        command.arg("--ctty").args(&self.words).current_dir(&self.folder);
+        command.arg("--ctty").args(INTERRUPTIBLE).args(&self.words).current_dir(&self.folder);
         command.env_remove("NO_COLOR").env_remove("COLUMNS").env_remove("LINES");
         command.env("TERM", "xterm-256color").envs(self.env.iter().map(|(n, v)| (n, v)));
         command.stdin(end()?).stdout(end()?).stderr(end()?);
