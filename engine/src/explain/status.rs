@@ -19,7 +19,8 @@ use crate::{
     },
 };
 
-/// What the deciders said of an object, but never `Converged` beside a value that is not as asked.
+/// What the deciders said of an object. The leader's `Converged` is shown as `Waiting` while a
+/// value that it rests on is not as asked here.
 pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Option<Status> {
     let told = Status::told(object, dsc, now)?;
     let is_claimed = told.is_converged_at(object.revision)
