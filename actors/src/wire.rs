@@ -3,6 +3,7 @@
 mod keepalive;
 mod writer;
 
+use bytes::BytesMut;
 use futures_util::StreamExt;
 use kraken_engine::fleet::sync::{self, FRAME_BYTES_MAX, FrameError, frame::Frame};
 use kraken_tls::Stream;
@@ -13,6 +14,8 @@ pub(crate) use self::writer::FrameWriter;
 
 /// What the buffers of a connection begin with: most carry heartbeats only.
 const BUFFER_BYTES: usize = 256;
+/// Room for a heartbeat and more, so that one read tells that nothing follows.
+const ROOM_BYTES_MIN: usize = 64;
 
 /// The reading half of a connection.
 pub(crate) struct FrameReader(FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>);
@@ -39,6 +42,12 @@ impl FrameReader {
     /// The next frame and its size in bytes, the length before it included; `None` at the end of
     /// the connection. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<(Frame, u64)>, ReadError> {
+        // Frames use the buffer up, and the codec would go on with room for a length only: three
+        // reads for each frame. To reserve more would keep the buffer of a large frame for ever.
+        let buffer = self.0.read_buffer_mut();
+        if buffer.is_empty() && buffer.capacity() < ROOM_BYTES_MIN {
+            *buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        }
         match self.0.next().await {
             None => Ok(None),
             Some(Err(error)) => Err(ReadError::Connection(error)),

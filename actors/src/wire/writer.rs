@@ -206,11 +206,12 @@ impl FrameWriter {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use kraken_engine::fleet::sync::frame::Frame;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::wire::{FrameReader, split};
+    use crate::wire::{BUFFER_BYTES, FrameReader, ROOM_BYTES_MIN, split};
 
     /// Two ends of a connection; nobody reads at the second.
     async fn unread() -> (FrameWriter, FrameReader) {
@@ -250,6 +251,18 @@ mod tests {
         tokio::join!(in_turn, reading);
         drop(reader);
         while writer.send_in_turn(&frame(0)).await.is_ok() {}
+    }
+
+    #[actix_rt::test]
+    async fn a_reader_keeps_room_for_whole_heartbeats() {
+        let (writer, mut reader) = unread().await;
+        for seq in 0..200 {
+            assert!(reader.next().now_or_never().is_none());
+            let room = reader.0.read_buffer().capacity();
+            assert!((ROOM_BYTES_MIN..=BUFFER_BYTES).contains(&room), "{room} before {seq}");
+            writer.send(&frame(seq)).unwrap();
+            assert_eq!(reader.next().await.unwrap().map(|(frame, _)| frame), Some(frame(seq)));
+        }
     }
 
     #[actix_rt::test]
