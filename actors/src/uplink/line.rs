@@ -64,6 +64,11 @@ pub trait Owner {
         HEARTBEAT_MS / 4
     }
 
+    /// Whether the parent is sent keepalives while the owner is late.
+    fn keeps_alive(&self) -> bool {
+        true
+    }
+
     /// The connection has ended, and the child was told. `is_awaited`: the parent has said when to
     /// come back.
     fn cut_off(&mut self, is_awaited: bool) -> impl Future<Output = ()>;
@@ -221,7 +226,7 @@ impl<O: Owner> Line<O> {
         tracing::debug!(%parent, "connected");
         let mut every_ms = self.owner.ticks_every_ms();
         let mut tick = interval(Duration::from_millis(every_ms));
-        let mut is_welcome = false;
+        let mut keeps_alive = false;
         let keep_alive = |period| writer.keep_alive(period, || Frame::CHILD_KEEPALIVE);
         loop {
             if every_ms != self.owner.ticks_every_ms() {
@@ -232,8 +237,8 @@ impl<O: Owner> Line<O> {
                 frame = reader.next() => match frame {
                     Ok(Some((frame, size))) => {
                         self.traffic.received.fetch_add(size, Ordering::Relaxed);
-                        if matches!(frame, Frame::Welcome(_)) {
-                            is_welcome = true;
+                        if matches!(frame, Frame::Welcome(_)) && self.owner.keeps_alive() {
+                            keeps_alive = true;
                             keep_alive(tick.period());
                         }
                         self.receive(frame, peer).await?
@@ -244,7 +249,7 @@ impl<O: Owner> Line<O> {
                 word = self.owner.outgoing() => self.owner.say(word?).await?,
                 Some(call) = self.caller.next() => vec![Effect::Send(call)],
                 _ = tick.tick() => {
-                    if is_welcome {
+                    if keeps_alive {
                         keep_alive(tick.period());
                     }
                     self.owner.input(Input::Tick).await?
