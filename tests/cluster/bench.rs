@@ -48,7 +48,8 @@ async fn nothing_begins_twice_when_a_leader_is_killed_amid_a_measurement() -> Re
     assert_eq!(of(".disruptive_repeated"), Some(0.0), "{figures:?}");
     // Two runs; each takes every machine two steps, and some of them a disruptive one.
     assert!(of(".attempts") >= Some(160.0), "{figures:?}");
-    assert!(of(".disruptive") >= Some(8.0), "{figures:?}");
+    // Four in each run, of which those that a killed leader has left open need not have begun.
+    assert!((Some(4.0)..=Some(8.0)).contains(&of(".disruptive")), "{figures:?}");
     Ok(())
 }
 
