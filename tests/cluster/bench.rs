@@ -35,10 +35,11 @@ const ROWS: [&str; 13] = [
 async fn nothing_begins_twice_when_a_leader_is_killed_amid_a_measurement() -> Result<()> {
     let _lock = Lock::share()?;
     let cli = Cli::new(KRAKEN, &[format!("http://{}", ports::free()?)]);
-    let printed =
-        cli.run(&["bench", "converge", "--nodes", "40", "--kill-leader", "--json"]).await?;
+    let said =
+        cli.try_run(&["bench", "converge", "--nodes", "40", "--kill-leader", "--json"]).await?;
+    assert_eq!(said.code, 0, "{said:?}");
     let mut figures = BTreeMap::new();
-    for line in printed.lines() {
+    for line in said.out.lines() {
         let figure: Json = serde_json::from_str(line)?;
         let name = figure["name"].as_str().context("a figure has a name")?.to_owned();
         figures.insert(name, figure["value"].as_f64().context("a figure has a value")?);
@@ -48,8 +49,10 @@ async fn nothing_begins_twice_when_a_leader_is_killed_amid_a_measurement() -> Re
     assert_eq!(of(".disruptive_repeated"), Some(0.0), "{figures:?}");
     // Two runs; each takes every machine two steps, and some of them a disruptive one.
     assert!(of(".attempts") >= Some(160.0), "{figures:?}");
-    // Four in each run, of which those that a killed leader has left open need not have begun.
-    assert!((Some(4.0)..=Some(8.0)).contains(&of(".disruptive")), "{figures:?}");
+    // A step that the killed leader has left open need not have begun.
+    let held = said.err.lines().find_map(|line| line.split_once(" wait until a disruptive"));
+    let held: f64 = held.map_or(Ok(0.0), |(count, _)| count.parse())?;
+    assert!((Some(8.0 - held)..=Some(8.0)).contains(&of(".disruptive")), "{said:?}");
     Ok(())
 }
 
