@@ -23,7 +23,7 @@ use kraken_engine::{
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
-        workload::{APPLICATION, CHECK, GROUP, PASS, PRESENCE, kinds, site_of},
+        workload::{APPLICATION, CHECK, DIGEST, GROUP, PASS, PRESENCE, kinds, site_of},
     },
     store::{LEVEL, Store, policy},
 };
@@ -248,9 +248,13 @@ impl Fleet {
             last_error: fails.then(|| "exit 1".to_owned()),
             next_retry: None,
         };
-        let facts = [(PRESENCE, "PRESENT"), (CHECK, PASS)]
-            .map(|(path, text)| (Path::constant(path), Some(text.into())));
-        self.tell(*uid, status.to_values(Lane::Itself).into_iter().chain(facts).collect());
+        self.tell(*uid, status.to_values(Lane::Itself));
+        // A step that fails leaves what was there before.
+        if !fails {
+            let digest = cfg.text(DIGEST).unwrap_or_default();
+            let facts = [(PRESENCE, "PRESENT"), (CHECK, PASS), (DIGEST, digest)];
+            self.tell(*uid, facts.map(|(at, text)| (Path::constant(at), Some(text.into()))).into());
+        }
     }
 
     fn hosts(&mut self) {

@@ -9,7 +9,9 @@
 //! | a member is unwell for `graceMs`, or lost for `unreachableMs` | it is replaced |
 //! | a member has an old template | it is updated or replaced, while all new ones are well |
 //! | a member is in the wrong place | it is replaced, likewise |
+//! | an application has volume claims and no `migration`, or an invalid manifest | it stays |
 
+mod claims;
 mod health;
 mod placing;
 mod replace;
@@ -39,7 +41,7 @@ use crate::{
         path::Path,
         time::Millis,
         value::Value,
-        workload::{Action, Cause, MOVES_MAX, Move, ONCE},
+        workload::{Action, Cause, DIGEST, MOVES_MAX, Move, ONCE},
     },
     store::{
         Store,
@@ -68,6 +70,8 @@ pub(super) struct Memory {
     below: Option<(Millis, usize)>,
     /// Since when each of its orphans is known.
     orphans: BTreeMap<String, Millis>,
+    /// The digest of the last template with which a replica was healthy.
+    proven: Option<Value>,
 }
 
 /// What a group is decided in.
@@ -107,6 +111,8 @@ struct Round<'a> {
     target: usize,
     /// How many more may be raised without going beyond the surge.
     surge_room: usize,
+    /// Whether a replica has been healthy with the current template.
+    is_proven: bool,
     tries: Tries,
     placer: Placer,
     now: Millis,
@@ -143,6 +149,11 @@ impl Group {
     ) -> (Moves, Report) {
         let (target, sized) = size::target(self, scope.places, &mut memory.below, scope.world.now);
         let mut round = Round::new(self, members, target, scope);
+        let digest = self.object.cfg.get(DIGEST);
+        if round.live.iter().any(|it| !it.is_outdated && it.health == Health::Well) {
+            memory.proven = digest.cloned();
+        }
+        round.is_proven = memory.proven.as_ref() == digest;
         if self.object.frozen.is_none() {
             round.abandon();
             if !self.object.deleting {
@@ -189,6 +200,7 @@ impl<'a> Round<'a> {
         Self {
             busy: pairs.iter().flat_map(|(new, old)| [new.object.uid, old.object.uid]).collect(),
             surge_room: (target + surge).saturating_sub(present),
+            is_proven: false,
             tries: Tries::read(&group.object),
             placer: Placer::default(),
             out: Moves::default(),
@@ -293,7 +305,9 @@ impl<'a> Round<'a> {
             // An application that has nowhere else to go keeps what it has, to be looked at and
             // mended.
             let stays = !is_successor
-                && (member.is_outdated || spec.is_application && !self.has_untried_place());
+                && (member.is_outdated
+                    || self.has_invalid_manifest(member)
+                    || spec.is_application && !self.has_untried_place());
             if self.is_cut_off(member) {
                 continue;
             }

@@ -39,7 +39,8 @@
 //! is that of the one that most needs help.
 //!
 //! What may pass by itself is tried for as long as it is wanted. Given up is only what does harm
-//! each time: steps that disrupt, and changes that somebody else takes back.
+//! each time: steps that disrupt, and changes that somebody else takes back. A manifest that
+//! Kubernetes refuses as invalid is not sent again either.
 //!
 //! An attempt holds its lane until it has ended, at the latest 2 s after its deadline, so that no
 //! two attempts of a lane ever run at once. Level-triggered: a look reads the present and nothing

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Group;
+use super::{Group, claims::has_claims};
 use crate::{
     decide::steward::{Sites, World},
     model::{
@@ -58,6 +58,10 @@ pub(in crate::decide) struct Member {
     pub(super) is_leaving: bool,
     pub(super) is_outdated: bool,
     pub(super) lacks_parts: bool,
+    /// Its manifest has volume claims.
+    pub(super) has_claims: bool,
+    /// Its cluster has refused its manifest as invalid.
+    pub(super) is_refused: bool,
     pub(super) replaces: Option<Uid>,
     /// Why it is left alone.
     pub(super) spared: Option<&'static str>,
@@ -131,11 +135,10 @@ impl Health {
             _ if text(PRESENCE) == Some("UNSURE") => {
                 Self::Pending("looking for what an attempt has left".to_owned())
             }
-            // The manifest before it serves on, and has what a move would delete.
-            PhaseName::Quarantined
-                if kind == Some(PLACEMENT)
-                    && text(PRESENCE) == Some("PRESENT")
-                    && text(DIGEST) != object.cfg.text(DIGEST) =>
+            // An update has failed, whatever the error. The previous manifest still serves.
+            _ if kind == Some(PLACEMENT)
+                && text(PRESENCE) == Some("PRESENT")
+                && text(DIGEST) != object.cfg.text(DIGEST) =>
             {
                 Self::Pending(why())
             }
@@ -154,6 +157,14 @@ fn parts<'a>(
     object: &Object,
 ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
     world.store.owned_by(object.uid).filter(|it| it.label(PART_LABEL).is_some())
+}
+
+fn is_refused(world: &World<'_>, object: &Object) -> bool {
+    world.store.workload_kind(&object.key) == Some(PLACEMENT)
+        && Status::of(world.dsc(object.uid)).is_some_and(|status| {
+            status.phase == PhaseName::Quarantined
+                && status.step.as_deref() == Some("kubernetes/Deploy")
+        })
 }
 
 fn stranded(world: &World<'_>, object: &Arc<Object>, site: Option<&ObjectRef>) -> Vec<Arc<Object>> {
@@ -223,6 +234,8 @@ impl Member {
             } else {
                 Vec::new()
             },
+            has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims),
+            is_refused: health.is_unwell() && is_refused(world, object),
             eviction: None,
             lacks_parts,
             object: object.clone(),

@@ -13,6 +13,10 @@ use crate::{
     store::workload::Room,
 };
 
+/// The status of an application that [is pinned](Round::is_pinned).
+pub(super) const PINNED: &str = "it does not move because it has volume claims; \
+    set migration to MAKE_FIRST or BREAK_FIRST to let it move without its data";
+
 /// What a round has found out for raising.
 #[derive(Debug, Default)]
 pub(super) struct Placer {
@@ -61,9 +65,23 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// Whether an application must stay with its data. The deployed manifest counts, so that one
+    /// write cannot both drop a claim and move away from it.
+    pub(super) fn is_pinned(&self) -> bool {
+        self.group.spec.is_application
+            && self.group.object.cfg.get("/migration").is_none()
+            && self.live.iter().any(|it| it.has_claims)
+    }
+
+    /// If the same manifest has run elsewhere, a refusal is the fault of the cluster instead.
+    pub(super) fn has_invalid_manifest(&self, member: &Member) -> bool {
+        member.is_refused && !self.is_proven
+    }
+
     pub(super) fn has_untried_place(&mut self) -> bool {
         let (search, is_free) = (self.search(), self.is_free(true));
         self.group.object.cfg.text("/migration") != Some("OFF")
+            && !self.is_pinned()
             && self.scope.places.best(&search, is_free).is_some()
     }
 

@@ -1,6 +1,6 @@
 //! Members that cannot stay as they are: unwell, lost, of an old template, or in the wrong place.
 
-use super::{Group, Health, Member, Round, report::span};
+use super::{Group, Health, Member, Round, placing::PINNED, report::span};
 use crate::{
     decide::scheduler::{Load, Places},
     model::{
@@ -144,6 +144,10 @@ impl<'a> Round<'a> {
             self.wait("it does not fit where it is, and migration is OFF".to_owned());
             return;
         }
+        if self.is_pinned() {
+            self.wait(PINNED.to_owned());
+            return;
+        }
         if spec.order == Order::NewFirst {
             members.truncate(self.surge_room);
         }
@@ -185,14 +189,27 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// Why an unhealthy application is not moved.
+    fn reason_to_stay(&self) -> Option<&'static str> {
+        let spec = &self.group.spec;
+        if self.live.iter().all(|it| self.has_invalid_manifest(it)) {
+            Some("an invalid manifest is not tried on another cluster; correct it")
+        } else if self.is_pinned() {
+            Some(PINNED)
+        } else {
+            (spec.is_application && spec.order == Order::NeverBoth)
+                .then_some("it stays: only MAKE_FIRST leaves a place for that")
+        }
+    }
+
     pub(super) fn heal(&mut self) {
         let (spec, now) = (&self.group.spec, self.now);
         let ill = self.those(|it| it.due(spec).is_some());
         if ill.is_empty() || !self.may("heal") || self.count() > self.target {
             return;
         }
-        if spec.is_application && spec.order == Order::NeverBoth {
-            self.wait("it stays: only MAKE_FIRST leaves a place for that".to_owned());
+        if let Some(why) = self.reason_to_stay() {
+            self.wait(why.to_owned());
             return;
         }
         let coming =
@@ -273,9 +290,10 @@ impl<'a> Round<'a> {
             .into_iter()
             .map(|it| (it, it.eviction.clone().unwrap_or_default()))
             .collect();
-        if let ([member], true) =
-            (&self.live[..], moving.is_empty() && self.group.spec.is_application)
-        {
+        if let ([member], true) = (
+            &self.live[..],
+            moving.is_empty() && self.group.spec.is_application && !self.is_pinned(),
+        ) {
             moving.extend(self.better_for(member));
         }
         let Some((_, why)) = moving.first() else { return };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Group, Health, Member, Memory, Round, Scope};
+use super::{Group, Health, Member, Memory, Round, Scope, placing::PINNED};
 use crate::{
     model::{id::Uid, status::PhaseName, time::Millis, value::Value, workload::called},
     plan::planner::Planner,
@@ -118,6 +118,16 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// What the group waits for, and why an application is where it is.
+    fn notes(&self, is_at_rest: bool) -> Vec<String> {
+        let mut notes = self.out.waits.clone();
+        if is_at_rest {
+            notes.extend(self.group.object.cfg.text("/placed/why").map(str::to_owned));
+            notes.extend(self.is_pinned().then(|| PINNED.to_owned()));
+        }
+        notes
+    }
+
     pub(super) fn report(
         &self,
         sized: Option<String>,
@@ -164,13 +174,7 @@ impl<'a> Round<'a> {
                 .into_iter()
                 .flatten()
                 .collect();
-        said.extend(
-            self.out
-                .waits
-                .iter()
-                .cloned()
-                .chain(object.cfg.text("/placed/why").filter(|_| is_at_rest).map(str::to_owned)),
-        );
+        said.extend(self.notes(is_at_rest));
         let wake = if is_at_rest {
             Millis::NEVER
         } else {

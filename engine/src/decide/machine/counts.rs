@@ -11,6 +11,7 @@ use crate::model::{
     status::{PhaseName, Status},
     time::Millis,
     value::Value,
+    workload::DIGEST,
 };
 
 /// A step that is needed again this soon after its success did not last, and counts as failed; so
@@ -33,11 +34,16 @@ const LASTING_PAUSE_MS: (u64, u64) = (1_000, 60_000);
 pub(super) struct Tries {
     retry: Retry,
     disruptive: bool,
+    /// It sends a new manifest to a Kubernetes cluster, which would refuse an invalid one again.
+    applies_manifest: bool,
 }
 
 impl Tries {
     pub(super) fn of(mutation: &Mutation) -> Self {
-        Self { retry: mutation.retry, disruptive: mutation.disruptive }
+        let applies_manifest = mutation.id.module.as_str() == "kubernetes"
+            && matches!(mutation.id.name.as_str(), "Deploy" | "Update")
+            && mutation.changes.iter().any(|change| change.path.as_str() == DIGEST);
+        Self { retry: mutation.retry, disruptive: mutation.disruptive, applies_manifest }
     }
 
     /// Whether so many failures are more than an accident: the object counts as failed.
@@ -215,6 +221,7 @@ impl Count {
     /// Whether the step is not to be tried again as things are.
     pub(super) fn is_spent(&self, tries: Tries) -> bool {
         tries.disruptive && (self.permanent || tries.are_many(self.failures))
+            || tries.applies_manifest && self.permanent
     }
 
     /// Why the step is not to be tried again.
@@ -250,7 +257,7 @@ mod tests {
 
     const RETRY: Retry =
         Retry { attempts_max: 3, backoff_initial_ms: 1_000, backoff_max_ms: 10_000 };
-    const TRIES: Tries = Tries { retry: RETRY, disruptive: true };
+    const TRIES: Tries = Tries { retry: RETRY, disruptive: true, applies_manifest: false };
 
     fn uid() -> Uid {
         Uid::derive(ClusterId::new(1), Revision::new(1), 0)
@@ -298,7 +305,7 @@ mod tests {
                 ],
             ),
         ] {
-            let tries = Tries { retry, disruptive: false };
+            let tries = Tries { retry, disruptive: false, ..TRIES };
             let pauses: Vec<u64> = (1..=10).map(|failures| tries.pause_ms(failures)).collect();
             assert_eq!(pauses, expected, "{retry:?}");
             assert!((1_000..=PAUSE_MS_MAX).contains(&tries.pause_ms(u32::MAX)), "{retry:?}");

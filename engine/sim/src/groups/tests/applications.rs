@@ -103,20 +103,34 @@ fn a_move_that_breaks_first_and_fails_goes_back() {
 }
 
 #[test]
-fn a_manifest_that_is_refused_moves_nothing_that_serves() {
+fn an_update_that_fails_moves_nothing() {
     let mut fleet = shop("graceMs=1000");
-    fleet.set(SHOP, "manifest=[y]", 3);
-    let copy = fleet.live("placement").remove(0);
-    let status = Status {
-        phase: PhaseName::Quarantined,
-        last_error: Some("422".to_owned()),
-        ..fleet.status(&copy).unwrap()
-    };
-    fleet.tell(copy.uid, status.to_values(Lane::Itself));
-    fleet.see(&copy.key, "specDigest=mixed");
-    fleet.run(60);
-    fleet.says(SHOP, "422");
-    assert_eq!(fleet.live("placement"), [copy]);
+    fleet.broken.insert(Name::constant("east"));
+    fleet.set(SHOP, "manifest=[y]", 60);
+    fleet.says(SHOP, "exit 1");
+    assert_eq!(fleet.all("placement", "/cluster"), "default/east");
+}
+
+#[test]
+fn an_application_with_claims_moves_only_if_migration_is_set() {
+    let causes: [fn(&mut Fleet); 6] = [
+        |fleet| fleet.set(GREEN, "values/west=1", 0),
+        |fleet| fleet.set("cluster/east", "drain=true", 0),
+        |fleet| fleet.set(SHOP, "constraints/labels=[location = SK]", 0),
+        |fleet| fleet.set(SHOP, "constraints/labels=[location = SK]; manifest=[y]", 0),
+        |fleet| fleet.link("cluster/east", false),
+        |fleet| fleet.see(&fleet.live("placement")[0].key.clone(), "check=0 of 1 are ready"),
+    ];
+    for cause in causes {
+        let mut fleet = shop(r#"manifest=[{"kind": "PersistentVolumeClaim"}]"#);
+        let before = fleet.live("placement");
+        cause(&mut fleet);
+        fleet.run(400);
+        fleet.says(SHOP, "it does not move because it has volume claims");
+        assert_eq!(fleet.live("placement"), before);
+        fleet.set(SHOP, "migration=MAKE_FIRST", 5);
+        fleet.says(SHOP, "READY on default/west");
+    }
 }
 
 #[test]
