@@ -3,6 +3,7 @@
 //! nothing that a terminal would obey gets past.
 
 use std::{
+    collections::BTreeSet,
     io::{self, BufRead as _, ErrorKind, IsTerminal, Write},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -122,6 +123,16 @@ impl Console {
             drop(writeln!(inner.notes, "{}", message(text.as_ref())));
             drop(inner.notes.flush());
         });
+    }
+
+    /// Prints warnings to standard error, each once: a command may plan a write and then make it.
+    pub(crate) fn warning_printer(&self) -> impl Fn(&str) + use<> {
+        let (console, printed) = (self.clone(), Mutex::new(BTreeSet::new()));
+        move |text| {
+            if printed.lock().unwrap_or_else(PoisonError::into_inner).insert(text.to_owned()) {
+                console.note(format!("warning: {}", printable(text)));
+            }
+        }
     }
 
     /// Begins to show to a person how far something is; to nobody else.

@@ -118,7 +118,7 @@ fn dispatch(cli: Cli, factories: Vec<Factory>, console: &Console) -> Result<(), 
         Verb::Completions(args) => args.run(console),
         Verb::Man(args) => args.run(console),
         Verb::Client(verb) => on_tokio(async {
-            let client = cli.servers.connect()?;
+            let client = cli.servers.connect()?.on_warning(console.warning_printer());
             verb.run(&client, console).await
         }),
     }

@@ -15,6 +15,7 @@ mod quorum;
 mod snapshot;
 mod typed;
 mod url;
+mod warnings;
 
 use std::{
     collections::hash_map::RandomState,
@@ -107,6 +108,7 @@ impl Default for Settings {
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    on_warning: Option<warnings::Handler>,
 }
 
 struct Inner {
@@ -218,7 +220,9 @@ impl Client {
         let is_tls = self.servers().iter().all(|url| url.starts_with("https://"));
         let url = |url: &S| if is_tls { with_tls(url.as_ref()) } else { url.as_ref().to_owned() };
         let servers: Vec<String> = servers.iter().map(url).collect();
-        Self::with_credentials(&servers, settings, self.inner.connector.credentials().clone())
+        let credentials = self.inner.connector.credentials().clone();
+        let client = Self::with_credentials(&servers, settings, credentials)?;
+        Ok(Self { on_warning: self.on_warning.clone(), ..client })
     }
 
     /// A client that proves who it is.
@@ -257,7 +261,7 @@ impl Client {
             seed: RandomState::new().hash_one(std::process::id()),
             count: AtomicU64::new(0),
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), on_warning: None })
     }
 
     /// The servers, in the order in which they were named.
@@ -276,7 +280,11 @@ impl Client {
         if call.method != Method::GET && !named {
             call.headers.push((REQUEST_HEADER, self.request_id()));
         }
-        self.persist(&call, Self::try_whole).await
+        let answer = self.persist(&call, Self::try_whole).await?;
+        if call.method != Method::GET {
+            self.warn_of(&answer);
+        }
+        Ok(answer)
     }
 
     /// Sends a request once to one server, which is how it was asked.

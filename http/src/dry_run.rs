@@ -35,10 +35,11 @@ use crate::{
     media::{self, JSON, NDJSON},
     offload::offload,
     problem::Problem,
-    reply::{json, with_revision},
+    reply::{Warned, json, with_revision},
     routes::check_base,
     stream::{self, Gone, Lines},
     view::{ChangeView, LabelChange, ModuleView, PlanView, TurnView, reference},
+    warnings::{self, Scope},
 };
 
 /// Most waves that an answer names one by one.
@@ -49,6 +50,7 @@ const PROGRESS: Duration = Duration::from_millis(200);
 /// What a write would do.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::reply::document_warnings)]
 pub struct DryRun {
     /// The revision from which it was planned: give it as `expect` to write exactly this.
     pub revision: u64,
@@ -170,6 +172,7 @@ pub enum Line {
     Object(Box<Planned>),
     /// The last line: the rest of the answer.
     #[serde(rename_all = "camelCase")]
+    #[schemars(transform = crate::reply::document_warnings)]
     End {
         /// The revision from which it was planned.
         revision: u64,
@@ -201,10 +204,12 @@ pub(crate) async fn answer(
     let told = far.clone();
     let (members, now) = (members(call), call.shared.api.clock.moment());
     let work = move || {
+        let scope = Scope::of(&txn);
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let moves = plan.scene.moves(plan.objects.iter().map(|it| &*it.object), &members, now);
-        Ok(Foreseen { moves, plan, declares })
+        let warnings = warnings::of_write(&scope, &store, &plan.scene.store);
+        Ok(Foreseen { moves, plan, declares, warnings })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
@@ -224,7 +229,8 @@ pub(crate) async fn answer(
             .iter()
             .map(|one| Planned::of(one, &plan.forecast, &foreseen.moves))
             .collect();
-        json(&DryRun { revision: revision.get(), objects, outlook })
+        let reply = DryRun { revision: revision.get(), objects, outlook };
+        json(&Warned { reply, warnings: foreseen.warnings })
     };
     Ok(with_revision(offload(view).await??, revision))
 }
@@ -234,6 +240,7 @@ struct Foreseen {
     moves: Moves,
     plan: ChangePlan,
     declares: Vec<Declares>,
+    warnings: Vec<String>,
 }
 
 /// How far planning is, and whether anybody still wants to know.
@@ -327,7 +334,8 @@ impl Lines {
                 &foreseen.moves,
             ))))?;
         }
-        self.write_blocking(&Line::End { revision: revision.get(), outlook })?;
+        let reply = Line::End { revision: revision.get(), outlook };
+        self.write_blocking(&Warned { reply, warnings: foreseen.warnings })?;
         self.flush_blocking()
     }
 

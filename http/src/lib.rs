@@ -47,12 +47,13 @@ pub mod testing;
 mod tests;
 pub mod time;
 pub mod view;
+mod warnings;
 
 pub use self::{
     api::{Api, Meaning},
     dry_run::{Declares, DryRun, Kind, Line, Outlook, Planned, WAVES_SHOWN_MAX, WaveView},
     origin::{NoOrigin, ORIGINS_MAX, Origin},
-    reply::Written,
+    reply::{Warned, Written},
     routes::{BlobsView, Checked, ConsoleView, HeldView, ImageView, ObjectPlan},
     server::{
         BODY_BYTES_MAX, DRAIN_TIMEOUT, Limits, Options, ServeError, Server, serve, serve_on,

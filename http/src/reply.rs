@@ -1,7 +1,7 @@
 //! Answers: JSON with the revision that was read or written.
 
 use kraken_engine::model::id::{Epoch, Revision};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema};
 use serde::Serialize;
 use warp::{
     http::{
@@ -23,6 +23,7 @@ pub(crate) const EPOCH_HEADER: HeaderName = HeaderName::from_static("kraken-epoc
 /// The answer to a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, serde::Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = document_warnings)]
 pub struct Written {
     /// The revision of the write.
     pub revision: u64,
@@ -31,6 +32,28 @@ pub struct Written {
     /// The modules that it declared, new or other than they were.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub declared: Vec<String>,
+}
+
+/// A reply with its warnings, which are one more field of its JSON object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, serde::Deserialize)]
+pub struct Warned<T> {
+    /// The reply.
+    #[serde(flatten)]
+    pub reply: T,
+    /// Settings without effect, and consequences that the caller may not intend.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// Adds the field of [`Warned`] to the schema of a reply.
+pub(crate) fn document_warnings(schema: &mut Schema) {
+    if let Some(properties) = schema.get_mut("properties") {
+        properties["warnings"] = serde_json::json!({
+            "description": "Settings without effect, and consequences that may not be intended.",
+            "type": "array",
+            "items": { "type": "string" },
+        });
+    }
 }
 
 /// An answer of JSON.

@@ -40,13 +40,16 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let kind = fleet::kind(&self.kind);
         let name = fleet::own_name(kind, &self.name);
-        let why = objects::about(client, (kind, name), client.why(kind, name)).await?;
+        let why =
+            objects::about(client, (kind, name), client.why_with_warnings(kind, name)).await?;
         console.print(match self.output.output {
             Format::Json => json(&why)?,
             Format::Yaml => yaml(&why)?,
-            Format::Name => format!("{}\n", why.object),
+            Format::Name => format!("{}\n", why.reply.object),
             Format::Table | Format::Wide => {
-                explain(&why, SystemTime::now(), console.look_of(self.output.output))
+                let look = console.look_of(self.output.output);
+                let warnings = why.warnings.into_iter().map(|text| ("warning", text));
+                explain(&why.reply, SystemTime::now(), look) + &named(warnings.collect::<Vec<_>>())
             }
         })
     }

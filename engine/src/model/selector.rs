@@ -36,6 +36,16 @@ impl Selector {
         other.0.iter().all(|requirement| self.0.contains(requirement))
     }
 
+    /// The label of each requirement, with the value that it is compared to.
+    pub fn terms(&self) -> impl Iterator<Item = (&Name, Option<&str>)> {
+        self.0.iter().map(|requirement| match requirement {
+            Requirement::Is(name, value) | Requirement::IsNot(name, value) => {
+                (name, Some(value.as_str()))
+            }
+            Requirement::Has(name) | Requirement::HasNot(name) => (name, None),
+        })
+    }
+
     /// Whether labels meet every requirement. A label that is absent differs from every value.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|requirement| match requirement {

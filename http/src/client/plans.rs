@@ -10,11 +10,15 @@ use super::{
     follow::Lines,
     typed::{YAML, patch_many, patch_one, put_text},
 };
-use crate::dry_run::{DryRun, Line, Outlook, Planned};
+use crate::{
+    dry_run::{DryRun, Line, Outlook, Planned},
+    reply::Warned,
+};
 
 /// A plan as it comes. The server stops planning when this is dropped.
 pub struct Plans {
     lines: Lines,
+    client: Client,
 }
 
 /// A piece of a plan.
@@ -79,14 +83,15 @@ impl Client {
 
     pub(super) async fn plans(&self, call: Call) -> Result<Plans, Error> {
         let call = call.header("accept", "application/x-ndjson");
-        Ok(Plans { lines: self.persist(&call, Self::try_lines).await? })
+        Ok(Plans { lines: self.persist(&call, Self::try_lines).await?, client: self.clone() })
     }
 }
 
 impl Plans {
     /// The next piece; nothing after the last. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<PlanPart>, Error> {
-        match self.lines.next::<Line>().await? {
+        let line = self.lines.next::<Warned<Line>>().await?;
+        match line.inspect(|line| self.client.warn(&line.warnings)).map(|line| line.reply) {
             None => Ok(None),
             Some(Line::Progress { done, of }) => Ok(Some(PlanPart::Progress { done, of })),
             Some(Line::Object(planned)) => Ok(Some(PlanPart::Object(planned))),

@@ -11,7 +11,7 @@ use super::{
     url::{encode, query},
 };
 use crate::{
-    reply::Written,
+    reply::{Warned, Written},
     routes::{Checked, ObjectPlan},
     view::{EventView, FreezeView, List, ObjectView, WhyView},
 };
@@ -279,6 +279,15 @@ impl Client {
 
     /// Why an object stands where it stands.
     pub async fn why(&self, kind: &str, name: &str) -> Result<WhyView, Error> {
+        Ok(self.why_with_warnings(kind, name).await?.reply)
+    }
+
+    /// The same, with the warnings about the object's settings.
+    pub async fn why_with_warnings(
+        &self,
+        kind: &str,
+        name: &str,
+    ) -> Result<Warned<WhyView>, Error> {
         self.raw_get(&format!("{}/why", path(kind, Some(name)))).await?.json()
     }
 

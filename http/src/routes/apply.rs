@@ -80,7 +80,8 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let news = call.read(Consistency::Linearizable, news).await?;
         options.declared = news.into_iter().map(|news| news.module).collect();
     }
-    let declared = declare(&call, modules).await?;
+    let (declared, warnings) = declare(&call, modules).await?;
+    options.warnings = warnings;
     if txn.ops.is_empty() {
         return options.written(declared, StatusCode::OK);
     }

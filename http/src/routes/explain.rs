@@ -18,8 +18,9 @@ use crate::{
     call::Call,
     offload::offload,
     problem::Problem,
-    reply::{json, with_revision},
+    reply::{Warned, json, with_revision},
     view::{PlanView, WhyView, reference},
+    warnings,
 };
 
 pub(super) fn routes(handlers: &mut Handlers) {
@@ -62,8 +63,10 @@ async fn why(mut call: Call) -> Result<Response, Problem> {
     let (object, scene) = scene(&family, &name, &mut call).await?;
     let now = call.shared.api.clock.moment();
     let revision = scene.store.revision();
-    let explain =
-        move || WhyView::of(&explain::why(scene.subject(&object), &mut Planner::new(), now));
+    let explain = move || Warned {
+        reply: WhyView::of(&explain::why(scene.subject(&object), &mut Planner::new(), now)),
+        warnings: warnings::of_object(&scene.store, &object),
+    };
     Ok(with_revision(json(&offload(explain).await?)?, revision))
 }
 

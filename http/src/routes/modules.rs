@@ -20,6 +20,7 @@ use crate::{
     problem::{FAULTS_MAX, Fault, Problem},
     reply::{self, with_revision},
     view::{List, ModuleView},
+    warnings,
 };
 
 pub(super) fn routes(handlers: &mut Handlers) {
@@ -89,11 +90,14 @@ pub(super) async fn vet(call: &Call, sources: &[Source]) -> Result<Catalog, Prob
 }
 
 /// Declares modules.
-pub(super) async fn declare(call: &Call, declared: Declarations) -> Result<Done, Problem> {
+pub(super) async fn declare(
+    call: &Call,
+    declared: Declarations,
+) -> Result<(Done, Vec<String>), Problem> {
     if !declared.packages.is_empty() {
         call.read(Consistency::Linearizable, Store::check_programs_level).await??;
     }
-    call.propose(declared.into()).await
+    warnings::propose(call, declared.into()).await
 }
 
 async fn add(mut call: Call, body: Bytes) -> Result<Response, Problem> {
@@ -111,7 +115,7 @@ async fn withdraw(name: String, mut call: Call) -> Result<Response, Problem> {
     let force = call.query.flag("force")?;
     std::mem::take(&mut call.query).done()?;
     let modules = vec![name.chars().take(128).collect()];
-    let done = call.propose(Command::Withdraw { modules, force }).await?;
+    let done = warnings::propose(&call, Command::Withdraw { modules, force }).await?;
     written(done, StatusCode::OK)
 }
 

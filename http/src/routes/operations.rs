@@ -23,6 +23,7 @@ use crate::{
     problem::{Fault, Problem},
     reply::{json, with_revision},
     view::{FreezeView, List},
+    warnings,
 };
 
 pub(super) fn routes(handlers: &mut Handlers) {
@@ -119,6 +120,6 @@ async fn retry_one(call: Call) -> Result<Response, Problem> {
 
 async fn finish(mut call: Call, command: Command) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
-    let done = call.propose(command).await?;
+    let done = warnings::propose(&call, command).await?;
     written(done, StatusCode::OK)
 }

@@ -18,7 +18,8 @@ use crate::{
     call::{Call, Done, IfMatch},
     dry_run,
     problem::Problem,
-    reply::{Written, json, with_revision, with_status, with_tag},
+    reply::{Warned, Written, json, with_revision, with_status, with_tag},
+    warnings,
 };
 
 /// Longest note in bytes.
@@ -35,6 +36,8 @@ pub(super) struct WriteOptions {
     note: Option<String>,
     /// The modules that the request has declared before.
     pub(super) declared: Vec<String>,
+    /// The warnings that the route has collected so far.
+    pub(super) warnings: Vec<String>,
 }
 
 impl WriteOptions {
@@ -46,7 +49,7 @@ impl WriteOptions {
         if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
             return Err(Problem::query("note", format!("it is limited to {NOTE_BYTES_MAX} bytes")));
         }
-        Ok(Self { dry: dry.unwrap_or_default(), expect, note, declared: Vec::new() })
+        Ok(Self { dry: dry.unwrap_or_default(), expect, note, ..Self::default() })
     }
 
     /// The same of a write to many, where `If-Match` speaks of Cfg as a whole, as the tag of a list
@@ -113,7 +116,7 @@ impl WriteOptions {
 
     /// The same, where the status depends on what was done.
     pub(super) async fn write_as(
-        self,
+        mut self,
         call: &Call,
         mut txn: Txn,
         status: impl FnOnce(&Done) -> StatusCode,
@@ -132,14 +135,15 @@ impl WriteOptions {
             let pins = call.read(<_>::default(), |store| pins(store, &txn, expected)).await??;
             txn.preconditions.extend(pins);
         }
-        match (call.propose(Command::Txn(txn)).await, self.expect) {
+        match (warnings::propose(call, Command::Txn(txn)).await, self.expect) {
             // A pin did not hold: something was written since the pins were read.
             (Err(Problem::PreconditionFailed(_) | Problem::Exists(_)), Some(expected)) => {
                 call.read(<_>::default(), |store| check_base(store, expected)).await??;
                 Err(Problem::PreconditionFailed("an object has changed".to_owned()))
             }
             (done, _) => {
-                let done = done?;
+                let (done, warnings) = done?;
+                self.warnings.extend(warnings);
                 let status = status(&done);
                 self.written(done, status)
             }
@@ -148,19 +152,19 @@ impl WriteOptions {
 
     /// The answer to a write, with what was declared before it.
     pub(super) fn written(self, done: Done, status: StatusCode) -> Result<Response, Problem> {
-        answer(done, self.declared, status)
+        let Self { declared, warnings, .. } = self;
+        let reply = Written { revision: done.revision.get(), changed: done.changed, declared };
+        let response = with_status(json(&Warned { reply, warnings })?, status);
+        Ok(with_tag(with_revision(response, done.revision), done.epoch, done.revision))
     }
 }
 
-/// The answer to a write.
-pub(super) fn written(done: Done, status: StatusCode) -> Result<Response, Problem> {
-    answer(done, Vec::new(), status)
-}
-
-fn answer(done: Done, declared: Vec<String>, status: StatusCode) -> Result<Response, Problem> {
-    let body = Written { revision: done.revision.get(), changed: done.changed, declared };
-    let response = with_status(json(&body)?, status);
-    Ok(with_tag(with_revision(response, done.revision), done.epoch, done.revision))
+/// The answer to a write, with its warnings.
+pub(super) fn written(
+    (done, warnings): (Done, Vec<String>),
+    status: StatusCode,
+) -> Result<Response, Problem> {
+    WriteOptions { warnings, ..WriteOptions::default() }.written(done, status)
 }
 
 /// What `If-Match` asks of one object, as a precondition.

@@ -16,6 +16,7 @@ use crate::json::to_json;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "Why")]
+#[schemars(transform = crate::reply::document_warnings)]
 pub struct WhyView {
     /// The object, `kind/name`.
     pub object: String,

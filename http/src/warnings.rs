@@ -1,0 +1,120 @@
+//! Warnings about requests that succeed but may not do what the caller intends.
+//!
+//! A source is a pure function in a file below `warnings/`, listed in [`OBJECT_SOURCES`] or
+//! [`WRITE_SOURCES`]. It reads the store with the caller's permissions, so it cannot name a hidden
+//! object. A warning never fails a request and is not stored.
+
+mod removals;
+mod report;
+mod request;
+mod scope;
+mod selectors;
+
+use kraken_engine::{model::object::Object, store::Store};
+
+use self::report::Report;
+pub(crate) use self::{request::propose, scope::Scope};
+
+/// Finds settings of one object that have no effect. It runs for every object of every write, so
+/// it returns early for other kinds.
+type ObjectSource = fn(&Store, &Object, &mut Vec<Finding>);
+
+/// Sources for `why`, writes and plans.
+const OBJECT_SOURCES: &[ObjectSource] = &[
+    // One source a line.
+    selectors::stored,
+];
+
+/// Sources for writes and plans only, which compare the old state with the new one.
+const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
+    // One source a line.
+    selectors::requested,
+    removals::omitted,
+];
+
+/// A warning about one object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Finding {
+    /// A write repeats an existing finding only if it sets a path that starts with this.
+    prefix: String,
+    /// Cause and remedy, without the object's name: objects with the same text share a line.
+    text: String,
+}
+
+impl Finding {
+    fn new(prefix: impl Into<String>, text: impl Into<String>) -> Self {
+        Self { prefix: prefix.into(), text: text.into() }
+    }
+}
+
+/// A write or a plan, as sources see it.
+struct Write<'a> {
+    scope: &'a Scope,
+    before: &'a Store,
+    /// For looking up other objects. The written ones are in `edits`.
+    after: &'a Store,
+    edits: &'a [Edit<'a>],
+}
+
+/// An object that a write names or selects, whether or not it changes.
+struct Edit<'a> {
+    /// `None` if it is created.
+    before: Option<&'a Object>,
+    /// `None` if it is removed.
+    after: Option<&'a Object>,
+    /// Whether its whole Cfg is replaced, as by a manifest.
+    replaces: bool,
+}
+
+impl Write<'_> {
+    fn warnings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        // Each source has its own limit, so that one cannot crowd out the others.
+        for source in WRITE_SOURCES {
+            lines.extend(Report::collect(|report| source(self, report)));
+        }
+        for source in OBJECT_SOURCES {
+            lines.extend(Report::collect(|report| self.report_findings(*source, report)));
+        }
+        lines
+    }
+
+    /// Reports the findings that are new, or about paths that this write sets.
+    fn report_findings(&self, source: ObjectSource, report: &mut Report) {
+        for edit in self.edits {
+            let Some(object) = edit.after else { continue };
+            let mut old = None;
+            for finding in findings(source, self.after, Some(object)) {
+                let find_old = || findings(source, self.before, edit.before);
+                if edit.replaces
+                    || self.scope.sets(&finding.prefix)
+                    || !old.get_or_insert_with(find_old).contains(&finding)
+                {
+                    report.object(&object.key, finding.text);
+                }
+            }
+        }
+    }
+}
+
+fn findings(source: ObjectSource, store: &Store, object: Option<&Object>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if let Some(object) = object.filter(|object| !object.deleting) {
+        source(store, object, &mut found);
+    }
+    found
+}
+
+/// The warnings of a write or a plan that leads from one store to the other.
+pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
+    Write { scope, before, after, edits: &scope.edits(before, after) }.warnings()
+}
+
+/// The warnings that `why` shows for an object.
+pub(crate) fn of_object(store: &Store, object: &Object) -> Vec<String> {
+    let found = OBJECT_SOURCES.iter().map(|source| findings(*source, store, Some(object)));
+    let lines = |found: Vec<Finding>| {
+        Report::collect(|report| found.into_iter().for_each(|it| report.general(it.text)))
+    };
+    found.flat_map(lines).collect()
+}
