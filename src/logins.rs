@@ -80,9 +80,11 @@ pub(crate) fn with_tls(servers: &[impl AsRef<str>]) -> Vec<String> {
 }
 
 /// A client with the credentials that there are for its servers. Who is logged in always uses TLS.
-pub(crate) fn client(servers: Vec<String>, settings: Settings) -> Result<Client, Failure> {
+pub(crate) fn client(servers: Vec<String>, mut settings: Settings) -> Result<Client, Failure> {
     let mut credentials = credentials()?;
     credentials.key = find(&servers).map(|login| open(&login, TokenSource::None)).transpose()?;
+    // The credential names the caller; the local user name would only mislead.
+    settings.author.take_if(|_| credentials.key.is_some() || credentials.bearer.is_some());
     let servers = if credentials.key.is_some() { with_tls(&servers) } else { servers };
     let client = Client::with_credentials(&servers, settings, credentials);
     client.map_err(|error| Failure::from(error).exiting(Exit::Usage))

@@ -61,6 +61,10 @@ pub use self::{
     servers::advertise,
 };
 use self::{loaders::Loaders, machines::Machines};
+pub(crate) use self::{
+    mac::Mac,
+    pool::{check_host, is_mask},
+};
 use crate::{api::Api, problem::Problem};
 
 /// What serves machines that boot, on a member.

@@ -175,7 +175,7 @@ impl Call {
         let proposal = Proposal {
             request: self.request_id()?,
             by: Some(self.caller.by.clone()),
-            author: self.author()?.to_owned(),
+            author: self.author()?,
             at: api.clock.wall(),
             command,
         };
@@ -205,7 +205,7 @@ impl Call {
             cluster,
             revision: done.revision,
             changed: done.changed as u64,
-            author: self.author().unwrap_or(ANONYMOUS),
+            author: &self.author().unwrap_or_default(),
             method,
             // Only the old surface has routes that are not in the table.
             route: route.as_ref().map_or("old", |(_, template)| template),
@@ -237,9 +237,9 @@ impl Call {
         answer.map(|outcome| self.done(&outcome)).transpose()
     }
 
-    fn author(&self) -> Result<&str, Problem> {
+    fn author(&self) -> Result<String, Problem> {
         let author = self.header(AUTHOR_HEADER, AUTHOR_BYTES_MAX)?;
-        Ok(author.unwrap_or(ANONYMOUS))
+        Ok(self.caller.author(author, self.shared.api.registrar.tls().mode()))
     }
 
     fn request_id(&self) -> Result<Option<RequestId>, Problem> {

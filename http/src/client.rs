@@ -281,7 +281,7 @@ impl Client {
             call.headers.push((REQUEST_HEADER, self.request_id()));
         }
         let answer = self.persist(&call, Self::try_whole).await?;
-        if call.method != Method::GET {
+        if call.method != Method::GET || call.path.contains("selector=") {
             self.warn_of(&answer);
         }
         Ok(answer)

@@ -34,7 +34,7 @@ use self::tree::{Node, Tree};
 use crate::{
     declaration,
     problem::{FAULTS_MAX, Fault, Problem},
-    sense::Sense,
+    sense::{Sense, check_key},
 };
 
 /// Most documents of one body.
@@ -93,6 +93,8 @@ pub(crate) struct Document {
     pub typed: BTreeMap<Path, Typed>,
     /// Paths at which nothing stands: fine above others, and a mistake where a value belongs.
     pub empty: BTreeMap<Path, Place>,
+    /// Paths that hold `null` or `{}`: nothing is set there, but the key must be known.
+    pub null: BTreeMap<Path, Place>,
 }
 
 /// A value as somebody typed it.
@@ -167,7 +169,9 @@ impl Document {
                 || kind.schema.check_typed(path, value, text),
                 |(schema, path)| schema.check_typed(&path, value, text),
             );
-            let why = fits.and_then(|()| sense.check(&self.kind, path, value)).err()?;
+            let is_new = |_: &String| !self.keys().all(|key| sense.has_value(&key, path, value));
+            let why =
+                fits.err().or_else(|| sense.check(&self.kind, path, value).err().filter(is_new))?;
             Some(self.fault(&object, path, typed.map(|typed| typed.place), why))
         });
         let empty = self.empty.iter().filter(|(path, _)| {
@@ -178,7 +182,15 @@ impl Document {
             let why = "a value is missing; write one, or leave the key out";
             self.fault(&object, path, Some(*place), why)
         });
-        wrong.chain(empty).collect()
+        let unknown = self.empty.iter().chain(&self.null).filter_map(|(path, place)| {
+            let (schema, inner) = nested::resolve(catalog, &self.kind, &self.cfg, path)?;
+            Some(self.fault(&object, path, Some(*place), check_key(schema, &inner).err()?))
+        });
+        let label = self.labels.iter().filter_map(|labels| {
+            let fault = self.keys().find_map(|key| sense.label_fault(Some(&key), labels))?;
+            Some(Fault { document: Some(self.index), ..fault })
+        });
+        wrong.chain(empty).chain(unknown).chain(label).take(FAULTS_MAX).collect()
     }
 
     fn fault(

@@ -127,6 +127,8 @@ impl Which {
     }
 
     fn selector(parameter: &str, text: &str) -> Result<Self, Problem> {
-        text.parse().map(Self::Selector).map_err(|error| Problem::query(parameter, error))
+        let selector: Selector = text.parse().map_err(|error| Problem::query(parameter, error))?;
+        selector.check_separators().map_err(|why| Problem::query(parameter, why))?;
+        Ok(Self::Selector(selector))
     }
 }

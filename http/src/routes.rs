@@ -29,6 +29,7 @@ mod write;
 #[cfg(test)]
 pub(crate) use self::cluster::VIA_MAX;
 pub(crate) use self::{
+    apply::judge,
     cluster::{JoinBody, LeaderBody, PromoteBody},
     events::EVENTS_PAGE_MAX,
     handlers::{Found, Handlers},

@@ -1,16 +1,24 @@
 //! What can be meant, of all that the types of paths let through. The store takes more: it has to
 //! decide alike in every release, and this may grow.
 
+pub(crate) mod values;
+
 use kraken_engine::{
     model::{
         command::{Op, Target, Txn},
         id::Name,
+        object::{Labels, Object, ObjectRef},
         path::Path,
+        schema::Schema,
+        state::State,
         value::Value,
         workload::APPLICATION,
     },
     plan::catalog::Catalog,
-    store::policy::{self, POLICY_KIND},
+    store::{
+        Store,
+        policy::{self, POLICY_KIND},
+    },
 };
 
 use crate::{
@@ -23,6 +31,8 @@ use crate::{
 pub(crate) struct Sense<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) meaning: Meaning,
+    /// Values that are stored here may be written back, so that their objects stay editable.
+    pub(crate) store: Option<&'a Store>,
 }
 
 impl Sense<'_> {
@@ -37,30 +47,78 @@ impl Sense<'_> {
         if kind.as_str() == APPLICATION && !is_workload {
             return Ok(());
         }
-        (self.meaning)(kind, path, value)
+        (self.meaning)(kind, path, value)?;
+        values::check(self.catalog, kind, path, value)
+    }
+
+    /// Whether an object already has a value.
+    pub(crate) fn has_value(&self, key: &ObjectRef, path: &Path, value: &Value) -> bool {
+        self.stored(key).is_some_and(|object| object.cfg.get(path.as_str()) == Some(value))
+    }
+
+    fn stored(&self, key: &ObjectRef) -> Option<&Object> {
+        self.store?.find(key).map(AsRef::as_ref)
+    }
+
+    /// The first invalid label that the object does not already have.
+    pub(crate) fn label_fault(&self, key: Option<&ObjectRef>, labels: &Labels) -> Option<Fault> {
+        labels.iter().find_map(|(name, value)| {
+            let why = values::check_label(value).err()?;
+            let stored = key.and_then(|key| self.stored(key)?.labels.get(name));
+            let (object, fault) =
+                (key.map(ToString::to_string), Fault::at(format!("labels.{name}"), why));
+            (stored != Some(value)).then_some(Fault { object, ..fault })
+        })
     }
 
     /// What cannot be meant of all that a transaction sets.
     pub(crate) fn faults(&self, txn: &Txn) -> Vec<Fault> {
-        let set = txn.ops.iter().filter_map(|op| match op {
-            Op::Put { object, cfg, .. } => Some((&object.kind, Some(object), cfg)),
-            Op::Merge { target: Target::One(object), set, .. } => {
-                Some((&object.kind, Some(object), set))
-            }
-            Op::Merge { target: Target::Matching { kind, .. }, set, .. } => Some((kind, None, set)),
-            Op::Label { .. }
-            | Op::Delete { .. }
-            | Op::Remove { .. }
-            | Op::Release { .. }
-            | Op::Own { .. } => None,
-        });
-        let faults = set.flat_map(|(kind, object, set)| {
-            set.iter().filter_map(move |(path, value)| {
-                let why = self.check(kind, path, value).err()?;
-                let object = object.map(ToString::to_string);
-                Some(Fault { object, ..Fault::at(path, why) })
-            })
-        });
-        faults.take(FAULTS_MAX).collect()
+        txn.ops.iter().flat_map(|op| self.faults_of(op)).take(FAULTS_MAX).collect()
     }
+
+    fn faults_of(&self, op: &Op) -> Vec<Fault> {
+        let (target, set, labels) = match op {
+            Op::Put { object, cfg, labels, .. } => {
+                (&Target::One(object.clone()), Some(cfg), labels.as_ref())
+            }
+            Op::Merge { target, set, .. } => (target, Some(set), None),
+            Op::Label { target, set, .. } => (target, None, Some(set)),
+            Op::Delete { .. } | Op::Remove { .. } | Op::Release { .. } | Op::Own { .. } => {
+                return Vec::new();
+            }
+        };
+        let (kind, key) = match target {
+            Target::One(key) => (&key.kind, Some(key)),
+            Target::Matching { kind, selector } => match selector.check_separators() {
+                Ok(()) => (kind, None),
+                Err(why) => return vec![Fault::at("selector", why)],
+            },
+        };
+        let values = set.into_iter().flat_map(State::iter).filter_map(|(path, value)| {
+            let why = self.check(kind, path, value).err()?;
+            let is_new = key.is_none_or(|key| !self.has_value(key, path, value));
+            is_new.then(|| Fault { object: key.map(ToString::to_string), ..Fault::at(path, why) })
+        });
+        values.chain(labels.and_then(|labels| self.label_fault(key, labels))).collect()
+    }
+}
+
+/// Checks a key without a value: it must be a declared path, or lie above one.
+pub(crate) fn check_key(schema: &Schema, path: &Path) -> Result<(), String> {
+    let is_declared = schema.rules().any(|rule| {
+        let mut pattern = rule.pattern.as_str().split('/').skip(1);
+        path.segments().all(|segment| pattern.next().is_some_and(|it| it == "*" || it == segment))
+    });
+    // The paths of a template begin up to two levels further down.
+    let is_template =
+        || Path::new(format!("{path}/cfg/cfg")).is_ok_and(|it| schema.nested(&it).is_some());
+    if is_declared || is_template() {
+        return Ok(());
+    }
+    if path.segments().last().is_some_and(|key| key.starts_with(|c: char| c.is_ascii_digit())) {
+        let why = "unknown key without a value; within { } a comma starts a new key, so write \
+                   numbers without commas and put strings in quotes";
+        return Err(why.to_owned());
+    }
+    schema.check_set(path, &Value::Bool(false))
 }

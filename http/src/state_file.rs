@@ -41,7 +41,7 @@ pub fn read(text: &str) -> Result<StateFile, String> {
 impl StateFile {
     /// Checks what is asked of the objects against what is declared, as a server does.
     pub fn check(&self, catalog: &Catalog, meaning: Meaning) -> Result<(), String> {
-        let sense = Sense { catalog, meaning };
+        let sense = Sense { catalog, meaning, store: None };
         let faults: Vec<_> = self.documents.iter().flat_map(|one| one.misfits(sense)).collect();
         if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults).to_string()) }
     }
@@ -91,6 +91,10 @@ impl Document {
             "name": fold(names.iter().map(Name::as_str)),
             "cfg": nest(self.cfg.iter()),
         });
+        // Only the server can tell whether these keys are known.
+        for path in self.empty.keys().chain(self.null.keys()) {
+            manifest["cfg"][path.as_str()] = Json::Null;
+        }
         let owner = self.owner.as_ref().map(reference);
         for (key, value) in [
             ("namespace", self.namespace.as_ref().map(|name| json!(name))),

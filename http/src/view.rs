@@ -46,7 +46,7 @@ use crate::{json::nest, openapi::foreign, time};
 /// A list, or a page of one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(rename = "{T}List")]
+#[schemars(rename = "{T}List", transform = crate::reply::document_warnings)]
 pub struct List<T> {
     /// The revision at which Cfg was read.
     pub revision: u64,

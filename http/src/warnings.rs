@@ -4,16 +4,22 @@
 //! [`WRITE_SOURCES`]. It reads the store with the caller's permissions, so it cannot name a hidden
 //! object. A warning never fails a request and is not stored.
 
+mod network;
+mod policies;
 mod removals;
 mod report;
 mod request;
 mod scope;
 mod selectors;
+mod settings;
 
-use kraken_engine::{model::object::Object, store::Store};
+use kraken_engine::{
+    model::{dsc::Dsc, object::Object},
+    store::Store,
+};
 
 use self::report::Report;
-pub(crate) use self::{request::propose, scope::Scope};
+pub(crate) use self::{request::propose, scope::Scope, selectors::check as of_selector};
 
 /// Finds settings of one object that have no effect. It runs for every object of every write, so
 /// it returns early for other kinds.
@@ -22,6 +28,11 @@ type ObjectSource = fn(&Store, &Object, &mut Vec<Finding>);
 /// Sources for `why`, writes and plans.
 const OBJECT_SOURCES: &[ObjectSource] = &[
     // One source a line.
+    settings::ignored,
+    settings::invalid,
+    network::interfaces,
+    network::boot,
+    policies::ignored,
     selectors::stored,
 ];
 
@@ -29,7 +40,12 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
 const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     // One source a line.
     selectors::requested,
+    policies::bypassed,
+    network::readdressed,
+    removals::unknown,
+    removals::redeclared,
     removals::omitted,
+    removals::left_behind,
 ];
 
 /// A warning about one object.
@@ -111,10 +127,11 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
 }
 
 /// The warnings that `why` shows for an object.
-pub(crate) fn of_object(store: &Store, object: &Object) -> Vec<String> {
+pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String> {
     let found = OBJECT_SOURCES.iter().map(|source| findings(*source, store, Some(object)));
     let lines = |found: Vec<Finding>| {
         Report::collect(|report| found.into_iter().for_each(|it| report.general(it.text)))
     };
-    found.flat_map(lines).collect()
+    let standing = [removals::unsupervised(object, dsc), policies::unprotected(store, object)];
+    found.flat_map(lines).chain(standing.into_iter().flatten()).collect()
 }

@@ -62,8 +62,9 @@ impl Args {
             ];
             rows.row(row.map(|cell| text(cell.unwrap_or_default())));
             let labels = [("switch", &found.switch), ("port", &found.port)].into_iter();
-            let labels: Json =
-                labels.filter_map(|(label, value)| Some((label, value.clone()?))).collect();
+            let labels: Json = labels
+                .filter_map(|(label, value)| Some((label, value.as_deref()?.trim())))
+                .collect();
             preconditions.push(json!({ "kind": NODE_KIND, "name": name, "is": "absent" }));
             ops.extend([
                 json!({ "op": "delete", "kind": DISCOVERY_KIND, "name": machine.name,

@@ -50,6 +50,7 @@ mod security;
 mod terminal;
 mod three_nodes;
 mod traces;
+mod warnings;
 mod watcher;
 mod writes;
 

@@ -217,6 +217,8 @@ pub struct Machine {
     /// When a machine that is not in flight looks again by itself.
     wake: Millis,
     since: Millis,
+    /// When the current series of failures began; `NEVER` outside one.
+    failing_since: Millis,
     generation: u64,
     revision: Revision,
     counts: Counts,
@@ -240,6 +242,7 @@ impl Machine {
             phase: Phase::New,
             wake: Millis::NEVER,
             since: Millis::ZERO,
+            failing_since: Millis::NEVER,
             generation: 0,
             revision: Revision::default(),
             counts: Counts::default(),

@@ -16,6 +16,18 @@ use crate::{
     plan::view::Subject,
 };
 
+/// After this many failures of a step, retries alone are unlikely to help.
+const FAILURES_TRANSIENT_MAX: u32 = 5;
+/// How errors say that a program, secret, user or folder is missing. Agents report only the text.
+const MISSING: [&str; 6] = [
+    "was not found",
+    "does not exist",
+    "there is no secret",
+    "is not an executable",
+    "is not a folder",
+    "No such file",
+];
+
 /// Who must act for an object to move on.
 pub fn who_must_act(
     subject: Subject<'_>,
@@ -75,7 +87,14 @@ pub(super) fn with_namesake(acts: String, subject: Subject<'_>, now: Millis) -> 
 fn of_phase(subject: Subject<'_>, status: &Status) -> String {
     let step = status.step.as_deref().unwrap_or("the next step");
     let module = step.split('/').next().unwrap_or_default();
+    let error = status.last_error.as_deref().unwrap_or_default();
     match status.phase {
+        PhaseName::BackingOff if MISSING.iter().any(|phrase| error.contains(phrase)) => format!(
+            "an operator: provide what the error names, or correct Cfg; {step} fails until then"
+        ),
+        PhaseName::BackingOff if status.attempts > FAILURES_TRANSIENT_MAX => {
+            format!("an operator: {step} is retried but keeps failing; fix the cause of the error")
+        }
         PhaseName::Converged => "nobody yet: the difference is about to be noticed".to_owned(),
         PhaseName::InFlight => match &status.reason {
             Some(place) => format!("module {module}: it carries out {step} {place}"),

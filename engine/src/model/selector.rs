@@ -46,6 +46,23 @@ impl Selector {
         })
     }
 
+    /// Refuses requirements that are joined by something other than a comma, as in `role=a rack=b`.
+    /// Parsing accepts them as one value, because stored selectors must still load.
+    pub fn check_separators(&self) -> Result<(), String> {
+        let is_separator = |c: char| c.is_whitespace() || ";&|".contains(c);
+        let is_joined = |value: &str| {
+            let mut rest = value.split(is_separator).skip(1);
+            rest.any(|word| word.contains('=') || word.starts_with('!'))
+        };
+        if self.terms().filter_map(|(_, value)| value).any(is_joined) {
+            let text = self.to_string();
+            return Err(format!(
+                "{text:?} is not a selector: separate requirements with commas, as in role=a,rack=b"
+            ));
+        }
+        Ok(())
+    }
+
     /// Whether labels meet every requirement. A label that is absent differs from every value.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|requirement| match requirement {
@@ -137,6 +154,17 @@ mod tests {
             let selector: Selector = text.parse().unwrap();
             assert_eq!(selector.matches(&labels), expected, "{text}");
             assert_eq!(selector.to_string().parse::<Selector>().unwrap(), selector);
+        }
+    }
+
+    #[test]
+    fn requirements_without_a_comma_load_but_fail_the_check() {
+        let passes = |text: &str| text.parse::<Selector>().unwrap().check_separators().is_ok();
+        for text in ["a=b c=d", "a!=b\tc=d", "a=b !c", "a=b;c=d", "a=b&&c=d", "a=b or a = c"] {
+            assert!(!passes(text), "{text}");
+        }
+        for text in ["a=b, c=d", "a = b", "room=hall 2", "team=r&d", "key=YQ==", "a="] {
+            assert!(passes(text), "{text}");
         }
     }
 

@@ -52,6 +52,28 @@ pub struct Record {
     pub changes: Vec<Changed>,
 }
 
+impl Record {
+    /// Who made the write. Earlier releases recorded only the claimed name as the author.
+    pub fn caller(&self) -> String {
+        match self.by.as_deref().filter(|by| by.starts_with("user/") || by.starts_with("token/")) {
+            Some(subject) => attribution(subject, &self.author),
+            None => self.author.clone(),
+        }
+    }
+}
+
+/// An authenticated subject, with the name that it claims if that differs: `token/ci (ann)`.
+pub fn attribution(subject: &str, claimed: &str) -> String {
+    let name = subject.split_once('/').map_or(subject, |(_, name)| name);
+    if [subject, name, "anonymous"].contains(&claimed) {
+        subject.to_owned()
+    } else if claimed.strip_prefix(subject).is_some_and(|rest| rest.starts_with(" (")) {
+        claimed.to_owned()
+    } else {
+        format!("{subject} ({claimed})")
+    }
+}
+
 /// One object that a write changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

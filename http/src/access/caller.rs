@@ -6,9 +6,12 @@ use std::{
     time::Duration,
 };
 
-use kraken_engine::model::{
-    security::{By, Fingerprint, Proof, Security, View},
-    time::Millis,
+use kraken_engine::{
+    model::{
+        security::{By, Fingerprint, Mode, Proof, Security, View},
+        time::Millis,
+    },
+    store::history::attribution,
 };
 use kraken_tls::Peer;
 use tokio::time::{sleep, timeout};
@@ -49,6 +52,16 @@ impl Caller {
 
     pub(crate) fn anonymous(peer: &Peer, proof: Proof) -> Self {
         Self::new(By::new(ANONYMOUS, proof), peer)
+    }
+
+    /// The name under which their writes are recorded. The name that they claim stands alone only
+    /// if they have no credential and need none.
+    pub(crate) fn author(&self, claimed: Option<&str>, mode: Mode) -> String {
+        let claimed = claimed.unwrap_or(ANONYMOUS);
+        if mode != Mode::Required && matches!(self.by.proof, Proof::Owner | Proof::Plain) {
+            return claimed.to_owned();
+        }
+        attribution(&self.by.subject, claimed)
     }
 
     /// Finds their rights, unless their credential has ended.

@@ -11,7 +11,7 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use kraken_engine::model::object::Object;
 
@@ -76,13 +76,33 @@ impl Service {
         };
         let answer = match self.dhcp {
             Dhcp::Proxy => Ok(self.server.stand_by(&request, from)),
-            Dhcp::Serve => lease.map(|lease| self.server.serve(&request, lease)),
+            Dhcp::Serve => lease.and_then(|lease| {
+                self.check_free(boot, &owner, lease.ip)?;
+                Ok(self.server.serve(&request, lease))
+            }),
         };
         if let Owner::Node(node) = &owner {
             self.publish(boot, node, &request, &answer).await;
         }
         let Ok(Answer::Reply(message, to)) = answer else { return None };
         Some((message.to_bytes(), to))
+    }
+
+    /// Refuses to give the address of a member to another machine.
+    fn check_free(&self, boot: &Boot, owner: &Owner, ip: Ipv4Addr) -> Result<(), String> {
+        let members = boot.api.quorum.status().members;
+        let is_at_ip = |url: &str| {
+            let address = url.rsplit("//").next().and_then(|it| it.parse::<SocketAddrV4>().ok());
+            address.is_some_and(|address| *address.ip() == ip)
+        };
+        let member = members.iter().find(|member| is_at_ip(&member.http)).map(|it| &it.name);
+        match (member.or((ip == self.server.ip).then_some(&boot.api.node)), owner) {
+            (Some(member), Owner::Node(node)) if node.is_node(member) => Ok(()),
+            (Some(member), _) => {
+                Err(format!("{ip} is the address of member {member}; choose another"))
+            }
+            (None, _) => Ok(()),
+        }
     }
 
     /// Publishes that a machine has its address, or what people must mend.

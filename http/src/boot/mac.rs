@@ -6,18 +6,23 @@ use kraken_engine::model::id::Name;
 
 /// An address of Ethernet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mac(pub(super) [u8; 6]);
+pub(crate) struct Mac(pub(super) [u8; 6]);
 
 impl Mac {
     /// Reads six bytes as hexadecimal digits, with colons, hyphens or nothing between. iPXE writes
     /// colons as `%3A`.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    pub(crate) fn read(text: &str) -> Option<Self> {
         let text = text.replace("%3A", "").replace("%3a", "");
         let digits: String = text.chars().filter(|c| !matches!(c, ':' | '-')).collect();
         let is_hex = digits.len() == 12 && digits.bytes().all(|b| b.is_ascii_hexdigit());
         let number = u64::from_str_radix(&digits, 16).ok().filter(|_| is_hex)?;
         let [_, _, mac @ ..] = number.to_be_bytes();
         Some(Self(mac))
+    }
+
+    /// Whether a card can have it: it is neither all zeros nor the broadcast address.
+    pub(crate) fn is_assignable(self) -> bool {
+        ![[0; 6], [u8::MAX; 6]].contains(&self.0)
     }
 
     /// As the name of an object: with hyphens.

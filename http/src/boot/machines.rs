@@ -20,7 +20,7 @@ use kraken_engine::{
 use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Pool, discovery::DISCOVERIES_MAX, mac::Mac};
+use super::{Pool, check_host, discovery::DISCOVERIES_MAX, is_mask, mac::Mac};
 
 /// Where the network cards of a node are described, and the address of each.
 const CARDS: &str = "/ipv4/ifaces/";
@@ -246,10 +246,10 @@ impl Lease {
             address.map_err(|_| format!("{path} of {name} is {value:?}; write {example}"))
         };
         let (ip, mask) = (read("ip", "10.1.0.17")?, read("subnet", "255.255.0.0")?);
-        // Ones first, then zeros.
-        if !(!u32::from(mask)).wrapping_add(1).is_power_of_two() {
+        if !is_mask(mask) {
             return Err(format!("{card}/ip/subnet of {name} is {mask}, which is no mask"));
         }
+        check_host(ip, mask)?;
         let gateway = node.cfg.get(GATEWAY).and_then(|gateway| gateway.as_str()?.parse().ok());
         Ok(Self { ip, mask, gateway })
     }

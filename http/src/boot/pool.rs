@@ -4,6 +4,26 @@ use std::{fmt, net::Ipv4Addr, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
+/// Whether an address is a network mask: ones, then zeros.
+pub(crate) fn is_mask(mask: Ipv4Addr) -> bool {
+    (!u32::from(mask)).wrapping_add(1).is_power_of_two()
+}
+
+/// Checks that a host can have an address. A /31 or /32 network reserves none (RFC 3021).
+pub(crate) fn check_host(ip: Ipv4Addr, mask: Ipv4Addr) -> Result<(), String> {
+    let reserves = u32::from(mask).count_zeros() > 1;
+    let role = if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() {
+        "a reserved"
+    } else if reserves && ip == ip & mask {
+        "the network"
+    } else if reserves && ip == ip | !mask {
+        "the broadcast"
+    } else {
+        return Ok(());
+    };
+    Err(format!("{ip} is {role} address, which DHCP does not offer; choose another"))
+}
+
 /// An address and the size of its network, written `10.1.0.101/16`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subnet {

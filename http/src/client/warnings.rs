@@ -15,7 +15,7 @@ struct Reply {
 }
 
 impl Client {
-    /// A client that calls `handler` with each warning in the reply to a write or a plan.
+    /// A client that calls `handler` with each warning in the reply to a write, a plan or a list.
     #[must_use]
     pub fn on_warning(self, handler: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self { on_warning: Some(Arc::new(handler)), ..self }

@@ -138,7 +138,11 @@ impl Written {
             return stray.map_or(Ok(None), |(key, _)| Err(key.place.fault(key.text, why).into()));
         };
         lists(program, &["run", "build", "files", "listens"]);
-        let (on, written) = (read::<Selector>(program, "on")?.map(String::from), program.clone());
+        let on = read::<Selector>(program, "on")?;
+        if let Some(Err(why)) = on.as_ref().map(Selector::check_separators) {
+            return Err(program.place.fault("program.on", why).into());
+        }
+        let (on, written) = (on.map(String::from), program.clone());
         let mut spec: ProgramSpec = read(tree, "program")?.unwrap_or_default();
         if let Some((key, why)) = flaw(&spec) {
             return Err(written

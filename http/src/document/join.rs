@@ -116,6 +116,7 @@ impl Document {
                 },
             }
         }
+        self.null.extend(other.null.clone());
         self.empty.extend(other.empty.iter().map(|(path, place)| (path.clone(), *place)));
     }
 }

@@ -43,6 +43,7 @@ struct TypedSpec {
     cfg: State,
     typed: BTreeMap<Path, Typed>,
     empty: BTreeMap<Path, Place>,
+    null: BTreeMap<Path, Place>,
 }
 
 /// Says of a key that is not known what may have been meant.
@@ -118,7 +119,7 @@ impl Reader<'_> {
             }
             return None;
         };
-        let TypedSpec { cfg, typed, empty } = asked;
+        let TypedSpec { cfg, typed, empty, null } = asked;
         let (index, names) = (self.index, names?);
         Some(Document {
             index,
@@ -132,6 +133,7 @@ impl Reader<'_> {
             cfg,
             typed,
             empty,
+            null,
         })
     }
 
@@ -241,6 +243,9 @@ impl Reader<'_> {
         };
         let place = tree.place;
         match (tree.node, at) {
+            (Node::Map(entries), Some(path)) if entries.is_empty() => {
+                asked.null.insert(path.clone(), place);
+            }
             (Node::Map(entries), _) => {
                 for (key, value) in entries {
                     let path = match at {
@@ -259,7 +264,10 @@ impl Reader<'_> {
                 asked.empty.insert(path.clone(), place);
             }
             // Null says nothing of a path: nothing is asked there.
-            (Node::Empty | Node::Null, _) => {}
+            (Node::Null, Some(path)) => {
+                asked.null.insert(path.clone(), place);
+            }
+            (Node::Empty | Node::Null, None) => {}
             (mut node, Some(path)) => {
                 if path.as_str().ends_with("/manifest") {
                     super::nested::encode_mappings(&mut node);

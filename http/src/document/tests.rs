@@ -305,7 +305,7 @@ fn what_does_not_fit_what_is_declared_is_told_as_it_was_typed() {
         .path(PathSpec::input("/web/args", Type::Texts))
         .path(PathSpec::input("/web/rate", Type::count()));
     let catalog = Catalog::build(&[Manifest::new("x").extension(extension)]).unwrap();
-    let sense = Sense { catalog: &catalog, meaning: |_, _, _| Ok(()) };
+    let sense = Sense { catalog: &catalog, meaning: |_, _, _| Ok(()), store: None };
     for (cfg, expected) in [
         ("mode: 0644", "cfg.mode: 0644 is not a text; put it in quotes"),
         ("mode: 0o644", "cfg.mode: 0o644 is not a text; put it in quotes"),

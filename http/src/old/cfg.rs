@@ -293,6 +293,7 @@ fn key_of(told: &Submitted) -> Result<ObjectRef, Problem> {
 async fn carry_out(call: &Call, before: Store, write: Write) -> Result<Response, Problem> {
     let mut now = before;
     if !write.txn.ops.is_empty() {
+        crate::routes::judge(call, |sense| sense.faults(&write.txn)).await?;
         call.propose(Command::Txn(write.txn)).await?;
         now = store(call).await?;
     }

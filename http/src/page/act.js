@@ -4,7 +4,7 @@
 import { author, get, query, send, setAuthor } from './api.js';
 import { button, el } from './dom.js';
 import { fold } from './nodeset.js';
-import { notice, problem } from './notice.js';
+import { notice, problem, warnings } from './notice.js';
 import { next, plan } from './plan.js';
 import { count, flatten, many, nest, read } from './words.js';
 
@@ -25,7 +25,7 @@ function field(label, input, tells) {
 
 function authorField() {
   const input = el('input', { name: 'author', value: author(), placeholder: 'page', maxlength: '100', pattern: '[ -~]*', title: 'Letters of ASCII: it is sent in the head of a request', autocomplete: 'username', onchange: () => setAuthor(input.value.trim()) });
-  return field('Your name', input, 'It stands in the history.');
+  return field('Your name', input, 'Shown in the history, after your login if you have one.');
 }
 
 const whom = (nodes) => (nodes.length === 1 ? nodes[0].name : `${many(nodes.length, 'node')}`);
@@ -173,7 +173,7 @@ export function set(nodes, { path = '', value = '' } = {}) {
     try {
       const found = await ask({ dryRun: 'plan' });
       planned = found.objects.length > 0 ? found.revision : null;
-      shown.replaceChildren(plan(found));
+      shown.replaceChildren(...warnings(found), plan(found));
       apply.hidden = planned === null;
       look.classList.toggle('main', planned === null);
       if (planned !== null) apply.focus();

@@ -140,6 +140,7 @@ class NodeView {
       status?.nextRetry && ['Next try', this.#age(status.nextRetry)],
       why.frozen && ['Frozen', el('span', {}, `by ${why.frozen.by} (${why.frozen.scope}) `, this.#age(why.frozen.since))],
       ['Who must act', el('strong', {}, why.whoMustAct)],
+      ...(why.warnings ?? []).map((text) => ['Warning', el('span', { class: 'warn' }, text)]),
     ];
     this.why.replaceChildren(el('dl', { class: 'pairs' }, rows.filter(Boolean).flatMap(([name, value]) => [el('dt', {}, name), el('dd', {}, value)])));
   }

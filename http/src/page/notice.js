@@ -70,3 +70,8 @@ function faults(error) {
     el('li', {}, [object, key].filter(Boolean).map((text) => el('code', {}, `${text} `)), why));
   return said.length > 0 ? [el('ul', {}, said)] : [];
 }
+
+/** The warnings of a reply, one paragraph each. */
+export function warnings(reply) {
+  return (reply.warnings ?? []).map((text) => el('p', { class: 'warn' }, `Warning: ${text}`));
+}

@@ -4,7 +4,7 @@ import { get, query } from './api.js';
 import { card, el, table } from './dom.js';
 import { row as eventRow } from './events.js';
 import { link } from './hash.js';
-import { problem } from './notice.js';
+import { problem, warnings } from './notice.js';
 import { ago, bare, flatten, many, show } from './words.js';
 
 /** The pause between two looks. */
@@ -69,7 +69,7 @@ async function single(named) {
   const value = (of, at) => (of.has(at) ? show(of.get(at)).slice(0, 200) : '');
   return [
     el('h1', {}, `${kind} ${bare(named)}`),
-    card('Why', el('p', {}, phase(object), ` ${reason(object)}`), el('p', { class: 'muted' }, `Who acts: ${why.whoMustAct}`),
+    card('Why', el('p', {}, phase(object), ` ${reason(object)}`), el('p', { class: 'muted' }, `Who acts: ${why.whoMustAct}`), ...warnings(why),
       object.owner && el('p', {}, 'It belongs to ', to(object.owner))),
     members.length > 0 && list('Members', members, placeOf),
     card('State', table('State', ['Path', 'Asked', 'Seen'], paths.map((at) => [el('code', {}, at), value(asked, at), value(seen, at)]))),

@@ -6,7 +6,6 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     explain::change::CHANGE_OPS_MAX,
     model::command::{OPS_MAX, Txn},
-    plan::catalog::Catalog,
     store::Store,
 };
 use warp::{http::StatusCode, reply::Response};
@@ -40,6 +39,7 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         && document::is_old_list(tree)
     {
         let txn = old::applied(&call, tree.clone()).await?;
+        judge(&call, |sense| sense.faults(&txn)).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
     let Whole { sources, mut documents } = offload(move || document::read_all(trees)).await??;
@@ -53,7 +53,8 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         return options.write(&call, txn, StatusCode::OK).await;
     }
     let catalog = vet(&call, &sources).await?;
-    let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning };
+    let store = Box::new(call.read(Consistency::Stale, Store::clone).await?);
+    let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning, store: Some(&store) };
     for document in &mut documents {
         document.default_namespace(&catalog);
     }
@@ -118,24 +119,24 @@ pub(super) async fn check(call: &Call, documents: &[Document]) -> Result<(), Pro
 }
 
 /// Refuses what is found wrong with what is declared now.
-pub(super) async fn judge(
+pub(crate) async fn judge(
     call: &Call,
     faults: impl Fn(Sense<'_>) -> Vec<Fault>,
 ) -> Result<(), Problem> {
     let meaning = call.shared.api.meaning;
-    let faults = |catalog: &Catalog| faults(Sense { catalog, meaning });
     let of = |store: &Store| store.catalog().clone();
     let held = call.read(Consistency::Stale, of).await?;
-    if faults(&held).is_empty() {
+    if faults(Sense { catalog: &held, meaning, store: None }).is_empty() {
         return Ok(());
     }
     // What this member holds may be older than what is declared: nobody is told a fault by it.
-    let catalog = call.read(Consistency::Linearizable, of).await?;
+    let store = call.read(Consistency::Linearizable, |store| Box::new(store.clone())).await?;
+    let catalog = store.catalog();
     if catalog.kinds().next().is_none() {
         let why = "the members have not declared their modules yet";
         return Err(Problem::Unavailable(why.to_owned()));
     }
-    let faults = faults(&catalog);
+    let faults = faults(Sense { catalog, meaning, store: Some(&store) });
     if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults)) }
 }
 

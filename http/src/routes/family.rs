@@ -49,6 +49,12 @@ impl Family {
         Ok((Self::named(&family)?, name))
     }
 
+    /// The warning about a selector that is probably mistyped.
+    pub(super) fn warning(&self, store: &Store, which: &Which) -> Option<String> {
+        let Which::Selector(selector) = which else { return None };
+        crate::warnings::of_selector(store, Some(self.kind.as_str()), selector)
+    }
+
     /// The key of one of the family.
     pub(super) fn key(&self, name: Name) -> ObjectRef {
         ObjectRef { kind: self.kind.clone(), namespace: self.namespace.clone(), name }

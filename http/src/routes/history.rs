@@ -34,6 +34,7 @@ use crate::{
     query::Which,
     reply::{json, with_revision},
     view::{DiffView, HistoryView, RevisionList, RevisionView},
+    warnings,
 };
 
 /// Most items of a page of the history; also how many there are unless `limit` says less.
@@ -303,15 +304,19 @@ pub(crate) struct RollbackBody {
 }
 
 async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
-    let options = WriteOptions::of_many(&mut call).await?;
+    let mut options = WriteOptions::of_many(&mut call).await?;
     std::mem::take(&mut call.query).done()?;
     let body: RollbackBody = document::json(&body)?;
     let RollbackBody { to, names, selector, all } = body;
     let (to, targets) = (Revision::new(to), TargetsBody { names, selector, all }.read()?);
+    super::operations::check_targets(&targets)?;
     let time = Time::since(to, Consistency::Linearizable, &call).await?;
     if to > time.store.revision() {
         let now = time.store.revision();
         return Err(Problem::body(format!("Cfg is at revision {now}, {to} is yet to come")));
+    }
+    if let Targets::Selector(selector) = &targets {
+        options.warnings.extend(warnings::of_selector(&time.store, None, selector));
     }
     let txn = time.offload(move |time| {
         let wanted = |object: &Object| match &targets {

@@ -35,7 +35,7 @@ use crate::{
     offload::offload,
     problem::Problem,
     query::Which,
-    reply::{digest, json, tag_of, tagged, unchanged, with_revision},
+    reply::{Warned, digest, json, tag_of, tagged, unchanged, with_revision},
     tags::are_held,
     view::{List, ObjectView, Setting, Shown, owner_in},
 };
@@ -149,10 +149,15 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     }
     let after = call.query.take("continue").map(|text| continued(&family, &text)).transpose()?;
     std::mem::take(&mut call.query).done()?;
+    let mut warnings = Vec::new();
     let (found, next) = match at {
         None => {
             let read = |store: &Store| {
-                let chosen = family.choose(store, &which, after.as_ref());
+                let mut chosen = family.choose(store, &which, after.as_ref()).peekable();
+                // Commands such as `delete` act on what a selector lists.
+                if after.is_none() && chosen.peek().is_some() {
+                    warnings.extend(family.warning(store, &which));
+                }
                 page(store, chosen, limit)
             };
             call.read(consistency, read).await?
@@ -182,7 +187,8 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
         unchanged()
     } else {
         let items = found.show(&call, (shown, fields)).await?;
-        json(&List { revision: revision.get(), items, r#continue: next })?
+        let reply = List { revision: revision.get(), items, r#continue: next };
+        json(&Warned { reply, warnings })?
     };
     Ok(tagged(with_revision(response, revision), &tag))
 }
@@ -400,7 +406,7 @@ async fn key_of(family: &Family, name: &str, call: &Call) -> Result<ObjectRef, P
 
 async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let family = Family::of(&call)?;
-    let options = WriteOptions::of_many(&mut call).await?;
+    let mut options = WriteOptions::of_many(&mut call).await?;
     let which = call.query.which()?;
     let typed = call.query.flag("typed")?;
     std::mem::take(&mut call.query).done()?;
@@ -422,6 +428,7 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         // The store selects within a kind; a namespace narrows that here.
         which @ Which::Selector(_) => {
             let choose = |store: &Store| -> Vec<Target> {
+                options.warnings.extend(family.warning(store, &which));
                 let chosen = family.choose(store, &which, None);
                 chosen.map(|object| Target::One(object.key.clone())).collect()
             };

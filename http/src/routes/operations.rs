@@ -84,8 +84,18 @@ async fn operate(
     command: impl FnOnce(Targets) -> Command,
 ) -> Result<Response, Problem> {
     let body: TargetsBody = document::json(&body)?;
-    let targets = body.read()?;
-    finish(call, command(targets)).await
+    let command = command(body.read()?);
+    // A stored freeze with a malformed selector can still be thawed.
+    if let Command::Freeze { targets } | Command::Retry { targets } = &command {
+        check_targets(targets)?;
+    }
+    finish(call, command).await
+}
+
+/// Refuses a malformed selector.
+pub(super) fn check_targets(targets: &Targets) -> Result<(), Problem> {
+    let Targets::Selector(selector) = targets else { return Ok(()) };
+    selector.check_separators().map_err(|why| Problem::BadBody(vec![Fault::at("selector", why)]))
 }
 
 /// The freezes in force.

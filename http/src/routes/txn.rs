@@ -25,6 +25,7 @@ use crate::{
     document::{self, parse_reference},
     json::{Patch, flatten, from_json},
     problem::{Fault, Problem},
+    sense::check_key,
 };
 
 pub(super) fn routes(handlers: &mut Handlers) {
@@ -148,10 +149,18 @@ async fn txn(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let read = precondition.read().map_err(|fault| placed("preconditions", index, fault))?;
         txn.preconditions.push(read);
     }
+    let mut nulls = Vec::new();
     for (index, op) in body.ops.into_iter().enumerate() {
+        nulls.extend(op.nulls().into_iter().map(|path| (op.kind.clone(), path)));
         txn.ops.push(op.read().map_err(|fault| placed("ops", index, fault))?);
     }
-    judge(&call, |sense| sense.faults(&txn)).await?;
+    judge(&call, |sense| {
+        let unknown = nulls.iter().find_map(|(kind, path)| {
+            Some(Fault::at(path, check_key(&sense.catalog.kind(kind)?.schema, path).err()?))
+        });
+        unknown.map_or_else(|| sense.faults(&txn), |fault| vec![fault])
+    })
+    .await?;
     options.write(&call, txn, StatusCode::OK).await
 }
 
@@ -187,6 +196,12 @@ impl PreconditionBody {
 }
 
 impl OpBody {
+    /// The keys without a value in the Cfg of a put.
+    fn nulls(&self) -> Vec<Path> {
+        let cfg = self.cfg.as_ref().filter(|_| matches!(self.op, What::Put));
+        cfg.and_then(|cfg| flatten(cfg).ok()).unwrap_or_default().unset
+    }
+
     fn read(self) -> Result<Op, Fault> {
         match self.op {
             What::Put => self.put(),

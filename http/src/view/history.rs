@@ -325,8 +325,8 @@ impl RevisionList {
 
 impl RevisionItem {
     fn of(record: &Record) -> Self {
-        let Record { revision, at, author, note, changes, .. } = record;
-        Self::new(*revision, *at, author, note.as_deref(), changes.len())
+        let Record { revision, at, note, changes, .. } = record;
+        Self::new(*revision, *at, &record.caller(), note.as_deref(), changes.len())
     }
 
     fn new(

@@ -1,7 +1,7 @@
 //! Commits a command and collects its warnings by comparing the store before and after it.
 //!
 //! That takes up to two more reads of the quorum. A write of one plain object is therefore
-//! previewed against this member's own state first, and needs neither if that finds no warning.
+//! previewed against this member's own state instead, and needs one only to confirm a warning.
 
 use std::time::Duration;
 
@@ -27,19 +27,26 @@ use crate::{
 
 /// How long a write waits for a read that only serves its warnings.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long it waits to confirm the warnings that this member found in its own state.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
 /// Most paths of an object that is previewed, which happens under the store's lock.
 const PREVIEW_PATHS_MAX: usize = 256;
 
 /// Commits a command and returns its warnings too.
 pub(crate) async fn propose(call: &Call, command: Command) -> Result<(Done, Vec<String>), Problem> {
     let scope = Scope::of_command(&command);
+    let read = |consistency| call.read(consistency, |store| preview(store, &command, &scope));
     // `apply` reports what it removes even if this member lags behind.
-    let is_quiet = call.path() != "/v1/apply" && {
-        let preview = call.read(Consistency::Stale, |store| preview(store, &command, &scope)).await;
-        preview.ok().flatten().is_some_and(|warnings| warnings.is_empty())
-    };
-    if is_quiet {
-        return Ok((call.propose(command).await?, Vec::new()));
+    if call.path() != "/v1/apply"
+        && let Ok(Some(mut warnings)) = read(Consistency::Stale).await
+    {
+        if !warnings.is_empty()
+            && let Ok(Ok(Some(current))) =
+                timeout(CONFIRM_TIMEOUT, read(Consistency::Linearizable)).await
+        {
+            warnings = current;
+        }
+        return Ok((call.propose(command).await?, warnings));
     }
     // Boxed, or the future of every write would have room for copies of the store.
     Box::pin(propose_and_compare(call, command, scope)).await

@@ -17,6 +17,8 @@ use super::Edit;
 
 /// Most selectors of one write that are examined: each takes a pass over its kind.
 const SELECTORS_MAX: usize = 64;
+/// Most unset paths of one write that are checked for typos.
+const UNSET_MAX: usize = 64;
 
 /// What a command names.
 #[derive(Debug, Default)]
@@ -27,6 +29,8 @@ pub(crate) struct Scope {
     pub(super) selectors: Vec<(Option<Name>, Selector)>,
     /// The paths that merges set.
     paths: BTreeSet<Path>,
+    /// The first paths that merges unset, each with its kind.
+    pub(super) unset: BTreeSet<(Name, Path)>,
 }
 
 impl Scope {
@@ -48,7 +52,11 @@ impl Scope {
                 Op::Put { object, .. } => {
                     scope.objects.insert(object.clone(), true);
                 }
-                Op::Merge { target, set, .. } => {
+                Op::Merge { target, set, unset } => {
+                    let (Target::One(ObjectRef { kind, .. }) | Target::Matching { kind, .. }) =
+                        target;
+                    let unset = unset.iter().take(UNSET_MAX - scope.unset.len());
+                    scope.unset.extend(unset.map(|path| (kind.clone(), path.clone())));
                     scope.paths.extend(set.iter().map(|(path, _)| path.clone()));
                     scope.add(target.clone());
                 }

@@ -48,8 +48,8 @@ impl Machine {
                 || before.waits_for != status.waits_for
         });
         if moved {
-            self.since = scope.now;
-            status.since = scope.now;
+            self.since = self.phase_start(&status, scope.now);
+            status.since = self.since;
         }
         let said = status.by_day(scope.gate.ahead());
         if self.published.as_ref() == Some(&status) && said.stands_in(subject.dsc, scope.lane) {
@@ -58,6 +58,20 @@ impl Machine {
         self.tell(&status, scope);
         self.published = Some(status);
         scope.effects.push(Effect::Publish(self.uid, Box::new(said)));
+    }
+
+    /// When a phase that is entered now counts as begun: a failed retry continues its back-off.
+    fn phase_start(&mut self, status: &Status, now: Millis) -> Millis {
+        self.failing_since = match status.phase {
+            PhaseName::InFlight | PhaseName::Waiting => return now,
+            PhaseName::BackingOff if status.attempts > 1 => self.failing_since.min(now),
+            PhaseName::BackingOff => now,
+            PhaseName::Converged
+            | PhaseName::Stuck
+            | PhaseName::Quarantined
+            | PhaseName::Frozen => Millis::NEVER,
+        };
+        self.failing_since.min(now)
     }
 
     fn tell(&self, status: &Status, scope: &mut Scope<'_>) {

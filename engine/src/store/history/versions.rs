@@ -76,7 +76,7 @@ impl Versions {
             let version = Version {
                 revision: record.revision,
                 at: record.at,
-                author: record.author.clone(),
+                author: record.caller(),
                 note: record.note.clone(),
                 deed,
                 object: None,

@@ -227,6 +227,30 @@ async fn a_machine_that_a_node_describes_is_answered_and_its_stage_is_told() {
     assert_eq!(stage().await.as_deref(), Some("ADDRESS"));
 }
 
+#[tokio::test]
+async fn only_a_free_host_address_is_offered_with_its_mask_and_gateway() {
+    let fixture = Fixture::start(vec![]).await.unwrap();
+    let boot = Boot::new(fixture.api.clone(), None, None);
+    let service = Service::new("eno1".to_owned(), Dhcp::Serve, US);
+    let own = US.ip().to_string();
+    for (revision, ip) in (1..).zip([&own, "10.1.255.255", "10.1.0.0", "127.0.0.2", "10.1.0.255"]) {
+        let cfg = [
+            ("/ipv4/ifaces/eth0/eth/mac", MAC),
+            ("/ipv4/ifaces/eth0/ip/ip", ip),
+            ("/ipv4/ifaces/eth0/ip/subnet", "255.255.0.0"),
+            ("/boot/gateway", "10.1.0.254"),
+        ];
+        let at = kraken_engine::model::id::Revision::new(revision);
+        fixture.state.follow(at, vec![node("c1", revision, &cfg)], vec![]).await;
+        let reply = service.answer(&boot, &packet("UEFI by PXE"), None).await;
+        assert_eq!(reply.is_some(), ip == "10.1.0.255", "{ip}");
+        let Some((reply, _)) = reply else { continue };
+        for address in [[10, 1, 0, 255], [255, 255, 0, 0], [10, 1, 0, 254]] {
+            assert!(reply.windows(4).any(|bytes| bytes == address), "{address:?}");
+        }
+    }
+}
+
 mod properties {
     use proptest::prelude::*;
 

@@ -75,6 +75,16 @@ async fn put<T: Serialize + DeserializeOwned>(
         typed::read(document::one(&body)?).map_err(|fault| Problem::BadBody(vec![fault]))?;
     let action = format!("set {what} {name} to {}", json!(definition));
     let operation = defining(name, Some(definition));
+    if let Operation::Role(name, Some(role)) = &operation {
+        let security = call.shared.api.registrar.tls().registry();
+        let stored = security.roles.get(name).map_or(&[][..], |role| &role.rules);
+        let new = role.rules.iter().filter(|rule| !stored.contains(rule));
+        for selector in new.filter_map(|rule| rule.selector.as_ref()) {
+            selector
+                .check_separators()
+                .map_err(|why| Problem::Invalid(vec![Fault::at("selector", why)]))?;
+        }
+    }
     if let Operation::Issuer(_, Some(Issuer { url, .. })) = &operation {
         provider::checked(url).map_err(|why| Problem::Invalid(vec![Fault::at("url", why)]))?;
     }

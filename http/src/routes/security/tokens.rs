@@ -22,6 +22,7 @@ use crate::{
     problem::Problem,
     reply::{self, with_status},
     routes::Handlers,
+    sense::values::check_label,
     time,
     view::security::{NewToken, TokenView},
 };
@@ -101,6 +102,9 @@ fn purpose(asked: NewToken) -> Result<Purpose, String> {
         (None, user) => user.into_iter().collect(),
     };
     names.sort();
+    for (name, value) in &labels {
+        check_label(value).map_err(|why| format!("label {name}: {why}"))?;
+    }
     if labels.len() > LABELS_MAX || labels.values().any(|value| value.len() > LABEL_BYTES_MAX) {
         return Err(format!("a node has up to {LABELS_MAX} labels of {LABEL_BYTES_MAX} bytes"));
     }
