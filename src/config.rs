@@ -458,8 +458,11 @@ mod tests {
     use super::*;
 
     const DOCUMENTED: &str = include_str!("../examples/kraken.toml");
-    /// The same file of an earlier release.
-    const RELEASED: &str = include_str!("../tests/cluster/releases/d7cf694/kraken.toml");
+    /// The same file of each earlier release.
+    const RELEASED: [&str; 2] = [
+        include_str!("../tests/cluster/releases/d7cf694/kraken.toml"),
+        include_str!("../tests/cluster/releases/6fce232/kraken.toml"),
+    ];
 
     /// The documented file with its commented-out keys put in force.
     pub(super) fn uncommented() -> String {
@@ -476,7 +479,7 @@ mod tests {
 
     #[test]
     fn every_key_of_an_earlier_release_is_read() {
-        for text in [RELEASED.to_owned(), in_force(RELEASED)] {
+        for text in RELEASED.into_iter().flat_map(|text| [text.to_owned(), in_force(text)]) {
             toml::from_str::<Config>(&text).unwrap();
         }
     }

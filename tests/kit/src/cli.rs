@@ -75,12 +75,14 @@ impl Cli {
     }
 
     /// Runs a script of the shell that calls the program `kraken`, and must succeed.
-    pub fn script(&self, file: &Path) -> Result<()> {
+    /// `ADMIN_SERVER` names `socket`, the Unix socket of a member.
+    pub fn script(&self, file: &Path, socket: &Path) -> Result<()> {
         let folder = self.program.parent().context("the program has no folder")?;
         let path = env::var_os("PATH").unwrap_or_default();
         let path = env::join_paths([folder.into()].into_iter().chain(env::split_paths(&path)))?;
         let mut script = std::process::Command::new("bash");
         script.args(["-eu".as_ref(), file.as_os_str()]).env("PATH", path);
+        script.env("ADMIN_SERVER", format!("unix:{}", socket.display()));
         let output = script.env("KRAKEN_SERVER", &self.servers).stdin(Stdio::null()).output()?;
         let said =
             [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());

@@ -41,6 +41,8 @@ const CLIENTS: &str = "clients.txt";
 const ANSWERS: &str = "answers.json";
 /// A script written for the release.
 const SCRIPT: &str = "script.sh";
+/// A script that makes the writes that need an admin. Optional.
+const SETUP: &str = "setup.sh";
 /// Its verbs, with the options of each.
 const OPTIONS: &str = "options.txt";
 /// How long a write may wait for what it rests on.
@@ -86,6 +88,9 @@ impl Release {
                 Ok(())
             })
             .await?;
+        }
+        if self.folder.join(SETUP).exists() {
+            self.run(SETUP, &cluster)?;
         }
         cluster.converged(&["n1"], WRITTEN_MAX).await?;
         let backup = self.folder.join(BACKUP);
@@ -154,7 +159,11 @@ impl Release {
 
     /// Runs the script that was written for it, with the program of a cluster.
     pub fn run_script(&self, cluster: &TestCluster) -> Result<()> {
-        cluster.cli().script(&self.folder.join(SCRIPT))
+        self.run(SCRIPT, cluster)
+    }
+
+    fn run(&self, script: &str, cluster: &TestCluster) -> Result<()> {
+        cluster.cli().script(&self.folder.join(script), &cluster.data("m1")?.join("kraken.sock"))
     }
 
     fn requests(&self, file: &str) -> Result<Vec<Request>> {
