@@ -530,12 +530,11 @@ mod tests {
     #[test]
     fn the_files_for_three_machines_are_sound() {
         let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/three_nodes");
-        for (file, founds, parents) in
-            [("m1", true, 0), ("m2", false, 0), ("m3", false, 0), ("leaf", false, 3)]
-        {
+        for (file, peers, parents) in [("m1", 0, 0), ("m2", 2, 0), ("m3", 2, 0), ("leaf", 0, 3)] {
             let file = folder.join(format!("{file}.toml"));
             let config = load(Some(&file), Overrides::default()).unwrap();
-            assert_eq!(config.cluster.init, founds, "{}", file.display());
+            assert!(!config.cluster.init, "{}", file.display());
+            assert_eq!(config.cluster.join.len(), peers, "{}", file.display());
             assert_eq!(config.agent.parents.len(), parents, "{}", file.display());
         }
     }

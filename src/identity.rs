@@ -44,7 +44,9 @@ pub(crate) fn open(daemon: &Daemon, class: Class) -> Result<Tls, Failure> {
         ..Options::new(daemon.name.as_str(), class)
     };
     let tls = Tls::open(options).context("cannot read this node's identity")?;
-    if tls.keyring().key().is_none() {
+    // A member that is not configured to join needs its token only for `kraken cluster join`.
+    let enrols_now = class != Class::Member || !config.cluster.join.is_empty();
+    if enrols_now && tls.keyring().key().is_none() {
         let hint = "write a token into that file: kraken token create, on a member";
         token.read().map_err(|why| Failure::usage(why).within(key).hint(hint))?;
     }

@@ -26,6 +26,8 @@ use tokio::{
     time::timeout,
 };
 
+use crate::{config::Config, identity};
+
 /// A member of the quorum behind the port.
 pub(crate) struct RaftQuorum {
     raft: Handle,
@@ -33,6 +35,8 @@ pub(crate) struct RaftQuorum {
     name: Name,
     /// Whether a cluster that is founded here has security enabled.
     is_secure: bool,
+    /// Whether `cluster.init` is set.
+    has_init: bool,
 }
 
 /// How long founding waits for the CA, so that the next command finds it.
@@ -42,8 +46,23 @@ const NODE_WITHIN: Duration = Duration::from_secs(5);
 
 impl RaftQuorum {
     /// Puts a member behind the port.
-    pub(crate) fn new(raft: Handle, tls: Tls, name: Name, is_secure: bool) -> Arc<Self> {
-        Arc::new(Self { raft, tls, name, is_secure })
+    pub(crate) fn new(raft: Handle, tls: Tls, name: Name, config: &Config) -> Arc<Self> {
+        let (is_secure, has_init) = (identity::is_secure(config), config.cluster.init);
+        Arc::new(Self { raft, tls, name, is_secure, has_init })
+    }
+
+    /// The error of a join or a restore. Names `cluster.init` where that is the likely cause.
+    fn entry_error(&self, error: MembershipError) -> QuorumError {
+        let is_founder = self.has_init && self.raft.status().members.len() <= 1;
+        if !is_founder || !matches!(error, MembershipError::Member { .. }) {
+            return membership_error(error);
+        }
+        QuorumError::Refused(format!(
+            "{error}: {} creates a new cluster when its data directory is empty, because \
+             cluster.init is true. Stop it, remove that setting, move the data directory aside, \
+             start it and try again",
+            self.name
+        ))
     }
 
     /// Whether it belongs to a cluster.
@@ -246,7 +265,7 @@ impl Quorum for RaftQuorum {
     ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
         Box::pin(async move {
             self.begin(false).await.map_err(membership_error)?;
-            self.raft.restore(pieces).await.map_err(membership_error)
+            self.raft.restore(pieces).await.map_err(|error| self.entry_error(error))
         })
     }
 
@@ -264,7 +283,7 @@ impl Quorum for RaftQuorum {
         learner: bool,
     ) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
         Box::pin(async move {
-            let member = self.enter(via, learner).await.map_err(membership_error)?;
+            let member = self.enter(via, learner).await.map_err(|error| self.entry_error(error))?;
             self.registered().await;
             Ok(member)
         })

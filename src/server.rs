@@ -121,8 +121,7 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let tls = identity::open(daemon, Class::Member)?;
     registrar::resume(&tls);
     let raft = start_raft(daemon, &listeners, &tls).await?;
-    let is_secure = identity::is_secure(&daemon.config);
-    let quorum = RaftQuorum::new(raft.clone(), tls.clone(), daemon.name.clone(), is_secure);
+    let quorum = RaftQuorum::new(raft.clone(), tls.clone(), daemon.name.clone(), &daemon.config);
     let sync = tokio::net::TcpListener::from_std(listeners.sync).context("sync.listen")?;
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
     let (role, spans) = (Role::Member { quorum: quorum.clone(), sync }, traces.spans());
@@ -267,6 +266,12 @@ async fn come_to_a_cluster(
     raft: Arc<RaftQuorum>,
     refused: oneshot::Sender<MembershipError>,
 ) {
+    if config.cluster.init && raft.is_member() && !identity::is_local(&config) {
+        tracing::warn!(
+            "remove cluster.init from the configuration: the cluster exists, and this member \
+             would create a second one if it lost its data directory"
+        );
+    }
     let cluster = config.cluster;
     let founds = cluster.init && !raft.is_member();
     if !founds {

@@ -69,7 +69,8 @@ pub(crate) async fn begin(
     let index = index.max(store.revision().get()) + REVISIONS_BEYOND;
     let term = term + TERMS_BEYOND;
     let epoch = epoch_after(store.epoch());
-    let store = store.in_epoch(epoch, Revision::new(index));
+    let mut store = store.in_epoch(epoch, Revision::new(index));
+    store.retire_other_members(&peer.name);
     let begun = Begun { epoch: store.epoch(), revision: store.revision() };
     let last = log_id(term, index);
     let voters = vec![BTreeSet::from([member.get()])];

@@ -213,6 +213,7 @@ async fn three_machines_form_a_quorum_that_outlives_a_pulled_cable() -> Result<(
         site.told(host, "READY=1").await?;
         site.told(host, "WATCHDOG=1").await?;
     }
+    Site::edge(&["m1"])?.client().cluster_init().await?;
     let leader = site.leader(&MEMBERS).await?;
     let edge = Site::edge(&MEMBERS)?;
     wait_until("the leaf is attached", UNIT_MAX, async || {
@@ -279,6 +280,8 @@ async fn machines_join_by_token_and_answer_strangers_only_with_tls() -> Result<(
     let shell = Shell::new(KRAKEN.as_ref(), site.folder.path())?;
     let root = shell.with("ON_M1", site.lab.host("m1")?.prefix().join(" "));
     site.jobs.get_mut("m1").context("no such host")?.start()?;
+    site.told("m1", "READY=1").await?;
+    root.run("$ON_M1 kraken cluster init").await?;
     root.soon(
         "$ON_M1 kraken token create --for member --nodes m2,m3 | tee m2/token m3/token",
         "kj1.",

@@ -11,11 +11,14 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 21] = [
+const TYPED: [(&str, &str); 26] = [
     ("--bridge --uefi", MACHINES),
     ("--sort port", RACK),
     ("--unknown 1", MACHINES),
     ("apply -f c1.yaml", RACK),
+    ("cluster join 10", MANUAL),
+    ("cluster recover", MANUAL),
+    ("cluster remove", MANUAL),
     ("console q1", MACHINES),
     ("debug bundle", RACK),
     ("enable --now kraken-agent", MANUAL),
@@ -30,6 +33,8 @@ const TYPED: [(&str, &str); 21] = [
     ("pdu=r1a", MACHINES),
     ("security enable", MANUAL),
     ("security require", MANUAL),
+    ("server.old", MANUAL),
+    ("snapshot restore", MANUAL),
     ("systemctl restart", MANUAL),
     ("token create --for leaf", MANUAL),
     ("token create --for user", MANUAL),
@@ -61,7 +66,7 @@ const NOT_RUN: [(&str, &str); 18] = [
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
 /// Programs whose options are not checked.
-const FOREIGN: [&str; 15] = [
+const FOREIGN: [&str; 16] = [
     ".ci/run",
     "apt-get",
     "export",
@@ -69,6 +74,7 @@ const FOREIGN: [&str; 15] = [
     "head",
     "install",
     "kill",
+    "mv",
     "packaging/build",
     "perf",
     "seq",

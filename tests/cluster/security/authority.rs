@@ -81,3 +81,15 @@ async fn a_backup_and_the_recovery_key_bring_back_nodes_and_secrets() -> Result<
     opens_secret(&shell, "restored").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_on_a_member_with_cluster_init_names_that_setting() -> Result<()> {
+    let (mut cluster, shell) = required(&Shape::of(1, 0)).await?;
+    shell.run("kraken cluster snapshot save backup").await?;
+    cluster.kill9("m1")?;
+    cluster.wipe("m1")?;
+    cluster.start_node("m1")?;
+    cluster.ready().await?;
+    shell.fails("kraken cluster snapshot restore backup", "because cluster.init is true").await?;
+    cluster.pass()
+}

@@ -37,6 +37,16 @@ impl Store {
         self.security.decide(asked, self.uid_for(asked), now).map(drop)
     }
 
+    /// Retires the keys of all members but the one that begins a new epoch, so that the others can
+    /// enrol again under their names.
+    pub fn retire_other_members(&mut self, survivor: &str) {
+        for (key, (name, class)) in &self.security.anchors.clone().pins {
+            if *class == Class::Member && name.as_str() != survivor {
+                Arc::make_mut(&mut self.security).retire(*key);
+            }
+        }
+    }
+
     /// Frees the names of nodes that are deleted. Once security is required, a node that is created
     /// anew does not belong to the machine that had its name.
     pub(in crate::store) fn follow_nodes(&mut self, changes: &[Change]) {
