@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, BufReader, Read, Write},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -90,7 +91,10 @@ fn sync_folder(file: &Path) -> io::Result<()> {
 
 async fn fetch(client: &Client, part: &Path, stale: bool) -> Result<(), Failure> {
     let named = || format!("cannot write {}", part.display());
-    let mut out = File::create(part).with_context(named)?;
+    // A file that an interrupted save has left would keep its mode.
+    drop(fs::remove_file(part));
+    let mut out =
+        File::options().write(true).create_new(true).mode(0o600).open(part).with_context(named)?;
     let mut backup = client.cluster_save(stale).await?;
     while let Some(piece) = backup.next().await? {
         out.write_all(&piece).with_context(named)?;

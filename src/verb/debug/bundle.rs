@@ -4,6 +4,7 @@
 
 use std::{
     fs,
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -41,7 +42,7 @@ impl Args {
         let quorum = client.cluster().await?;
         let folder = self.to.unwrap_or_else(|| PathBuf::from(format!("kraken-debug-{}", stamp())));
         let named = || format!("cannot make the folder {}", folder.display());
-        fs::create_dir(&folder).with_context(named)?;
+        fs::DirBuilder::new().mode(0o700).create(&folder).with_context(named)?;
         let bundle = Bundle { folder: &folder };
         let version = env!("CARGO_PKG_VERSION");
         bundle.json("cluster.json", Ok(json!({ "client": version, "quorum": quorum })))?;

@@ -68,7 +68,9 @@ async fn a_backup_and_the_recovery_key_bring_back_nodes_and_secrets() -> Result<
     let (mut cluster, shell) = required(&Shape::of(1, 1)).await?;
     shell.run("echo hush | kraken secret set db; kraken ca recovery-key > key").await?;
     shell.fails("kraken ca recovery-key", "shown").await?;
-    shell.run("kraken cluster snapshot save backup").await?;
+    shell.run("umask 0; touch backup.part; kraken cluster snapshot save backup").await?;
+    shell.run("umask 0; kraken debug bundle --to bundle").await?;
+    shell.says("stat -c %a backup bundle", "600 700").await?;
     shell.fails("grep -F -e hush -f key backup", "").await?;
     cluster.kill9("m1")?;
     cluster.wipe("m1")?;
