@@ -60,6 +60,19 @@ pub fn key_of(certificate: &CertificateDer<'_>) -> Result<Fingerprint, Distrust>
     Ok(fingerprint(&parsed.subject_public_key_info()))
 }
 
+/// When a certificate expires. webpki gives the date only in the error for a later time.
+pub fn expiry(certificate: &[u8]) -> Option<Millis> {
+    let certificate = CertificateDer::from(certificate);
+    let parsed = EndEntityCert::try_from(&certificate).ok()?;
+    let never = UnixTime::since_unix_epoch(Duration::MAX);
+    match parsed.verify_for_usage(&[], &[], &[], never, KeyUsage::client_auth(), None, None) {
+        Err(webpki::Error::CertExpired { not_after, .. }) => {
+            Some(Millis::ZERO.after(Duration::from_secs(not_after.as_secs())))
+        }
+        _ => None,
+    }
+}
+
 /// What a chain says, if one of the CAs has signed it. Without `now`, dates do not matter.
 fn signed(
     chain: &[CertificateDer<'_>],

@@ -31,6 +31,8 @@ pub struct SecurityView {
     pub mode: String,
     /// The SHA-256 of the CA's certificate.
     pub ca: Option<String>,
+    /// Seconds until that certificate expires; 0 if it has expired.
+    pub ca_seconds_left: Option<u64>,
     /// Whether somebody has taken the recovery key.
     pub is_recovery_key_shown: bool,
     /// How many nodes are in each state.

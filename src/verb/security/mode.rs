@@ -14,6 +14,9 @@ use crate::{
     output::{Output, named},
 };
 
+/// The status recommends a new CA when the present one expires within this time.
+const ROTATE_WITHIN: Duration = Duration::from_hours(90 * 24);
+
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// Tells who has no key, who talks without TLS, and what roles would refuse
@@ -60,9 +63,16 @@ fn told(status: &SecurityView) -> String {
         None => format!("{}: it does not answer", member.name),
     };
     let plain: usize = status.members.iter().map(|member| member.plain.len()).sum();
+    let ca_left = status.ca_seconds_left.map(Duration::from_secs);
+    let ca = match ca_left {
+        None => String::new(),
+        Some(Duration::ZERO) => "expired; browsers and curl reject the members".to_owned(),
+        Some(left) => format!("its certificate lasts {}", age::span(left)),
+    };
     let next = match status.mode.as_str() {
         "open" => "kraken security enable",
         _ if status.members.iter().all(|it| !it.has_root_key) => "kraken ca recover",
+        _ if ca_left.is_some_and(|left| left < ROTATE_WITHIN) => "kraken ca rotate",
         _ if !status.is_recovery_key_shown => "kraken ca recovery-key, and keep it in a safe",
         "enabled" if status.obstacles.is_empty() => "kraken security require",
         _ => "",
@@ -72,6 +82,7 @@ fn told(status: &SecurityView) -> String {
         ("mode", status.mode.clone()),
         ("nodes", nodes.collect::<Vec<_>>().join(", ")),
         ("plain", status.ca.as_ref().map_or("all".to_owned(), |_| plain)),
+        ("CA", ca),
         ("members", status.members.iter().map(member).collect::<Vec<_>>().join("\n")),
         ("to do", status.obstacles.join("\n")),
         ("next", next.to_owned()),

@@ -3,7 +3,9 @@
 use anyhow::Result;
 use kraken_testkit::{
     cluster::{Shape, TestCluster},
+    needs,
     shell::Shell,
+    tool,
 };
 
 use super::{has_clients, required, user};
@@ -93,5 +95,25 @@ async fn a_restore_on_a_member_with_cluster_init_names_that_setting() -> Result<
     cluster.start_node("m1")?;
     cluster.ready().await?;
     shell.fails("kraken cluster snapshot restore backup", "because cluster.init is true").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_reports_an_expired_ca_and_its_remedy() -> Result<()> {
+    if !has_clients()? || !needs("faketime", tool::has("faketime"))? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 0))?;
+    let shell = cluster.shell()?;
+    cluster.set_clock("m1", -11 * 365 * 86_400)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken security status", "CA: its certificate lasts 365").await?;
+    cluster.kill9("m1")?;
+    cluster.set_clock("m1", 0)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken security status", "CA: expired").await?;
+    shell.says("kraken security status", "next: kraken ca rotate").await?;
+    shell.run("kraken ca rotate; kraken ca show > new.pem").await?;
+    shell.soon("curl -fsS --cacert new.pem https://$HTTP/healthz", "").await?;
     cluster.pass()
 }

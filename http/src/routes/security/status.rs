@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use kraken_actors::quorum::Member;
 use kraken_engine::model::nodeset::fold;
-use kraken_identity::fingerprint;
+use kraken_identity::{fingerprint, verdict::expiry};
 
 use super::{Answer, keys, no_query};
 use crate::{
@@ -33,6 +33,8 @@ fn of_this_member(call: &Call) -> SecurityView {
     SecurityView {
         mode: security.mode().to_string(),
         ca: security.root.map(|_| fingerprint(&security.anchors.ca).to_string()),
+        ca_seconds_left: expiry(&security.anchors.ca)
+            .map(|end| end.since(api.clock.wall()).as_secs()),
         is_recovery_key_shown: security.is_recovery_key_shown,
         members: vec![own],
         ..SecurityView::default()
