@@ -3,6 +3,7 @@
 pub mod decider;
 mod group;
 pub mod machine;
+pub mod quorum_guard;
 pub mod removal;
 mod scheduler;
 pub mod steward;

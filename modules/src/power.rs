@@ -186,6 +186,7 @@ fn extension() -> Extension {
     let text = |path: &str, doc: &str| PathSpec::input(path, Type::Text).doc(doc);
     let most = i64::try_from(GRACE_MAX.as_millis()).unwrap_or(i64::MAX);
     Extension::new("power")
+        .path(kraken_engine::decide::quorum_guard::path_spec())
         .path(text(ADDRESS, "Where its BMC or switch is reached, as host:port; with qemu its MAC."))
         .path(text(PLUG, "What the machine is called there; the node's name where absent."))
         .path(text(SECRET, "The name of the secret that lets us in, as members have it."))

@@ -2,6 +2,7 @@
 
 mod recover;
 mod snapshot;
+mod unprotect;
 
 use std::time::{Duration, SystemTime};
 
@@ -68,6 +69,7 @@ enum Verb {
     #[command(subcommand)]
     Snapshot(snapshot::Verb),
     Recover(recover::Args),
+    Unprotect(unprotect::Args),
 }
 
 impl Args {
@@ -107,6 +109,7 @@ impl Args {
             }
             Verb::Snapshot(verb) => verb.run(client, console).await,
             Verb::Recover(args) => args.run(console).await,
+            Verb::Unprotect(args) => args.run(client, console).await,
         }
     }
 }

@@ -3,6 +3,7 @@
 mod authority;
 mod nodes;
 mod people;
+mod power;
 mod secrets;
 mod tenant;
 mod upgrade;

@@ -113,6 +113,10 @@ async fn a_cluster_by_hand() -> Result<()> {
     book.ends(&first.cli, "cluster_join", "cluster status", 0).await?;
     book.ends(&first.cli, "cluster_join", "cluster status -o json", 0).await?;
 
+    book.ends(&first.cli, "cluster_unprotect", "cluster unprotect a,b", 0).await?;
+    book.ends(&first.cli, "cluster_unprotect", "cluster unprotect a,b --for 0s", 0).await?;
+    book.ends(&first.cli, "cluster_unprotect", "cluster unprotect c", 1).await?;
+
     book.ends(&first.cli, "cluster_remove", "cluster remove b", 0).await?;
     first.sees(1).await?;
     book.ends(&first.cli, "cluster_remove", "cluster status", 0).await?;

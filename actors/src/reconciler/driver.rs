@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ANSWERS_MAX, Answers, ReconcilerHandle, ReconcilerOptions,
     actions::Decided,
-    governing::committed,
+    governing::{committed, members},
     spans::Tracing,
     subject::{Snapshot, looks_as_parent},
 };
@@ -292,14 +292,17 @@ impl Driver {
             tracing::info!("leads no longer: decides for itself alone");
         }
         self.tracing.led();
-        self.step(move |core, at| core.lead(term, at)).await
+        self.step(move |core, at| core.lead(term, at)).await?;
+        // A leader must know the members before it decides anything for one of them.
+        if term.is_some() { self.sweep().await } else { Ok(()) }
     }
 
     async fn sweep(&mut self) -> Result<(), Stopped> {
         let Some(quorum) = self.quorum.as_deref() else { return Ok(()) };
         let open = read(quorum, Consistency::Stale, |it| it.intents().values().cloned().collect());
         let open = open.await.unwrap_or_default();
-        self.step(|core, at| core.sweep(open, at)).await
+        let members = members(quorum).await;
+        self.step(move |core, at| core.sweep(open, &members, at)).await
     }
 }
 

@@ -1,11 +1,12 @@
 //! What the driver does about policies while this member leads: it hands them, with what is counted
 //! under them, to the decider, after every commit and before every decision.
 
+use kraken_engine::model::members::{Condition, Member};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::driver::Driver;
 use crate::{
-    quorum::{Batches, Consistency, read},
+    quorum::{Batches, Consistency, Quorum, read},
     state::Stopped,
 };
 
@@ -37,4 +38,16 @@ pub(super) async fn committed(commits: &mut Option<Batches>) {
         return;
     }
     std::future::pending::<()>().await;
+}
+
+/// The members of the quorum, each with its condition as the leader sees it.
+pub(super) async fn members(quorum: &dyn Quorum) -> Vec<Member> {
+    let standings = quorum.standings().await;
+    let condition = |id| standings.as_ref()?.condition(id);
+    let members = quorum.status().members.into_iter().map(|member| Member {
+        name: member.name,
+        votes: member.voter,
+        condition: condition(member.id).unwrap_or(Condition::Unknown),
+    });
+    members.collect()
 }

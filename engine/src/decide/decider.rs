@@ -7,7 +7,10 @@ use std::{
 };
 
 use crate::{
-    decide::machine::{AttemptIds, Effect, Machine, Scope},
+    decide::{
+        machine::{AttemptIds, Effect, Machine, Scope},
+        quorum_guard::QuorumGuard,
+    },
     model::{
         attempt::Attempted,
         event::{EventKind, Happening},
@@ -36,6 +39,7 @@ pub struct Decider {
     /// Those that wake before their machines ask for it, as their leases are over.
     leases: BTreeMap<Uid, Millis>,
     gate: Gate,
+    quorum: QuorumGuard,
     /// To be looked at at once.
     anew: BTreeSet<Uid>,
 }
@@ -52,6 +56,7 @@ impl Decider {
             timers: BTreeSet::new(),
             leases: BTreeMap::new(),
             gate: Gate::default(),
+            quorum: QuorumGuard::default(),
             anew: BTreeSet::new(),
         }
     }
@@ -93,6 +98,11 @@ impl Decider {
         }
         let timer = self.timers.first().map_or(Millis::NEVER, |(at, _)| *at);
         timer.min(self.gate.wake_at())
+    }
+
+    /// The guard of the members that the quorum needs.
+    pub fn quorum_guard(&mut self) -> &mut QuorumGuard {
+        &mut self.quorum
     }
 
     /// The policies that this decider goes by, and what they count.
@@ -217,9 +227,13 @@ impl Decider {
         let before = machine.flight().map(|flight| flight.attempt.clone());
         let (planner, ids, gate) = (&mut self.planner, &mut self.ids, &mut self.gate);
         gate.enter(subject.object, subject.dsc);
-        let mut scope = Scope { lane: self.lane, now, planner, ids, gate, effects: &mut effects };
+        let (lane, quorum) = (self.lane, &mut self.quorum);
+        let mut scope = Scope { lane, now, planner, ids, gate, quorum, effects: &mut effects };
         act(machine, &mut scope);
         let flies = machine.flight().is_some_and(|flight| flight.instance.mutation.disruptive);
+        if flies {
+            self.quorum.note_disruption(subject.object, now);
+        }
         let mut standing = machine.standing();
         if standing == Standing::UnderWay && self.gate.counts(uid) && is_failing(subject) {
             standing = Standing::Failed;

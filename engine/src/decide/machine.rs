@@ -67,6 +67,7 @@ pub use self::{
 };
 pub use crate::model::attempt::{Attempted, CLOSE_MS, Dispatch, START_WITHIN_MS};
 use crate::{
+    decide::quorum_guard::QuorumGuard,
     model::{
         command::{Command, Intent},
         event::Happening,
@@ -133,6 +134,8 @@ pub struct Scope<'a> {
     pub ids: &'a mut AttemptIds,
     /// Lets disruptive steps through as policies say.
     pub gate: &'a mut Gate,
+    /// Holds back disruptive steps on members that the quorum needs.
+    pub quorum: &'a mut QuorumGuard,
     /// Takes effects.
     pub effects: &'a mut Vec<Effect>,
 }

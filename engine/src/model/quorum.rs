@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::id::{MemberId, Term};
+use super::{
+    id::{MemberId, Term},
+    members::Condition,
+};
 
 /// How fresh a read is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,6 +61,13 @@ pub struct Standing {
 }
 
 impl Standings {
+    /// The condition of a member, if the leader knows that member.
+    pub fn condition(&self, member: MemberId) -> Option<Condition> {
+        let standing = self.of(member)?;
+        let lacks = self.last_log.saturating_sub(standing.matched.unwrap_or_default());
+        Some(Condition::of(standing.silent_ms, standing.is_heard, lacks))
+    }
+
     /// How a member stands.
     pub fn of(&self, member: MemberId) -> Option<&Standing> {
         self.members.iter().find(|standing| standing.id == member)

@@ -81,7 +81,8 @@ impl World {
     pub(super) fn tick_reconciler(&mut self, place: Place) {
         if self.now % SWEEP_MS < TICK_MS && self.sites[place].term().is_some() {
             let open = self.holders[place].store.intents().values().cloned().collect();
-            self.reconcile(place, |reconciler, at| reconciler.sweep(open, at));
+            // The log is not simulated, so no member is needed for a majority.
+            self.reconcile(place, |reconciler, at| reconciler.sweep(open, &[], at));
         }
         self.reconcile(place, |reconciler, at| {
             let (due, actions) = reconciler.due(at);

@@ -13,13 +13,13 @@ use crate::{
         path::Path,
         predicate::{On, Predicate},
         schema::Schema,
-        time::Millis,
+        time::{Millis, Moment},
     },
     plan::{
         planner::{NoPlan, Plan, Step},
         view::{Subject, View, is_stale, seen},
     },
-    store::policy::{Ask, Verdict, gives_power},
+    store::policy::{Ask, Hold, Verdict, gives_power},
 };
 
 impl Machine {
@@ -114,6 +114,9 @@ impl Machine {
             let until = scope.now.after_ms(SERVICE_RETRY_MS);
             return wait(Waiting::Look { step, path }, until);
         }
+        if let Some(hold) = quorum_hold(instance, subject, scope) {
+            return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
+        }
         let (module, now) = (&mutation.id.module, scope.now);
         let ask = || Ask { object: subject.object, module, differs: differs(subject), now };
         if mutation.disruptive
@@ -188,6 +191,7 @@ impl Machine {
             if flight.is(step) {
                 return before.commutes_with(&own)
                     && unmet(&step.instance, &plan, subject).is_none()
+                    && quorum_hold(&step.instance, subject, scope).is_none()
                     && (!step.instance.mutation.disruptive
                         || self.unseen(&step.instance, subject, scope.now).is_none());
             }
@@ -300,6 +304,11 @@ impl Footprint {
         self.writes.extend(other.writes);
         self.reads.extend(other.reads);
     }
+}
+
+fn quorum_hold(instance: &Instance, subject: Subject<'_>, scope: &mut Scope<'_>) -> Option<Hold> {
+    let now = Moment { steady: scope.now, ahead: scope.gate.ahead() };
+    scope.quorum.hold(subject.object, instance, now)
 }
 
 /// What the instance needs of other objects and does not find there.

@@ -24,6 +24,7 @@ use crate::{
         command::{Command, Intent, Outcome},
         event::Happening,
         id::{AttemptId, Name, Term, Uid},
+        members::Member,
         mutation::Lane,
         object::Object,
         path::Path,
@@ -273,11 +274,18 @@ impl Reconciler {
     }
 
     /// A leader closes the open intents whose time is over, asks for those of earlier leaders, and
-    /// looks again at objects for which a proposal may have been lost.
-    pub fn sweep(&mut self, open: Vec<Intent>, at: &Situation<'_, impl Standing>) -> Vec<Action> {
+    /// looks again at objects for which a proposal may have been lost or that wait for other members.
+    pub fn sweep(
+        &mut self,
+        open: Vec<Intent>,
+        members: &[Member],
+        at: &Situation<'_, impl Standing>,
+    ) -> Vec<Action> {
         let (mut step, now) = (self.begin(at), at.now.steady);
         let Some(leader) = &mut self.leader else { return Vec::new() };
         step.actions.extend(leader.sweep(now).into_iter().map(Action::Revisit));
+        step.actions
+            .extend(leader.guard_quorum(members, &open, at).into_iter().map(Action::Revisit));
         let mut left = Vec::new();
         for intent in open {
             if intent.is_over(at.now.ahead.day(now)) {

@@ -56,6 +56,8 @@ pub enum On {
     MaxLost,
     /// The node to be reached again.
     Unreachable,
+    /// Enough other members of the quorum to be available.
+    Quorum,
 }
 
 impl On {
@@ -73,12 +75,13 @@ impl On {
             Self::MinHealthy => "minHealthy",
             Self::MaxLost => "maxLost",
             Self::Unreachable => "cycleUnreachable",
+            Self::Quorum => "quorum",
         }
     }
 }
 
 impl Hold {
-    pub(super) fn new(policy: &str, on: On, why: impl Into<String>) -> Self {
+    pub(crate) fn new(policy: &str, on: On, why: impl Into<String>) -> Self {
         Self {
             policy: policy.to_owned(),
             on,

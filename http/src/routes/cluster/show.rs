@@ -74,12 +74,8 @@ async fn conditions(
     };
     let lost = api.state.read(lost).await?;
     let known = |(member, lost): (&Member, Option<u64>)| {
-        let condition = match (standings.and_then(|all| all.of(member.id)), lost) {
-            (Some(said), _) => {
-                let held = said.matched.unwrap_or_default();
-                let lacks = standings.map_or(0, |all| all.last_log.saturating_sub(held));
-                Condition::of(said.silent_ms, said.is_heard, lacks)
-            }
+        let condition = match (standings.and_then(|all| all.condition(member.id)), lost) {
+            (Some(condition), _) => condition,
             (None, _) if Some(member.id) == status.member => Condition::Up,
             (None, Some(ms)) => Condition::Away(ms),
             (None, None) => Condition::Unknown,

@@ -15,6 +15,7 @@ use crate::{
         command::{Command, Intent, Op, Txn},
         event::{EventKind, Happening},
         id::{AttemptId, Name, Revision, Term, Uid},
+        members::{Condition, Member},
         mutation::Lane,
         time::Millis,
     },
@@ -67,6 +68,27 @@ impl Leader {
         self.sent.sweep(now);
         let removing = std::mem::take(&mut self.removing).into_iter().map(|(uid, _)| uid);
         removing.chain(self.handovers.watched()).collect()
+    }
+
+    /// Updates the quorum guard. Open intents count also if an earlier leader opened them. Returns
+    /// the members that it has held.
+    pub(super) fn guard_quorum<S>(
+        &mut self,
+        members: &[Member],
+        open: &[Intent],
+        at: &Situation<'_, S>,
+    ) -> BTreeSet<Uid> {
+        let power = |name| at.fleet.seen(at.fleet.node(name)?.uid)?.value("/physState")?.as_str();
+        let voters = members.iter().filter(|member| member.votes).map(|voter| {
+            let is_on = power(&voter.name).is_none_or(|state| state == "POWER_ON");
+            (voter.name.clone(), is_on && voter.condition == Condition::Up)
+        });
+        let guard = self.decider.quorum_guard();
+        let held = guard.update(voters.collect());
+        for object in open.iter().filter_map(|intent| at.fleet.object(intent.uid)) {
+            guard.note_disruption(object, at.now.steady);
+        }
+        held
     }
 
     /// Finds who carries out an attempt: the same node each time that it is dispatched.

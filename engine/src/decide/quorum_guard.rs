@@ -1,0 +1,141 @@
+//! Holds back disruptive steps on voting members that the quorum needs.
+//!
+//! A step may begin if the other voters that are available form a majority. A voter is unavailable
+//! while it does not keep up with the leader, is reported as not powered on, or is being disrupted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    model::{
+        id::{Name, Uid},
+        manifest::{PathSpec, Type},
+        mutation::Instance,
+        object::Object,
+        time::{Millis, Moment},
+    },
+    store::policy::{Hold, On},
+};
+
+/// Until this time, in milliseconds since the Unix epoch, a member is not protected. Like all
+/// paths below `/power`, only an admin may write it on a member.
+pub const UNPROTECTED_UNTIL: &str = "/power/unprotectedUntilMs";
+/// A disruptive step that changes one of these paths takes the machine down.
+const MACHINE_PATHS: [&str; 2] = ["/physState", "/runState"];
+/// How long after a disruptive step a member still counts as unavailable, in milliseconds. The
+/// leader needs a few seconds to notice that it is gone.
+const SETTLE_MS: u64 = 10_000;
+
+/// What the leader knows about the voters.
+#[derive(Debug, Default)]
+pub struct QuorumGuard {
+    /// Each voter, and whether it is healthy.
+    voters: BTreeMap<Name, bool>,
+    /// Until when voters count as disrupted.
+    disrupted: BTreeMap<Name, Millis>,
+    /// The nodes that were held since the last update.
+    held: BTreeSet<Uid>,
+}
+
+impl QuorumGuard {
+    /// Replaces the voters. Returns the nodes that were held, which must be decided again.
+    pub fn update(&mut self, voters: BTreeMap<Name, bool>) -> BTreeSet<Uid> {
+        self.disrupted.retain(|name, _| voters.contains_key(name));
+        self.voters = voters;
+        std::mem::take(&mut self.held)
+    }
+
+    /// Records that a disruptive step on an object begins, or is still in progress.
+    pub fn note_disruption(&mut self, object: &Object, now: Millis) {
+        if self.is_voter(object) {
+            self.disrupted.insert(object.key.name.clone(), now.after_ms(SETTLE_MS));
+        }
+    }
+
+    /// Why a step must wait, if it must.
+    pub fn hold(&mut self, object: &Object, step: &Instance, now: Moment) -> Option<Hold> {
+        if !step.mutation.disruptive
+            || !self.is_voter(object)
+            || is_unprotected(object, now.ahead.day(now.steady))
+        {
+            return None;
+        }
+        let stops_machine = step.changes().any(|(path, _)| MACHINE_PATHS.contains(&path.as_str()));
+        let why = self.objection(&object.key.name, stops_machine, now.steady)?;
+        self.held.insert(object.uid);
+        Some(Hold::new("", On::Quorum, why))
+    }
+
+    fn is_voter(&self, object: &Object) -> bool {
+        object.key.is_node() && self.voters.contains_key(&object.key.name)
+    }
+
+    fn objection(&self, name: &Name, stops_machine: bool, now: Millis) -> Option<String> {
+        let spare = self.voters.len().saturating_sub(1) / 2;
+        let is_disrupted = |voter| self.disrupted.get(voter).is_some_and(|until| now < *until);
+        let unavailable: Vec<&str> = self
+            .voters
+            .iter()
+            .filter(|(voter, is_healthy)| *voter != name && (!**is_healthy || is_disrupted(*voter)))
+            .map(|(voter, _)| voter.as_str())
+            .collect();
+        let cause = match spare {
+            // Here a step would wait for ever, so only one that is known to stop the member does.
+            0 if !stops_machine => return None,
+            0 => "it has fewer than three voters".to_owned(),
+            _ if unavailable.len() < spare => return None,
+            _ => format!("down or being disrupted: {}", unavailable.join(", ")),
+        };
+        Some(format!(
+            "the quorum needs {name} ({cause}); an admin can force the step with `kraken cluster \
+             unprotect {name}`"
+        ))
+    }
+}
+
+/// The declaration of [`UNPROTECTED_UNTIL`].
+pub fn path_spec() -> PathSpec {
+    PathSpec::input(UNPROTECTED_UNTIL, Type::Int { min: 0, max: i64::MAX })
+        .unit("ms")
+        .doc("Until this Unix time, a member may be disrupted although the quorum needs it.")
+}
+
+/// Whether an admin has lifted the protection of a member at this wall-clock time.
+pub fn is_unprotected(node: &Object, now: Millis) -> bool {
+    node.cfg.count(UNPROTECTED_UNTIL).is_some_and(|until| now.get() < until)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_waits_unless_the_other_voters_are_a_majority() {
+        // The first voter asks. Each is up, down, being disrupted (x), or settled after that.
+        for (voters, stops_machine, waits) in [
+            ("u", true, true),
+            ("u", false, false),
+            ("uu", true, true),
+            ("uuu", true, false),
+            ("duu", true, false),
+            ("xuu", true, false),
+            ("uud", true, true),
+            ("uud", false, true),
+            ("uux", true, true),
+            ("uus", true, false),
+            ("uuud", true, true),
+            ("uuuud", true, false),
+            ("uuuxd", true, true),
+        ] {
+            let (mut guard, now) = (QuorumGuard::default(), Millis::new(1));
+            for (number, state) in voters.char_indices() {
+                let name = Name::new(format!("m{number}")).unwrap();
+                guard.voters.insert(name.clone(), state != 'd');
+                if matches!(state, 'x' | 's') {
+                    guard.disrupted.insert(name, now.after_ms((state == 'x').into()));
+                }
+            }
+            let objection = guard.objection(&Name::constant("m0"), stops_machine, now);
+            assert_eq!(objection.is_some(), waits, "{voters}: {objection:?}");
+        }
+    }
+}
