@@ -8,6 +8,7 @@ pub mod command;
 pub(crate) mod dense;
 pub mod dsc;
 pub mod event;
+pub mod footprint;
 pub mod id;
 pub mod installation;
 mod intern;

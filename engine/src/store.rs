@@ -10,6 +10,7 @@ mod bring;
 mod check;
 mod commit;
 mod declare;
+pub mod expansion;
 mod freeze;
 mod govern;
 pub mod history;

@@ -30,6 +30,7 @@ use crate::{
     client::{self, Client, Credentials, Settings},
     hub::Hub,
     images::Images,
+    memory::Budget,
     old::Old,
     problem::Problem,
     server::Limits,
@@ -104,6 +105,7 @@ pub(crate) struct Shared {
     pub(crate) hub: Hub,
     pub(crate) access: Access,
     pub(crate) limits: Limits,
+    pub(crate) memory: Budget,
     /// Cancelled when the server stops: streams end by themselves.
     pub(crate) shutdown: CancellationToken,
     /// One permit for each open stream.

@@ -25,6 +25,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::{
     access::Caller,
     api::Shared,
+    memory::{Reservation, Turn},
     metrics,
     offload::offload,
     openapi::table,
@@ -63,6 +64,7 @@ pub(crate) struct Call {
     pub(crate) names: Vec<String>,
     /// When it came.
     pub(crate) came: Micros,
+    pub(crate) turn: Turn,
 }
 
 /// What a write did.
@@ -345,10 +347,11 @@ impl Call {
         if length.is_some_and(|length| length > 2 * limit as u64) {
             return Err(too_large);
         }
-        match tokio::time::timeout(limits.body_timeout, gather(body, limit)).await {
-            Ok(gathered) => gathered?.ok_or(too_large),
-            Err(_) => Err(Problem::BodyTooSlow { limit_s: seconds(limits.body_timeout) }),
-        }
+        let mut room = self.shared.memory.reserve();
+        let body = tokio::time::timeout(limits.body_timeout, gather(body, limit, &mut room)).await;
+        let slow = |_| Problem::BodyTooSlow { limit_s: seconds(limits.body_timeout) };
+        let body = body.map_err(slow)??.ok_or(too_large)?;
+        self.admit_body(&body).await.map(|()| body)
     }
 
     /// Refuses a write from a page of another site: a browser sends it without asking.
@@ -417,6 +420,7 @@ pub(crate) fn call(shared: &Arc<Shared>) -> BoxedFilter<(Call,)> {
                     line,
                     names,
                     came,
+                    turn: Turn::new(),
                 })
             }
         })
@@ -451,6 +455,7 @@ pub(crate) fn call_with_body(shared: &Arc<Shared>) -> BoxedFilter<(Call, Bytes)>
 async fn gather<B: Buf>(
     body: impl Stream<Item = Result<B, warp::Error>>,
     limit: usize,
+    room: &mut Reservation<'_>,
 ) -> Result<Option<Bytes>, Problem> {
     let mut body = std::pin::pin!(body);
     let mut bytes = BytesMut::new();
@@ -467,6 +472,7 @@ async fn gather<B: Buf>(
             continue;
         }
         let length = chunk.remaining();
+        room.grow_to(bytes.len() + length)?;
         bytes.extend_from_slice(&chunk.copy_to_bytes(length));
     }
     Ok((over == 0).then(|| bytes.freeze()))

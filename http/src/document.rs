@@ -17,6 +17,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use kraken_engine::{
     model::{
         command::Op,
+        footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
         id::Name,
         manifest::NODE_KIND,
         nearest::nearest,
@@ -209,6 +210,13 @@ impl Document {
     }
 }
 
+impl Footprint for Document {
+    fn footprint(&self) -> usize {
+        let empty: usize = self.empty.keys().map(Path::footprint).sum();
+        self.names.len() * (OBJECT_BYTES + self.labels.footprint() + self.cfg.footprint() + empty)
+    }
+}
+
 /// What is said of a kind that nobody declares.
 fn unknown_kind(catalog: &Catalog, kind: &Name) -> String {
     let kinds = catalog.kinds().map(|(kind, _)| kind.as_str());
@@ -273,18 +281,19 @@ pub(crate) fn json<'de, T: Deserialize<'de>>(body: &[u8]) -> Result<T, Problem> 
 
 /// Reads manifests.
 pub(crate) fn read(body: &[u8], defaults: &Defaults) -> Result<Vec<Document>, Problem> {
-    documents(manifests(trees(body)?), defaults)
+    documents(manifests(trees(body)?), defaults, EXPANDED_BYTES_MAX)
 }
 
 /// Reads a body that may hold declarations of modules beside manifests of objects.
-pub(crate) fn read_all(trees: Vec<Tree>) -> Result<Whole, Problem> {
+/// `limit`: the most bytes that its node sets may expand to.
+pub(crate) fn read_all(trees: Vec<Tree>, limit: usize) -> Result<Whole, Problem> {
     let (declared, objects): (Vec<Tree>, Vec<Tree>) =
         manifests(trees).into_iter().partition(declaration::is_declaration);
     let sources = declaration::sources(declared, None).map_err(Problem::BadBody)?;
     if objects.is_empty() && !sources.is_empty() {
         return Ok(Whole { sources, documents: Vec::new() });
     }
-    Ok(Whole { sources, documents: documents(objects, &Defaults::default())? })
+    Ok(Whole { sources, documents: documents(objects, &Defaults::default(), limit)? })
 }
 
 /// What one body declares.
@@ -296,15 +305,25 @@ pub(crate) struct Whole {
     pub documents: Vec<Document>,
 }
 
-fn documents(trees: Vec<Tree>, defaults: &Defaults) -> Result<Vec<Document>, Problem> {
+fn documents(
+    trees: Vec<Tree>,
+    defaults: &Defaults,
+    limit: usize,
+) -> Result<Vec<Document>, Problem> {
     if trees.len() > DOCUMENTS_MAX {
         let limit = DOCUMENTS_MAX as u64;
         return Err(Problem::TooMany { what: "documents".to_owned(), limit });
     }
     let mut documents = Vec::new();
     let mut faults = Vec::new();
+    let mut bytes = 0;
     for (index, tree) in (1..).zip(trees) {
-        documents.extend(manifest::read(index, tree, defaults, &mut faults));
+        let document = manifest::read(index, tree, defaults, &mut faults);
+        bytes += document.footprint();
+        if bytes > limit {
+            return Err(Problem::BodyTooLarge { limit });
+        }
+        documents.extend(document);
         if faults.len() >= FAULTS_MAX {
             break;
         }

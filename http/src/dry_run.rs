@@ -18,6 +18,7 @@ use kraken_engine::{
     fleet::Fleet,
     model::{
         command::Txn,
+        footprint::Footprint as _,
         id::{Name, Revision, Uid},
         manifest::Manifest,
         object::{Object, ObjectRef},
@@ -33,6 +34,7 @@ use warp::reply::Response;
 use crate::{
     call::Call,
     media::{self, JSON, NDJSON},
+    memory,
     offload::offload,
     problem::Problem,
     reply::{Warned, json, with_revision},
@@ -213,7 +215,9 @@ pub(crate) async fn answer(
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
+        let turn = call.turn.clone();
         task::spawn(async move {
+            let _turn = turn;
             // A client that has gone has no need of the rest.
             tell(lines, work, &far, revision).await.ok();
         });
@@ -223,6 +227,7 @@ pub(crate) async fn answer(
     let _stop = Stop(&far);
     let foreseen = offload(work).await??;
     let view = move || {
+        memory::check_response(foreseen.plan.objects.footprint())?;
         let (outlook, plan) = (Outlook::of(&foreseen), foreseen.plan);
         let objects = plan
             .objects

@@ -2,7 +2,7 @@
 
 use kraken_engine::model::{
     path::Path,
-    state::State,
+    state::{STATE_PATHS_MAX, State},
     value::{Finite, LIST_ITEMS_MAX, STRING_BYTES_MAX, Value},
 };
 use serde_json::{Map, Number, Value as Json};
@@ -104,6 +104,10 @@ pub fn flatten(json: &Json) -> Result<Patch, Fault> {
 
 fn flatten_into(patch: &mut Patch, path: Path, json: &Json) -> Result<(), Fault> {
     match json {
+        Json::Null if patch.unset.len() >= STATE_PATHS_MAX => {
+            let why = format!("a patch can unset {STATE_PATHS_MAX} paths at most");
+            return Err(Fault::at(path, why));
+        }
         Json::Null => patch.unset.push(path),
         Json::Object(below) => {
             for (key, value) in below {

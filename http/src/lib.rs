@@ -23,6 +23,7 @@ pub mod images;
 pub mod json;
 mod manifest_schema;
 mod media;
+mod memory;
 mod metrics;
 mod offload;
 pub mod old;

@@ -84,7 +84,9 @@ pub enum Problem {
     #[error("{}; nothing was changed", list(.0))]
     Invalid(Vec<Fault>),
     /// A body over the limit.
-    #[error("the body is over the limit of {limit} bytes; send it in parts")]
+    #[error(
+        "the body, or what it expands to, is over the limit of {limit} bytes; send it in parts"
+    )]
     BodyTooLarge {
         /// The limit in bytes.
         limit: usize,

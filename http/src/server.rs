@@ -37,6 +37,7 @@ use crate::{
     front::{self, Front},
     guard::Guarded,
     hub::Hub,
+    memory::Budget,
     metrics::{self, Alive},
     old::{self, Old, Place},
     origin::Origin,
@@ -200,6 +201,7 @@ pub fn serve_with_old(
     let shared = Arc::new(Shared {
         hub: Hub::start(api.quorum.clone(), limits.watch_history_max, shutdown.clone()),
         access: Access::default(),
+        memory: Budget::new(),
         streams: Arc::new(Semaphore::new(limits.streams_max)),
         boot: api.clock.wall(),
         api,

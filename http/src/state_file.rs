@@ -31,7 +31,9 @@ pub struct StateFile {
 
 /// Reads a file, YAML or JSON. What is wrong is said in words, with line and key.
 pub fn read(text: &str) -> Result<StateFile, String> {
-    let whole = document::trees(text.as_bytes()).and_then(document::read_all);
+    // A file may be larger than one request: it can be sent in parts.
+    let whole =
+        document::trees(text.as_bytes()).and_then(|trees| document::read_all(trees, usize::MAX));
     let Whole { sources, documents } = whole.map_err(|problem| problem.to_string())?;
     let objects = documents.iter().flat_map(Document::puts);
     let objects = objects.filter(|op| matches!(op, Op::Put { .. })).collect();

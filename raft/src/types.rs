@@ -73,9 +73,14 @@ pub(crate) struct Data {
 }
 
 impl Data {
+    /// A proposal with its encoding.
+    pub(crate) fn new(bytes: Bytes, proposal: Proposal) -> Self {
+        Self { bytes, proposal: Arc::new(proposal) }
+    }
+
     /// Encodes a proposal.
     pub(crate) fn encode(proposal: Proposal) -> Result<Self, rmp_serde::encode::Error> {
-        Ok(Self { bytes: encode(&proposal)?, proposal: Arc::new(proposal) })
+        Ok(Self::new(encode(&proposal)?, proposal))
     }
 
     /// Decodes a proposal and keeps its bytes.

@@ -54,7 +54,7 @@ impl Source {
     /// Puts the file's name before what is wrong in it.
     pub(super) fn named(&self, error: Error) -> Failure {
         let is_of_file = matches!(error.code(), Some("bad_body" | "invalid"));
-        let is_too_much = error.code() == Some("too_many");
+        let is_too_much = matches!(error.code(), Some("too_many" | "body_too_large"));
         let mut failure = Failure::from(error);
         if is_too_much {
             failure =

@@ -35,6 +35,7 @@ mod membership;
 mod modules;
 mod old;
 mod orders;
+mod oversize;
 mod page;
 mod partition;
 mod policies;

@@ -10,7 +10,24 @@ use crate::{
 const PAGE: &str = "docs/limits.md";
 
 /// The rows of the page, each with the file and the name of its constant.
-const ROWS: [(&str, &str, &str); 81] = [
+const ROWS: &[(&str, &str, &str)] = &[
+    ("expanded size of an object", "engine/src/store/expansion.rs", "OBJECT_BYTES_MAX"),
+    (
+        "expanded size of a request or a response",
+        "engine/src/model/footprint.rs",
+        "EXPANDED_BYTES_MAX",
+    ),
+    (
+        "expanded size at which a page of a list ends",
+        "http/src/routes/objects.rs",
+        "PAGE_BYTES_MAX",
+    ),
+    (
+        "large requests that a member processes at a time",
+        "http/src/memory.rs",
+        "LARGE_REQUESTS_MAX",
+    ),
+    ("large bodies that a member receives at a time", "http/src/memory.rs", "BODIES_BYTES_MAX"),
     ("members of a quorum", "raft/src/core/change.rs", "MEMBERS_MAX"),
     ("leaves attached to one member or relay", "engine/src/fleet/sync/reach.rs", "CHILDREN_MAX"),
     ("nodes behind one relay", "engine/src/fleet/sync/below.rs", "BELOW_MAX"),

@@ -8,6 +8,7 @@ use crate::{
     model::{
         command::{Command, OPS_MAX, Outcome, Proposal, Refusal, Txn},
         dsc::Dsc,
+        footprint::Footprint,
         id::{Revision, Term, Uid},
         object::{Object, ObjectRef},
         program::Declarations,
@@ -21,6 +22,7 @@ use crate::{
     },
     store::{
         Change, Store,
+        history::Alteration,
         policy::forecast::{Forecast, Job, forecast},
     },
 };
@@ -85,6 +87,14 @@ pub struct ObjectChange {
     /// The plan; absent for what is removed, and for a kind that nobody declares. Like objects
     /// share theirs.
     pub answer: Option<Answer>,
+}
+
+impl Footprint for ObjectChange {
+    /// Of the values that differ.
+    fn footprint(&self) -> usize {
+        let after = (!self.removed).then_some(&*self.object);
+        Alteration::between(self.before.as_deref(), after).footprint()
+    }
 }
 
 impl ObjectChange {

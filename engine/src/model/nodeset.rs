@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::id::Name;
+use crate::model::id::{NAME_BYTES_MAX, Name};
 
 /// Most names of one node set.
 pub const NODESET_NAMES_MAX: usize = 100_000;
@@ -90,6 +90,10 @@ fn expand_item(item: &str, room: usize) -> Result<Vec<String>, InvalidNodeSet> {
     let mut rest = item;
     while !rest.is_empty() {
         let (plain, bracket) = rest.split_once('[').unwrap_or((rest, ""));
+        // A name that is too long is refused before there are many copies of it.
+        if let Some(first) = names.first().filter(|it| it.len() + plain.len() > NAME_BYTES_MAX) {
+            Name::new(format!("{first}{plain}"))?;
+        }
         for name in &mut names {
             name.push_str(plain);
         }

@@ -26,6 +26,7 @@ pub use self::{
 };
 use crate::{
     model::{
+        footprint::{Footprint, OBJECT_BYTES},
         id::{Revision, Uid},
         object::{Object, ObjectRef},
         time::Millis,
@@ -86,6 +87,12 @@ pub struct Changed {
     pub before: Option<Arc<Object>>,
     /// Whether it was removed.
     pub removed: bool,
+}
+
+impl Footprint for Changed {
+    fn footprint(&self) -> usize {
+        OBJECT_BYTES + self.before.footprint()
+    }
 }
 
 impl Changed {

@@ -9,11 +9,13 @@ use super::{Document, Place, Typed};
 use crate::problem::{FAULTS_MAX, Fault};
 
 /// Gives each object one document. It stands where the first of its documents stood.
-pub(super) fn join(documents: Vec<Document>) -> Result<Vec<Document>, Vec<Fault>> {
+pub(super) fn join(mut documents: Vec<Document>) -> Result<Vec<Document>, Vec<Fault>> {
     let shared = shared(&documents);
     if shared.is_empty() {
         return Ok(documents);
     }
+    // Set aside, so that the copy of a document for one object does not copy all names.
+    let names: Vec<_> = documents.iter_mut().map(|it| std::mem::take(&mut it.names)).collect();
     let mut faults = Vec::new();
     let mut joined: BTreeMap<usize, Vec<Document>> = BTreeMap::new();
     let mut taken: BTreeMap<usize, BTreeSet<Name>> = BTreeMap::new();
@@ -24,6 +26,7 @@ pub(super) fn join(documents: Vec<Document>) -> Result<Vec<Document>, Vec<Fault>
                 None => {
                     whole = Some(Document { names: vec![object.name.clone()], ..document.clone() });
                 }
+                Some(_) if faults.len() >= FAULTS_MAX => break,
                 Some(whole) => whole.take(document, &object, &mut faults),
             }
         }
@@ -42,7 +45,8 @@ pub(super) fn join(documents: Vec<Document>) -> Result<Vec<Document>, Vec<Fault>
         return Err(faults);
     }
     let mut all = Vec::with_capacity(documents.len());
-    for (place, mut document) in documents.into_iter().enumerate() {
+    for (place, (mut document, names)) in documents.into_iter().zip(names).enumerate() {
+        document.names = names;
         if let Some(taken) = taken.get(&place) {
             document.names.retain(|name| !taken.contains(name));
         }

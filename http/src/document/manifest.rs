@@ -8,14 +8,17 @@ use kraken_engine::model::{
     nodeset,
     object::{LABEL_BYTES_MAX, Labels, ObjectRef, OnDelete},
     path::Path,
-    state::State,
+    state::{STATE_PATHS_MAX, ShapeError, State},
 };
 
 use super::{
     Defaults, Document, Place, READ_ONLY_KEYS, Typed, is_old_list, parse_reference, syntax,
     tree::{Node, Tree},
 };
-use crate::{declaration, problem::Fault};
+use crate::{
+    declaration,
+    problem::{FAULTS_MAX, Fault},
+};
 
 /// Keys of a manifest that say what is to be.
 const KEYS: [&str; 7] = ["kind", "namespace", "name", "labels", "owner", "onDelete", "cfg"];
@@ -57,7 +60,9 @@ fn unknown(key: &str) -> String {
 
 impl Reader<'_> {
     fn fault(&mut self, place: Place, key: impl ToString, why: impl ToString) {
-        self.faults.push(Fault { document: Some(self.index), ..place.fault(key, why) });
+        if self.faults.len() < FAULTS_MAX {
+            self.faults.push(Fault { document: Some(self.index), ..place.fault(key, why) });
+        }
     }
 
     /// What stands at the keys of a manifest.
@@ -259,6 +264,9 @@ impl Reader<'_> {
                         }
                     }
                 }
+            }
+            (Node::Empty, Some(_)) if asked.empty.len() >= STATE_PATHS_MAX => {
+                self.fault(place, shown(at), ShapeError::Full);
             }
             (Node::Empty, Some(path)) => {
                 asked.empty.insert(path.clone(), place);

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use kraken_engine::model::value::{Finite, LIST_ITEMS_MAX, Value};
+use kraken_engine::model::{
+    footprint::Footprint,
+    value::{Finite, LIST_ITEMS_MAX, Value},
+};
 
 use super::Place;
 
@@ -37,6 +40,20 @@ pub(crate) struct Scalar {
 pub(crate) struct Key {
     pub(crate) text: String,
     pub(crate) place: Place,
+}
+
+impl Footprint for Node {
+    fn footprint(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Empty | Self::Null => 0,
+                Self::Scalar(scalar) => scalar.as_typed().len(),
+                Self::List(items) => items.iter().map(|item| item.node.footprint()).sum(),
+                Self::Map(entries) => {
+                    entries.iter().map(|(key, it)| key.text.len() + it.node.footprint()).sum()
+                }
+            }
+    }
 }
 
 impl Tree {

@@ -7,7 +7,10 @@ use std::{
 };
 
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag, options};
-use kraken_engine::model::value::STRING_BYTES_MAX;
+use kraken_engine::model::{
+    footprint::{EXPANDED_BYTES_MAX, Footprint as _},
+    value::STRING_BYTES_MAX,
+};
 use serde::de::IgnoredAny;
 
 use super::{
@@ -75,6 +78,8 @@ struct Reader {
     /// What aliases of the document stand for.
     anchors: BTreeMap<usize, Anchored>,
     nodes: usize,
+    /// The bytes that anchors and aliases have copied.
+    copied: usize,
     faults: Vec<Fault>,
     /// Whether what follows cannot be told.
     is_broken: bool,
@@ -145,7 +150,7 @@ impl Reader {
                     self.check_tag(tag.as_deref(), Kind::Map, place);
                     self.begin(Holds::Map(Entries::default()), anchor, place)?;
                 }
-                Event::SequenceEnd | Event::MappingEnd => self.end(),
+                Event::SequenceEnd | Event::MappingEnd => self.end()?,
                 Event::Alias(anchor) => self.alias(anchor, place)?,
                 Event::DocumentEnd => self.end_document(),
                 // What else there is holds nothing.
@@ -194,7 +199,7 @@ impl Reader {
 
     fn fault_at_key(&self, place: Place, key: Option<&str>, why: impl ToString) -> Fault {
         let keys: Vec<String> = self.path().into_iter().chain(key.map(str::to_owned)).collect();
-        let key = (!keys.is_empty()).then(|| keys.join("."));
+        let key = Fault::at(keys.join("."), "").key.filter(|_| !keys.is_empty());
         Fault { key, ..self.fault(place, why) }
     }
 
@@ -202,6 +207,15 @@ impl Reader {
         self.nodes += nodes;
         if self.nodes > NODES_MAX {
             let why = format!("there is too much: the limit is {NODES_MAX} keys and values");
+            return self.too_much(place, why);
+        }
+        Ok(())
+    }
+
+    fn count_copy(&mut self, bytes: usize, place: Place) -> Step<()> {
+        self.copied += bytes;
+        if self.copied > EXPANDED_BYTES_MAX {
+            let why = format!("aliases expand beyond {EXPANDED_BYTES_MAX} bytes; split the file");
             return self.too_much(place, why);
         }
         Ok(())
@@ -251,8 +265,7 @@ impl Reader {
             let why = format!("a text is limited to {STRING_BYTES_MAX} bytes");
             self.faults.push(self.fault_at_key(place, None, why));
         }
-        self.put(Tree { node, place }, anchor, 1);
-        Ok(())
+        self.put(Tree { node, place }, anchor, 1)
     }
 
     fn begin(&mut self, holds: Holds, anchor: usize, place: Place) -> Step<()> {
@@ -263,13 +276,13 @@ impl Reader {
         Ok(())
     }
 
-    fn end(&mut self) {
-        let Some(Open { place, anchor, before, holds }) = self.open.pop() else { return };
+    fn end(&mut self) -> Step<()> {
+        let Some(Open { place, anchor, before, holds }) = self.open.pop() else { return Ok(()) };
         let node = match holds {
             Holds::List(items) => Node::List(items),
             Holds::Map(map) => Node::Map(self.entries(map)),
         };
-        self.put(Tree { node, place }, anchor, self.nodes - before);
+        self.put(Tree { node, place }, anchor, self.nodes - before)
     }
 
     /// Holds the keys of a mapping against each other, and takes over what it merges: what stands
@@ -281,6 +294,7 @@ impl Reader {
         for pair in keys.windows(2) {
             if let [first, second] = pair
                 && first.text == second.text
+                && self.faults.len() < FAULTS_MAX
             {
                 let why = format!("this key stands here twice, first in line {}", first.place.line);
                 self.faults.push(self.fault_at_key(second.place, Some(&second.text), why));
@@ -295,7 +309,7 @@ impl Reader {
                 let Node::Map(taken) = source.node else {
                     let why = "`<<` takes a mapping, or a list of them";
                     self.faults.push(self.fault_at_key(place, None, why));
-                    continue;
+                    return entries;
                 };
                 let held: BTreeSet<String> =
                     entries.iter().map(|(key, _)| key.text.clone()).collect();
@@ -306,26 +320,33 @@ impl Reader {
     }
 
     fn alias(&mut self, anchor: usize, place: Place) -> Step<()> {
-        let Some(Anchored { nodes, depth, .. }) = self.anchors.get(&anchor) else {
+        let Some(Anchored { node, nodes, depth }) = self.anchors.get(&anchor) else {
             return self.too_much(place, "this alias stands within what it stands for");
         };
-        let (nodes, depth) = (*nodes, *depth);
+        let (bytes, nodes, depth) = (node.footprint(), *nodes, *depth);
         // Counted before it is copied.
         self.count(nodes, place)?;
+        self.count_copy(bytes, place)?;
         self.check_depth(depth, place)?;
         if let Some(Anchored { node, .. }) = self.anchors.get(&anchor) {
             let node = node.clone();
-            self.put(Tree { node, place }, 0, nodes);
+            self.put(Tree { node, place }, 0, nodes)?;
         }
         Ok(())
     }
 
-    /// Puts a node where it belongs.
-    fn put(&mut self, tree: Tree, anchor: usize, nodes: usize) {
+    /// Puts a node where it belongs, and keeps a copy if it has an anchor.
+    fn put(&mut self, tree: Tree, anchor: usize, nodes: usize) -> Step<()> {
         if anchor != 0 {
+            self.count_copy(tree.node.footprint(), tree.place)?;
             let (node, depth) = (tree.node.clone(), depth(&tree));
             self.anchors.insert(anchor, Anchored { node, nodes, depth });
         }
+        self.attach(tree);
+        Ok(())
+    }
+
+    fn attach(&mut self, tree: Tree) {
         let Some(open) = self.open.last_mut() else { return self.documents.push(tree) };
         match &mut open.holds {
             Holds::List(items) => items.push(tree),

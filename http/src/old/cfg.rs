@@ -8,6 +8,7 @@ use kraken_actors::quorum::{Consistency, Member};
 use kraken_engine::{
     model::{
         command::{Command, Condition, Op, Outcome, Precondition, Proposal, Refusal, Target, Txn},
+        footprint::Footprint as _,
         id::{Name, Revision, Term, Uid},
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
@@ -35,6 +36,7 @@ use super::{
 use crate::{
     call::Call,
     document::{self, tree::Tree, typed},
+    memory,
     offload::offload,
     problem::{Fault, Problem},
     reply::{json, with_revision},
@@ -98,6 +100,10 @@ async fn list_all(call: Call) -> Result<Response, Problem> {
     let show = move || {
         let scene = Scene::of(&store, &members);
         let nodes = store.of_kind(NODE_KIND);
+        let shown = store
+            .of_kind(NODE_KIND)
+            .flat_map(|it| it.cfg.below("/old/").chain(it.cfg.below("/ipv4/")));
+        memory::check_response(shown.map(|(_, value)| value.footprint()).sum())?;
         json(&list_of(nodes.map(|object| scene.show(object)).collect()))
     };
     Ok(with_revision(offload(show).await??, revision))

@@ -5,7 +5,10 @@ use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     explain::change::CHANGE_OPS_MAX,
-    model::command::{OPS_MAX, Txn},
+    model::{
+        command::{OPS_MAX, Txn},
+        footprint::EXPANDED_BYTES_MAX,
+    },
     store::Store,
 };
 use warp::{http::StatusCode, reply::Response};
@@ -21,6 +24,7 @@ use crate::{
     declaration::declarations,
     document::{self, Defaults, Document, Whole},
     dry_run::Declares,
+    memory::BODY_BYTES_SMALL,
     offload::offload,
     old,
     problem::{FAULTS_MAX, Fault, Problem},
@@ -42,7 +46,8 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         judge(&call, |sense| sense.faults(&txn)).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
-    let Whole { sources, mut documents } = offload(move || document::read_all(trees)).await??;
+    let Whole { sources, mut documents } =
+        offload(move || document::read_all(trees, EXPANDED_BYTES_MAX)).await??;
     if sources.is_empty() {
         check(&call, &documents).await?;
         let catalog = call.read(Consistency::Stale, |store| store.catalog().clone()).await?;
@@ -99,9 +104,6 @@ async fn txn(documents: Vec<Document>, is_dry: bool) -> Result<Txn, Problem> {
     let ops = offload(move || puts_within(&documents, limit)).await??;
     Ok(Txn { preconditions: Vec::new(), ops, note: None })
 }
-
-/// Bodies up to so many bytes are read at once.
-const BODY_BYTES_SMALL: usize = 64 << 10;
 
 /// Reads manifests; large ones where that holds up nobody.
 pub(super) async fn read(body: &Bytes, defaults: &Defaults) -> Result<Vec<Document>, Problem> {

@@ -9,11 +9,16 @@ use bytes::Bytes;
 use kraken_actors::quorum::{Consistency, QuorumError, Records};
 use kraken_engine::{
     model::{
-        boot::RECORD_KIND, command::Targets, id::Revision, object::Object, selector::Selector,
+        boot::RECORD_KIND,
+        command::Targets,
+        footprint::{EXPANDED_BYTES_MAX, Footprint as _},
+        id::Revision,
+        object::Object,
+        selector::Selector,
     },
     store::{
         Store,
-        history::{self, Past, Record, Versions},
+        history::{self, Alteration, Past, Record, Versions},
     },
 };
 use schemars::JsonSchema;
@@ -28,7 +33,7 @@ use super::{
 };
 use crate::{
     call::Call,
-    document,
+    document, memory,
     offload::offload_reading,
     problem::Problem,
     query::Which,
@@ -61,6 +66,7 @@ impl Time {
         consistency: Consistency,
         call: &Call,
     ) -> Result<Self, Problem> {
+        call.take_turn().await?;
         // The store first: the history then holds all that the store has.
         let store = call.read(consistency, Store::clone).await?;
         let quorum = &call.shared.api.quorum;
@@ -174,11 +180,26 @@ async fn of_object(mut call: Call) -> Result<Response, Problem> {
             (None, Ok(name)) => family.key(name),
             (None, Err(_)) => return Err(family.missing(&name)),
         };
-        let mut versions = Versions::of(key.clone());
-        time.each(|record| {
-            versions.see(&record);
+        let (mut newest, mut bytes, mut horizon) = (VecDeque::new(), 0, horizon);
+        time.each(|mut record| {
+            record.changes.retain(|change| change.key == key);
+            if !record.changes.is_empty() {
+                record.changes.shrink_to_fit();
+                bytes += record.changes.footprint();
+                newest.push_back(record);
+            }
+            while bytes > EXPANDED_BYTES_MAX
+                && let Some(oldest) = newest.pop_front()
+            {
+                bytes -= oldest.changes.footprint();
+                horizon = oldest.revision;
+            }
             ControlFlow::Continue(())
         })?;
+        let mut versions = Versions::of(key.clone());
+        for record in newest {
+            versions.see(&record);
+        }
         let now = time.store.find(&key);
         let versions = versions.finish(now);
         // One that was removed may have a past; one without either was never there.
@@ -200,12 +221,16 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     let revision = time.store.revision();
     let list = time.offload(move |time| {
         let mut newest: VecDeque<Record> = VecDeque::with_capacity(limit + 1);
-        time.each(|record| {
+        time.each(|mut record| {
             if before.is_some_and(|before| record.revision >= before) {
                 return ControlFlow::Break(());
             }
             if newest.len() > limit {
                 newest.pop_front();
+            }
+            // The list only counts the objects.
+            for change in &mut record.changes {
+                change.before = None;
             }
             newest.push_back(record);
             ControlFlow::Continue(())
@@ -235,7 +260,13 @@ async fn one(at: String, mut call: Call) -> Result<Response, Problem> {
             ControlFlow::Continue(())
         })?;
         let none = || Problem::NoSuchThing(format!("write of objects at revision {at}"));
-        Ok::<_, Problem>(RevisionView::of(&found.ok_or_else(none)?, &after, &time.store))
+        let record = found.ok_or_else(none)?;
+        let sizes = record.changes.iter().map(|change| {
+            let now = after.object(&change.key, time.store.find(&change.key));
+            Alteration::between(change.before.as_deref(), now.as_deref()).footprint()
+        });
+        memory::check_response(sizes.sum())?;
+        Ok::<_, Problem>(RevisionView::of(&record, &after, &time.store))
     });
     let view = view.await??;
     Ok(with_revision(json(&view)?, revision))
@@ -278,6 +309,10 @@ async fn diff(mut call: Call) -> Result<Response, Problem> {
         changes.retain(|change| {
             change.after.as_ref().or(change.before.as_ref()).is_some_and(|o| wanted(o))
         });
+        let sizes = changes
+            .iter()
+            .map(|it| Alteration::between(it.before.as_deref(), it.after.as_deref()).footprint());
+        memory::check_response(sizes.sum())?;
         Ok::<_, Problem>(DiffView::of(&changes, from, to, &time.store))
     });
     let view = view.await??;

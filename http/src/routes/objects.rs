@@ -10,6 +10,7 @@ use kraken_engine::{
     model::{
         command::{Condition, OPS_MAX, Op, Precondition, Target, Txn},
         dsc::Dsc,
+        footprint::Footprint as _,
         id::{Name, Revision, Uid},
         object::{Object, ObjectRef},
         state::State,
@@ -19,6 +20,7 @@ use kraken_engine::{
     plan::catalog::Catalog,
     store::Store,
 };
+use serde_json::value::to_raw_value;
 use warp::{http::StatusCode, reply::Response};
 
 use super::{
@@ -32,6 +34,7 @@ use crate::{
     document::{self, Defaults, Document, nested, parse_reference, typed},
     fields::{Chosen, Fields},
     json::{Patch, flatten},
+    memory,
     offload::offload,
     problem::Problem,
     query::Which,
@@ -42,6 +45,9 @@ use crate::{
 
 /// Most items of one page of a list; also how many there are unless `limit` says less.
 pub(crate) const LIST_ITEMS_MAX: usize = 20_000;
+
+/// A page ends once its objects have this footprint, in bytes.
+const PAGE_BYTES_MAX: usize = 64 << 20;
 
 /// So many objects are shown at once.
 const OBJECTS_FEW: usize = 256;
@@ -76,12 +82,15 @@ impl Found {
     }
 
     /// Shows the objects, or some of their fields, with what this member has seen of them.
-    pub(super) async fn show(
+    /// `keep` takes each view as it is made: a tree of JSON is many times larger than its text.
+    pub(super) async fn show<T: Send + 'static>(
         self,
         call: &Call,
         (shown, fields): (Shown, Option<Fields>),
-    ) -> Result<Vec<Chosen>, Problem> {
+        keep: fn(Chosen) -> T,
+    ) -> Result<Vec<T>, Problem> {
         let shown = fields.as_ref().map_or(shown, |fields| fields.narrow(shown));
+        call.admit_bytes(self.objects.footprint()).await?;
         let api = &call.shared.api;
         let uids: Vec<Uid> = self.objects.iter().map(|object| object.uid).collect();
         let seen: Vec<Arc<Dsc>> = match shown {
@@ -92,25 +101,26 @@ impl Found {
             }
         };
         let now = api.clock.moment();
-        if seen.len() <= OBJECTS_FEW {
-            return Ok(self.views(&seen, shown, fields.as_ref(), now));
+        if seen.len() <= OBJECTS_FEW && !call.turn.initialized() {
+            return Ok(self.views(&seen, shown, fields.as_ref(), now, keep));
         }
-        offload(move || self.views(&seen, shown, fields.as_ref(), now)).await
+        offload(move || self.views(&seen, shown, fields.as_ref(), now, keep)).await
     }
 
-    fn views(
+    fn views<T>(
         &self,
         seen: &[Arc<Dsc>],
         shown: Shown,
         fields: Option<&Fields>,
         now: Moment,
-    ) -> Vec<Chosen> {
+        keep: fn(Chosen) -> T,
+    ) -> Vec<T> {
         let setting = Setting { catalog: &self.catalog, shown, now };
         let view = |(object, dsc): (&Arc<Object>, &Arc<Dsc>)| {
             let owner = object.owner.and_then(|owner| self.owners.get(&owner));
             Chosen::of(ObjectView::of(object, owner, dsc, setting), fields)
         };
-        self.objects.iter().zip(seen).map(view).collect()
+        self.objects.iter().zip(seen).map(view).map(keep).collect()
     }
 }
 
@@ -186,7 +196,11 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     let response = if is_held {
         unchanged()
     } else {
-        let items = found.show(&call, (shown, fields)).await?;
+        let items = found.show(&call, (shown, fields), |view| to_raw_value(&view)).await?;
+        let items = items
+            .into_iter()
+            .collect::<Result<_, _>>()
+            .map_err(|error| Problem::Internal(error.to_string()))?;
         let reply = List { revision: revision.get(), items, r#continue: next };
         json(&Warned { reply, warnings })?
     };
@@ -205,7 +219,14 @@ fn page<'a>(
     mut rest: impl Iterator<Item = &'a Arc<Object>>,
     limit: usize,
 ) -> (Found, Option<String>) {
-    let objects: Vec<Arc<Object>> = rest.by_ref().take(limit).cloned().collect();
+    let (mut objects, mut bytes) = (Vec::new(), 0);
+    while objects.len() < limit
+        && bytes < PAGE_BYTES_MAX
+        && let Some(object) = rest.next()
+    {
+        bytes += object.footprint();
+        objects.push(object.clone());
+    }
     let is_more = rest.next().is_some();
     let last = objects.last().filter(|_| is_more);
     let next = last.map(|object| crate::view::reference(&object.key));
@@ -239,8 +260,11 @@ async fn get(mut call: Call) -> Result<Response, Problem> {
     };
     let revision = found.revision;
     let tag = found.objects.first().map(|object| object.revision).unwrap_or_default();
-    let view =
-        found.show(&call, (shown, fields)).await?.pop().ok_or_else(|| family.missing(&name))?;
+    let view = found
+        .show(&call, (shown, fields), |view| view)
+        .await?
+        .pop()
+        .ok_or_else(|| family.missing(&name))?;
     let epoch = call.shared.api.quorum.epoch();
     // Cfg is known by its revision; what was seen changes without one.
     let seen = match shown {
@@ -259,9 +283,9 @@ async fn create(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let defaults = Defaults { kind: Some(family.kind), namespace: family.namespace, name: None };
     let documents = super::apply::read(&body, &defaults).await?;
+    let ops = puts(&documents)?;
     let absent = |object| Precondition { object, is: Condition::Absent };
     let preconditions = documents.iter().flat_map(Document::keys).map(absent).collect();
-    let ops = puts(&documents)?;
     super::apply::check(&call, &documents).await?;
     let txn = Txn { preconditions, ops, note: None };
     options.write(&call, txn, StatusCode::CREATED).await
@@ -411,7 +435,7 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let typed = call.query.flag("typed")?;
     std::mem::take(&mut call.query).done()?;
     let patch = read_patch((&family, None), &call, &body, typed).await?;
-    let targets = match which {
+    let targets: Vec<Target> = match which {
         Which::All => {
             let why = "say which objects are meant, by a selector or by names";
             return Err(Problem::query("selector", why));
@@ -435,6 +459,9 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             call.read(Consistency::Linearizable, choose).await?
         }
     };
+    let bytes = targets.len() * (patch.set.footprint() + patch.unset.footprint());
+    memory::check_request(bytes)?;
+    call.admit_bytes(bytes).await?;
     let ops = targets.into_iter().map(|target| merge(target, &patch)).collect();
     let txn = Txn { preconditions: Vec::new(), ops, note: None };
     super::apply::judge(&call, |sense| sense.faults(&txn)).await?;

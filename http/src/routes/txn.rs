@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kraken_engine::model::{
     command::{Condition, OPS_MAX, Op, Precondition, Target, Txn},
+    footprint::Footprint as _,
     id::{Name, Revision},
     object::{Labels, ObjectRef},
     path::Path,
@@ -24,6 +25,7 @@ use crate::{
     call::Call,
     document::{self, parse_reference},
     json::{Patch, flatten, from_json},
+    memory,
     problem::{Fault, Problem},
     sense::check_key,
 };
@@ -149,10 +151,15 @@ async fn txn(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let read = precondition.read().map_err(|fault| placed("preconditions", index, fault))?;
         txn.preconditions.push(read);
     }
-    let mut nulls = Vec::new();
+    let (mut nulls, mut bytes) = (Vec::new(), 0);
     for (index, op) in body.ops.into_iter().enumerate() {
-        nulls.extend(op.nulls().into_iter().map(|path| (op.kind.clone(), path)));
-        txn.ops.push(op.read().map_err(|fault| placed("ops", index, fault))?);
+        let paths = op.nulls();
+        bytes += paths.footprint();
+        nulls.extend(paths.into_iter().map(|path| (op.kind.clone(), path)));
+        let op = op.read().map_err(|fault| placed("ops", index, fault))?;
+        bytes += op.footprint();
+        memory::check_request(bytes)?;
+        txn.ops.push(op);
     }
     judge(&call, |sense| {
         let unknown = nulls.iter().find_map(|(kind, path)| {

@@ -121,6 +121,7 @@ impl WriteOptions {
         mut txn: Txn,
         status: impl FnOnce(&Done) -> StatusCode,
     ) -> Result<Response, Problem> {
+        txn = call.admit_txn(txn).await?;
         super::images::guard(call, &mut txn).await?;
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;

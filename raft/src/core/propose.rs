@@ -1,7 +1,7 @@
 //! Proposals: to the leader, wherever it is, until it has answered or the time is up. A repeated
 //! one carries the same request id and is applied once.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use kraken_engine::model::command::{Outcome, PROPOSAL_BYTES_MAX, Proposal};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -136,11 +136,33 @@ impl Pauses {
 /// Encodes a proposal, with a request id of its own where it has none.
 pub(crate) fn prepare(mut proposal: Proposal) -> Result<Data, ProposeError> {
     proposal.request.get_or_insert_with(entropy::request);
-    let data =
-        Data::encode(proposal).map_err(|error| ProposeError::Codec { why: error.to_string() })?;
-    match data.bytes().len() {
+    let mut buffer = CappedBuffer { kept: Vec::with_capacity(1_024), bytes: 0 };
+    rmp_serde::encode::write_named(&mut buffer, &proposal)
+        .map_err(|error| ProposeError::Codec { why: error.to_string() })?;
+    match buffer.bytes {
         bytes if bytes > PROPOSAL_BYTES_MAX => Err(ProposeError::TooLarge { bytes }),
-        _ => Ok(data),
+        _ => Ok(Data::new(buffer.kept.into(), proposal)),
+    }
+}
+
+/// Keeps what is written up to the size limit of a proposal, and only counts the rest. Objects
+/// share their strings in memory, so the encoding can be far larger than the proposal.
+struct CappedBuffer {
+    kept: Vec<u8>,
+    bytes: usize,
+}
+
+impl io::Write for CappedBuffer {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        self.bytes += piece.len();
+        if self.bytes <= PROPOSAL_BYTES_MAX {
+            self.kept.extend_from_slice(piece);
+        }
+        Ok(piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::{
+    footprint::Footprint,
     id::{Name, Uid},
     object::{Frozen, Object, OnDelete},
     path::Path,
@@ -84,6 +85,15 @@ impl Alteration {
             labels: entries(labels(before), labels(after)).map(label).collect(),
             turns: after.map(|after| turns(before, after)).unwrap_or_default(),
         }
+    }
+}
+
+impl Footprint for Alteration {
+    fn footprint(&self) -> usize {
+        self.paths
+            .iter()
+            .map(|it| it.path.footprint() + it.before.footprint() + it.after.footprint())
+            .sum()
     }
 }
 

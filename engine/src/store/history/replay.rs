@@ -13,6 +13,7 @@ use std::{
 use super::Record;
 use crate::{
     model::{
+        footprint::{EXPANDED_BYTES_MAX, Footprint as _},
         id::{Revision, Uid},
         object::Object,
     },
@@ -34,13 +35,15 @@ pub struct Replay {
     after: Revision,
     records: Vec<Record>,
     room: usize,
+    /// The footprint of the records.
+    bytes: usize,
     is_complete: bool,
 }
 
 impl Replay {
     /// Of what was written after a revision, where it has at most so many changes.
     pub fn after(after: Revision, changes_max: usize) -> Self {
-        Self { after, records: Vec::new(), room: changes_max, is_complete: true }
+        Self { after, records: Vec::new(), room: changes_max, bytes: 0, is_complete: true }
     }
 
     /// Takes the next record, and says whether there may be more.
@@ -48,7 +51,9 @@ impl Replay {
         if record.revision <= self.until() {
             return ControlFlow::Continue(());
         }
-        let Some(room) = self.room.checked_sub(record.changes.len()) else {
+        self.bytes += record.changes.footprint();
+        let room = self.room.checked_sub(record.changes.len());
+        let Some(room) = room.filter(|_| self.bytes <= EXPANDED_BYTES_MAX) else {
             self.is_complete = false;
             return ControlFlow::Break(());
         };

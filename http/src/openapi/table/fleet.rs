@@ -67,7 +67,7 @@ const TARGETS: [Content; 1] = [content(JSON, of::<TargetsBody>)];
 const DECLARATIONS: [Content; 5] = json_or_yaml(declarations);
 
 /// What a look at the past may be refused with.
-const PAST: &[&[&str]] = &[ANY, ASKED, &["gone", "no_such_thing"]];
+const PAST: &[&[&str]] = &[ANY, ASKED, &["gone", "no_such_thing", "too_many"]];
 
 /// A route that does something to chosen objects.
 const fn operate(name: &'static str, path: &'static str, text: &'static str) -> Operation {
