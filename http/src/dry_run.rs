@@ -205,8 +205,8 @@ pub(crate) async fn answer(
     let far = Arc::new(Far::default());
     let told = far.clone();
     let (members, now) = (members(call), call.shared.api.clock.moment());
+    let scope = Scope::of(call, &txn);
     let work = move || {
-        let scope = Scope::of(&txn);
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let moves = plan.scene.moves(plan.objects.iter().map(|it| &*it.object), &members, now);

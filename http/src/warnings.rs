@@ -6,6 +6,7 @@
 
 mod network;
 mod policies;
+mod quorum;
 mod removals;
 mod report;
 mod request;
@@ -41,6 +42,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     // One source a line.
     selectors::requested,
     policies::bypassed,
+    quorum::disrupted,
     network::readdressed,
     removals::unknown,
     removals::redeclared,

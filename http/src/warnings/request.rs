@@ -34,7 +34,7 @@ const PREVIEW_PATHS_MAX: usize = 256;
 
 /// Commits a command and returns its warnings too.
 pub(crate) async fn propose(call: &Call, command: Command) -> Result<(Done, Vec<String>), Problem> {
-    let scope = Scope::of_command(&command);
+    let scope = Scope::of_command(call, &command);
     let read = |consistency| call.read(consistency, |store| preview(store, &command, &scope));
     // `apply` reports what it removes even if this member lags behind.
     if call.path() != "/v1/apply"

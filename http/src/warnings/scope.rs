@@ -13,7 +13,8 @@ use kraken_engine::{
     store::Store,
 };
 
-use super::Edit;
+use super::{Edit, quorum};
+use crate::call::Call;
 
 /// Most selectors of one write that are examined: each takes a pass over its kind.
 const SELECTORS_MAX: usize = 64;
@@ -31,12 +32,14 @@ pub(crate) struct Scope {
     paths: BTreeSet<Path>,
     /// The first paths that merges unset, each with its kind.
     pub(super) unset: BTreeSet<(Name, Path)>,
+    /// The voting members; empty if the command cannot disrupt one.
+    pub(super) voters: BTreeSet<Name>,
 }
 
 impl Scope {
-    pub(super) fn of_command(command: &Command) -> Self {
+    pub(super) fn of_command(call: &Call, command: &Command) -> Self {
         match command {
-            Command::Txn(txn) => Self::of(txn),
+            Command::Txn(txn) => Self::of(call, txn),
             Command::Freeze { targets: Targets::Selector(selector) }
             | Command::Retry { targets: Targets::Selector(selector) } => {
                 Self { selectors: vec![(None, selector.clone())], ..Self::default() }
@@ -45,8 +48,8 @@ impl Scope {
         }
     }
 
-    pub(crate) fn of(txn: &Txn) -> Self {
-        let mut scope = Self::default();
+    pub(crate) fn of(call: &Call, txn: &Txn) -> Self {
+        let mut scope = Self { voters: quorum::voters(call, txn), ..Self::default() };
         for op in &txn.ops {
             match op {
                 Op::Put { object, .. } => {

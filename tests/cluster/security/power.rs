@@ -34,7 +34,10 @@ async fn a_mistyped_selector_leaves_a_majority_of_the_members_on() -> Result<()>
     // One member is down already, so the quorum needs both of the others.
     cluster.kill9("m3")?;
     admin.soon("kraken cluster status | grep -E 'away for ([5-9]|[1-9][0-9])s'", "m3").await?;
-    operator.run("kraken set '@role!=haed' physState=POWER_OFF").await?;
+    for option in ["--plan", ""] {
+        let line = format!("kraken set '@role!=haed' physState=POWER_OFF {option}");
+        operator.says(&line, "the quorum needs 2 of its 3 members").await?;
+    }
     admin.soon(COUNT_HELD, "2").await?;
     admin.says(COUNT_OFF, "0").await?;
 
