@@ -19,7 +19,7 @@ use std::{
     convert::Infallible,
     fs,
     io::Read,
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt as _, symlink},
     process::{Command, Stdio},
     sync::atomic::{AtomicBool, AtomicI32, Ordering},
     thread,
@@ -45,16 +45,16 @@ use crate::{
     on_tokio,
 };
 
-/// What is mounted, in order: the kind, and where.
-const MOUNTS: [(&str, &str); 8] = [
-    ("proc", "/proc"),
-    ("sysfs", "/sys"),
-    ("devtmpfs", "/dev"),
-    ("devpts", "/dev/pts"),
-    ("tmpfs", "/dev/shm"),
-    ("tmpfs", "/run"),
-    ("tmpfs", "/tmp"),
-    ("cgroup2", "/sys/fs/cgroup"),
+/// What is mounted, in order: the type, the mount point and the options.
+const MOUNTS: [(&str, &str, &str); 8] = [
+    ("proc", "/proc", "nosuid,nodev,noexec"),
+    ("sysfs", "/sys", "nosuid,nodev,noexec"),
+    ("devtmpfs", "/dev", "nosuid,mode=755"),
+    ("devpts", "/dev/pts", "nosuid,noexec"),
+    ("tmpfs", "/dev/shm", "nosuid,nodev,mode=1777"),
+    ("tmpfs", "/run", "nosuid,nodev,mode=755"),
+    ("tmpfs", "/tmp", "nosuid,nodev,mode=1777"),
+    ("cgroup2", "/sys/fs/cgroup", "nosuid,nodev,noexec"),
 ];
 /// What programs expect in `/dev`, each with its place below `/proc/self`.
 const LINKS: [(&str, &str); 4] =
@@ -164,9 +164,11 @@ fn busybox(words: &[&str]) -> Result<(), Failure> {
 /// Makes a bare kernel into a machine with a network, and goes on in the image's root file system,
 /// where it has one.
 fn prepare() -> Result<Arguments, Failure> {
-    for (kind, place) in MOUNTS {
+    // The kernel unpacks the initrd into a tmpfs, whose default mode is 1777.
+    fs::set_permissions("/", fs::Permissions::from_mode(0o755)).context("the mode of /")?;
+    for (kind, place, options) in MOUNTS {
         fs::create_dir_all(place).with_context(|| format!("cannot make {place}"))?;
-        match busybox(&["mount", "-t", kind, kind, place]) {
+        match busybox(&["mount", "-t", kind, "-o", options, kind, place]) {
             // The kernel may have mounted it by itself.
             Err(_) if kind == "devtmpfs" => {}
             mounted => mounted?,

@@ -26,7 +26,9 @@ const SAYS_LIMITS: &str = "g=/sys/fs/cgroup$(sed -n s/0:://p /proc/self/cgroup);
                            >said; grep -q '67108864 50 40' said && touch held; sleep 1; done";
 
 /// Whether a machine is in its root file system, with what programs expect and the driver of it.
-const IS_AT_HOME: &str = "test -s /ours -a -d /dev/shm -a -e /dev/fd/1 -a -d /sys/module/8021q";
+const IS_AT_HOME: &str = "test -s /ours -a -d /dev/shm -a -e /dev/fd/1 -a -d /sys/module/8021q \
+    && grep -q ' /run tmpfs rw,nosuid,nodev.*mode=755' /proc/mounts \
+    && test $(grep -cE ' /(tmp|dev/shm) tmpfs rw,nosuid,nodev' /proc/mounts) = 2";
 /// Shows the token of the machine's own boot a second time.
 const USES_TOKEN_AGAIN: &str = r#"! wget -O - http://198.18.75.2:3145/boot/52:54:00:4b:00:01/claim \
     --post-data "{\"token\": \"$(cat /kraken.token)\"}""#;
