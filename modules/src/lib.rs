@@ -21,6 +21,7 @@ mod tracker;
 mod upgrade;
 mod web;
 
+pub mod elf;
 pub mod exec;
 pub mod external;
 pub mod file;

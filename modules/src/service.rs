@@ -13,6 +13,7 @@
 //!
 //! `Look` finds out what is unknown, `Limit` holds a running service to changed limits. A changed
 //! spec makes the engine plan Stop, then Start. RUN and STOP are what Cfg can be made to reach.
+//! A step that would stop a process to replace it fails first if the replacement cannot start.
 //!
 //! A service is held when `restart` leaves it as it has ended, for as long as its spec, the policy
 //! and the boot are the same. How a process ended that was adopted from an earlier agent is not

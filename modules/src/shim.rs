@@ -10,6 +10,7 @@
 pub(crate) mod call;
 pub(crate) mod fresh;
 pub(crate) mod program;
+mod runnable;
 
 use std::{
     env,

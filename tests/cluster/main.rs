@@ -39,6 +39,7 @@ mod oversize;
 mod page;
 mod partition;
 mod policies;
+mod preflight;
 mod programs;
 // The measurement itself, for its small form.
 #[path = "../../benches/quorum/measure.rs"]

@@ -90,7 +90,20 @@ impl ObjectSnapshot {
         leads: bool,
     ) -> Arc<ObjectView> {
         self.looks_as_parent |= context == Context::Parent;
-        self.view(fleet.catalog(), self.lookers(fleet.me(), leads))
+        let mut view = self.view(fleet.catalog(), self.lookers(fleet.me(), leads));
+        // The service module refuses to stop a service that should run and could not start again.
+        // The services of a node that is being deleted should not run, whatever its Cfg says.
+        if self.object.deleting
+            && self.object.key.is_node()
+            && let Some(kind) = fleet.catalog().kind(&self.object.key.kind)
+        {
+            for (path, value) in kind.schema.goal(&self.object.cfg, true) {
+                if path.as_str().starts_with("/services/") {
+                    Arc::make_mut(&mut view).cfg.put(path.as_str(), Some(value));
+                }
+            }
+        }
+        view
     }
 
     /// The object as modules see it.

@@ -6,6 +6,7 @@
 
 mod adoption;
 mod following;
+mod preflight;
 mod task;
 
 use std::{
@@ -28,20 +29,18 @@ use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::preflight::Prepared;
 use super::{
     cgroup::{Group, Place},
     ending, log, probe,
     record::{End, Folder, Record},
     slot::{Ended, Slot, Up},
     spawn::{self, Spawned},
-    spec::{DesiredSpec, Launch, Probe, Reader, Ready, StopRule},
+    spec::{DesiredSpec, Probe, StopRule},
     stop_all::LOG_MAX,
     writer,
 };
-use crate::{
-    processes, secrets, shim,
-    spec_reader::{SpecReader, names},
-};
+use crate::{processes, secrets, shim, spec_reader::names};
 
 /// How long a service without a probe must live to count as running: what fails at once is a
 /// failed start and not a restart.
@@ -233,24 +232,24 @@ impl Keeper {
         desired: &DesiredSpec,
         ask: &Mutate,
     ) -> Outcome {
-        let data = slot.folder.work();
-        let cfg = &ask.object.cfg;
-        let reader = Reader { node: &self.node, service: &slot.name, data: &data, cfg };
         let same = slot.present();
         if same.as_ref().is_some_and(|up| up.ready.load(Ordering::Acquire)) {
             return Ok(());
         }
-        let launch = self.read_launch(slot, &ask.object).await?;
-        let ready = reader.ready()?;
-        let up = match (same, slot.up()) {
-            (Some(up), _) => up,
-            (None, Some(other)) => {
-                ending::end(&other, &desired.stop, &ask.cancel).await?;
-                self.launch(slot, desired, &launch, ask).await?
-            }
-            (None, None) => self.launch(slot, desired, &launch, ask).await?,
+        let replaced = slot.up().filter(|_| same.is_none());
+        let prepared = if let Some(old) = replaced {
+            let prepared = self.prepare_replacement(slot, &ask.object).await?;
+            end_unless_cancelled(&old, desired, ask).await?;
+            prepared
+        } else {
+            self.prepare(slot, &ask.object).await?
         };
-        let outcome = self.await_ready(&up, &ready, &launch, ask).await;
+        let up = match same {
+            Some(up) => up,
+            None => self.launch(slot, desired, &prepared, ask).await?,
+        };
+        up.secrets.get_or_init(|| prepared.secrets.clone());
+        let outcome = self.await_ready(&up, &prepared, ask).await;
         if outcome.is_ok() {
             up.members.look();
             // What is not held is asked of the module once more, and told then.
@@ -261,7 +260,7 @@ impl Keeper {
         }
         if up.gone.is_cancelled() {
             let mut why = ending::early_end(slot);
-            secrets::redact(&mut why, &secrets_of(slot, ask, secrets::AGE_FOR_LOOKS).await?);
+            secrets::redact(&mut why, &prepared.secrets);
             return Err(MutateError::transient(why));
         }
         // The attempt's token may be cancelled already; what it began is ended all the same.
@@ -269,16 +268,11 @@ impl Keeper {
         outcome
     }
 
-    async fn await_ready(
-        &self,
-        up: &Arc<Up>,
-        ready: &Ready,
-        launch: &Launch,
-        ask: &Mutate,
-    ) -> Outcome {
+    async fn await_ready(&self, up: &Arc<Up>, prepared: &Prepared, ask: &Mutate) -> Outcome {
+        let Prepared { launch, ready, secrets } = prepared;
         let pid = up.identity.pid;
         let deadline = Instant::now() + ready.timeout;
-        let subject = self.subject(up, launch);
+        let subject = self.subject(up, launch, secrets);
         let probing = async {
             if ready.probe == Probe::Alive {
                 tokio::time::sleep(SETTLE).await;
@@ -320,14 +314,13 @@ impl Keeper {
         self: &Arc<Self>,
         slot: &Arc<Slot>,
         desired: &DesiredSpec,
-        launch: &Launch,
+        Prepared { launch, secrets, .. }: &Prepared,
         ask: &Mutate,
     ) -> Result<Arc<Up>, MutateError> {
-        let opened = secrets_of(slot, ask, Duration::ZERO).await?;
         ending::end_earlier(slot).await?;
         // Before it begins: what changes while it reads is taken up once more.
         let taken = desired.follows.now(self.modules());
-        let found = spawn::spawn(slot, desired, (launch, &opened), &self.shim, self.place.as_ref());
+        let found = spawn::spawn(slot, desired, (launch, secrets), &self.shim, self.place.as_ref());
         let found = found.map_err(MutateError::transient)?;
         let (up, gate) = match found {
             Spawned::Found(up) => return Ok(self.watch(slot, up)),
@@ -404,9 +397,10 @@ impl Keeper {
     async fn stop(&self, slot: &Arc<Slot>, ask: &Mutate) -> Outcome {
         let desired = slot.take_desired(&ask.object.cfg);
         if let Some(up) = slot.up() {
+            self.check_stop(slot, &ask.object).await?;
             let text = format!("{} sent to process {}", desired.stop.signal, up.identity.pid);
             ask.reporter.progress(&ask.attempt, text).await;
-            ending::end(&up, &desired.stop, &ask.cancel).await?;
+            end_unless_cancelled(&up, &desired, ask).await?;
         }
         slot.stopped();
         Ok(())
@@ -442,6 +436,14 @@ impl Keeper {
     }
 }
 
+/// The desired state may have been reverted while the replacement was checked.
+async fn end_unless_cancelled(up: &Up, desired: &DesiredSpec, ask: &Mutate) -> Outcome {
+    if ask.cancel.is_cancelled() {
+        return Err(MutateError::Cancelled);
+    }
+    ending::end(up, &desired.stop, &ask.cancel).await
+}
+
 fn ended_of(end: &End) -> Ended {
     Ended { spec: String::new(), success: end.success, ran: true, text: end.text.clone() }
 }
@@ -460,16 +462,4 @@ fn amend(slot: &Slot, nonce: &str, change: impl FnOnce(&mut Record)) {
 /// The folder of a module's data, for those who have no keeper.
 pub(super) fn folders(data: &Path) -> io::Result<Vec<(Name, Folder)>> {
     Ok(Folder::all(&data.canonicalize()?))
-}
-
-/// The variables of a service that hold secrets.
-async fn secrets_of(
-    slot: &Slot,
-    ask: &Mutate,
-    age: Duration,
-) -> Result<BTreeMap<String, String>, MutateError> {
-    let asked = SpecReader { cfg: &ask.object.cfg, top: "/services", name: slot.name.as_str() };
-    secrets::variables(&asked.secrets(), ask.reporter.secrets(), age)
-        .await
-        .map_err(MutateError::transient)
 }

@@ -1,7 +1,7 @@
 //! One try of a readiness probe. Why a try failed is told in words: it becomes the error of a start
 //! that takes too long.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use http_body_util::Full;
 use hyper_util::{
@@ -15,7 +15,7 @@ use super::{
     spec::{Launch, Probe},
 };
 use crate::{
-    command,
+    command, secrets,
     shim::call::{Beside, Call},
 };
 
@@ -23,10 +23,11 @@ use crate::{
 const TRY_MAX: Duration = Duration::from_secs(10);
 
 /// The run that is probed: commands are run as it is.
-#[derive(Debug, Clone)]
 pub(super) struct Subject<'a> {
     /// How it was started.
     pub(super) launch: &'a Launch,
+    /// Its variables that hold secrets.
+    pub(super) secrets: &'a BTreeMap<String, String>,
     /// Its mark.
     pub(super) run: String,
     /// The file that puts a process into its control group, if it has one.
@@ -42,9 +43,16 @@ pub(super) async fn attempt(
     left: Duration,
 ) -> Result<(), String> {
     let limit = TRY_MAX.min(left.max(Duration::from_millis(1)));
+    match probe {
+        Probe::Exec(words) => exec(words, subject, limit).await,
+        other => connect(other, limit).await,
+    }
+}
+
+/// Tries a TCP or HTTP probe once. Other probes have nothing to connect to.
+pub(super) async fn connect(probe: &Probe, limit: Duration) -> Result<(), String> {
     let tried = match probe {
-        Probe::Alive => return Ok(()),
-        Probe::Exec(words) => return exec(words, subject, limit).await,
+        Probe::Alive | Probe::Exec(_) => return Ok(()),
         Probe::Tcp(address) => timeout(limit, tcp(address)).await,
         Probe::Http(uri) => timeout(limit, http(uri)).await,
     };
@@ -58,11 +66,18 @@ pub(super) async fn exec(
 ) -> Result<(), String> {
     let launch = subject.launch;
     let mut env = launch.env.clone();
+    env.extend(subject.secrets.clone());
     env.insert(RUN_VARIABLE.to_owned(), subject.run.clone());
-    let beside = Beside { user: launch.user.clone(), group: subject.group.clone() };
+    let beside =
+        Beside { user: launch.user.clone(), group: subject.group.clone(), check: Vec::new() };
     let call =
         Call { env, folder: launch.folder.clone(), beside: Some(beside), ..Call::new(words) };
-    let finished = command::run(&call, Some(subject.shim), limit).await;
+    let mut finished = command::run(&call, Some(subject.shim), limit).await;
+    if let Ok(command::Finished { output, .. }) | Err(command::Error::TimedOut { output, .. }) =
+        &mut finished
+    {
+        secrets::redact(output, subject.secrets);
+    }
     let finished = finished.map_err(|error| error.to_string())?;
     if finished.status.success() {
         return Ok(());
@@ -117,7 +132,8 @@ mod tests {
     async fn check_within(probe: &Probe, limit: Duration) -> Result<(), String> {
         let (launch, shim) = (launch(), crate::shim::tests::command());
         let run = "/nowhere/1".to_owned();
-        let subject = Subject { launch: &launch, run, group: None, shim: &shim };
+        let subject =
+            Subject { launch: &launch, secrets: &BTreeMap::new(), run, group: None, shim: &shim };
         attempt(probe, &subject, limit).await
     }
 

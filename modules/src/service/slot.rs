@@ -1,9 +1,12 @@
 //! What is known of one service, and what is reported of it. No process and no file is touched
 //! here.
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use kraken_engine::model::{
@@ -79,6 +82,8 @@ pub(super) struct Up {
     pub(super) members: Members,
     /// What writes its log, if it does not do so itself.
     pub(super) writer: Option<Identity>,
+    /// The secrets that it was started with; for an adopted process, the first ones opened.
+    pub(super) secrets: OnceLock<BTreeMap<String, String>>,
     /// Whether it has passed its probe.
     pub(super) ready: AtomicBool,
     /// Whether its end was asked for.
@@ -270,7 +275,9 @@ impl Slot {
     pub(super) fn failed(&self, spec: String, text: String) {
         match &mut self.lock().phase {
             Phase::Ended(ended) => ended.text = text,
-            phase @ (Phase::Stopped | Phase::Up(_)) => {
+            // The process still runs, and must stay under supervision.
+            Phase::Up(_) => {}
+            phase @ Phase::Stopped => {
                 *phase = Phase::Ended(Ended { spec, success: false, ran: false, text });
             }
         }

@@ -8,7 +8,7 @@ use std::{
     path::PathBuf,
     process::Command,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -187,6 +187,7 @@ pub(super) fn up_of(folder: &Folder, record: &Record, identity: Identity) -> Arc
         run: folder.run(&record.nonce),
         spec: record.spec.clone(),
         started_ms: record.started_ms,
+        secrets: OnceLock::new(),
         ready: AtomicBool::new(record.ready),
         asked: AtomicBool::new(false),
         is_written: CancellationToken::new(),

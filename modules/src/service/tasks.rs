@@ -133,6 +133,10 @@ impl Backend for Tasks {
         keeper.poll(&self.shown(view)).await;
         let ends = ask.mutation.as_str() == "Stop"
             || ask.mutation.as_str() == "Update" && !keeper.is_present(&view.key.name);
+        if ends && ask.mutation.as_str() == "Update" {
+            // A task that keeps running must not be drained either.
+            keeper.check_update(&self.shown(view)).await?;
+        }
         if ends
             && let Some(Err(why)) = keeper.probe(&as_service(view, "/drain/"), COMMAND_MAX).await
         {

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     fs::File,
     io::{self, Read, Seek, Write},
     os::{
@@ -21,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     SHIM_FAILED,
     fresh::{self, Owner},
+    runnable,
 };
 
 /// The variable that tells the shim to run a command.
@@ -50,6 +50,9 @@ pub(crate) struct Beside {
     pub(crate) user: Option<Owner>,
     /// The file that puts a process into the service's control group.
     pub(crate) group: Option<PathBuf>,
+    /// If not empty, the shim only checks that these programs could be executed.
+    #[serde(default)]
+    pub(crate) check: Vec<String>,
 }
 
 /// The file between the agent and the shim.
@@ -99,11 +102,11 @@ impl Letter {
     }
 }
 
-/// Becomes the command that standard input holds. Returns only if that fails.
+/// Becomes the command that standard input holds. Returns if that fails, or after a check.
 pub(super) fn answer() -> ExitCode {
     let letter = io::stdin().as_fd().try_clone_to_owned().map(File::from);
     if let Ok(mut letter) = letter {
-        let Err(error) = become_command(&mut letter);
+        let Err(error) = become_command(&mut letter) else { return ExitCode::SUCCESS };
         let text = format!("{} {error}", error.raw_os_error().unwrap_or(0));
         let told = letter.set_len(0).and_then(|()| letter.write_all_at(text.as_bytes(), 0));
         // With nobody left to read it, there is nobody to tell.
@@ -112,7 +115,7 @@ pub(super) fn answer() -> ExitCode {
     ExitCode::from(SHIM_FAILED)
 }
 
-fn become_command(letter: &mut File) -> io::Result<Infallible> {
+fn become_command(letter: &mut File) -> io::Result<()> {
     let mut bytes = Vec::new();
     letter.read_to_end(&mut bytes)?;
     let call: Call = serde_json::from_slice(&bytes)?;
@@ -126,5 +129,9 @@ fn become_command(letter: &mut File) -> io::Result<Infallible> {
         user = beside.user.as_ref();
     }
     fresh::become_fresh(user).map_err(io::Error::other)?;
+    if let Some(beside) = call.beside.as_ref().filter(|beside| !beside.check.is_empty()) {
+        let search = call.env.get("PATH").map_or("", String::as_str);
+        return runnable::check(&beside.check, &call.folder, search).map_err(io::Error::other);
+    }
     Err(call.command().stdin(Stdio::null()).exec())
 }

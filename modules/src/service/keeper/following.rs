@@ -1,6 +1,6 @@
 //! What services follow besides their spec: restarts that are asked for, and files that change.
 
-use std::{path::Path, str::FromStr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, str::FromStr, sync::Arc, time::Duration};
 
 use kraken_actors::module::{Mutate, MutateError, ObjectView};
 use nix::{
@@ -11,11 +11,12 @@ use nix::{
 use super::{Keeper, Outcome};
 use crate::{
     mounts::Mounts,
+    secrets,
     service::{
         cgroup::Group,
         probe::{self, Subject},
         slot::{Slot, Up},
-        spec::{Launch, Probe, Reader, Reload},
+        spec::{Launch, Reader, Reload},
         taken::Standing,
     },
 };
@@ -57,9 +58,7 @@ impl Keeper {
                 }
             }
             Reload::Exec(command) => {
-                let launch = self.read_launch(slot, &ask.object).await?;
-                let subject = self.subject(&up, &launch);
-                let ran = probe::attempt(&Probe::Exec(command), &subject, RELOAD_MAX).await;
+                let ran = self.run_beside(slot, &up, &ask.object, &command, RELOAD_MAX).await;
                 ran.map_err(|why| MutateError::transient(format!("not reloaded: {why}")))?;
             }
         }
@@ -67,10 +66,41 @@ impl Keeper {
         Ok(())
     }
 
+    /// Runs a command with the user, folder, environment and secrets of a running service. If the
+    /// desired ones are not available, it gets those that the process was started with.
+    pub(super) async fn run_beside(
+        &self,
+        slot: &Arc<Slot>,
+        up: &Up,
+        object: &Arc<ObjectView>,
+        words: &[String],
+        limit: Duration,
+    ) -> Result<(), String> {
+        let launch = self.read_launch(slot, object).await.or_else(|error| {
+            let record = slot.folder.read().ok().flatten().map(|record| record.launch);
+            // A record that was rebuilt after its loss does not know the user.
+            record.filter(|launch| !launch.name.is_empty()).ok_or(error.to_string())
+        })?;
+        let opened = self.open_secrets(slot, object, secrets::AGE_FOR_LOOKS).await;
+        let opened = opened.or_else(|error| up.secrets.get().cloned().ok_or(error.to_string()))?;
+        let initial = up.secrets.get_or_init(|| opened.clone());
+        probe::exec(words, &self.subject(up, &launch, &opened), limit).await.map_err(|mut why| {
+            if *initial != opened {
+                secrets::redact(&mut why, initial);
+            }
+            why
+        })
+    }
+
     /// The run of a service, for commands that are to run as it does.
-    pub(super) fn subject<'a>(&'a self, up: &Up, launch: &'a Launch) -> Subject<'a> {
+    pub(super) fn subject<'a>(
+        &'a self,
+        up: &Up,
+        launch: &'a Launch,
+        secrets: &'a BTreeMap<String, String>,
+    ) -> Subject<'a> {
         let group = up.members.group().map(Group::entry);
-        Subject { launch, run: up.run.clone(), group, shim: &self.shim }
+        Subject { launch, secrets, run: up.run.clone(), group, shim: &self.shim }
     }
 
     /// How a service is started, which is found out on its file systems.

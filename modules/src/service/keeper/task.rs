@@ -9,13 +9,9 @@ use kraken_actors::module::ObjectView;
 use kraken_engine::model::id::Name;
 
 use super::{Keeper, lock};
-use crate::{
-    secrets,
-    service::{
-        probe,
-        spec::{Probe, Reader},
-    },
-    spec_reader::SpecReader,
+use crate::service::{
+    probe,
+    spec::{Probe, Reader},
 };
 
 impl Keeper {
@@ -41,24 +37,10 @@ impl Keeper {
             let ready = Reader { node: &self.node, service: name, data: &slot.folder.work(), cfg }
                 .ready()
                 .map_err(|why| why.to_string())?;
-            if ready.probe == Probe::Alive {
-                return Ok(());
+            match &ready.probe {
+                Probe::Exec(words) => self.run_beside(&slot, &up, object, words, limit).await,
+                other => probe::connect(other, limit).await,
             }
-            let mut launch =
-                self.read_launch(&slot, object).await.map_err(|why| why.to_string())?;
-            let Probe::Exec(words) = &ready.probe else {
-                return probe::attempt(&ready.probe, &self.subject(&up, &launch), limit).await;
-            };
-            let named = SpecReader { cfg, top: "/services", name: name.as_str() }.secrets();
-            let opened =
-                secrets::variables(&named, self.reporter.secrets(), secrets::AGE_FOR_LOOKS)
-                    .await
-                    .map_err(|why| why.to_string())?;
-            launch.env.extend(opened.clone());
-            probe::exec(words, &self.subject(&up, &launch), limit).await.map_err(|mut why| {
-                secrets::redact(&mut why, &opened);
-                why
-            })
         };
         Some(tried.await).filter(|_| !up.gone.is_cancelled())
     }
