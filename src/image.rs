@@ -5,10 +5,16 @@
 //! nothing is downloaded and nothing needs root.
 
 pub(crate) mod add;
+mod architecture;
+mod archive;
 pub(crate) mod drivers;
+mod folder;
+mod inode;
 mod layers;
+mod losses;
 pub(crate) mod program;
 mod root;
+mod tree;
 
 use std::{
     collections::BTreeSet,

@@ -19,7 +19,7 @@ use kraken_http::{
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use super::{Cards, Parts, missing_here, root};
+use super::{Cards, Parts, losses::Loss, missing_here, root};
 use crate::{
     console::Console,
     exit::{Exit, Failure},
@@ -77,6 +77,9 @@ pub(crate) struct Add {
     /// More drivers of the kernel, which every machine loads: nfs,nfsv4,xfs
     #[arg(long = "driver", value_name = "NAME", value_delimiter = ',')]
     drivers: Vec<String>,
+    /// Leave out metadata that an image cannot store, instead of refusing FROM
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', requires = "from")]
+    discard: Vec<Loss>,
 }
 
 impl Verb {
@@ -100,7 +103,9 @@ impl Add {
         console.note("making the image");
         // First, as it may be refused.
         if let Some(from) = &self.from {
-            root::pack(from, &folder.path().join(ROOT))?;
+            for discarded in root::pack(from, &folder.path().join(ROOT), &self.discard)? {
+                console.note(format!("warning: discarded {discarded}"));
+            }
         }
         parts.make(Cards::All, folder.path())?;
         let name = on_tokio(publish(client, &self.name, folder.path(), console))?;

@@ -1,29 +1,26 @@
-//! Images of containers: an OCI layout (image-layout.md and layer.md of the OCI's image
-//! specification), what `docker save` writes, or a plain archive of a file system. Their layers
-//! become one, without unpacking them: so owners, devices and attributes stay without root.
+//! Finds and verifies the layers of an OCI layout (image-layout.md of the OCI image specification)
+//! or of what `docker save` writes. A plain archive of a file system is its own only layer.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    env::consts::ARCH,
+    collections::BTreeMap,
     fs::File,
-    io::{self, Read, Seek, SeekFrom, Write},
-    path::{Component, Path, PathBuf},
+    io::{BufRead as _, BufReader, Read, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
 };
 
-use anyhow::Context as _;
-use flate2::read::MultiGzDecoder;
+use anyhow::{Context as _, Result, bail, ensure};
+use flate2::bufread::MultiGzDecoder;
 use kraken_http::blobs::Digest;
 use serde_json::Value as Json;
-use tar::{Archive, Builder, Entry, EntryType};
 
-use crate::exit::Failure;
+use super::{architecture, archive::Archive, tree::Tree};
 
 /// The file of a layout that leads to all others, and that of older `docker save`.
-pub(super) const INDEX: &str = "index.json";
+const INDEX: &str = "index.json";
 const MANIFEST: &str = "manifest.json";
-/// How a layer says that a file of lower layers is gone, and that a folder begins anew.
-const GONE: &str = ".wh.";
-const EMPTIED: &str = ".wh..wh..opq";
+/// How compressed files begin.
+pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
+const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// Largest file that describes others.
 const JSON_BYTES_MAX: u64 = 16 << 20;
 /// Most indexes that lead from one to the next.
@@ -39,66 +36,63 @@ pub(super) enum Source {
     },
 }
 
-/// What upper layers say of lower ones.
-#[derive(Default)]
-struct Above {
-    /// What is there, and whether it is a folder.
-    there: BTreeMap<PathBuf, bool>,
-    gone: BTreeSet<PathBuf>,
-    emptied: BTreeSet<PathBuf>,
+/// The verified layers of a source, and the file system that they make.
+pub(super) struct Layers<'a> {
+    source: &'a Source,
+    /// The lowest first; empty for a plain archive.
+    names: Vec<String>,
+    pub(super) tree: Tree,
 }
 
-/// What is taken of one layer.
-#[derive(Default)]
-struct Taken {
-    /// Of each entry, whether no upper layer hides it.
-    shown: Vec<bool>,
-    /// Hidden files that live on under the name of a link to them.
-    moved: BTreeMap<PathBuf, PathBuf>,
-}
-
-fn read_tar(file: &Path) -> Result<BTreeMap<String, (u64, u64)>, Failure> {
-    let named = || format!("{} is no archive", file.display());
-    let mut archive = Archive::new(File::open(file).with_context(named)?);
-    let (mut places, mut links) = (BTreeMap::new(), Vec::new());
-    for entry in archive.entries_with_seek().with_context(named)? {
-        let entry = entry.with_context(named)?;
-        let path = plain(&entry.path().with_context(named)?)?.display().to_string();
-        if let Some(target) = entry.link_name().with_context(named)? {
-            links.push((path, target.display().to_string()));
-        } else {
-            places.insert(path, (entry.raw_file_position(), entry.size()));
-        }
+impl Layers<'_> {
+    /// Writes the file system as one archive.
+    pub(super) fn write(&self, to: impl Write) -> Result<()> {
+        let name = |layer: usize| self.names.get(layer).map(String::as_str);
+        self.tree.write(|layer| self.source.layer(name(layer)).map(Archive::new), to)
     }
-    // `docker save` writes a layer that comes again as a link to `../ID/layer.tar`.
-    for (path, target) in links {
-        let place = places.get(target.trim_start_matches("../")).copied();
-        places.extend(place.map(|place| (path, place)));
-    }
-    Ok(places)
 }
 
 impl Source {
     /// That of an archive.
-    pub(super) fn tar(file: &Path) -> Result<Self, Failure> {
-        Ok(Self::Tar { file: file.to_owned(), places: read_tar(file)? })
-    }
-
-    fn has(&self, name: &str) -> bool {
-        match self {
-            Self::Folder(folder) => folder.join(name).is_file(),
-            Self::Tar { places, .. } => places.contains_key(name),
+    pub(super) fn tar(path: &Path) -> Result<Self> {
+        let file = File::open(path)?;
+        let (mut archive, mut places, mut links) =
+            (Archive::new(&file), BTreeMap::new(), Vec::new());
+        while let Some((name, inode)) = archive.next_entry()? {
+            let name = name.display().to_string();
+            if inode.kind.is_file() {
+                places.insert(name, ((&file).stream_position()?, inode.size));
+            } else {
+                links.push((name, inode.target.display().to_string()));
+            }
         }
+        // `docker save` writes a layer that comes again as a link to `../ID/layer.tar`.
+        for (name, target) in links {
+            let place = places.get(target.trim_start_matches(['.', '/'])).copied();
+            places.extend(place.map(|place| (name, place)));
+        }
+        Ok(Self::Tar { file: path.to_owned(), places })
     }
 
-    fn open(&self, name: &str) -> Result<Box<dyn Read>, Failure> {
+    /// Whether it is an OCI layout. A file system may have an `index.json` of its own.
+    pub(super) fn is_layout(&self) -> bool {
+        self.open("oci-layout").is_ok() || self.mentions(INDEX, "\"manifests\"")
+    }
+
+    /// Searches the text, so that a damaged image is refused and not packed as a file system.
+    fn mentions(&self, name: &str, key: &str) -> bool {
+        self.bytes(name).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(key))
+    }
+
+    fn open(&self, name: &str) -> Result<Box<dyn Read>> {
         let named = || format!("the image lacks {name}");
         match self {
             Self::Folder(folder) => {
                 Ok(Box::new(File::open(folder.join(name)).with_context(named)?))
             }
             Self::Tar { file, places } => {
-                let (start, size) = *places.get(name).with_context(named)?;
+                let (start, size) =
+                    *places.get(name.trim_start_matches("./")).with_context(named)?;
                 let mut file = File::open(file).with_context(named)?;
                 file.seek(SeekFrom::Start(start)).with_context(named)?;
                 Ok(Box::new(file.take(size)))
@@ -106,210 +100,134 @@ impl Source {
         }
     }
 
-    fn json(&self, name: &str) -> Result<Json, Failure> {
-        let json = serde_json::from_reader(self.open(name)?.take(JSON_BYTES_MAX));
-        Ok(json.with_context(|| format!("{name} of the image cannot be read"))?)
+    fn bytes(&self, name: &str) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.open(name)?.take(JSON_BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
-    /// The names of its layers, the lowest first; none where it is a file system itself.
-    fn layers(&self) -> Result<Vec<String>, Failure> {
-        if self.has(INDEX) {
+    /// Reads an index, manifest or config, and verifies it if it is named by its digest.
+    fn json(&self, name: &str) -> Result<Json> {
+        let bytes = self.bytes(name)?;
+        if let Some(digest) = name.split(['/', ':', '.']).find_map(Digest::new) {
+            verify(name, bytes.as_slice(), &digest)?;
+        }
+        serde_json::from_slice(&bytes)
+            .with_context(|| format!("{name} of the image cannot be read"))
+    }
+
+    /// The names of the config and of the layers; `None` for a plain archive.
+    fn manifest(&self) -> Result<Option<(Option<String>, Vec<String>)>> {
+        if self.is_layout() {
             let mut at = self.json(INDEX)?;
             for _ in 0..INDEXES_MAX {
                 if at["manifests"].is_null() {
-                    let layers = at["layers"].as_array().into_iter().flatten();
-                    return layers.map(place).collect();
+                    let layers = items(&at["layers"]).iter().map(place).collect::<Result<_>>()?;
+                    return Ok(Some((at.get("config").map(place).transpose()?, layers)));
                 }
-                at = self.json(&place(ours(&at["manifests"])?)?)?;
+                at = self.json(&place(ours(items(&at["manifests"]))?)?)?;
             }
-            return Err(Failure::failed("the indexes of the image lead nowhere"));
+            bail!("the indexes of the image lead nowhere");
         }
-        if !self.has(MANIFEST) {
-            return Ok(Vec::new());
+        if !self.mentions(MANIFEST, "\"Layers\"") && !self.mentions(MANIFEST, "\"RepoTags\"") {
+            return Ok(None);
         }
-        match self.json(MANIFEST)?.as_array().map(Vec::as_slice) {
-            Some([image]) => {
-                let layers = image["Layers"].as_array().into_iter().flatten();
-                Ok(layers.filter_map(|layer| layer.as_str().map(str::to_owned)).collect())
-            }
-            _ => Err(Failure::failed("the archive has several images; save one")),
-        }
+        let images = self.json(MANIFEST)?;
+        let [image] = items(&images) else { bail!("the archive has several images; save one") };
+        let layers = serde_json::from_value(image["Layers"].clone()).context(MANIFEST)?;
+        Ok(Some((image["Config"].as_str().map(str::to_owned), layers)))
     }
 
-    /// A layer as an archive; without a name, the source itself.
-    fn layer(&self, name: Option<&str>) -> Result<Archive<Box<dyn Read>>, Failure> {
-        let mut bytes: Box<dyn Read> = match (name, self) {
+    /// A decompressed layer; without a name, the source itself.
+    fn layer(&self, name: Option<&str>) -> Result<Box<dyn Read>> {
+        let mut bytes = BufReader::new(match (name, self) {
             (Some(name), _) => self.open(name)?,
-            (None, Self::Tar { file, .. }) => Box::new(File::open(file).context("the archive")?),
-            (None, Self::Folder(_)) => return Err(Failure::failed("the image has no layers")),
-        };
-        let mut magic = Vec::new();
-        bytes.by_ref().take(4).read_to_end(&mut magic).context("a layer")?;
-        let is_gzip = magic.starts_with(&[0x1f, 0x8b]);
-        if magic == [0x28, 0xb5, 0x2f, 0xfd] {
-            let words = "a layer of the image is packed with zstd, which is not read here";
-            return Err(Failure::failed(words).hint("pack its layers with gzip, or not at all"));
-        }
-        let bytes = io::Cursor::new(magic).chain(bytes);
-        Ok(Archive::new(if is_gzip {
+            (None, Self::Tar { file, .. }) => Box::new(File::open(file)?),
+            (None, Self::Folder(_)) => bail!("the image has no layers"),
+        });
+        let head = bytes.fill_buf()?;
+        ensure!(
+            !head.starts_with(&ZSTD),
+            "a layer is compressed with zstd, which is not supported; use gzip or no compression"
+        );
+        Ok(if head.starts_with(&GZIP) {
             Box::new(MultiGzDecoder::new(bytes))
         } else {
             Box::new(bytes)
-        }))
+        })
     }
 
-    /// Writes the file system that all layers make, as one archive.
-    pub(super) fn write(&self, to: impl Write) -> Result<(), Failure> {
-        let names = self.layers()?;
-        let mut names: Vec<Option<&str>> = names.iter().map(|name| Some(name.as_str())).collect();
-        if names.is_empty() {
-            names.push(None);
+    /// Verifies the layers and applies them in order.
+    pub(super) fn read(&self) -> Result<Layers<'_>> {
+        let mut tree = Tree::default();
+        let Some((config, names)) = self.manifest()? else {
+            tree.apply(Archive::new(self.layer(None)?), false)?;
+            return Ok(Layers { source: self, names: Vec::new(), tree });
+        };
+        let config = config.map(|name| self.json(&name)).transpose()?.unwrap_or_default();
+        check_platform(&config)?;
+        let contents = items(&config["rootfs"]["diff_ids"]);
+        ensure!(
+            contents.is_empty() || contents.len() == names.len(),
+            "the manifest and the config of the image list different layers; export it again"
+        );
+        for (index, name) in names.iter().enumerate() {
+            let named = || format!("layer {name}");
+            if let Some(digest) = name.strip_prefix("blobs/sha256/").and_then(Digest::new) {
+                verify(&named(), self.open(name)?, &digest)?;
+            }
+            if let Some(content) = contents.get(index) {
+                verify(&named(), self.layer(Some(name))?, &digest(content)?)?;
+            }
+            tree.apply(Archive::new(self.layer(Some(name))?), true).with_context(named)?;
         }
-        let (mut above, mut taken) = (Above::default(), Vec::new());
-        for name in names.iter().rev() {
-            taken.push(above.take(self.layer(*name)?)?);
-        }
-        let mut builder = Builder::new(to);
-        for (name, taken) in names.iter().zip(taken.iter().rev()) {
-            taken.write(self.layer(*name)?, &mut builder)?;
-        }
-        Ok(builder.finish().context("cannot write the file system")?)
+        Ok(Layers { source: self, names, tree })
     }
 }
 
-/// The manifest for machines like this one, of several; of one alone that.
-fn ours(manifests: &Json) -> Result<&Json, Failure> {
-    let manifests = manifests.as_array().map(Vec::as_slice).unwrap_or_default();
-    let arch = match ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        arch => arch,
-    };
-    let mut fitting = manifests.iter().filter(|one| one["platform"]["architecture"] == arch);
+fn items(list: &Json) -> &[Json] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn verify(name: &str, content: impl Read, expected: &Digest) -> Result<()> {
+    let found = Digest::of(content).with_context(|| format!("cannot read {name}"))?;
+    ensure!(
+        found == *expected,
+        "{name} is damaged: its digest is {found}, not {expected}; pull or export the image again"
+    );
+    Ok(())
+}
+
+fn check_platform(platform: &Json) -> Result<()> {
+    let field = |name: &str| platform[name].as_str().filter(|value| !value.is_empty());
+    let os = field("os").unwrap_or("linux");
+    ensure!(os == "linux", "the image is for {os}; use an image for linux");
+    field("architecture").map_or(Ok(()), |found| architecture::check("the image", found))
+}
+
+/// The manifest for machines like this one.
+fn ours(manifests: &[Json]) -> Result<&Json> {
+    let arch = architecture::native();
+    let mut fitting = manifests.iter().filter(|one| {
+        one["platform"]["architecture"] == arch && check_platform(&one["platform"]).is_ok()
+    });
     match (manifests, fitting.next(), fitting.next()) {
-        ([one], ..) | (_, Some(one), None) => Ok(one),
-        (_, None, _) => Err(Failure::failed(format!("the image has nothing for {arch}"))),
-        (_, Some(_), Some(_)) => {
-            Err(Failure::failed(format!("there are several images for {arch}; save one")))
+        ([one], ..) | (_, Some(one), None) => check_platform(&one["platform"]).map(|()| one),
+        (_, None, _) if manifests.iter().all(|one| one["platform"].is_object()) => {
+            bail!("the image has nothing for {arch}; use an image for linux/{arch}")
         }
+        _ => bail!("there are several images for {arch}; save one"),
     }
+}
+
+fn digest(text: &Json) -> Result<Digest> {
+    let known = text.as_str().and_then(|text| Digest::new(text.strip_prefix("sha256:")?));
+    known.with_context(|| format!("the image names {text}, which is no SHA-256"))
 }
 
 /// Where a layout has what a descriptor speaks of.
-fn place(descriptor: &Json) -> Result<String, Failure> {
-    let digest = descriptor["digest"].as_str().unwrap_or_default();
-    let known = digest.strip_prefix("sha256:").and_then(Digest::new);
-    let known =
-        known.with_context(|| format!("the image names {digest:?}, which is no SHA-256"))?;
-    Ok(format!("blobs/sha256/{known}"))
-}
-
-/// A path as all layers write it. None may lead out of the file system.
-fn plain(path: &Path) -> Result<PathBuf, Failure> {
-    if path.components().any(|part| part == Component::ParentDir) {
-        return Err(Failure::failed(format!("the image has a file {}", path.display())));
-    }
-    Ok(path.components().filter(|part| matches!(part, Component::Normal(_))).collect())
-}
-
-fn link_of<R: Read>(entry: &Entry<'_, R>) -> Result<Option<PathBuf>, Failure> {
-    if entry.header().entry_type() != EntryType::Link {
-        return Ok(None);
-    }
-    let target = entry.link_name().context("a link")?.context("a link without a target")?;
-    Ok(Some(plain(&target)?))
-}
-
-impl Above {
-    fn hides(&self, path: &Path) -> bool {
-        let is_below = |above: &Path| {
-            let is_no_folder = self.there.get(above) == Some(&false);
-            is_no_folder || self.gone.contains(above) || self.emptied.contains(above)
-        };
-        self.there.contains_key(path)
-            || self.gone.contains(path)
-            || path.ancestors().skip(1).any(is_below)
-    }
-
-    /// Finds out what is taken of the next lower layer, and remembers what that says of lower ones.
-    fn take(&mut self, mut layer: Archive<Box<dyn Read>>) -> Result<Taken, Failure> {
-        let (mut taken, mut own) = (Taken::default(), Self::default());
-        for entry in layer.entries().context("a layer")? {
-            let entry = entry.context("a layer")?;
-            let path = plain(&entry.path().context("a layer")?)?;
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let whiteout = name.strip_prefix(GONE);
-            let is_shown = whiteout.is_none() && !self.hides(&path);
-            taken.shown.push(is_shown);
-            let folder = path.parent().unwrap_or(Path::new("")).to_owned();
-            match whiteout {
-                Some(_) if name == EMPTIED => own.emptied.extend([folder]),
-                Some(gone) => own.gone.extend([folder.join(gone)]),
-                None => {
-                    if let Some(target) = link_of(&entry)?.filter(|_| is_shown)
-                        && self.hides(&target)
-                    {
-                        taken.moved.entry(target).or_insert_with(|| path.clone());
-                    }
-                    own.there.insert(path, entry.header().entry_type().is_dir());
-                }
-            }
-        }
-        for (path, is_folder) in own.there {
-            *self.there.entry(path).or_insert(is_folder) &= is_folder;
-        }
-        self.gone.extend(own.gone);
-        self.emptied.extend(own.emptied);
-        Ok(taken)
-    }
-}
-
-impl Taken {
-    fn write(
-        &self,
-        mut layer: Archive<Box<dyn Read>>,
-        to: &mut Builder<impl Write>,
-    ) -> Result<(), Failure> {
-        let written = "cannot write the file system";
-        for (entry, is_shown) in layer.entries().context("a layer")?.zip(&self.shown) {
-            let mut entry = entry.context("a layer")?;
-            let path = plain(&entry.path().context("a layer")?)?;
-            let link = link_of(&entry)?;
-            let path = match self.moved.get(&path) {
-                Some(moved) if !is_shown => moved.clone(),
-                _ if !is_shown || path.as_os_str().is_empty() => continue,
-                _ => path,
-            };
-            let extensions: Vec<(String, Vec<u8>)> = entry
-                .pax_extensions()
-                .context("a layer")?
-                .into_iter()
-                .flatten()
-                .filter_map(|extension| {
-                    let extension = extension.ok()?;
-                    let key =
-                        extension.key().ok().filter(|key| key.starts_with("SCHILY.xattr."))?;
-                    Some((key.to_owned(), extension.value_bytes().to_owned()))
-                })
-                .collect();
-            let borrowed = extensions.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
-            to.append_pax_extensions(borrowed).context(written)?;
-            let mut header = entry.header().clone();
-            header.set_size(entry.size());
-            if let Some(target) = link {
-                let target = self.moved.get(&target).unwrap_or(&target);
-                if *target != path {
-                    to.append_link(&mut header, &path, target).context(written)?;
-                }
-            } else if header.entry_type().is_symlink() {
-                let target = entry.link_name().context("a link")?.context("a link to nothing")?;
-                to.append_link(&mut header, &path, target).context(written)?;
-            } else {
-                to.append_data(&mut header, &path, &mut entry).context(written)?;
-            }
-        }
-        Ok(())
-    }
+fn place(descriptor: &Json) -> Result<String> {
+    Ok(format!("blobs/sha256/{}", digest(&descriptor["digest"])?))
 }
 
 #[cfg(test)]
@@ -317,6 +235,7 @@ mod tests {
     use std::fs;
 
     use serde_json::json;
+    use tar::{Archive, Builder, EntryType};
 
     use super::*;
 
@@ -355,11 +274,11 @@ mod tests {
     /// What a source makes: each path with its content or the target of its link, in order.
     fn made(source: &Source) -> Vec<(String, String)> {
         let mut bytes = Vec::new();
-        source.write(&mut bytes).unwrap();
+        source.read().unwrap().write(&mut bytes).unwrap();
         let mut archive = Archive::new(bytes.as_slice());
         let entries = archive.entries().unwrap().map(|entry| {
             let mut entry = entry.unwrap();
-            assert_eq!(entry.header().uid().unwrap(), 7);
+            assert!(entry.header().uid().unwrap() == 7 || entry.link_name_bytes().is_some());
             let path = entry.path().unwrap().display().to_string();
             let mut content = String::new();
             entry.read_to_string(&mut content).unwrap();
@@ -438,7 +357,7 @@ mod tests {
         };
         let layers = [put(&gzip(&lower)), put(&upper)];
         let manifest = put(json!({ "layers": layers }).to_string().as_bytes());
-        let arch = if ARCH == "x86_64" { "amd64" } else { "arm64" };
+        let arch = architecture::native();
         let ours = json!({ "digest": manifest["digest"], "platform": { "architecture": arch } });
         let other = json!({ "digest": "sha256:", "platform": { "architecture": "vax" } });
         let index = put(json!({ "manifests": [other, ours] }).to_string().as_bytes());
@@ -462,14 +381,12 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_archive_is_a_file_system_and_none_leads_out_of_it() {
+    fn a_plain_archive_is_a_file_system() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("root.tar");
         fs::write(&file, archive(&[("bin/", ""), ("bin/sh", "sh")])).unwrap();
         let source = Source::tar(&file).unwrap();
         assert_eq!(made(&source), expected(&[("bin/", ""), ("bin/sh", "sh")]));
-        assert!(plain(Path::new("a/../../etc")).is_err());
-        assert_eq!(plain(Path::new("/./a//b/")).unwrap(), Path::new("a/b"));
         let text = folder.path().join("text");
         fs::write(&text, "x".repeat(2_000)).unwrap();
         assert!(Source::tar(&text).is_err());

@@ -1,6 +1,8 @@
 //! Images that all members have: brought to one, piece by piece and over its end, fetched by the
 //! others, never changed, and kept for those who roll back.
 
+mod sources;
+
 use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
