@@ -22,6 +22,7 @@ mod programs;
 mod reach;
 mod requests;
 mod retry;
+mod secret_users;
 mod security;
 mod tenure;
 pub mod workload;

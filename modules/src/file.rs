@@ -22,6 +22,7 @@
 mod attributes;
 mod disk;
 mod observation;
+mod parents;
 mod wanted;
 mod writing;
 
@@ -34,6 +35,7 @@ use std::{
 };
 
 use actix::{Actor, Context, Handler, ResponseFuture};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::StreamExt;
 use kraken_actors::module::{
     ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Poll, Reporter,
@@ -72,7 +74,7 @@ const WRITE_MAX: Duration = Duration::from_secs(10);
 /// What a file is written from, below `/files/*`: the inputs of `spec`.
 const SPEC_INPUTS: [&str; 5] = ["path", "content", "mode", "owner", "secret"];
 const TOP: &str = "/files";
-/// Where an opened secret is passed along, in a copy of Cfg that stays within this module.
+/// Where an opened secret is passed along as base64, in a copy of Cfg private to this module.
 const OPENED: &str = "opened";
 /// Of a service that follows a file it is seen here that it is outdated: in one word with the
 /// file's new content, so that the node never counts as done in between.
@@ -313,10 +315,10 @@ impl Keeper {
     ) -> Result<Arc<ObjectView>, String> {
         let asked = |key: &str| object.cfg_text(&format!("{TOP}/{name}/{key}"));
         let Some(secret) = asked("secret") else { return Ok(object.clone()) };
-        let text = match self.reporter.secrets().text(secret, age).await {
+        let text = match self.reporter.secrets().open(secret, age).await {
             // A file can be removed after its secret was.
             Err(_) if asked("state") == Some("ABSENT") => String::new(),
-            text => text.map_err(|error| error.to_string())?,
+            opened => STANDARD.encode(opened.map_err(|error| error.to_string())?.bytes()),
         };
         let mut object = (**object).clone();
         let path =

@@ -185,6 +185,37 @@ impl Session<'_> {
         rows.render(self.console.look_of(output.output))
     }
 
+    /// Prints a list that is complete only for callers who have one of `verbs` on everything.
+    async fn list_visible<const N: usize>(
+        self,
+        what: &str,
+        verbs: &[&str],
+        output: Output,
+        columns: [(&'static str, &str); N],
+    ) -> Result<(), Failure> {
+        let items = self.items(what).await?;
+        if !items.is_empty() || self.has_any(verbs).await? {
+            return self.show(&items, output, || self.table(&items, output, columns));
+        }
+        self.console.note(format!(
+            "no {what}s are visible to you: listing all of them needs the permission {}; see \
+             kraken whoami",
+            verbs.join(" or ")
+        ));
+        self.show(&items, output, String::new)
+    }
+
+    /// Whether a role gives the caller one of these verbs on everything.
+    async fn has_any(self, verbs: &[&str]) -> Result<bool, Failure> {
+        for verb in verbs {
+            let can: Json = self.client.raw_get(&format!("/v1/can?verb={verb}")).await?.json()?;
+            if can["allowed"] == true {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn list<const N: usize>(
         self,
         what: &str,

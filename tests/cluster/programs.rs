@@ -252,6 +252,7 @@ async fn a_program_behind_a_relay_watches_writes_and_decides_within_its_reach() 
     operator.fails("kraken module add t", "may not").await?;
     operator.fails("kraken set program/desk on-", "only an admin").await?;
     operator.fails("kraken label r1 role=desk", "without manage").await?;
+    shell.says("kraken secret delete desk.key", "program desk (reach.secrets)").await?;
     shell.run("kraken module remove desk").await?;
     assert!(!shell.run("kraken get nodes r1 -o yaml").await?.contains("seat:"));
     cluster.pass()

@@ -101,7 +101,8 @@ impl Secrets {
         let text = String::from_utf8(self.open(name, age).await?.bytes().to_vec());
         text.ok().filter(|text| !text.contains('\0')).ok_or_else(|| SecretError {
             name: name.to_owned(),
-            why: "it is no text; set it encoded, as with base64".to_owned(),
+            why: "it is binary, and text is needed here; deliver it with files/NAME/secret"
+                .to_owned(),
         })
     }
 }

@@ -5,6 +5,7 @@ mod definitions;
 mod keys;
 mod login;
 mod rights;
+mod secrets;
 mod status;
 mod tokens;
 
@@ -46,8 +47,14 @@ pub(super) fn routes(handlers: &mut Handlers) {
     handlers.write("ca.recoveryKey", |call, _| recovery_key(call));
     handlers.write("ca.recover", recover);
     handlers.read("audit", audit::list);
-    for routes in [definitions::routes, keys::routes, login::routes, rights::routes, tokens::routes]
-    {
+    for routes in [
+        definitions::routes,
+        keys::routes,
+        login::routes,
+        rights::routes,
+        secrets::routes,
+        tokens::routes,
+    ] {
         routes(handlers);
     }
 }

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{
     attributes::{Access, Attributes, Extended},
     observation::{self, Observation, State as Seen},
+    parents,
     wanted::{self, Wanted, only_reports, place, wanted},
     writing::{self, Ownership},
 };
@@ -193,11 +194,7 @@ impl Folder {
             return Err(Error::InTheWay { path, what: "a folder".to_owned() });
         }
         if let Some(parent) = wanted.at.parent() {
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o755)
-                .create(parent)
-                .map_err(io_at("make the folder of"))?;
+            parents::create(parent, wanted.uid).map_err(io_at("make the folder of"))?;
         }
         let before = self.record(name);
         self.put(name, &wanted, before.as_ref().and_then(|before| before.had))
@@ -210,7 +207,7 @@ impl Folder {
     /// Puts what is wanted into its place; `had` is what the file had beside its bytes before it
     /// was gone, or at another place.
     fn put(&self, name: &Name, wanted: &Wanted, had: Option<Access>) -> io::Result<()> {
-        let (path, bytes) = (&wanted.at, wanted.content.as_bytes());
+        let (path, bytes) = (&wanted.at, &*wanted.bytes());
         let replaced = attributes(wanted, had).and_then(|has| writing::replace(path, bytes, &has));
         let Err(error) = replaced else { return Ok(()) };
         if !writing::is_only_in_the_way(&error) {

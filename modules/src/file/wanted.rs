@@ -1,7 +1,11 @@
 //! What Cfg asks of one file.
 
-use std::path::{Component, Path, PathBuf};
+use std::{
+    borrow::Cow,
+    path::{Component, Path, PathBuf},
+};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
 use nix::unistd::{Gid, Group, Uid, User};
 use serde::{Deserialize, Serialize};
@@ -64,7 +68,7 @@ impl Error {
 pub(super) struct Wanted {
     /// Where.
     pub(super) at: PathBuf,
-    /// The bytes.
+    /// The content; for a secret, see [`SecretAs`].
     pub(super) content: String,
     /// Whether that is a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,17 +91,26 @@ pub(super) struct Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum SecretAs {
-    Itself,
+    /// In memory only.
+    Base64,
     Sha256,
 }
 
 impl Wanted {
+    /// The bytes to write.
+    pub(super) fn bytes(&self) -> Cow<'_, [u8]> {
+        match self.secret {
+            Some(SecretAs::Base64) => STANDARD.decode(&self.content).unwrap_or_default().into(),
+            Some(SecretAs::Sha256) | None => self.content.as_bytes().into(),
+        }
+    }
+
     /// As it is kept on record: of a secret only its hash.
     pub(super) fn for_record(self) -> Self {
-        if self.secret != Some(SecretAs::Itself) {
+        if self.secret != Some(SecretAs::Base64) {
             return self;
         }
-        Self { content: self.hash(self.content.as_bytes()), secret: Some(SecretAs::Sha256), ..self }
+        Self { content: self.hash(&self.bytes()), secret: Some(SecretAs::Sha256), ..self }
     }
 
     /// Whether these bytes are its content.
@@ -105,7 +118,7 @@ impl Wanted {
         if self.secret == Some(SecretAs::Sha256) {
             self.hash(bytes) == self.content
         } else {
-            bytes == self.content.as_bytes()
+            *bytes == *self.bytes()
         }
     }
 
@@ -127,7 +140,7 @@ fn is_so(asked: &bool) -> bool {
 pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<Wanted, Error> {
     let asked = asked(name, cfg);
     let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
-    let secret = asked.text("secret").map(|_| SecretAs::Itself);
+    let secret = asked.text("secret").map(|_| SecretAs::Base64);
     let content = match (secret, asked.text("content")) {
         (None, content) => content.unwrap_or_default(),
         (Some(_), None) => asked.text(OPENED).ok_or(Error::Sealed)?,

@@ -6,8 +6,11 @@ use anyhow::Context as _;
 use hyper::Method;
 use kraken_engine::model::security::SECRET_BYTES_MAX;
 
-use super::{Named, Session, call};
-use crate::{exit::Failure, output::Output};
+use super::{Named, Session, call, cell};
+use crate::{
+    exit::Failure,
+    output::{Format, Output},
+};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
@@ -35,9 +38,28 @@ impl Verb {
                 at.say(format!("secret {name} is set"))
             }
             Self::List(output) => {
-                at.list("secret", output, [("NAME", "name"), ("VERSION", "version")]).await
+                let (name, version) = (("NAME", "name"), ("VERSION", "version"));
+                let verbs = ["audit", "seal"];
+                if output.output == Format::Wide {
+                    let columns = [name, version, ("USED BY", "usedBy")];
+                    at.list_visible("secret", &verbs, output, columns).await
+                } else {
+                    at.list_visible("secret", &verbs, output, [name, version]).await
+                }
             }
-            Self::Delete(named) => at.delete("secret", named).await,
+            Self::Delete(Named { name }) => {
+                let secrets = at.items("secret").await?;
+                at.delete("secret", Named { name: name.clone() }).await?;
+                let secret = secrets.iter().find(|secret| secret["name"] == name.as_str());
+                if let Some(users) = secret.and_then(|secret| secret["usedBy"].as_array()) {
+                    let users = users.iter().map(cell).collect::<Vec<_>>().join("\n  ");
+                    at.console.note(format!(
+                        "warning: secret {name} is still used by\n  {users}\nWhat needs it fails \
+                         until you set it again: kraken secret set {name} < FILE"
+                    ));
+                }
+                Ok(())
+            }
         }
     }
 }

@@ -90,7 +90,7 @@ impl Verb {
                     ("EXPIRES", "expires"),
                     ("MAKER", "maker"),
                 ];
-                at.list("token", output, columns).await
+                at.list_visible("token", &["audit"], output, columns).await
             }
             Self::Delete(named) => at.delete("token", named).await,
         }

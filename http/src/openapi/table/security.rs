@@ -97,7 +97,8 @@ fn issuer(generator: &mut SchemaGenerator) -> Schema {
 }
 
 fn secret(generator: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "object", "properties": { "version": of::<u64>(generator) } })
+    let (version, users) = (of::<u64>(generator), of::<Vec<String>>(generator));
+    json_schema!({ "type": "object", "properties": { "version": version, "usedBy": users } })
 }
 
 /// A list of definitions, each with its name.
@@ -199,12 +200,17 @@ pub(super) const OPERATIONS: &[Operation] = &[
     get(
         "secrets.list",
         "/v1/security/secrets",
-        "Names and versions of secrets. No route shows one.",
+        "Names, versions and users of the secrets that the caller may see. No route shows one.",
         &[told(&[content(JSON, |it| named(secret(it)))])],
     ),
     change("secrets.put", Put, "/v1/security/secrets/{name}", "Seals a secret.")
         .with(&[content(BYTES, bytes)], ""),
-    change("secrets.delete", Delete, "/v1/security/secrets/{name}", "Deletes a secret."),
+    change(
+        "secrets.delete",
+        Delete,
+        "/v1/security/secrets/{name}",
+        "Deletes a secret. If it is in use, a `Warning` header names its users.",
+    ),
     get(
         "login.ways",
         "/v1/login",

@@ -1,14 +1,14 @@
-//! Routes about what is defined under a name: roles, bindings, issuers and secrets.
+//! Routes about what is defined under a name: roles, bindings and issuers.
 
 use bytes::Bytes;
 use kraken_engine::model::{
     id::Name,
-    security::{BUILT_IN, Issuer, Operation, Role, SECRET_BYTES_MAX, Security, Verb, View},
+    security::{BUILT_IN, Issuer, Operation, Role, Security},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
 
-use super::{Answer, change, done, listed, name, no_query};
+use super::{Answer, change, listed, name, no_query};
 use crate::{
     call::Call,
     document::{self, typed},
@@ -21,20 +21,15 @@ type Defining<T> = fn(Name, Option<T>) -> Operation;
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("roles.list", |call| list(call, roles));
-    handlers.read("bindings.list", |call| {
-        list(call, |all, _| all.bindings.iter().map(named).collect())
-    });
     handlers
-        .read("issuers.list", |call| list(call, |all, _| all.issuers.iter().map(named).collect()));
-    handlers.read("secrets.list", |call| list(call, secrets));
+        .read("bindings.list", |call| list(call, |all| all.bindings.iter().map(named).collect()));
+    handlers.read("issuers.list", |call| list(call, |all| all.issuers.iter().map(named).collect()));
     handlers.write("roles.put", |call, body| put(call, body, "role", Operation::Role));
     handlers.write("bindings.put", |call, body| put(call, body, "binding", Operation::Binding));
     handlers.write("issuers.put", |call, body| put(call, body, "issuer", Operation::Issuer));
-    handlers.write("secrets.put", put_secret);
     handlers.write("roles.delete", |call, _| delete(call, "role", Operation::Role));
     handlers.write("bindings.delete", |call, _| delete(call, "binding", Operation::Binding));
     handlers.write("issuers.delete", |call, _| delete(call, "issuer", Operation::Issuer));
-    handlers.write("secrets.delete", |call, _| delete(call, "secret", Operation::Secret));
     handlers.write("tokens.delete", |call, _| delete(call, "token", Operation::Token));
 }
 
@@ -44,24 +39,15 @@ fn named((name, definition): (impl Serialize, impl Serialize)) -> Json {
     item
 }
 
-fn roles(security: &Security, _: &View) -> Vec<Json> {
+fn roles(security: &Security) -> Vec<Json> {
     let built_in = BUILT_IN.iter().map(|(name, _)| named((name, Role::built_in(name))));
     built_in.chain(security.roles.iter().map(named)).collect()
 }
 
-fn secrets(security: &Security, view: &View) -> Vec<Json> {
-    let knows = |name: &Name| {
-        view.may(Verb::Audit)
-            || [Verb::Use, Verb::Seal].iter().any(|it| view.on_secret(*it, name.as_str()).is_some())
-    };
-    let known = security.secrets.iter().filter(|(name, _)| knows(name));
-    known.map(|(name, secret)| json!({ "name": name, "version": secret.version })).collect()
-}
-
-async fn list(mut call: Call, items: fn(&Security, &View) -> Vec<Json>) -> Answer {
+async fn list(mut call: Call, items: fn(&Security) -> Vec<Json>) -> Answer {
     no_query(&mut call)?;
     let security = call.security().await?;
-    listed(&call, items(&security, &*call.rights(&security)?))
+    listed(&call, items(&security))
 }
 
 async fn put<T: Serialize + DeserializeOwned>(
@@ -89,16 +75,6 @@ async fn put<T: Serialize + DeserializeOwned>(
         provider::checked(url).map_err(|why| Problem::Invalid(vec![Fault::at("url", why)]))?;
     }
     change(call, action, operation).await
-}
-
-async fn put_secret(mut call: Call, body: Bytes) -> Answer {
-    no_query(&mut call)?;
-    let name = name(&call)?;
-    if body.is_empty() || body.len() > SECRET_BYTES_MAX {
-        return Err(Problem::body(format!("a secret has 1 to {SECRET_BYTES_MAX} bytes")));
-    }
-    call.shared.api.registrar.set_secret(&call.caller.by, &name, &body).await?;
-    Ok(done(format!("set secret {name}")))
 }
 
 async fn delete<T>(call: Call, what: &str, defining: Defining<T>) -> Answer {
