@@ -3,9 +3,17 @@
 
 mod api;
 mod config;
+mod contents;
 mod deploy;
+mod dry_run;
 mod facts;
+mod inspect;
+mod inventory;
+mod job;
+mod kept;
+mod normalize;
 pub(crate) mod object;
+mod remove;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -21,7 +29,7 @@ use std::{
 use kraken_actors::module::{Kit, Mutate, MutateError};
 use kraken_engine::model::{
     manifest::Manifest,
-    workload::{CHECK, CLUSTER, DIGEST, PASS, kinds},
+    workload::{CHECK, CLUSTER, DIGEST, PASS, kinds, resource::KEPT},
 };
 use tokio::{
     sync::{Mutex, Semaphore},
@@ -30,9 +38,10 @@ use tokio::{
 
 use self::{
     api::{Api, Error},
-    deploy::{Deployment, Inspections},
+    deploy::Deployment,
+    inspect::Inspections,
 };
-use crate::tracker::{Backend, Tracked, report};
+use crate::tracker::{Backend, Tracked, list, report};
 
 /// How soon a new kubeconfig is taken up.
 const SECRET_AGE: Duration = Duration::from_secs(10);
@@ -96,6 +105,13 @@ impl Kubernetes {
             if counted.is_none_or(|last| last.elapsed() > FACTS_EVERY) {
                 report(&look, view.uid, Box::pin(facts::of(&api)).await?).await;
                 *counted = Some(Instant::now());
+                api.has_kept_changed.set(true);
+            }
+            // A failure to list them must not make applications leave the cluster.
+            if api.has_kept_changed.take()
+                && let Ok(kept) = Box::pin(kept::list(&api)).await
+            {
+                report(&look, view.uid, [(KEPT, list(kept))]).await;
             }
             Ok::<_, Error>(())
         });
@@ -130,20 +146,19 @@ impl Kubernetes {
         let (api, mut inspections) =
             (self.api(object).await?, object.state.inspections.lock().await);
         let view = object.view();
-        let mut deployment = Deployment::new(&api, &view, &mut inspections, &object.wake);
+        let deployment =
+            Deployment { api: &api, view: &view, wake: &object.wake, reporter: &self.kit.reporter };
+        inspections.follow(&deployment);
+        if mutation != "Look" {
+            inspections.unsettle();
+        }
         let done = match mutation {
             "Look" => Ok(()),
-            "Undeploy" => deployment.undeploy().await,
-            _ => {
-                // From here on something may be there, also if this is cut short.
-                if mutation == "Deploy" {
-                    report(&self.kit.reporter.look(), view.uid, deploy::begun()).await;
-                }
-                deployment.deploy().await
-            }
+            "Undeploy" => Box::pin(deployment.undeploy()).await,
+            _ => Box::pin(deployment.deploy(&mut inspections)).await,
         };
         let look = self.kit.reporter.look();
-        match deployment.look().await {
+        match inspections.look(&deployment).await {
             Ok(seen) => {
                 // Else the engine would wait for what has been undone already.
                 let again = seen

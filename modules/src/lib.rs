@@ -120,7 +120,7 @@ pub fn beside(ours: Vec<Factory>, theirs: Vec<Factory>) -> (Manifest, Vec<Factor
 /// it out: so that a mistake is told to whoever makes it. The error says what would be right.
 pub fn check(kind: &Name, path: &Path, value: &Value) -> Result<(), String> {
     if (kind.as_str(), path.as_str()) == (APPLICATION, "/manifest") {
-        return kubernetes::object::read(value.texts()).map(drop);
+        return kubernetes::object::check(value.texts());
     }
     if kind.as_str() == "image" && base::DIGESTS.contains(&path.as_str()) {
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

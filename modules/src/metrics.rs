@@ -23,11 +23,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     secrets::AGE_FOR_LOOKS,
-    tracker::{Backend, Tracked, report},
+    tracker::{Backend, Tracked, list, report},
     web::{self, Trust, Web},
 };
 
-const INTERVAL_MS: u64 = 15_000;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Metrics {
@@ -38,8 +37,15 @@ pub(crate) struct Metrics {
 /// With when it was asked last.
 type Metric = Tracked<Cell<Option<Instant>>>;
 
-/// The values of an instant query, each with its place. NaN is no value.
-fn samples(answer: &Json, by: Option<&str>) -> Result<Value, String> {
+/// The result of an instant query.
+struct Samples {
+    /// Each value with its place.
+    values: Value,
+    /// The places whose value is NaN or infinite.
+    dropped: Vec<String>,
+}
+
+fn samples(answer: &Json, by: Option<&str>) -> Result<Samples, String> {
     let result = &answer["data"]["result"];
     let series: Vec<(Option<&str>, &Json)> = match answer["data"]["resultType"].as_str() {
         Some("scalar") => vec![(Some(""), result)],
@@ -74,14 +80,18 @@ fn samples(answer: &Json, by: Option<&str>) -> Result<Value, String> {
     if values.len() > LIST_ITEMS_MAX {
         return Err(format!("a metric is limited to {LIST_ITEMS_MAX} series"));
     }
-    Ok(values
-        .into_iter()
-        .filter_map(|(place, value)| Some(Value::from(format!("{} {place}", value?))))
-        .collect())
+    let dropped = values.iter().filter(|(_, value)| value.is_none());
+    Ok(Samples {
+        dropped: dropped.map(|(place, _)| (*place).to_owned()).collect(),
+        values: values
+            .into_iter()
+            .filter_map(|(place, value)| Some(Value::from(format!("{} {place}", value?))))
+            .collect(),
+    })
 }
 
 impl Metrics {
-    async fn ask(&self, metric: &ObjectView) -> Result<Value, String> {
+    async fn ask(&self, metric: &ObjectView) -> Result<Samples, String> {
         let (web, text) = (
             self.web
                 .get_or_init(|| web::client(Trust::default()).map_err(|why| why.to_string()))
@@ -123,15 +133,26 @@ impl Metrics {
             .unwrap_or_else(|_| Err(format!("no answer within {TIMEOUT:?}")));
         let today = whole_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let news = samples.iter().flat_map(|it| {
-            [("/samples", Some(it.clone())), ("/fetchedMs", Some(Value::count(today)))]
+            [
+                ("/samples", Some(it.values.clone())),
+                ("/dropped", list(it.dropped.clone())),
+                ("/fetchedMs", Some(Value::count(today))),
+            ]
         });
+        let result = match &samples {
+            Err(why) => Err(why.as_str()),
+            // A fixed value is the fallback for a query that may return nothing.
+            Ok(it) if it.values.texts().next().is_some() || view.cfg("/value").is_some() => Ok(()),
+            Ok(it) if it.dropped.is_empty() => Err("the query returns no series; check its names"),
+            Ok(_) => Err("the query returns only NaN or infinity; check it for a division by zero"),
+        };
         report(
             &look,
             view.uid,
-            news.chain([(DIGEST, view.cfg(DIGEST).filter(|_| samples.is_ok()).cloned())]),
+            news.chain([(DIGEST, view.cfg(DIGEST).filter(|_| result.is_ok()).cloned())]),
         )
         .await;
-        samples.map(drop).map_err(|why| format!("Prometheus: {why}"))
+        result.map_err(|why| format!("Prometheus: {why}"))
     }
 }
 
@@ -148,8 +169,9 @@ impl Backend for Metrics {
     }
 
     async fn look(&self, metric: &Metric) {
-        let every =
-            Duration::from_millis(metric.view().cfg.count("/intervalMs").unwrap_or(INTERVAL_MS));
+        let every = Duration::from_millis(
+            metric.view().cfg.count("/intervalMs").unwrap_or(kinds::METRIC_INTERVAL_MS),
+        );
         // After a failure the engine has it tried again, and shows why.
         if metric.state.get().is_none_or(|last| last.elapsed() >= every) {
             drop(self.fetch(metric).await);
@@ -179,7 +201,7 @@ mod tests {
             ("matrix", &two, None, "instant vector"),
         ] {
             let said = samples(&json!({ "data": { "resultType": sort, "result": result } }), by)
-                .map_or_else(|why| why, |it| it.to_string());
+                .map_or_else(|why| why, |it| it.values.to_string());
             assert!(said.contains(expected), "{said}");
         }
     }

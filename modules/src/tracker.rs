@@ -9,7 +9,11 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{
-    id::Uid, manifest::Manifest, path::Path, value::Value, workload::DIGEST,
+    id::Uid,
+    manifest::Manifest,
+    path::Path,
+    value::{LIST_ITEMS_MAX, Value},
+    workload::DIGEST,
 };
 use serde::de::DeserializeOwned;
 use tokio::{sync::Notify, time::Instant};
@@ -73,6 +77,11 @@ pub(crate) async fn report(
         values.into_iter().filter_map(|(path, value)| Some((Path::new(path).ok()?, value))),
     )
     .await;
+}
+
+/// Strings as a value of Dsc, as many as fit; no value if there are none.
+pub(crate) fn list(items: Vec<String>) -> Option<Value> {
+    (!items.is_empty()).then(|| items.into_iter().take(LIST_ITEMS_MAX).map(Value::from).collect())
 }
 
 impl<B: Backend> Tracker<B> {

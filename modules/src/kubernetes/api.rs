@@ -1,19 +1,25 @@
 //! Requests to one API server, and the paths at which it has objects.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Weak, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Weak,
+    time::Duration,
+};
 
 use hyper::{
     Method, Request,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
     http::request::Builder,
 };
-use serde_json::Value as Json;
+use kraken_engine::model::workload::resource::{items, text};
+use serde_json::{Value as Json, json};
 use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
 };
 
-use super::{config::Config, object::text, watch::Watch};
+use super::{config::Config, watch::Watch};
 use crate::web::{self, Answer, Stream, Web, escaped};
 
 /// A little more than the server gives an apply with its admission webhooks.
@@ -24,6 +30,10 @@ const REQUESTS_MAX: usize = 16;
 /// How often a request is repeated that is answered with `Retry-After`.
 const RETRIES_MAX: usize = 5;
 pub(super) const JSON: &str = "application/json";
+pub(super) const METADATA_LIST: &str =
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+/// The field manager of our writes.
+pub(super) const MANAGER: &str = "kraken";
 
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
@@ -44,6 +54,8 @@ pub(super) struct Api {
     kinds: RefCell<BTreeMap<(String, String), (String, bool)>>,
     /// By the path of their collection.
     pub(super) watches: RefCell<BTreeMap<String, Weak<Watch>>>,
+    /// Whether the kept objects have to be listed again.
+    pub(super) has_kept_changed: Cell<bool>,
     requests: Semaphore,
 }
 
@@ -57,6 +69,8 @@ impl Error {
     /// Whether the same will be refused again.
     pub(super) fn is_invalid(&self) -> bool {
         matches!(self.status, 400 | 413 | 422)
+            // This is how server-side apply reports an unknown field or a value of the wrong type.
+            || self.status == 500 && self.text.contains("failed to create typed patch object")
     }
 
     pub(super) fn of(self, what: &str) -> Self {
@@ -69,6 +83,33 @@ pub(super) fn unless<T>(statuses: &[u16], answer: Result<T, Error>) -> Result<Op
     match answer {
         Err(why) if statuses.contains(&why.status) => Ok(None),
         other => other.map(Some),
+    }
+}
+
+/// The causes in a `Status`, without the rejected structures that the server dumps before them.
+fn causes(status: &Json) -> String {
+    let cause = |cause: &Json| {
+        let (field, message) = (cause["field"].as_str()?, text(&cause["message"]));
+        let value = message.strip_prefix("Invalid value: ").filter(|it| !it.starts_with('"'));
+        let reason = value.and_then(|it| it.rsplit_once("}: ").or(it.rsplit_once("]: ")));
+        Some(format!("{field}: {}", reason.map_or(message, |(_, reason)| reason)))
+    };
+    let message = text(&status["message"]);
+    let causes: Vec<String> = items(&status["details"]["causes"]).filter_map(cause).collect();
+    // Only the message names the webhook or policy that has denied a request.
+    let is_plain = causes.is_empty() || message.contains(" denied ");
+    let all = if is_plain { message.to_owned() } else { causes.join("; ") };
+    match all.char_indices().nth_back(255).filter(|_| all.chars().count() > 512) {
+        Some((tail, _)) => format!("{all:.250} .. {}", all.split_at(tail).1),
+        None => all,
+    }
+}
+
+/// The path below which an `apiVersion` is served.
+pub(super) fn version_path(version: &str) -> String {
+    match version.split_once('/') {
+        Some((group, version)) => format!("/apis/{}/{}", escaped(group), escaped(version)),
+        None => format!("/api/{}", escaped(version)),
     }
 }
 
@@ -93,6 +134,7 @@ impl Api {
             namespace,
             kinds: RefCell::default(),
             watches: RefCell::default(),
+            has_kept_changed: Cell::new(false),
             requests: Semaphore::new(REQUESTS_MAX),
         })
     }
@@ -114,13 +156,10 @@ impl Api {
         &self,
         method: Method,
         path: &str,
-        accept: &str,
+        (sent, accept): (&str, &str),
         body: Option<&Json>,
     ) -> Result<Answer, Error> {
-        let (sent, mut retries) = (
-            if method == Method::PATCH { "application/apply-patch+yaml" } else { JSON },
-            0..RETRIES_MAX,
-        );
+        let mut retries = 0..RETRIES_MAX;
         loop {
             let request = self.request(path, accept).method(&method).header(CONTENT_TYPE, sent);
             let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
@@ -138,7 +177,7 @@ impl Api {
                     continue;
                 }
                 (401, _) => format!("401; set the secret {} anew", self.secret),
-                (code, _) => format!("{code} {:.512}", text(&said["message"])),
+                (code, _) => format!("{code} {}", causes(&said)),
             };
             // A 404 of a proxy does not say that an object is absent.
             let is_of_server = said["kind"] == "Status" || has_id;
@@ -153,9 +192,20 @@ impl Api {
         accept: &str,
         body: Option<&Json>,
     ) -> Result<Json, Error> {
+        self.send(method, path, (JSON, accept), body).await
+    }
+
+    /// `types` are the media types of the request and of the answer.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        types: (&str, &str),
+        body: Option<&Json>,
+    ) -> Result<Json, Error> {
         let _turn = self.requests.acquire().await;
         within(TIMEOUT, async {
-            let bytes = self.open(method, path, accept, body).await?.read().await?;
+            let bytes = self.open(method, path, types, body).await?.read().await?;
             Ok(serde_json::from_slice(&bytes).map_err(|_| "the answer is not JSON".to_owned())?)
         })
         .await
@@ -164,7 +214,12 @@ impl Api {
     /// Whether the server is ready, and takes the credentials.
     pub(super) async fn ping(&self) -> Result<(), Error> {
         within(PING_TIMEOUT, async {
-            Ok(self.open(Method::GET, "/readyz", "*/*", None).await?.read().await.map(drop)?)
+            Ok(self
+                .open(Method::GET, "/readyz", (JSON, "*/*"), None)
+                .await?
+                .read()
+                .await
+                .map(drop)?)
         })
         .await
     }
@@ -181,19 +236,58 @@ impl Api {
         is_dry: bool,
     ) -> Result<Json, Error> {
         let path = format!(
-            "{path}?fieldManager=kraken&force=true{}",
+            "{path}?fieldManager={MANAGER}&force=true{}",
             if is_dry { "&dryRun=All" } else { "" }
         );
-        self.ask(Method::PATCH, &path, JSON, Some(object)).await
+        self.send(Method::PATCH, &path, ("application/apply-patch+yaml", JSON), Some(object)).await
+    }
+
+    /// Sends a JSON merge patch.
+    pub(super) async fn merge(&self, path: &str, patch: &Json) -> Result<Json, Error> {
+        let path = format!("{path}?fieldManager={MANAGER}");
+        self.send(Method::PATCH, &path, ("application/merge-patch+json", JSON), Some(patch)).await
+    }
+
+    /// Visits every item of a collection, page by page.
+    pub(super) async fn each(
+        &self,
+        path: &str,
+        accept: &str,
+        mut visit: impl FnMut(&Json),
+    ) -> Result<(), Error> {
+        let (mut from, separator) = (String::new(), if path.contains('?') { '&' } else { '?' });
+        loop {
+            let path = format!("{path}{separator}limit=250&continue={from}");
+            let page = self.ask(Method::GET, &path, accept, None).await?;
+            items(&page["items"]).for_each(&mut visit);
+            from = escaped(text(&page["metadata"]["continue"]));
+            if from.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The live object with the kind, namespace and name of this one.
+    pub(super) async fn find(&self, object: &Json) -> Result<Option<Json>, Error> {
+        let Some(path) = self.path_of(object).await? else { return Ok(None) };
+        self.get(&path).await
+    }
+
+    /// The path of a config map in the namespace of the kubeconfig, and an empty one of that name.
+    pub(super) async fn config_map(&self, name: &str) -> Result<(String, Json), Error> {
+        let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
+        Ok((self.path_of(&map).await?.ok_or("this is no API server".to_owned())?, map))
+    }
+
+    pub(super) async fn require_path(&self, object: &Json) -> Result<String, Error> {
+        let missing = || format!("the cluster has no such kind in {}", text(&object["apiVersion"]));
+        Ok(self.path_of(object).await?.ok_or_else(missing)?)
     }
 
     /// Where an object is; `None` if the server has no such kind.
     pub(super) async fn path_of(&self, object: &Json) -> Result<Option<String>, Error> {
         let (version, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
-        let top = match version.split_once('/') {
-            Some((group, version)) => format!("/apis/{}/{}", escaped(group), escaped(version)),
-            None => format!("/api/{}", escaped(version)),
-        };
+        let top = version_path(version);
         let key = (version.to_owned(), kind.to_owned());
         if !self.kinds.borrow().contains_key(&key) {
             let listed = self.get(&top).await?.unwrap_or_default();

@@ -1,16 +1,11 @@
 //! What a cluster offers. What its account may not read is not known.
 
-use hyper::Method;
-use kraken_engine::model::value::{Finite, LIST_ITEMS_MAX, Value};
-use serde_json::Value as Json;
-
-use super::{
-    api::{Api, Error, JSON, unless},
-    object::text,
+use kraken_engine::model::{
+    value::{Finite, LIST_ITEMS_MAX, Value},
+    workload::resource::text,
 };
-use crate::web::escaped;
 
-const NAMES_ONLY: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+use super::api::{Api, Error, JSON, METADATA_LIST, unless};
 
 /// `500m`, `16Gi`, `1e3`.
 fn quantity(text: &str) -> Option<f64> {
@@ -23,28 +18,9 @@ fn quantity(text: &str) -> Option<f64> {
         .or_else(|| with(&["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"], 1_024.0, 1))
 }
 
-async fn each(
-    api: &Api,
-    path: &str,
-    accept: &str,
-    mut see: impl FnMut(&Json),
-) -> Result<(), Error> {
-    let mut from = String::new();
-    loop {
-        let page = api
-            .ask(Method::GET, &format!("{path}?limit=250&continue={from}"), accept, None)
-            .await?;
-        page["items"].as_array().into_iter().flatten().for_each(&mut see);
-        from = escaped(text(&page["metadata"]["continue"]));
-        if from.is_empty() {
-            return Ok(());
-        }
-    }
-}
-
 pub(super) async fn of(api: &Api) -> Result<[(&'static str, Option<Value>); 3], Error> {
     let (mut sums, mut names) = ([0.0; 2], Vec::new());
-    let nodes = each(api, "/api/v1/nodes", JSON, |node| {
+    let nodes = api.each("/api/v1/nodes", JSON, |node| {
         for (sum, key) in
             sums.iter_mut().zip(["cpu", "memory"]).filter(|_| node["spec"]["unschedulable"] != true)
         {
@@ -53,7 +29,7 @@ pub(super) async fn of(api: &Api) -> Result<[(&'static str, Option<Value>); 3], 
     });
     let nodes = unless(&[403], nodes.await)?;
     let kinds =
-        each(api, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", NAMES_ONLY, |it| {
+        api.each("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", METADATA_LIST, |it| {
             names.push(Value::from(text(&it["metadata"]["name"])));
         });
     let kinds = unless(&[403], kinds.await)?;

@@ -1,9 +1,12 @@
 //! Objects of Kubernetes as data: their order, when one is ready, and what has drifted.
 
+use kraken_engine::model::workload::resource::{self, DELETION_POLICY, text};
 use serde_json::Value as Json;
 
 /// The label that has the uid of the placement.
 pub(super) const LABEL: &str = "kraken/placement";
+/// The annotation that exempts an object from the dry run, with the value `skip`.
+pub(super) const DRY_RUN: &str = "kraken/dry-run";
 /// Kinds in the order in which they are applied; all others follow.
 const ORDER: [&str; 22] = [
     "Namespace",
@@ -30,8 +33,8 @@ const ORDER: [&str; 22] = [
     "CronJob",
 ];
 
-pub(super) fn text(value: &Json) -> &str {
-    value.as_str().unwrap_or_default()
+pub(super) fn hash(value: &Json) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(value.to_string().as_bytes())
 }
 
 pub(super) fn called(object: &Json) -> String {
@@ -39,7 +42,7 @@ pub(super) fn called(object: &Json) -> String {
 }
 
 /// The objects of a manifest, in the order in which they are applied.
-pub(crate) fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Json>, String> {
+pub(super) fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Json>, String> {
     let (mut objects, mut names) = (Vec::new(), std::collections::BTreeSet::new());
     for (number, item) in (1..).zip(texts) {
         let object: Json =
@@ -71,8 +74,26 @@ pub(crate) fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Json>
     Ok(objects)
 }
 
-fn pointer(field: &str) -> String {
-    format!("/{}", field.replace('/', "~1").replace('.', "/"))
+/// Checks a manifest that is being written. Stored manifests only have to pass [`read`].
+pub(crate) fn check<'a>(texts: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    for object in read(texts)? {
+        for (key, values) in [(DELETION_POLICY, &["keep", "delete"][..]), (DRY_RUN, &["skip"])] {
+            let value = object["metadata"]["annotations"].get(key);
+            if let Some(value) = value.filter(|it| !values.contains(&text(it))) {
+                let (name, values) = (called(&object), values.join(" or "));
+                return Err(format!("{name}: the annotation {key} is {value}; write {values}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The `stringData` of a Secret is sent as `data`.
+fn pointer(object: &Json, field: &str) -> String {
+    match field.strip_prefix("stringData").filter(|_| object["kind"] == "Secret") {
+        Some(key) => resource::pointer(&format!("data{key}")),
+        None => resource::pointer(field),
+    }
 }
 
 /// An object as it is sent: the fields that are left to others have the values that they have now.
@@ -82,7 +103,7 @@ pub(super) fn leaving<'a>(
     fields: impl Iterator<Item = &'a str>,
 ) -> Json {
     let mut sent = object.clone();
-    for pointer in fields.map(pointer) {
+    for pointer in fields.map(|it| pointer(object, it)) {
         if let Some((ours, theirs)) =
             sent.pointer_mut(&pointer).zip(live.and_then(|it| it.pointer(&pointer)))
         {
@@ -98,7 +119,8 @@ pub(super) fn leaving_unchanged<'a>(
     live: Option<&Json>,
     fields: impl Iterator<Item = &'a str>,
 ) -> Json {
-    let fields: Vec<_> = fields.filter(|it| object.pointer(&pointer(it)).is_some()).collect();
+    let fields: Vec<_> =
+        fields.filter(|it| object.pointer(&pointer(object, it)).is_some()).collect();
     let mut sent = leaving(object, live, fields.iter().copied());
     if let Some(live) = live.filter(|_| !fields.is_empty()) {
         sent["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
@@ -120,20 +142,6 @@ pub(super) fn essence(object: &Json) -> Json {
     essence
 }
 
-/// The first field in which two objects differ. Its values may be secret, and are not told.
-pub(super) fn difference(one: &Json, other: &Json) -> Option<String> {
-    match (one, other) {
-        _ if one == other => None,
-        (Json::Object(keys), Json::Object(more)) => keys
-            .keys()
-            .chain(more.keys())
-            .find_map(|key| Some(format!(".{key}{}", difference(&one[key], &other[key])?))),
-        (Json::Array(items), Json::Array(more)) if items.len() == more.len() => (0..items.len())
-            .find_map(|at| Some(format!(".{at}{}", difference(&one[at], &other[at])?))),
-        _ => Some(String::new()),
-    }
-}
-
 /// Who would lose fields by an apply, and so has changed them.
 pub(super) fn other_writer<'a>(live: &'a Json, applied: &Json) -> &'a str {
     let keeps = |entry: &Json| {
@@ -141,7 +149,7 @@ pub(super) fn other_writer<'a>(live: &'a Json, applied: &Json) -> &'a str {
     };
     let mut entries = live["metadata"]["managedFields"].as_array().into_iter().flatten();
     entries
-        .find(|it| it["manager"] != "kraken" && !keeps(it))
+        .find(|it| it["manager"] != super::api::MANAGER && !keeps(it))
         .map_or("somebody", |it| text(&it["manager"]))
 }
 

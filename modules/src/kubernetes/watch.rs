@@ -9,6 +9,7 @@ use std::{
 };
 
 use kraken_actors::task;
+use kraken_engine::model::workload::resource::text;
 use serde_json::Value as Json;
 use tokio::{
     sync::Notify,
@@ -17,8 +18,9 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    api::Api,
-    object::{LABEL, text},
+    api::{Api, JSON},
+    job::Outcome,
+    object::LABEL,
 };
 use crate::web::{Stream, escaped};
 
@@ -40,6 +42,8 @@ pub(super) struct Watch {
 pub(super) struct Interest {
     /// Counts what was heard of it.
     pub(super) news: Cell<u64>,
+    /// The uid and result of a finished Job, which may be gone before it can be read.
+    pub(super) job: RefCell<Option<(String, Outcome)>>,
     wake: Rc<Notify>,
     _watch: Rc<Watch>,
 }
@@ -59,7 +63,8 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
         escaped(LABEL),
         LIFE.as_secs() - 10
     );
-    let answer = Box::pin(api.stream(&path, METADATA_ONLY)).await;
+    let accept = if collection.ends_with("/jobs") { JSON } else { METADATA_ONLY };
+    let answer = Box::pin(api.stream(&path, accept)).await;
     if let Ok(Stream { status: 429 | 500.., retry_after: Some(pause), .. }) = answer {
         sleep(pause).await;
     }
@@ -69,7 +74,14 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
     while let Some(line) = answer.next().await.ok()? {
         let event =
             serde_json::from_slice::<Json>(&line).ok().filter(|it| it["type"] != "ERROR")?;
-        tell(readers.borrow().get(&escaped(text(&event["object"]["metadata"]["name"]))));
+        let (meta, readers) = (&event["object"]["metadata"], readers.borrow());
+        let readers = readers.get(&escaped(text(&meta["name"])));
+        if let Some(outcome) = Outcome::of(&event["object"]) {
+            for reader in readers.into_iter().flatten().filter_map(Weak::upgrade) {
+                reader.job.replace(Some((text(&meta["uid"]).to_owned(), outcome.clone())));
+            }
+        }
+        tell(readers);
     }
     Some(())
 }
@@ -104,8 +116,12 @@ impl Api {
             watches.insert(collection.to_owned(), Rc::downgrade(&watch));
             watch
         });
-        let interest =
-            Rc::new(Interest { news: Cell::new(0), wake: wake.clone(), _watch: watch.clone() });
+        let interest = Rc::new(Interest {
+            news: Cell::new(0),
+            job: RefCell::default(),
+            wake: wake.clone(),
+            _watch: watch.clone(),
+        });
         watch
             .readers
             .borrow_mut()

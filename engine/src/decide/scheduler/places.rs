@@ -13,11 +13,8 @@ use crate::model::{
     state::State,
     time::Millis,
     value::Value,
-    workload::{DIGEST, SYSTEM},
+    workload::{DIGEST, SYSTEM, kinds::METRIC_TTL_MS},
 };
-
-/// How long the answer of a provider holds unless its metric says otherwise, in milliseconds.
-const TTL_MS: u64 = 120_000;
 
 /// Thousandths of a processor, bytes of memory, and pieces of work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -144,8 +141,9 @@ impl Metric {
     pub(crate) fn new(cfg: &State, dsc: &Dsc, now: Millis) -> Self {
         let fetched =
             dsc.value("/fetchedMs").and_then(Value::as_int).and_then(|ms| u64::try_from(ms).ok());
-        let is_fresh = fetched
-            .is_some_and(|ms| ms.abs_diff(now.get()) <= cfg.count("/ttlMs").unwrap_or(TTL_MS));
+        let is_fresh = fetched.is_some_and(|ms| {
+            ms.abs_diff(now.get()) <= cfg.count("/ttlMs").unwrap_or(METRIC_TTL_MS)
+        });
         let is_of_query =
             cfg.get(DIGEST).is_some_and(|asked| dsc.value(DIGEST).is_none_or(|seen| seen == asked));
         let samples =

@@ -7,6 +7,7 @@ use super::{
     ADOPTS, APPLICATION, CHECK, CLUSTER, DIGEST, DIGEST_REVISION, EXTENSION, FLAVOUR, GROUP,
     GROUPS_MODULE, MACHINE, METRIC, METRICS_PROVIDER, ONCE, PLACEMENT, PRESENCE, PROVIDER, QUOTA,
     SIZE_MAX, SOLO, TASK,
+    resource::{KEPT, ON_REMOVAL, UNOBSERVED_JOBS},
 };
 use crate::model::{
     manifest::{
@@ -28,6 +29,11 @@ const SPAN: Type = Type::Int { min: 0, max: 30 * 86_400_000 };
 pub const SETTLE_MS: u64 = 10_000;
 /// Likewise, how often machines are listed.
 pub const LIST_MS: u64 = 10_000;
+
+/// How often a metric is queried by default, in milliseconds.
+pub const METRIC_INTERVAL_MS: u64 = 15_000;
+/// How long the result of its query is valid by default, in milliseconds.
+pub const METRIC_TTL_MS: u64 = 120_000;
 
 /// After how long a provider's listing is sure to show a change, in milliseconds.
 pub fn listing_lag_ms(provider: &State) -> u64 {
@@ -329,6 +335,11 @@ pub fn kubernetes() -> Manifest {
         seen("/capacity/cpu", Float, "The processors that its nodes offer."),
         seen("/capacity/memoryBytes", Float, "The memory that they offer."),
         seen("/resources", Texts, "The custom resources that it serves."),
+        seen(
+            KEPT,
+            Texts,
+            "Objects that were kept instead of deleted: application, object, reason.",
+        ),
     ];
     let placement = vec![
         input("/node", Text, "The node of its tasks."),
@@ -337,6 +348,8 @@ pub fn kubernetes() -> Manifest {
         digest(SeenBy::Parent).known_while("/presence = PRESENT"),
         check(),
         seen("/error", Text, "What has drifted, and who has changed it."),
+        seen(ON_REMOVAL, Texts, "Whether each object would be deleted or kept if it were removed."),
+        seen(UNOBSERVED_JOBS, Texts, "Jobs that were removed before their result was observed."),
     ];
     let step = |name, from: From, to: &str| remote(PLACEMENT, name).changes(PRESENCE, from, to);
     let manifest = Manifest::new("kubernetes")
@@ -377,6 +390,7 @@ pub fn metrics() -> Manifest {
         input("/ttlMs", SPAN, "How long an answer holds."),
         digest(SeenBy::Parent),
         seen("/samples", Texts, "The last answer: a value each, and its place."),
+        seen("/dropped", Texts, "The places for which that answer was NaN or infinite."),
         seen("/fetchedMs", COUNT, "When it was given, since the Unix epoch."),
     ];
     let manifest = Manifest::new("metrics").doc("Fetches metrics from Prometheus.").poll(POLL);

@@ -1,0 +1,55 @@
+//! Jobs with `ttlSecondsAfterFinished`. Kubernetes removes them, so their results are recorded.
+
+use kraken_engine::model::workload::resource::{items, text};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::object;
+
+/// One run of such a Job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Run {
+    /// Of the Job's `spec` in the manifest.
+    hash: u64,
+    pub(super) uid: String,
+    pub(super) outcome: Option<Outcome>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Outcome {
+    Complete,
+    Failed(String),
+}
+
+/// Such a Job would run again and again if its absence were repaired.
+pub(super) fn has_ttl(object: &Json) -> bool {
+    !object["spec"]["ttlSecondsAfterFinished"].is_null()
+}
+
+impl Outcome {
+    /// `None` until the Job has finished.
+    pub(super) fn of(live: &Json) -> Option<Self> {
+        let mut conditions = items(&live["status"]["conditions"]);
+        conditions.find_map(|it| match (text(&it["type"]), text(&it["status"])) {
+            ("Complete", "True") => Some(Self::Complete),
+            ("Failed", "True") => Some(Self::Failed(format!("{:.256}", text(&it["message"])))),
+            _ => None,
+        })
+    }
+}
+
+impl Run {
+    pub(super) fn new(object: &Json, live: &Json) -> Self {
+        Self {
+            hash: object::hash(&object["spec"]),
+            uid: text(&live["metadata"]["uid"]).to_owned(),
+            outcome: Outcome::of(live),
+        }
+    }
+
+    /// Whether a new manifest with this Job need not run it again.
+    pub(super) fn satisfies(&self, object: &Json) -> bool {
+        self.hash == object::hash(&object["spec"])
+            && !matches!(self.outcome, Some(Outcome::Failed(_)))
+    }
+}
