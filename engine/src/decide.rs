@@ -7,3 +7,5 @@ pub mod quorum_guard;
 pub mod removal;
 mod scheduler;
 pub mod steward;
+
+pub use self::group::claims::has_claims;

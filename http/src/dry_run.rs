@@ -2,6 +2,8 @@
 //! planned for. Nothing is written. To a client that takes lines the answer is a stream, with word
 //! of how far it is.
 
+mod moves;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -19,7 +21,7 @@ use kraken_engine::{
     model::{
         command::Txn,
         footprint::Footprint as _,
-        id::{Name, Revision, Uid},
+        id::{Name, Revision},
         manifest::Manifest,
         object::{Object, ObjectRef},
         program::Declarations,
@@ -31,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use warp::reply::Response;
 
+use self::moves::Moves;
 use crate::{
     call::Call,
     media::{self, JSON, NDJSON},
@@ -209,7 +212,7 @@ pub(crate) async fn answer(
     let work = move || {
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
-        let moves = plan.scene.moves(plan.objects.iter().map(|it| &*it.object), &members, now);
+        let moves = moves::of(&store, &plan, &members, now);
         let warnings = warnings::of_write(&scope, &store, &plan.scene.store);
         Ok(Foreseen { moves, plan, declares, warnings })
     };
@@ -255,8 +258,6 @@ struct Far {
     of: AtomicUsize,
     stopped: AtomicBool,
 }
-
-type Moves = BTreeMap<Uid, Vec<String>>;
 
 /// The members of the quorum, which a plan takes to be reached.
 pub(crate) fn members(call: &Call) -> BTreeMap<Name, bool> {

@@ -4,6 +4,7 @@
 //! [`WRITE_SOURCES`]. It reads the store with the caller's permissions, so it cannot name a hidden
 //! object. A warning never fails a request and is not stored.
 
+pub(crate) mod applications;
 mod network;
 mod policies;
 mod quorum;
@@ -29,6 +30,7 @@ type ObjectSource = fn(&Store, &Object, &mut Vec<Finding>);
 /// Sources for `why`, writes and plans.
 const OBJECT_SOURCES: &[ObjectSource] = &[
     // One source a line.
+    applications::ignored,
     settings::ignored,
     settings::invalid,
     network::interfaces,

@@ -26,6 +26,9 @@ pub(crate) struct Args {
     /// Does not ask before the members of a group or an application go
     #[arg(short, long)]
     yes: bool,
+    /// Shows what would be deleted and what would be kept, and deletes nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl Args {
@@ -45,6 +48,10 @@ impl Args {
             which.require_any(kind, &found)?;
             found.iter().map(|of| operation(of.namespace.as_deref(), &of.name)).collect()
         };
+        if self.plan {
+            let planned = super::adopt::plan(client, &json!({ "ops": operations })).await?;
+            return console.print(super::plan::told(&planned));
+        }
         if [GROUP, APPLICATION].contains(&kind) && !self.yes {
             confirm(&operations, client, console).await?;
         }
@@ -104,5 +111,7 @@ async fn confirm(operations: &[Json], client: &Client, console: &Console) -> Res
         going[..going.len().min(20)].join(", "),
         if going.len() > 20 { ", .." } else { "" }
     ));
+    let placements = planned.objects.iter().filter(|it| it.object.starts_with("placement/"));
+    placements.flat_map(|it| &it.plan.moves).for_each(|line| console.note(line));
     super::adopt::agree("Delete them?", console)
 }

@@ -132,6 +132,11 @@ fn paths(object: &ObjectView, look: Look) -> table::Rows<4> {
 /// A nested state as paths and values.
 fn flat(state: &Json) -> BTreeMap<String, String> {
     fn walk(at: &str, value: &Json, into: &mut BTreeMap<String, String>) {
+        if let Some(titles) = super::plan::manifest_titles(at, value) {
+            let width = titles.len().to_string().len();
+            return into
+                .extend((1..).zip(titles).map(|(n, it)| (format!("{at}[{n:0width$}]"), it)));
+        }
         match value {
             Json::Object(below) => {
                 for (key, value) in below {

@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use kraken_engine::model::{command::OPS_MAX, manifest::NODE_KIND, nodeset};
+use kraken_engine::model::{command::OPS_MAX, manifest::NODE_KIND, nodeset, workload::resource};
 use kraken_http::{
     Declares, DryRun, Kind, ObjectPlan, Outlook, Planned,
     client::{Client, Error, PlanPart, Plans},
@@ -164,7 +164,13 @@ fn row(object: &Planned) -> Vec<String> {
     let meant = nodeset::meant(name).filter(|_| object.change == Kind::Create);
     text.extend(meant.map(|set| format!("  this is one name; for several write {set}")));
     text.extend(object.cfg.iter().map(|change| {
-        let (from, to) = (shown(&change.from), shown(&change.to));
+        let [from, to] = [&change.from, &change.to].map(|value| {
+            match manifest_titles(&change.path, value).as_deref() {
+                Some([_]) => "1 object".to_owned(),
+                Some(titles) => format!("{} objects", titles.len()),
+                None => shown(value),
+            }
+        });
         format!("  {}: {from} -> {to}", change.path)
     }));
     text.extend(object.labels.iter().map(|change| {
@@ -266,6 +272,16 @@ fn word(change: Kind) -> &'static str {
         Kind::Update => "update",
         Kind::Delete => "delete",
     }
+}
+
+/// The names of the objects in a value, if it is a Kubernetes manifest.
+pub(super) fn manifest_titles(path: &str, value: &serde_json::Value) -> Option<Vec<String>> {
+    let title = |item: &serde_json::Value| {
+        let object: serde_json::Value = serde_json::from_str(item.as_str()?).ok()?;
+        object["apiVersion"].is_string().then(|| resource::title(&object))
+    };
+    let items = value.as_array().filter(|it| path.ends_with("/manifest") && !it.is_empty())?;
+    items.iter().map(title).collect()
 }
 
 fn shown(value: &serde_json::Value) -> String {

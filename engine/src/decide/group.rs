@@ -11,9 +11,10 @@
 //! | a member is in the wrong place | it is replaced, likewise |
 //! | an application has volume claims and no `migration`, or an invalid manifest | it stays |
 
-mod claims;
+pub(super) mod claims;
 mod health;
 mod placing;
+pub(super) mod preview;
 mod replace;
 mod report;
 mod size;

@@ -65,7 +65,11 @@ async fn why(mut call: Call) -> Result<Response, Problem> {
     let revision = scene.store.revision();
     let explain = move || Warned {
         reply: WhyView::of(&explain::why(scene.subject(&object), &mut Planner::new(), now)),
-        warnings: warnings::of_object(&scene.store, &object, scene.subject(&object).dsc),
+        warnings: [
+            warnings::of_object(&scene.store, &object, scene.subject(&object).dsc),
+            warnings::applications::observed(&scene, &object),
+        ]
+        .concat(),
     };
     Ok(with_revision(json(&offload(explain).await?)?, revision))
 }

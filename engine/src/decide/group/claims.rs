@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use crate::model::state::State;
 
 /// Whether the manifest of an application or a placement creates or mounts a volume claim.
-pub(super) fn has_claims(cfg: &State) -> bool {
+pub fn has_claims(cfg: &State) -> bool {
     cfg.texts("/manifest")
         .filter(|text| text.contains("olumeClaim"))
         .filter_map(|text| serde_json::from_str(text).ok())

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use super::{Roster, Steward, World, noting::is_homeless};
 use crate::{
-    decide::group::Scope,
-    model::id::{Term, Uid},
+    decide::group::{Scope, preview::manifest_changes},
+    model::{
+        id::{Term, Uid},
+        state::State,
+    },
 };
 
 impl Steward {
@@ -24,16 +27,16 @@ impl Steward {
                 let (moves, report) = steward.house(world, object);
                 return Some((*uid, vec![moves.told.into_keys().next().unwrap_or(report.reason)]));
             }
+            if object.deleting && !steward.rosters.contains_key(uid) {
+                return Some((*uid, manifest_changes(world, object, &State::new())));
+            }
             let Roster { group, members, .. } = steward.rosters.get_mut(uid)?;
             // Since when they are well is not known here.
             group.spec.steady_ms = 0;
-            Some((
-                *uid,
-                group.foresee(
-                    members,
-                    Scope { world, sites: &steward.sites, places: &mut steward.places, gate: None },
-                ),
-            ))
+            let (sites, places) = (&steward.sites, &mut steward.places);
+            let objects = group.preview(members, Scope { world, sites, places, gate: None });
+            let summary = group.foresee(members, Scope { world, sites, places, gate: None });
+            Some((*uid, [summary, objects].concat()))
         };
         uids.iter().filter_map(lines).collect()
     }
