@@ -1,5 +1,8 @@
 //! Applications on nodes, and on real API servers of Kubernetes, with a real Prometheus.
 
+mod data;
+mod manifests;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -73,10 +76,138 @@ async fn tasks_follow_a_metric_of_prometheus_and_no_request_is_missed() -> Resul
     };
     tokio::select! { () = client => anyhow::bail!("a request was missed"), moved = moved => moved? }
     ensure!(!answers("n1").await, "the old copy runs");
+    unusable_samples(shell).await?;
     prometheus.kill9()?;
     shell.soon("kraken get metric", "Prometheus:").await?;
     shell.says(WHY, "READY on n2").await?;
     fleet.cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_without_effect_are_reported_by_the_write_and_by_why() -> Result<()> {
+    let fleet = Fleet::start(&Shape::of(1, 0)).await?;
+    let manifest = format!("manifest: [{}],", core("PersistentVolumeClaim", "a", ""));
+    let (kube, tasks) = (("application", &*manifest), ("application", "tasks: {a: {command: x}},"));
+    let url = format!("url: 'http://{}',", ports::free()?);
+    for ((kind, base), cfg, expected) in [
+        (tasks, "adopt: true", "adopt has no effect"),
+        (tasks, "constraints: {resources: [a]}", "matches no node"),
+        (tasks, "migration: OFF, stickiness: 1", "migration is OFF"),
+        (tasks, "migration: BREAK_FIRST, lostMs: 1", "lostMs has no effect"),
+        (kube, "rescheduleMs: 1", "moves only if migration is set"),
+        (kube, "onMembers: true", "onMembers has no effect"),
+        (kube, "leave: [spec.replica]", "no effect for spec.replica"),
+        (kube, "constraints: {labels: [zone = a]}", "matches no cluster"),
+        (kube, "constraints: {metrics: [lod < 1]}", "no metric lod"),
+        (("cluster", "secret: s,"), "metrics: {lod: 1}", "metrics/lod has no effect"),
+        (("metricsProvider", &*url), "via: n9", "no node n9"),
+        (("metric", ""), "value: 1, ttlMs: 1", "there is no query"),
+        (("metric", ""), "values: {eats: 1}", "values names eats"),
+        (("metric", "provider: a, query: q,"), "value: 1", "query has no effect"),
+        (("metric", "provider: a, query: q,"), "ttlMs: 1", "less than intervalMs"),
+    ] {
+        let write = applying(&format!("{{kind: {kind}, name: a, cfg: {{{base} {cfg}}}}}"));
+        fleet.shell.says(&write, expected).await?;
+        fleet.shell.says(&format!("kraken why -k {kind} default/a"), expected).await?;
+    }
+    fleet.cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_names_the_replicas_that_are_then_deleted() -> Result<()> {
+    let fleet = Fleet::start(&Shape::of(1, 1)).await?;
+    let template = "template: {kind: task, cfg: {command: sleep, args: ['600']}}";
+    fleet.apply(&format!("{{kind: group, name: web, cfg: {{size: 3, {template}}}}}")).await?;
+    let names = "kraken wait -k group default/web --timeout 1m > /dev/null; \
+                 kraken get task -o name | grep -o 'web-.*' | sort";
+    for change in ["size=1", "update=REPLACE template/cfg/env/A=b"] {
+        let set = format!("kraken set group/default/web {change}");
+        let plan =
+            format!("{names} > before; {set} --plan |& grep -oP 'deletes task/default/\\K.*'");
+        let planned = fleet.shell.run(&plan).await?;
+        fleet.shell.run(&set).await?;
+        assert_eq!(fleet.shell.run(&format!("{names} | comm -23 before -")).await?, planned);
+    }
+    fleet.cluster.pass()
+}
+
+async fn unusable_samples(shell: &Shell) -> Result<()> {
+    for (cfg, expected) in [
+        ("query: '0/0'", "the query returns only NaN"),
+        ("query: no_such_series", "the query returns no series"),
+        ("query: '0/0', value: 1", "NaN or infinity for all places"),
+    ] {
+        shell
+            .run(&applying(&format!("{{kind: metric, name: m, cfg: {{provider: p, {cfg}}}}}")))
+            .await?;
+        shell.soon("kraken why -k metric default/m", expected).await?;
+    }
+    Ok(())
+}
+
+/// An application that prefers the cluster `east`, by a metric of its own name.
+struct App<'a> {
+    shell: &'a Shell,
+    name: &'a str,
+}
+
+impl<'a> App<'a> {
+    async fn new(shell: &'a Shell, name: &'a str) -> Result<Self> {
+        let metric =
+            format!("{{kind: metric, name: {name}, cfg: {{values: {{east: 0.5, west: 0}}}}}}");
+        shell.run(&applying(&metric)).await?;
+        Ok(Self { shell, name })
+    }
+
+    /// The command that applies it.
+    fn applying(&self, objects: &[&str], cfg: &str) -> String {
+        let (name, objects) = (self.name, objects.join(", "));
+        applying(&format!(
+            "{{kind: application, name: {name}, cfg: {{metrics: {{{name}: 1}}, steadyMs: 0, \
+             manifest: [{objects}], {cfg}}}}}"
+        ))
+    }
+
+    async fn deploy(&self, objects: &[&str], cfg: &str) -> Result<()> {
+        self.shell.run(&self.applying(objects, cfg)).await?;
+        self.shell.run(&WAIT.replace("shop", self.name)).await.map(drop)
+    }
+
+    /// Applies it, and waits until `why` has a message.
+    async fn apply_until(&self, objects: &[&str], cfg: &str, expected: &str) -> Result<()> {
+        self.shell.run(&self.applying(objects, cfg)).await?;
+        self.reports(expected).await
+    }
+
+    async fn reports(&self, expected: &str) -> Result<()> {
+        self.shell.soon(&WHY.replace("shop", self.name), expected).await
+    }
+
+    async fn delete(&self) -> Result<()> {
+        let line = format!("kraken delete -k application default/shop; {WAIT} --for deleted");
+        self.shell.run(&line.replace("shop", self.name)).await.map(drop)
+    }
+}
+
+/// `name` may be followed by more metadata.
+fn core(kind: &str, name: &str, rest: &str) -> String {
+    format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: {name}}}, {rest}}}")
+}
+
+/// The definition of a kind in `example.com`.
+fn definition(kind: &str, properties: &str) -> String {
+    let plural = format!("{}s", kind.to_lowercase());
+    format!(
+        "{{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, \
+         metadata: {{name: {plural}.example.com}}, spec: {{group: example.com, scope: Namespaced, \
+         names: {{plural: {plural}, kind: {kind}}}, versions: [{{name: v1, served: true, \
+         storage: true, schema: {{openAPIV3Schema: {{type: object, \
+         properties: {{{properties}}}}}}}}}]}}}}"
+    )
+}
+
+fn custom(kind: &str, name: &str, rest: &str) -> String {
+    core(kind, name, rest).replacen("v1", "example.com/v1", 1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,6 +243,7 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
     drift(shell).await?;
     manifests(shell).await?;
     moves(shell).await?;
+    tokio::try_join!(Box::pin(data::check(shell)), Box::pin(manifests::check(shell)))?;
     outages(shell, &mut kube).await?;
     shell.run(&format!("kraken delete -k application default/shop; {WAIT} --for deleted")).await?;
     shell.says("./west get deploy,svc,cm -l kraken/placement", "No resources").await?;
@@ -159,7 +291,7 @@ async fn manifests(shell: &Shell) -> Result<()> {
     names: {plural: cats, kind: Cat}, versions: [{name: v1, served: true, storage: true, \
     schema: {openAPIV3Schema: {type: object}}}]}}";
     shell.says(&format!("{}\n{wait}; ./east get cats.example.org", other(kind, "")), "tom").await?;
-    shell.fails("./east get cm theirs", "not found").await?;
+    shell.says("./east get cm -l kraken/kept", "theirs").await?;
 
     let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: {\
     ttlSecondsAfterFinished: 0, template: {spec: {restartPolicy: Never, \

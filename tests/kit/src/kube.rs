@@ -97,7 +97,8 @@ impl Kube {
                 .map_err(|why| why.context(jobs.last().map(Job::tail).unwrap_or_default()))?;
             let options = format!(
                 "kubeconfig=@{name}.yaml secure-port=0 leader-elect=false \
-    controllers=deployment,replicaset,garbagecollector kube-api-qps=10000 kube-api-burst=10000"
+    controllers=deployment,replicaset,garbagecollector,namespace,pvc-protection,\
+    clusterrole-aggregation kube-api-qps=10000 kube-api-burst=10000"
             );
             jobs.push(start(
                 &format!("{name}-manager"),
