@@ -8,6 +8,8 @@
 //! | something seen of it differs from what is asked | yes |
 //! | what is asked is merely not known, and a policy says `cycleUnreachable: after D` | after D |
 //! | what is asked is merely not known | no: it is reported |
+//!
+//! Nodes that have not attached since the members restarted count as lost together.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,6 +24,7 @@ use super::{
 use crate::model::{
     dsc::Dsc,
     id::Uid,
+    installation::INSTALLATION_PATH,
     link::{LINK_PATH, Link},
     object::Object,
     share::Share,
@@ -56,18 +59,26 @@ impl Lost {
     /// Takes what is seen of an object's link; true where it is down.
     pub(super) fn note(&mut self, object: &Object, dsc: &Dsc, under: &[Cover]) -> bool {
         let uid = object.uid;
-        let Some(link) = dsc.get(LINK_PATH).filter(|link| link.value.is_some()) else {
+        let link = dsc.get(LINK_PATH).filter(|link| link.value.is_some());
+        // A restart forgets links, but not that an agent has been there.
+        let silent = || {
+            let is_off = object.cfg.text("/physState") == Some("POWER_OFF");
+            dsc.get(INSTALLATION_PATH).filter(|it| it.is_remembered() && !is_off)
+        };
+        let Some(since) = link.or_else(silent).map(|it| it.seen_at) else {
             self.forget(uid);
             return false;
         };
         self.linked.insert(uid);
-        let up = link.value.as_ref().and_then(Value::as_str) != Some(Link::Down.as_str());
+        let up = link.is_some_and(|it| {
+            it.value.as_ref().and_then(Value::as_str) != Some(Link::Down.as_str())
+        });
         if up {
             self.down.remove(&uid);
             return false;
         }
         let generation = object.generation;
-        let new = || Down { since: link.seen_at, generation, under: Vec::new() };
+        let new = || Down { since, generation, under: Vec::new() };
         under.clone_into(&mut self.down.entry(uid).or_insert_with(new).under);
         true
     }

@@ -106,3 +106,21 @@ fn a_class_may_lose_fewer_than_the_fleet() {
     yard.run(600_000);
     assert_eq!(yard.order.len(), 3);
 }
+
+#[test]
+fn many_that_do_not_attach_after_a_restart_of_the_members_are_not_disrupted() {
+    for (silent, disrupted) in [(3, 3), (4, 0)] {
+        let mut yard = converged(20);
+        let nodes: Vec<String> = (0..silent).map(|number| format!("n{number}")).collect();
+        for node in &nodes {
+            yard.see(node, "/link", None);
+            yard.remember_agent(node);
+        }
+        yard.run(SWITCH_MS);
+        for node in &nodes {
+            yard.see(node, "/image", Some("old"));
+        }
+        yard.run(600_000);
+        assert_eq!(yard.order.len(), disrupted, "{silent} silent");
+    }
+}

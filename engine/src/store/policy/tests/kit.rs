@@ -229,6 +229,14 @@ impl Yard {
         self.saw(uid, vec![(Path::new(at).unwrap(), value.map(Value::from))]);
     }
 
+    /// The leader has read from its journal that the node has had an agent.
+    pub(super) fn remember_agent(&mut self, node: &str) {
+        let (uid, stamp) = (self.uid(node), self.clock.stamp(Millis::new(self.now)));
+        let path = Path::constant(crate::model::installation::INSTALLATION_PATH);
+        self.fleet.observe(uid, &stamp, vec![(path, Some("1-2-3".into()))], Millis::ZERO);
+        self.dirty.insert(uid);
+    }
+
     fn saw(&mut self, uid: Uid, values: Vec<(Path, Option<Value>)>) {
         let now = Millis::new(self.now);
         let stamp = self.clock.stamp(now);
