@@ -1,5 +1,5 @@
-//! Drives the engine's steward while this member leads a fleet that has groups, applications or
-//! tasks: has it look at what has changed, and proposes and publishes what it decides.
+//! Drives the engine's steward while this member leads a fleet that has groups, applications, tasks
+//! or machines: has it look at what has changed, and proposes and publishes what it decides.
 
 use std::{collections::BTreeMap, time::Duration};
 

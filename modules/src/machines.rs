@@ -3,7 +3,12 @@
 //! A resource is tagged as it is made, and nothing is made while a listing shows the tag. Before a
 //! request is sent, that is noted on disk and in Dsc. From then on the machine is `UNSURE` until a
 //! listing shows it, or one that began `settleMs` after the request was over does not.
+//!
+//! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, and is then `ABSENT`.
+//! Another is created only when `recreate` names it.
 
+mod history;
+mod missing;
 mod provider;
 #[cfg(test)]
 mod tests;
@@ -26,7 +31,11 @@ use kraken_engine::model::{
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use self::provider::{Access, Failure, Listing, Provider, Resource};
+use self::{
+    history::History,
+    missing::Absence,
+    provider::{Access, Failure, Listing, Provider, Resource},
+};
 use crate::{
     power::qemu::{self, Qemu},
     tracker::{Backend, Tracked, report},
@@ -56,8 +65,10 @@ pub(crate) struct State {
     doubt: Cell<Doubt>,
     /// It has given up a resource that never became its own.
     has_let_go: Cell<bool>,
-    /// The resource that was reported, which others may have been given.
-    id: RefCell<Option<String>>,
+    history: RefCell<History>,
+    absence: Cell<Option<Absence>>,
+    /// The resources that were last destroyed, whose absence needs no confirmation.
+    destroyed: RefCell<Vec<String>>,
 }
 
 /// Whether a request may still bring a resource about.
@@ -106,9 +117,12 @@ impl Machines {
     fn is_in_doubt(&self, machine: &Machine, listing: &Listing, settle: Duration) -> bool {
         let (view, doubt) = (machine.view(), &machine.state.doubt);
         if matches!(doubt.get(), Doubt::NeverAsked | Doubt::Asking) {
+            // A machine that is merely missing says so in its check.
+            let is_requested =
+                view.dsc.get(PRESENCE) == Some(&"UNSURE".into()) && !view.dsc.contains_key(CHECK);
             doubt.set(match File::open(self.request_file(&view)) {
                 Ok(request) if request.try_lock().is_err() => Doubt::Asking,
-                Err(_) if view.dsc.get(PRESENCE) != Some(&"UNSURE".into()) => Doubt::NeverAsked,
+                Err(_) if !is_requested => Doubt::NeverAsked,
                 // Another node has asked, and its script may still run.
                 Err(_) => Doubt::OverSince(Instant::now() + provider::CHANGE_TIMEOUT),
                 Ok(_) => Doubt::OverSince(Instant::now()),
@@ -130,14 +144,11 @@ impl Machines {
             .get(view.cfg_text("/tag").unwrap_or_default())
             .cloned()
             .unwrap_or_default();
-        let given = machine
-            .state
-            .id
-            .borrow()
-            .clone()
-            .or_else(|| Some(view.dsc.get("/resourceId")?.to_string()));
-        resources.sort_by_key(|it| Some(&it.id) != given.as_ref());
         let is_in_doubt = self.is_in_doubt(machine, &listing, provider.access.settle);
+        self.follow(machine, &provider.access, listing.begun, &mut resources);
+        let absence = machine.state.absence.get();
+        let may_return = missing::awaited(machine).is_some()
+            && absence.is_some_and(|it| !it.is_confirmed(&provider.access));
         let adopted = || {
             view.cfg_text(ADOPTS)
                 .filter(|_| !machine.state.has_let_go.get())
@@ -148,7 +159,7 @@ impl Machines {
                 resources.extend(adopted().cloned());
                 if !resources.is_empty() {
                     "UNTAGGED"
-                } else if is_in_doubt {
+                } else if is_in_doubt || may_return {
                     "UNSURE"
                 } else {
                     "ABSENT"
@@ -163,23 +174,20 @@ impl Machines {
         {
             machine.state.doubt.set(Doubt::OverSince(Instant::now()));
         }
-        machine.state.id.replace(first.map(|it| it.id.clone()));
         let digest = |it: &Resource| match it.drift(&view) {
             Some(drift) => Some(drift.into()),
             None => view.cfg(DIGEST).cloned(),
         };
-        report(
-            &look,
-            view.uid,
-            [
-                (PRESENCE, Some(presence.into())),
-                (DIGEST, first.and_then(digest)),
-                (CHECK, first.map(|it| it.unwell.as_deref().unwrap_or(PASS).into())),
-                ("/resourceId", first.map(|it| it.id.as_str().into())),
-                ("/address", first.and_then(|it| it.address.as_deref()).map(Into::into)),
-            ],
-        )
-        .await;
+        let check = first.map(|it| it.unwell.as_deref().unwrap_or(PASS));
+        let unlisted = (absence.is_some() && !is_in_doubt).then_some("it is no longer listed");
+        let mut values = machine.state.history.borrow().values();
+        values.extend([
+            (PRESENCE, Some(presence.into())),
+            (DIGEST, first.and_then(digest)),
+            (CHECK, check.or(unlisted).map(Into::into)),
+            ("/address", first.and_then(|it| it.address.as_deref()).map(Into::into)),
+        ]);
+        report(&look, view.uid, values).await;
         Ok(Found { presence, resources })
     }
 
@@ -201,7 +209,8 @@ impl Machines {
     }
 
     async fn create(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
-        let view = machine.view();
+        missing::check_creation(machine, &provider.access)?;
+        let (view, history) = (machine.view(), machine.state.history.borrow().clone());
         if let Some(id) = view.cfg_text(ADOPTS) {
             return Err(Failure::Refused(format!("its provider lists no resource {id}")));
         }
@@ -214,8 +223,13 @@ impl Machines {
         request.try_lock().map_err(std::io::Error::from)?;
         File::open(&self.kit.data)?.sync_all()?;
         machine.state.doubt.set(Doubt::Asking);
-        report(&self.kit.reporter.look(), view.uid, [(PRESENCE, Some("UNSURE".into()))]).await;
-        let answer = provider.create(&view, request).await;
+        report(
+            &self.kit.reporter.look(),
+            view.uid,
+            [(PRESENCE, Some("UNSURE".into())), (CHECK, None)],
+        )
+        .await;
+        let answer = provider.create(&view, history.token(view.uid), request).await;
         machine.state.doubt.set(Doubt::OverSince(Instant::now()));
         if matches!(answer, Err(Failure::Refused(_))) {
             self.clear_doubt(machine);
@@ -225,25 +239,49 @@ impl Machines {
                 "no listing shows what was created; is settleMs too short?".to_owned(),
             )),
             ("ABSENT", Err(why)) => Err(why),
-            // What a refusal has left is not what was asked for.
+            // What a refusal has left is not what was asked for. But the cause of the refusal
+            // may be an earlier resource that is listed again.
             (_, Err(why @ Failure::Refused(_))) => {
-                self.destroy(machine, provider, 0).await.and(Err(why))
+                self.destroy(machine, provider, |id| history.rank(id).is_none()).await.and(Err(why))
             }
             _ => Ok(()),
         }
     }
 
-    /// Destroys all its resources but the first so many.
+    /// Destroys duplicates. One that has served needs `duplicates: DELETE`.
+    async fn trim(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
+        let view = machine.view();
+        let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
+        self.destroy(machine, provider, |id| {
+            let history = machine.state.history.borrow();
+            history.current.as_deref() != Some(id) && (deletes_all || history.rank(id).is_none())
+        })
+        .await?;
+        match &self.find(machine, machine.since).await?.resources[..] {
+            [first, second, ..] => Err(Failure::Refused(format!(
+                "{} is in use, and its duplicate {} may hold data too; destroy one at the provider, \
+                 or run kraken set provider/{} duplicates=DELETE",
+                first.id,
+                second.id,
+                view.cfg_text("/provider").unwrap_or_default()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Destroys those of its resources whose ids are selected.
     async fn destroy(
         &self,
         machine: &Machine,
         provider: &Provider,
-        kept: usize,
+        selects: impl Fn(&str) -> bool,
     ) -> Result<(), Failure> {
-        let found = self.until(machine, |_| true).await?;
-        let doomed = found.resources.get(kept..).unwrap_or_default();
-        for resource in doomed {
+        let mut doomed = self.until(machine, |_| true).await?.resources;
+        doomed.retain(|it| selects(&it.id));
+        machine.state.destroyed.take();
+        for resource in &doomed {
             provider.change("destroy", &machine.view(), &resource.id).await?;
+            machine.state.destroyed.borrow_mut().push(resource.id.clone());
         }
         self.until(machine, |now| {
             now.resources.iter().all(|it| doomed.iter().all(|gone| gone.id != it.id))
@@ -297,9 +335,9 @@ impl Machines {
         match mutation {
             "List" => return self.list(machine, Instant::now()).await,
             "Look" => return self.find(machine, machine.since).await.map(drop),
-            "Destroy" | "Trim" => {
-                return self.destroy(machine, &provider, usize::from(mutation == "Trim")).await;
-            }
+            "Destroy" => return self.destroy(machine, &provider, |_| true).await,
+            "Trim" => return self.trim(machine, &provider).await,
+            "Create" => missing::check_creation(machine, &provider.access)?,
             _ => {}
         }
         let is_done = |found: &Found| match mutation {
@@ -352,6 +390,10 @@ impl Backend for Machines {
 
     async fn mutate(&self, object: &Machine, ask: &Mutate) -> Result<(), MutateError> {
         self.change(object, ask.mutation.as_str()).await.map_err(MutateError::transient)
+    }
+
+    async fn forget(&self, object: &Machine) {
+        drop(fs::remove_file(self.history_file(&object.view())));
     }
 
     async fn shut_down(&self, _: Vec<Rc<Machine>>) {

@@ -76,7 +76,7 @@ impl Args {
             "{} is tagged and becomes the machine {name}; the size becomes {size}",
             self.resource
         ))?;
-        console.note("the group may destroy it when it is unwell, outdated or one too many");
+        console.note("the group may destroy it when it is outdated or one too many");
         if !self.yes {
             agree("Adopt it?", console)?;
         }

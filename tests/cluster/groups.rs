@@ -1,6 +1,9 @@
 //! Groups of real processes and of a script's machines: a test for each thing that Kadende
 //! promised.
 
+mod outages;
+mod warnings;
+
 use std::time::Instant;
 
 use anyhow::Result;

@@ -14,6 +14,7 @@ use kraken_engine::{
         mutation::Context,
         object::Object,
         path::Path,
+        workload::is_resource_id,
     },
     plan::catalog::Catalog,
 };
@@ -110,6 +111,11 @@ impl ObjectSnapshot {
     pub(crate) fn view(&self, catalog: &Catalog, lookers: &'static [Looker]) -> Arc<ObjectView> {
         let kind = catalog.kind(&self.object.key.kind);
         let shown = |path: &Path| {
+            // Which resource a machine has does not go stale with a restart, and a listing may
+            // omit it.
+            if kind.is_some_and(|it| it.schema.is_workload()) && is_resource_id(path) {
+                return self.dsc.value(path.as_str()).cloned();
+            }
             kind.and_then(|kind| kraken_engine::plan::view::seen(kind, &self.dsc, path)).cloned()
         };
         let dsc = self.dsc.iter().filter_map(|(path, _)| Some((path.clone(), shown(path)?)));

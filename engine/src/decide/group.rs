@@ -7,12 +7,16 @@
 //! | there are too many | see `surplus` for who goes |
 //! | there are too few | more are raised; after a failure, one at a time |
 //! | a member is unwell for `graceMs`, or lost for `unreachableMs` | it is replaced |
+//! | most have failed, or replacements keep failing | healing pauses; see `pause` |
+//! | a machine was replaced, or has vanished | see `machines` |
 //! | a member has an old template | it is updated or replaced, while all new ones are well |
 //! | a member is in the wrong place | it is replaced, likewise |
 //! | an application has volume claims and no `migration`, or an invalid manifest | it stays |
 
 pub(super) mod claims;
 mod health;
+mod machines;
+mod pause;
 mod placing;
 pub(super) mod preview;
 mod replace;
@@ -28,9 +32,10 @@ use std::{
 
 pub(super) use self::{
     health::{Health, Member},
+    pause::is_mass_failure,
     report::Report,
 };
-use self::{placing::Placer, tries::Tries};
+use self::{pause::Pause, placing::Placer, tries::Tries};
 use super::{
     scheduler::{Ask, Load, Places},
     steward::{Sites, World},
@@ -73,6 +78,9 @@ pub(super) struct Memory {
     orphans: BTreeMap<String, Millis>,
     /// The digest of the last template with which a replica was healthy.
     proven: Option<Value>,
+    pause: Option<Pause>,
+    /// Vanished machines that may be created again.
+    pub(super) recreatable: BTreeSet<Uid>,
 }
 
 /// What a group is decided in.
@@ -96,6 +104,8 @@ pub(super) struct Moves {
     pub(super) told: BTreeMap<String, usize>,
     /// What keeps it from doing more.
     pub(super) waits: Vec<String>,
+    /// Why healing has just paused.
+    pub(super) alert: Option<String>,
 }
 
 /// One decision, as it is taken.
@@ -114,6 +124,9 @@ struct Round<'a> {
     surge_room: usize,
     /// Whether a replica has been healthy with the current template.
     is_proven: bool,
+    is_paused: bool,
+    /// The names of replaced machines that are kept.
+    retained: BTreeSet<String>,
     tries: Tries,
     placer: Placer,
     now: Millis,
@@ -158,13 +171,17 @@ impl Group {
         if self.object.frozen.is_none() {
             round.abandon();
             if !self.object.deleting {
+                round.expire_series();
+                round.check_pause(&mut memory.pause);
                 round.judge_new();
                 round.finish_pairs();
                 round.take_orphans(&mut memory.orphans);
                 round.resize();
                 round.complete();
+                round.allow_recreation(&mut memory.recreatable);
                 round.heal();
                 round.roll();
+                round.record_retained();
                 round.put_on_record();
             }
         }
@@ -202,6 +219,12 @@ impl<'a> Round<'a> {
             busy: pairs.iter().flat_map(|(new, old)| [new.object.uid, old.object.uid]).collect(),
             surge_room: (target + surge).saturating_sub(present),
             is_proven: false,
+            is_paused: false,
+            retained: all
+                .values()
+                .filter(|it| it.is_retained)
+                .map(|it| it.object.key.name.to_string())
+                .collect(),
             tries: Tries::read(&group.object),
             placer: Placer::default(),
             out: Moves::default(),
@@ -330,7 +353,7 @@ impl<'a> Round<'a> {
                 continue;
             }
             if self.is_steady(new) {
-                self.retire(old, Cause::Upkeep, &format!("{name} has taken over"));
+                self.dismiss(old, Cause::Upkeep, &format!("{name} has taken over"));
             } else if new.is_outdated
                 || self.count() > self.target
                 || new.is_overdue(&self.group.spec, self.now)

@@ -5,13 +5,17 @@
 mod foresee;
 mod noting;
 mod sites;
+mod vanished;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock},
 };
 
-pub(super) use self::sites::Sites;
+pub(super) use self::{
+    sites::Sites,
+    vanished::{Missing, ResourceState},
+};
 use super::{
     group::{Group, Member, Memory, Moves, Report, Scope},
     scheduler::{Ask, Load, Places, Search},
@@ -28,7 +32,7 @@ use crate::{
         status::{PhaseName, Status},
         time::{Millis, Moment},
         value::Value,
-        workload::Steer,
+        workload::{MACHINE, Steer},
     },
     store::{Store, policy::MoveGate},
 };
@@ -100,6 +104,8 @@ pub struct Steward {
     volatile: BTreeSet<Uid>,
     /// Members that may not be settled, by group.
     unsettled: BTreeSet<(Uid, Uid)>,
+    /// Vanished machines without a group whose pause was reported.
+    held_machines: BTreeSet<Uid>,
     to_note: BTreeSet<Uid>,
     to_decide: BTreeSet<Uid>,
     /// Those of them whose turn it is: others wait for all of these.
@@ -269,6 +275,10 @@ impl Steward {
         else {
             return 1;
         };
+        if world.store.workload_kind(&object.key) == Some(MACHINE) {
+            self.decide_machine(world, object);
+            return 1;
+        }
         if let Some((revision, until, why)) = self.refusals.remove(&uid)
             && revision == object.revision
             && world.now.steady < until
@@ -295,6 +305,9 @@ impl Steward {
             None if noting::is_homeless(world.store, object) => (0, self.house(world, object)),
             None => return 1,
         };
+        if let Some(text) = moves.alert.take() {
+            self.alert(object, text);
+        }
         let work = work + 4 + if moves.moves.is_empty() { 0 } else { 32 };
         if moves.moves.is_empty() && moves.decisions.is_empty() {
             self.publish(world, object, report);

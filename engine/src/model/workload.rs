@@ -60,6 +60,12 @@ pub const PASS: &str = "PASS";
 pub const PRESENCE: &str = "/presence";
 /// What a provider calls a machine that is to be adopted.
 pub const ADOPTS: &str = "/adopts";
+/// What a provider calls a machine. It stays in Dsc while listings omit the resource.
+pub const RESOURCE_ID: &str = "/resourceId";
+/// The resources that a machine has had, the oldest first.
+pub const RESOURCE_IDS: &str = "/resourceIds";
+/// The id of a missing resource in whose place another may be created.
+pub const RECREATE: &str = "/recreate";
 /// The command that one member of a group runs, once.
 pub const ONCE: &str = "/once/exec";
 
@@ -137,6 +143,11 @@ pub enum Cause {
 /// Whether a manifest declares some of these kinds.
 pub fn is_workload(manifest: &Manifest) -> bool {
     manifest.extensions.first().is_some_and(|it| it.name == EXTENSION)
+}
+
+/// Whether a path of a machine's Dsc identifies its resources.
+pub fn is_resource_id(path: &Path) -> bool {
+    matches!(path.as_str(), RESOURCE_ID | RESOURCE_IDS)
 }
 
 /// Whether the engine has made an object and keeps it.

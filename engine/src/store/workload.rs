@@ -20,7 +20,7 @@ use crate::{
         id::Uid,
         manifest::Manifest,
         object::{Object, ObjectRef},
-        workload::{APPLICATION, GROUP, SOLO, TASK, is_workload},
+        workload::{APPLICATION, GROUP, MACHINE, SOLO, TASK, is_workload},
     },
     plan::catalog::yielding::displaces_workloads,
 };
@@ -50,7 +50,7 @@ impl Store {
 
     /// Whether there is anything to steer.
     pub fn has_workloads(&self) -> bool {
-        let mut firsts = [GROUP, APPLICATION, TASK, SOLO]
+        let mut firsts = [GROUP, APPLICATION, TASK, SOLO, MACHINE]
             .into_iter()
             .filter_map(|kind| self.of_kind(kind).next());
         firsts.any(|first| self.workload_kind(&first.key).is_some())

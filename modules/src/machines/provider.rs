@@ -10,7 +10,7 @@ use std::{
 
 use kraken_actors::module::{Kit, ObjectView};
 use kraken_engine::model::{
-    id::Name,
+    id::{Name, Uid},
     workload::{
         PROVIDER,
         kinds::{LIST_MS, SETTLE_MS},
@@ -52,11 +52,13 @@ pub(super) enum Failure {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Access {
     name: String,
-    is_qemu: bool,
+    pub(super) is_qemu: bool,
     command: Vec<String>,
     secret: Option<String>,
     pub(super) settle: Duration,
     pub(super) every: Duration,
+    /// How long listings must omit a resource until it counts as gone.
+    pub(super) missing: Duration,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -109,13 +111,17 @@ impl Access {
         let (cfg, top) =
             (&view.cfg, if view.key.kind.as_str() == PROVIDER { "" } else { "/access" });
         let at = |key| format!("{top}/{key}");
+        let span = |key| cfg.count(&at(key)).map(Duration::from_millis);
+        let settle = span("settleMs").unwrap_or(Duration::from_millis(SETTLE_MS));
+        let every = span("listMs").unwrap_or(Duration::from_millis(LIST_MS));
         Self {
             name: cfg.text("/provider").unwrap_or(view.key.name.as_str()).to_owned(),
             is_qemu: cfg.text(&at("module")) == Some("qemu"),
             command: cfg.texts(&at("command")).map(str::to_owned).collect(),
             secret: cfg.text(&at("secret")).map(str::to_owned),
-            settle: Duration::from_millis(cfg.count(&at("settleMs")).unwrap_or(SETTLE_MS)),
-            every: Duration::from_millis(cfg.count(&at("listMs")).unwrap_or(LIST_MS)),
+            missing: span("missingMs").unwrap_or(2 * (settle + every)),
+            settle,
+            every,
         }
     }
 }
@@ -208,10 +214,17 @@ impl Provider {
     }
 
     /// `input` stays open for as long as the request may be under way.
-    pub(super) async fn create(&self, machine: &ObjectView, input: File) -> Result<(), Failure> {
+    pub(super) async fn create(
+        &self,
+        machine: &ObjectView,
+        token: Uid,
+        input: File,
+    ) -> Result<(), Failure> {
         let _turn = self.requests.acquire().await;
         if !self.access.is_qemu {
-            return self.script("create", &request(machine, None), input).await.map(drop);
+            let mut request = request(machine, None);
+            request["uid"] = json!(token);
+            return self.script("create", &request, input).await.map(drop);
         }
         let (id, memory) = (
             Name::constant(&machine.uid.to_string()),

@@ -113,6 +113,29 @@ fn a_request_outlives_the_module_and_of_two_the_known_one_stays() {
 }
 
 #[test]
+fn a_creation_that_is_refused_because_the_original_exists_does_not_destroy_it() {
+    if !has("jq") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (listed, hidden) = (folder.path().join("z.json"), folder.path().join("hidden"));
+    let conflict = format!("mv {} {}; echo exists >&2; exit 1", hidden.display(), listed.display());
+    let machine = scripted(folder.path(), &conflict);
+    fs::write(&listed, r#"{"id": "z", "tag": "a"}"#).unwrap();
+    harness::run(Time::Real, async {
+        let mut module = Harness::start(Tracker::<Machines>::factory(), json!({})).await.unwrap();
+        module.mutate("Look", &[], &machine).await.unwrap();
+        fs::rename(&listed, &hidden).unwrap();
+        let allowed = fake::asked(&machine, "/recreate", "z");
+        assert_eq!(
+            module.mutate("Create", &[], &allowed).await.unwrap_err().text,
+            "create: exists"
+        );
+        assert!(listed.exists());
+    });
+}
+
+#[test]
 fn three_virtual_machines_are_three_after_a_hundred_crashes() {
     if !has(qemu::PROGRAM) {
         return;

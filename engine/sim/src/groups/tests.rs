@@ -2,6 +2,7 @@
 
 mod applications;
 mod faults;
+mod pauses;
 
 use kraken_engine::model::manifest::{From, KindSpec, MutationSpec, To};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Group, claims::has_claims};
+use super::{Group, claims::has_claims, machines::RETAINED};
 use crate::{
-    decide::steward::{Sites, World},
+    decide::steward::{Missing, ResourceState, Sites, World},
     model::{
         id::Uid,
         object::{Object, ObjectRef, OnDelete},
@@ -55,6 +55,9 @@ pub(in crate::decide) struct Member {
     pub(super) was_well: bool,
     /// It is of a template. What else a group owns counts only for its health.
     pub(super) is_counted: bool,
+    /// It is a machine that was replaced and is kept. It counts for nothing.
+    pub(super) is_retained: bool,
+    pub(super) resource: ResourceState,
     pub(super) is_leaving: bool,
     pub(super) is_outdated: bool,
     pub(super) lacks_parts: bool,
@@ -111,6 +114,10 @@ impl Health {
     fn own(world: &World<'_>, object: &Object) -> Self {
         let (dsc, kind) = (world.dsc(object.uid), world.store.workload_kind(&object.key));
         let text = |path| dsc.value(path).and_then(Value::as_str);
+        let resource = ResourceState::of(world, object);
+        if resource.missing.is_some() && !resource.may_recreate {
+            return Self::Pending("its provider no longer lists it".to_owned());
+        }
         let status = Status::of_object(object, dsc).filter(|it| it.revision >= object.revision);
         let Some(Status { phase, last_error, reason, step, .. }) = status else {
             return Self::Pending("it has not answered yet".to_owned());
@@ -134,6 +141,13 @@ impl Health {
             _ if matches!(kind, Some(GROUP | APPLICATION)) => Self::Pending(why()),
             _ if text(PRESENCE) == Some("UNSURE") => {
                 Self::Pending("looking for what an attempt has left".to_owned())
+            }
+            // It serves, although its parameters cannot be changed or it has a duplicate.
+            _ if kind == Some(MACHINE)
+                && text(CHECK) == Some(PASS)
+                && text(PRESENCE) != Some("UNTAGGED") =>
+            {
+                Self::Pending(why())
             }
             // An update has failed, whatever the error. The previous manifest still serves.
             _ if kind == Some(PLACEMENT)
@@ -159,6 +173,12 @@ fn parts<'a>(
     world.store.owned_by(object.uid).filter(|it| it.label(PART_LABEL).is_some())
 }
 
+fn lacks_parts(world: &World<'_>, object: &Object) -> bool {
+    !object.deleting
+        && parts_of(object)
+            .is_some_and(|all| all.iter().any(|(key, ..)| world.store.find(key).is_none()))
+}
+
 fn is_refused(world: &World<'_>, object: &Object) -> bool {
     world.store.workload_kind(&object.key) == Some(PLACEMENT)
         && Status::of(world.dsc(object.uid)).is_some_and(|status| {
@@ -168,6 +188,9 @@ fn is_refused(world: &World<'_>, object: &Object) -> bool {
 }
 
 fn stranded(world: &World<'_>, object: &Arc<Object>, site: Option<&ObjectRef>) -> Vec<Arc<Object>> {
+    if !object.deleting {
+        return Vec::new();
+    }
     if site.is_some_and(|site| world.store.find(site).is_none()) {
         // An owner goes with the last of its parts.
         let parts: Vec<_> = parts(world, object).cloned().collect();
@@ -189,9 +212,7 @@ impl Member {
     ) -> Self {
         let (now, spec, template) = (world.now.steady, &group.spec, object.label(TEMPLATE_LABEL));
         let site = site_of(object.key.kind.as_str(), &object.cfg);
-        let lacks_parts = !object.deleting
-            && parts_of(object)
-                .is_some_and(|all| all.iter().any(|(key, ..)| world.store.find(key).is_none()));
+        let lacks_parts = lacks_parts(world, object);
         let incomplete = if lacks_parts {
             Health::Pending("a part of it is missing".to_owned())
         } else {
@@ -210,6 +231,8 @@ impl Member {
             .and_then(|it| it.unwell_since);
         let is_frozen =
             object.frozen.is_some() || site.as_ref().is_some_and(|site| sites.is_frozen(site));
+        let is_retained = !object.deleting
+            && group.object.cfg.texts(RETAINED).any(|name| name == object.key.name.as_str());
         Self {
             since: alike.map_or(now, |it| it.since),
             unwell_since: unwell_since
@@ -222,18 +245,16 @@ impl Member {
             }),
             was_well: health == Health::Well
                 || !health.is_unwell() && before.is_some_and(|it| it.was_well),
-            is_counted: template.is_some(),
+            is_counted: template.is_some() && !is_retained,
+            is_retained,
+            resource: ResourceState::of(world, object),
             is_leaving: object.deleting,
             is_outdated: template != group.object.cfg.text(DIGEST),
             replaces: object.label(REPLACES_LABEL).and_then(|uid| uid.parse().ok()),
             spared: is_frozen
                 .then_some("is frozen")
                 .or((object.label("protect") == Some("true")).then_some("is protected")),
-            stranded: if object.deleting {
-                stranded(world, object, site.as_ref())
-            } else {
-                Vec::new()
-            },
+            stranded: stranded(world, object, site.as_ref()),
             has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims),
             is_refused: health.is_unwell() && is_refused(world, object),
             eviction: None,
@@ -246,6 +267,26 @@ impl Member {
 
     pub(super) fn is_steady(&self, spec: &Spec, now: Millis) -> bool {
         self.health == Health::Well && now >= self.since.after_ms(spec.steady_ms)
+    }
+
+    pub(super) fn is_missing(&self) -> bool {
+        self.resource.missing.is_some()
+    }
+
+    pub(super) fn has_vanished(&self) -> bool {
+        self.resource.missing == Some(Missing::Confirmed)
+    }
+
+    /// Whether it counts towards a mass failure. One that is still starting does not.
+    pub(super) fn is_failing(&self, spec: &Spec, now: Millis) -> bool {
+        let has_failed = !self.is_new && self.unwell_since.is_some();
+        match self.health {
+            _ if self.is_missing() => true,
+            Health::Lost => true,
+            // A process in a crash loop is healthy for moments.
+            Health::Well => has_failed && !self.is_steady(spec, now),
+            _ => has_failed,
+        }
     }
 
     /// When it is replaced, if it stays as it is.
@@ -272,6 +313,7 @@ impl Member {
     /// Where it stands for policies, unless it is settled.
     pub(in crate::decide) fn standing(&self, spec: &Spec, now: Millis) -> Option<Standing> {
         match self.health {
+            _ if self.is_retained => Some(Standing::Parted),
             Health::Lost => Some(Standing::Parted),
             Health::Failed(_) => Some(Standing::Failed),
             _ if self.is_overdue(spec, now) => Some(Standing::Failed),

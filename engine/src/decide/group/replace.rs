@@ -162,7 +162,7 @@ impl<'a> Round<'a> {
                 member.health == Health::Lost || cause == Cause::Balance || spec.is_application;
             let is_made = match spec.order {
                 Order::NewFirst => self.raise(Some((member, &why)), cause),
-                _ if !must_move => self.retire(member, cause, &why),
+                _ if !must_move => self.dismiss(member, cause, &why),
                 // Its lease sees to it that it has stopped before it runs elsewhere.
                 _ if is_singleton => self
                     .next_place()
@@ -253,7 +253,12 @@ impl<'a> Round<'a> {
             }
         }
         lost.append(&mut unwell);
-        self.replace(lost, Cause::Upkeep);
+        let failed: Vec<&Member> = lost.iter().map(|(member, _)| *member).collect();
+        self.unless_paused(&failed, |round| {
+            let busy = round.busy.len();
+            round.replace(lost, Cause::Upkeep);
+            round.busy.len() > busy
+        });
     }
 
     pub(super) fn roll(&mut self) {

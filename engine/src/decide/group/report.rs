@@ -44,7 +44,7 @@ struct Counts<'a> {
 impl<'a> Round<'a> {
     fn counts(&self) -> Counts<'a> {
         let mut counts = Counts::default();
-        for member in self.all.values() {
+        for member in self.all.values().filter(|it| !it.is_retained) {
             let is_live = member.is_counted && !member.is_leaving;
             counts.well += usize::from(is_live && member.health == Health::Well);
             counts.outdated += usize::from(is_live && member.is_outdated);
@@ -121,6 +121,7 @@ impl<'a> Round<'a> {
     /// What the group waits for, and why an application is where it is.
     fn notes(&self, is_at_rest: bool) -> Vec<String> {
         let mut notes = self.out.waits.clone();
+        notes.extend(self.retained_note());
         if is_at_rest {
             notes.extend(self.group.object.cfg.text("/placed/why").map(str::to_owned));
             notes.extend(self.is_pinned().then(|| PINNED.to_owned()));
@@ -176,7 +177,7 @@ impl<'a> Round<'a> {
                 .collect();
         said.extend(self.notes(is_at_rest));
         let wake = if is_at_rest {
-            Millis::NEVER
+            self.series_end().map_or(Millis::NEVER, |end| end.max(self.now.after_ms(AGAIN_MS)))
         } else {
             self.now.after_ms(AGAIN_MS).min(steady_at.unwrap_or(Millis::NEVER))
         };

@@ -15,7 +15,7 @@ use crate::{
         status::{PhaseName, Status},
         time::Millis,
         workload::{
-            APPLICATION, CLUSTER, GROUP, METRIC, PART_LABEL, PROVIDER, QUOTA, SOLO, TASK,
+            APPLICATION, CLUSTER, GROUP, MACHINE, METRIC, PART_LABEL, PROVIDER, QUOTA, SOLO, TASK,
             is_managed, site_of,
         },
     },
@@ -87,6 +87,7 @@ impl Steward {
                 self.refresh(world, object);
             }
             Some(TASK | SOLO) => self.note_task(world, object),
+            Some(MACHINE) => self.note_machine(world, object),
             _ => self.note_setting(world, &object.key),
         }
         if object.label(PART_LABEL).is_some() {
@@ -99,6 +100,7 @@ impl Steward {
         let Some(Noted { key, owner, uses }) = self.known.remove(&uid) else { return };
         if let Some((site, load)) = uses {
             self.places.release(&site, load);
+            self.sites.forget_machine(&site, uid);
             if self
                 .guests
                 .get_mut(&site)
@@ -117,6 +119,7 @@ impl Steward {
         if is_gone {
             self.rosters.remove(&uid);
             self.refusals.remove(&uid);
+            self.held_machines.remove(&uid);
             self.volatile.remove(&uid);
             self.wake(uid, Millis::NEVER);
             self.note_setting(world, &key);

@@ -1,9 +1,14 @@
 //! Whether the nodes, clusters and providers that members depend on are heard of.
 
-use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::World;
 use crate::{
+    decide::group::is_mass_failure,
     model::{
         id::Uid,
         link::{LINK_PATH, Link},
@@ -12,9 +17,9 @@ use crate::{
         path::Path,
         time::Millis,
         value::Value,
-        workload::{CHECK, GROUP, PASS, key_of},
+        workload::{CHECK, CLUSTER, GROUP, PASS, key_of},
     },
-    store::policy::Lost,
+    store::policy::{LOST_SPAN_MS, Lost},
 };
 
 /// The uid in the tag of a resource, and its id.
@@ -28,11 +33,19 @@ struct Site {
     away_since: Option<Millis>,
 }
 
+/// The machines of one provider.
+#[derive(Debug, Default)]
+struct Inventory {
+    all: BTreeSet<Uid>,
+    missing: BTreeSet<Uid>,
+}
+
 #[derive(Debug, Default)]
 pub(in crate::decide) struct Sites {
     all: BTreeMap<ObjectRef, Site>,
     lost: Lost,
-    /// What was found of nodes that were lost within one second, for one step.
+    machines: BTreeMap<ObjectRef, Inventory>,
+    /// What was found of sites that were lost within one second, for one step.
     losses: RefCell<BTreeMap<(u64, String), Option<String>>>,
     /// By provider: its listing, and the resources by the group in their tags.
     listings: BTreeMap<ObjectRef, (Vec<Value>, ByGroup)>,
@@ -68,6 +81,44 @@ impl Sites {
             })
         };
         self.losses.borrow_mut().entry(alike).or_insert_with(told).clone()
+    }
+
+    /// Describes the mass failure that a provider or a lost cluster is part of.
+    pub(in crate::decide) fn outage(&self, key: &ObjectRef) -> Option<String> {
+        if let Some(Inventory { all, missing }) = self.machines.get(key) {
+            let (missing, all) = (missing.len(), all.len());
+            return is_mass_failure(missing, all)
+                .then(|| format!("{missing} of {all} machines of {key} are missing"));
+        }
+        let since = self.all.get(key).filter(|_| key.kind.as_str() == CLUSTER)?.away_since?.get();
+        let describe = || {
+            let peers = self
+                .all
+                .iter()
+                .filter(|(it, _)| it.kind == key.kind && it.namespace == key.namespace);
+            let away = peers.clone().filter_map(|(_, it)| it.away_since);
+            let lost = away.filter(|at| at.get().abs_diff(since) < LOST_SPAN_MS).count();
+            let all = peers.count();
+            is_mass_failure(lost, all)
+                .then(|| format!("{lost} of {all} clusters became unreachable within a minute"))
+        };
+        let alike = (since / 1_000, format!("clusters of {:?}", key.namespace));
+        self.losses.borrow_mut().entry(alike).or_insert_with(describe).clone()
+    }
+
+    pub(super) fn note_machine(&mut self, provider: ObjectRef, uid: Uid, is_missing: bool) {
+        let Inventory { all, missing } = self.machines.entry(provider).or_default();
+        all.insert(uid);
+        missing.remove(&uid);
+        missing.extend(is_missing.then_some(uid));
+    }
+
+    pub(super) fn forget_machine(&mut self, provider: &ObjectRef, uid: Uid) {
+        let Some(Inventory { all, missing }) = self.machines.get_mut(provider) else { return };
+        missing.remove(&uid);
+        if all.remove(&uid) && all.is_empty() {
+            self.machines.remove(provider);
+        }
     }
 
     pub(super) fn forget_losses(&mut self) {

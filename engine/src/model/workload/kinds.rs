@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{
     ADOPTS, APPLICATION, CHECK, CLUSTER, DIGEST, DIGEST_REVISION, EXTENSION, FLAVOUR, GROUP,
     GROUPS_MODULE, MACHINE, METRIC, METRICS_PROVIDER, ONCE, PLACEMENT, PRESENCE, PROVIDER, QUOTA,
-    SIZE_MAX, SOLO, TASK,
+    RECREATE, RESOURCE_ID, RESOURCE_IDS, SIZE_MAX, SOLO, TASK,
     resource::{KEPT, ON_REMOVAL, UNOBSERVED_JOBS},
 };
 use crate::model::{
@@ -146,6 +146,10 @@ fn steered() -> Vec<PathSpec> {
         input("/graceMs", SPAN, "How long a member may be unwell."),
         input("/steadyMs", SPAN, "How long a new member must be well before the next step."),
         input("/triesMax", up_to_size(1), "Failed creations in a row, before it backs off."),
+        input("/maxUnhealthy", Type::Share, "Healing pauses while more replicas have failed."),
+        decided("/healing/sinceMs", COUNT, "When the current series of replacements began."),
+        decided("/healing/failures", COUNT, "How many of those replacements have failed."),
+        decided("/healing/atMs", COUNT, "When that number was last set."),
         digest(SeenBy::Nobody),
         decided(DIGEST_REVISION, COUNT, "The revision at which that has changed."),
         decided("/tries/count", COUNT, "Failed creations in a row."),
@@ -176,6 +180,8 @@ fn group() -> Vec<PathSpec> {
         input("/unreachableMs", SPAN, "How long a member may not be heard of."),
         choice("/members", ["DELETE", "KEEP"], "What becomes of them when it is deleted."),
         choice("/orphans", ["KEEP", "ADOPT", "DELETE"], "What becomes of stray resources."),
+        choice("/replaced", ["KEEP", "DELETE"], "Whether replaced machines are destroyed."),
+        decided("/retained", Texts, "The machines that were replaced and not destroyed."),
         decided("/target", COUNT, "The size in force."),
         decided("/onceDone", Texts, "The command that a member has run for all."),
         counted("/counts/*", COUNT, "Its members: all, well, outdated, leaving; its orphans."),
@@ -280,6 +286,8 @@ pub fn machines() -> Manifest {
         input("/secret", Text, "The secret that the script is given."),
         input("/settleMs", SPAN, "How late a listing may show a new machine."),
         input("/listMs", SPAN, "How often its machines are listed."),
+        input("/missingMs", SPAN, "How long listings must omit a machine until it counts as gone."),
+        choice("/duplicates", ["KEEP", "DELETE"], "Whether a duplicate that served is destroyed."),
         via(),
     ];
     let provider = vec![
@@ -295,13 +303,15 @@ pub fn machines() -> Manifest {
         input("/zone", Text, "Where it is."),
         input("/params/*", Text, "What can be changed while it runs."),
         input(ADOPTS, Text, "The id of a resource that exists, and is to be this machine."),
+        input(RECREATE, Text, "The id of its missing resource, to allow creating another."),
         decided("/tag", Text, "What its resource is known by."),
         decided("/destroys", Bool, "Whether it stands for an orphan that is to go."),
         decided("/keepsDrift", Bool, "Whether its group has suspended healing."),
         presence(["ABSENT", "PRESENT", "UNSURE", "UNTAGGED", "DOUBLE"]).flaps_max(u32::MAX),
         digest(SeenBy::Parent).known_while("/presence = PRESENT"),
         check(),
-        seen("/resourceId", Text, "What its provider calls it."),
+        seen(RESOURCE_ID, Text, "What its provider calls it."),
+        seen(RESOURCE_IDS, Texts, "The resources that it has had, the oldest first."),
         seen("/address", Text, "Where it is reached."),
     ];
     let step = |name, from: From, to: &str| remote(MACHINE, name).changes(PRESENCE, from, to);

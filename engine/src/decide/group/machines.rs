@@ -1,0 +1,107 @@
+//! Healing of machines, which may hold data: replaced ones are retained, and vanished ones are
+//! created again only with the group's consent.
+
+use std::collections::BTreeSet;
+
+use super::{Member, Round};
+use crate::{
+    model::{
+        id::Uid,
+        value::Value,
+        workload::{Action, Cause, MACHINE, called},
+    },
+    plan::planner::Planner,
+    store::workload::spec::Order,
+};
+
+/// The path of a group that names the machines it has replaced and not destroyed.
+pub(super) const RETAINED: &str = "/retained";
+/// Most machines that one group retains.
+const RETAINED_MAX: usize = 100;
+
+impl Round<'_> {
+    fn keeps_replaced(&self) -> bool {
+        let by_default = self.group.spec.order == Order::NewFirst;
+        self.group.object.cfg.text("/replaced").map_or(by_default, |it| it == "KEEP")
+    }
+
+    /// With `OLD_FIRST`, policies pace a rollout by its deletions.
+    fn keeps_outdated(&self) -> bool {
+        self.group.object.cfg.text("/replaced") == Some("KEEP")
+            && self.group.spec.order == Order::NewFirst
+    }
+
+    /// Whether someone has asked for the replacement of a replica by changing the template.
+    fn is_rolled_out(&self, member: &Member) -> bool {
+        let context = (self.scope.world.store, &*self.scope.places);
+        member.is_outdated
+            && !self.group.spec.suspends("roll")
+            && !self.group.is_in_place(context, &mut Planner::new(), member)
+    }
+
+    /// Takes a replaced replica out of the group. Returns whether it did.
+    pub(super) fn dismiss(&mut self, member: &Member, cause: Cause, why: &str) -> bool {
+        let key = &member.object.key;
+        if key.kind.as_str() != MACHINE {
+            return self.retire(member, cause, why);
+        }
+        let is_requested = self.is_rolled_out(member) && !self.keeps_outdated();
+        if is_requested || member.resource.is_absent && !member.is_missing() {
+            return self.retire(member, cause, why);
+        }
+        if !self.may("retire") || !self.may_touch(member) {
+            return false;
+        }
+        if member.has_vanished() {
+            // Nothing is destroyed, in case the provider lists it again.
+            let (uid, revision) = member.at();
+            let words = format!("removes the missing {}: {why}", key.name);
+            return self.make((Action::Abandon(uid, revision), cause), &member.object, words);
+        }
+        if !self.keeps_replaced() {
+            return !self.is_paused && self.retire(member, cause, why);
+        }
+        if self.retained.len() >= RETAINED_MAX {
+            return self
+                .wait(format!("a group retains up to {RETAINED_MAX} machines; delete some"));
+        }
+        self.retained.insert(key.name.to_string());
+        self.busy.insert(member.object.uid);
+        self.out.told.insert(format!("retains {}: {why}", key.name), 1);
+        true
+    }
+
+    /// Destroys the retained machines if the group says so, and records the rest.
+    pub(super) fn record_retained(&mut self) {
+        if self.group.object.cfg.text("/replaced") == Some("DELETE") {
+            for member in self.all.values().filter(|it| it.is_retained) {
+                self.retire(member, Cause::Upkeep, "replaced is DELETE");
+            }
+        }
+        let names = self.retained.iter().cloned().map(Value::from);
+        let names = (!self.retained.is_empty()).then(|| names.collect());
+        self.decide_path(RETAINED, names);
+    }
+
+    pub(super) fn retained_note(&self) -> Option<String> {
+        let first = self.all.values().find(|it| it.is_retained)?;
+        Some(format!(
+            "{} replaced and retained; to destroy: kraken delete -k machine {}, or set \
+             replaced=DELETE",
+            self.retained.len(),
+            called(&first.object.key)
+        ))
+    }
+
+    /// Updates the set of vanished machines that may be created again.
+    pub(super) fn allow_recreation(&mut self, allowed: &mut BTreeSet<Uid>) {
+        let mut vanished = self.those(|it| it.has_vanished() && !it.resource.may_recreate);
+        if vanished.is_empty() || self.is_paused || !self.may("heal") {
+            return allowed.clear();
+        }
+        let uids = vanished.iter().map(|it| it.object.uid).collect();
+        vanished.retain(|it| !allowed.contains(&it.object.uid));
+        self.unless_paused(&vanished, |_| true);
+        *allowed = if self.is_paused { BTreeSet::new() } else { uids };
+    }
+}

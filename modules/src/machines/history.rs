@@ -1,0 +1,97 @@
+//! The resources that a machine has had. A listing that omits one does not erase this.
+//!
+//! It is kept in Dsc for a node that takes over, and on disk for this node after a restart.
+
+use std::{fs, io, path::Path};
+
+use kraken_actors::module::ObjectView;
+use kraken_engine::model::{
+    id::Uid,
+    value::Value,
+    workload::{RESOURCE_ID, RESOURCE_IDS},
+};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Ids that are remembered of one machine: the first and the latest ones.
+const IDS_MAX: usize = 16;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    /// The resource that should exist.
+    pub(super) current: Option<String>,
+    /// All that may have served, the oldest first.
+    pub(super) ids: Vec<String>,
+}
+
+impl History {
+    pub(super) fn load(view: &ObjectView, file: &Path) -> Self {
+        let stored = fs::read(file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let Self { current, ids } = stored.unwrap_or_default();
+        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(current.as_deref());
+        let reported = view.dsc.get(RESOURCE_IDS).and_then(Value::as_list).unwrap_or_default();
+        let mut history = Self { current: current.map(str::to_owned), ids: Vec::new() };
+        let reported = reported.iter().filter_map(Value::as_str);
+        for id in reported.chain(ids.iter().map(String::as_str)).chain(current) {
+            history.add(id);
+        }
+        history
+    }
+
+    pub(super) fn save(&self, file: &Path) -> io::Result<()> {
+        let draft = file.with_extension("new");
+        fs::write(&draft, serde_json::to_vec(self)?)?;
+        fs::rename(draft, file)
+    }
+
+    /// The position of a resource in the order of service.
+    pub(super) fn rank(&self, id: &str) -> Option<usize> {
+        self.ids.iter().position(|known| known == id)
+    }
+
+    pub(super) fn add(&mut self, id: &str) {
+        if self.rank(id).is_none() {
+            self.ids.push(id.to_owned());
+        }
+        if self.ids.len() > IDS_MAX {
+            self.ids.remove(1);
+        }
+    }
+
+    /// The client token of the next creation. A cloud answers a used one with the old resource.
+    pub(super) fn token(&self, machine: Uid) -> Uid {
+        self.ids.last().map_or(machine, |last| {
+            // The shift leaves the bits that make it a valid UUID.
+            let hash = u128::from(xxh3_64(format!("{machine} {last}").as_bytes()) >> 2);
+            Uid::from_bytes((u128::from_be_bytes(machine.to_bytes()) ^ hash).to_be_bytes())
+        })
+    }
+
+    /// The values for Dsc. A node that knows nothing does not overwrite what another has reported.
+    pub(super) fn values(&self) -> Vec<(&'static str, Option<Value>)> {
+        if self.ids.is_empty() {
+            return Vec::new();
+        }
+        vec![
+            (RESOURCE_ID, self.current.as_deref().map(Into::into)),
+            (RESOURCE_IDS, Some(self.ids.iter().cloned().map(Value::from).collect())),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_creation_has_a_new_token_and_the_first_id_outlives_the_limit() {
+        let (mut history, uid) = (History::default(), Uid::from_bytes([7; 16]));
+        assert_eq!(history.token(uid), uid);
+        for count in 1..=IDS_MAX + 1 {
+            let token = history.token(uid);
+            history.add(&count.to_string());
+            assert_ne!(history.token(uid), token);
+            assert_eq!((history.ids.len(), history.rank("1")), (count.min(IDS_MAX), Some(0)));
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Follows the resource of a machine through listings that may be empty, partial or stale.
+
+use std::path::PathBuf;
+
+use kraken_actors::module::ObjectView;
+use kraken_engine::model::workload::{PRESENCE, RECREATE, called};
+use tokio::time::Instant;
+
+use super::{
+    Doubt, Failure, Machine, Machines,
+    history::History,
+    provider::{Access, Resource},
+};
+
+/// Listings in a row that must omit a resource, however far apart they are.
+const OMISSIONS_MIN: u32 = 3;
+
+/// Consecutive listings that have omitted the current resource.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Absence {
+    first: Instant,
+    last: Instant,
+    listings: u32,
+}
+
+impl Absence {
+    fn extend(before: Option<Self>, begun: Instant) -> Self {
+        before.map_or(Self { first: begun, last: begun, listings: 1 }, |it| Self {
+            last: begun.max(it.last),
+            listings: it.listings.saturating_add((begun > it.last).into()),
+            ..it
+        })
+    }
+
+    pub(super) fn is_confirmed(self, access: &Access) -> bool {
+        self.listings >= OMISSIONS_MIN && self.last >= self.first + access.missing
+    }
+}
+
+/// The resource that is missing, unless `recreate` allows another in its place.
+pub(super) fn awaited(machine: &Machine) -> Option<String> {
+    machine.state.absence.get()?;
+    let current = machine.state.history.borrow().current.clone();
+    current.filter(|id| machine.view().cfg_text(RECREATE) != Some(id))
+}
+
+/// Refuses to create a machine whose resource may still exist.
+pub(super) fn check_creation(machine: &Machine, access: &Access) -> Result<(), Failure> {
+    awaited(machine).map_or(Ok(()), |id| {
+        Err(Failure::Refused(format!(
+            "{id} is no longer listed; it is created again after {} s, unless healing is paused, \
+             as when most machines of its group or provider are missing; to override: \
+             kraken set machine/{} recreate={id}",
+            access.missing.as_secs(),
+            called(&machine.view().key)
+        )))
+    })
+}
+
+impl Machines {
+    pub(super) fn history_file(&self, view: &ObjectView) -> PathBuf {
+        self.kit.data.join(format!("{}.history", view.uid))
+    }
+
+    /// Records what a listing shows of a machine, and puts the resource that served first in front.
+    pub(super) fn follow(
+        &self,
+        machine: &Machine,
+        access: &Access,
+        begun: Instant,
+        resources: &mut [Resource],
+    ) {
+        let (view, state) = (machine.view(), &machine.state);
+        let (file, mut history) = (self.history_file(&view), state.history.borrow().clone());
+        if history.ids.is_empty() {
+            history = History::load(&view, &file);
+        }
+        if history.ids.is_empty() && state.doubt.get() == Doubt::NeverAsked {
+            // Nothing tells which of them have served.
+            for resource in &*resources {
+                history.add(&resource.id);
+            }
+        }
+        resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
+        let absence = Absence::extend(state.absence.take(), begun);
+        if let Some(Resource { id, .. }) = resources.first() {
+            history.add(id);
+            history.current = Some(id.clone());
+        } else if let Some(id) = &history.current {
+            // The listing of QEMU is read from this node's processes, and is never stale.
+            let is_gone = access.is_qemu
+                || state.destroyed.take().contains(id)
+                || view.cfg_text(PRESENCE) == Some("ABSENT") && absence.is_confirmed(access);
+            history.current.take_if(|_| is_gone);
+            state.absence.set((!is_gone).then_some(absence));
+        }
+        if state.history.replace(history.clone()) != history
+            && let Err(error) = history.save(&file)
+        {
+            tracing::warn!(%error, file = %file.display(), "cannot record the id of a machine");
+        }
+    }
+}

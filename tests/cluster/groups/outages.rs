@@ -1,0 +1,124 @@
+//! Stale listings and failures with a common cause destroy nothing.
+
+use super::*;
+
+/// Wraps the example provider. Listings omit the ids in `hidden` and report those in `unhealthy`;
+/// a client token creates one machine at most. Requests are logged in `calls`.
+const CLOUD: &str = r#"cd "$(dirname "$0")"; request=$(cat); echo "$2" >> calls
+if [ "$2" = create ]; then mkdir "token-$(jq -r .uid <<<"$request")" || exit 0; fi
+"$1" east "$2" <<<"$request" | jq --rawfile hidden hidden --rawfile unhealthy unhealthy '
+  map(select(.id | inside($hidden) | not)
+    | if .id | inside($unhealthy) then .unwell = "no database" else . end)'"#;
+const CALLS: &str = r#"echo "$(grep -c create calls) created, $(grep -c destroy calls) destroyed""#;
+const PRESENCES: &str = "kraken get machine -o json | jq -c '[.items[].dsc.presence] | unique'";
+const THREE: &str = "size: 3, graceMs: 6000, template: {kind: machine, cfg: {provider: east}}";
+
+async fn cloud(fleet: &Fleet, more: &str) -> Result<String> {
+    fleet.shell.run(&format!("touch hidden unhealthy; cat > cloud <<'END'\n{CLOUD}\nEND")).await?;
+    let cfg = format!("module: command, command: [bash, $PWD/cloud, {PROVIDER}], listMs: 500");
+    fleet
+        .apply(&format!("{{kind: provider, name: east, cfg: {{{cfg}, settleMs: 500, {more}}}}}"))
+        .await
+}
+
+/// Waits until all machines count as gone.
+async fn all_absent(shell: &Shell) -> Result<()> {
+    shell.soon(PRESENCES, r#"["ABSENT"]"#).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_listings_create_nothing_under_a_new_leader_either() -> Result<()> {
+    with(3, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(THREE).await?;
+        shell.run("ls east > hidden").await?;
+        shell.soon("kraken events", "healing is paused: 3 of 3").await?;
+        let leader = fleet.cluster.leader().await?;
+        fleet.cluster.kill9(&leader)?;
+        shell.soon(&format!("{SET} surge=2"), "").await?;
+        shell.soon("kraken set provider/east missingMs=600000", "").await?;
+        shell.soon(PRESENCES, r#"["UNSURE"]"#).await?;
+        shell.run("kraken set provider/east missingMs-").await?;
+        all_absent(&shell).await?;
+        shell.soon(WHY, "healing is paused: 3 of 3").await?;
+        shell.says(&format!(": > hidden; {WAIT}; {CALLS}"), "3 created, 0 destroyed").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_without_a_group_survive_empty_listings_after_a_restart() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        cloud(fleet, "via: n1").await?;
+        for name in ["a", "b"] {
+            fleet
+                .apply(&format!("{{kind: machine, name: {name}, cfg: {{provider: east}}}}"))
+                .await?;
+        }
+        shell.run("kraken wait -k machine default/a default/b").await?;
+        let id = fleet.find("machine", ".[0].dsc.resourceId").await?;
+        fleet.cluster.kill9("m1")?;
+        fleet.cluster.kill9("n1")?;
+        shell.run("ls east > hidden").await?;
+        fleet.cluster.start_node("m1")?;
+        fleet.cluster.start_node("n1")?;
+        shell.soon("kraken events", "2 of 2 machines of provider east are missing").await?;
+        let resume = format!("kraken set machine/default/a recreate={id}");
+        shell.soon("kraken why -k machine default/a", &resume).await?;
+        shell.says(CALLS, "2 created").await?;
+        shell.run(&format!("{resume}; kraken wait -k machine default/a")).await?;
+        shell.soon(CALLS, "4 created, 0 destroyed").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_machine_is_created_again_and_the_original_wins_if_it_returns() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(THREE).await?;
+        let originals = shell.run("ls east").await?;
+        shell.run("ls east | sed -n 1p > hidden").await?;
+        shell.soon("ls east | wc -l", "4").await?;
+        shell.run(&format!("{WAIT}; : > hidden")).await?;
+        shell.soon(WHY, "may hold data too").await?;
+        shell.says(CALLS, "4 created, 0 destroyed").await?;
+        shell.run(&format!("kraken set provider/east duplicates=DELETE; {WAIT}")).await?;
+        assert_eq!(shell.run("ls east").await?, originals);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unhealthy_machines_are_replaced_only_while_most_are_healthy_and_are_kept() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(THREE).await?;
+        shell.run("ls east > unhealthy").await?;
+        shell.soon("kraken events", "healing is paused: 3 of 3").await?;
+        shell.says(CALLS, "3 created, 0 destroyed").await?;
+        shell.run("sed -i 1,2d unhealthy").await?;
+        shell.soon(WHY, "3 of 3 well; 1 replaced and retained").await?;
+        shell.says(CALLS, "4 created, 0 destroyed").await?;
+        shell.run(&format!("{SET} replaced=DELETE")).await?;
+        shell.soon("test ! -e east/$(cat unhealthy)", "").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn healing_pauses_after_a_failed_replacement_until_an_operator_resumes_it() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        fleet.web(&format!("size: 1, graceMs: 500, triesMax: 1, {TASK}")).await?;
+        fleet.break_one().await?;
+        shell.soon("kraken events", "has taken over").await?;
+        shell.run(WAIT).await?;
+        let (second, resume) = (fleet.break_one().await?, format!("{SET} healing-"));
+        shell.soon(WHY, &resume).await?;
+        assert_eq!(fleet.find("task", ".[].name").await?, second);
+        shell.run(&resume).await?;
+        shell.soon("kraken events", &format!("retires {second}")).await
+    })
+    .await
+}
