@@ -5,6 +5,7 @@
 //! object. A warning never fails a request and is not stored.
 
 pub(crate) mod applications;
+mod groups;
 mod network;
 mod policies;
 mod quorum;
@@ -35,6 +36,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     settings::invalid,
     network::interfaces,
     network::boot,
+    groups::ineffective,
     policies::ignored,
     selectors::stored,
 ];
@@ -43,6 +45,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
 const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     // One source a line.
     selectors::requested,
+    groups::placed_tasks,
     policies::bypassed,
     quorum::disrupted,
     network::readdressed,

@@ -15,7 +15,10 @@ use kraken_engine::{
     store::Store,
 };
 
-use super::{Finding, Report, Write, selectors};
+use super::{
+    Finding, Report, Write, selectors,
+    settings::{self, Section},
+};
 
 /// The paths that the scheduler reads.
 const PLACING: [&str; 3] = ["/constraints", "/metrics", "/onMembers"];
@@ -27,7 +30,10 @@ pub(super) fn ineffective(store: &Store, object: &Object, found: &mut Vec<Findin
         Some(GROUP) => check.group(),
         Some(FLAVOUR) => check.flavour(),
         Some(QUOTA) => check.quota(),
-        Some(TASK | SOLO) => { check.weights(); check.probes(""); }
+        Some(TASK | SOLO) => {
+            check.weights();
+            check.process("");
+        }
         Some(PROVIDER) => check.provider(),
         Some(MACHINE) if object.cfg.text("/access/module") == Some("qemu") => {
             check.unused(&["/zone", "/recreate"], "the module qemu does not use it");
@@ -90,8 +96,12 @@ impl Check<'_> {
         }
     }
 
-    fn probes(&mut self, top: &str) {
+    fn process(&mut self, top: &str) {
         let cfg = &self.object.cfg;
+        // Flavours may supply what a template lacks.
+        if cfg.get("/flavours").is_none() {
+            settings::service(&mut Section { cfg, prefix: format!("{top}/"), found: self.found });
+        }
         let paths = ["exec", "tcp", "http"].map(|probe| format!("{top}/health/{probe}"));
         for path in paths.iter().filter(|path| cfg.get(path).is_some()).skip(1) {
             self.unused(&[path], "only the first of exec, tcp and http is checked");
@@ -127,7 +137,9 @@ impl Check<'_> {
         if catalog.is_some_and(|it| it.singleton.is_some()) {
             self.unused(&["/replace"], "a singleton always stops before its successor starts");
         }
-        if matches!(kind, TASK | SOLO) { self.probes("/template/cfg"); }
+        if matches!(kind, TASK | SOLO) {
+            self.process("/template/cfg");
+        }
         self.sizes();
     }
 

@@ -103,7 +103,7 @@ pub(super) fn ignored(store: &Store, object: &Object, found: &mut Vec<Finding>) 
     }
 }
 
-fn service(section: &mut Section<'_>) {
+pub(super) fn service(section: &mut Section<'_>) {
     if section.text("command").is_none_or(str::is_empty) {
         section.warn("cannot start without command");
     }
