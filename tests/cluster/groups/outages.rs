@@ -122,3 +122,15 @@ async fn healing_pauses_after_a_failed_replacement_until_an_operator_resumes_it(
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_runs_on_after_a_failed_update_is_not_replaced() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        fleet.web(&format!("size: 1, graceMs: 0, replace: OLD_FIRST, {TASK}")).await?;
+        let pid = fleet.find("task", ".[0].dsc.pid").await?;
+        shell.run(&format!("{SET} template/cfg/command=slep")).await?;
+        shell.soon("kraken events", "Update failed (try 3)").await?;
+        shell.says(&format!("kill -0 {pid}; {WHY}"), "slep").await
+    })
+    .await
+}

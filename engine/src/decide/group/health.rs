@@ -142,20 +142,7 @@ impl Health {
             _ if text(PRESENCE) == Some("UNSURE") => {
                 Self::Pending("looking for what an attempt has left".to_owned())
             }
-            // It serves, although its parameters cannot be changed or it has a duplicate.
-            _ if kind == Some(MACHINE)
-                && text(CHECK) == Some(PASS)
-                && text(PRESENCE) != Some("UNTAGGED") =>
-            {
-                Self::Pending(why())
-            }
-            // An update has failed, whatever the error. The previous manifest still serves.
-            _ if kind == Some(PLACEMENT)
-                && text(PRESENCE) == Some("PRESENT")
-                && text(DIGEST) != object.cfg.text(DIGEST) =>
-            {
-                Self::Pending(why())
-            }
+            _ if serves_despite_errors(world, object) => Self::Pending(why()),
             // Another writer is no sign that it cannot run here: it has its time to be repaired.
             _ if has_failed && phase != PhaseName::Frozen && text(PRESENCE) == Some("DRIFTED") => {
                 Self::Unready(why())
@@ -171,6 +158,19 @@ fn parts<'a>(
     object: &Object,
 ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
     world.store.owned_by(object.uid).filter(|it| it.label(PART_LABEL).is_some())
+}
+
+/// Whether an object that has not converged still serves, as after an update that failed without
+/// stopping anything. Replacing it would trade what works for what does not.
+fn serves_despite_errors(world: &World<'_>, object: &Object) -> bool {
+    let text = |path| world.dsc(object.uid).value(path).and_then(Value::as_str);
+    let is_outdated = text(DIGEST) != object.cfg.text(DIGEST);
+    match world.store.workload_kind(&object.key) {
+        Some(PLACEMENT) => is_outdated && text(PRESENCE) == Some("PRESENT"),
+        Some(MACHINE) => text(CHECK) == Some(PASS) && text(PRESENCE) != Some("UNTAGGED"),
+        Some(TASK | SOLO) => is_outdated && text("/state") == Some("RUN"),
+        _ => false,
+    }
 }
 
 fn lacks_parts(world: &World<'_>, object: &Object) -> bool {
