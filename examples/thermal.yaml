@@ -12,8 +12,8 @@ cfg:
   physState: POWER_ON
   thermal:
     state: NORMAL
-    highCelsius: 80
-    criticalCelsius: 95
+    # Each sensor is compared with its own limits. To add one for all sensors:
+    # criticalCelsius: 95
 ---
 # Where the air of a whole rack is hot, no more than a fifth of it goes off at a time.
 kind: policy

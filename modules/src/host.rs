@@ -35,10 +35,16 @@ use kraken_engine::model::{
     value::Value,
 };
 use serde::Deserialize;
-use tokio::{sync::Mutex, time::timeout};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
 
 use self::{facts::Shown, machine::Machine};
-use crate::mounts::Mounts;
+use crate::{
+    mounts::Mounts,
+    thermal::{Assessor, HALT_READING},
+};
 
 /// How often the machine is looked at.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,7 +61,7 @@ pub struct Host {
     machine: Arc<Machine>,
     reporter: Reporter,
     /// What was reported last; held while a look runs, so that looks that hang do not pile up.
-    shown: Arc<Mutex<Shown>>,
+    shown: Arc<Mutex<(Shown, Assessor)>>,
     /// What this module may report.
     ours: Arc<[Pattern]>,
 }
@@ -128,17 +134,20 @@ impl Handler<Poll> for Host {
         let (machine, shown, ours) = (self.machine.clone(), self.shown.clone(), self.ours.clone());
         let look = self.reporter.look();
         Box::pin(async move {
-            let Ok(mut shown) = shown.try_lock_owned() else {
+            let Ok(mut kept) = shown.try_lock_owned() else {
                 return tracing::warn!("the machine is still being looked at");
             };
             let rooms = machine.rooms(&Mounts::of_process()).await;
             let looking = task::spawn_blocking(move || {
+                let (shown, assessor) = &mut *kept;
                 for (path, value) in &object.dsc {
                     if ours.iter().any(|pattern| pattern.matches(path).is_some()) {
                         shown.entry(path.clone()).or_insert_with(|| value.clone());
                     }
                 }
-                let (now, values) = facts::compare(&shown, machine.read(&shown, rooms));
+                let mut found = machine.read(shown, rooms);
+                found.assess(assessor, &object, Instant::now());
+                let (now, values) = facts::compare(shown, found);
                 *shown = now;
                 (object.uid, values)
             });
@@ -167,6 +176,7 @@ fn paths() -> Vec<PathSpec> {
     let percent = Type::Int { min: 0, max: 100 };
     let celsius = Type::Int { min: -273, max: 1_000 };
     let state = Type::enum_of(STATES);
+    let [thermal_state, hot_sensors] = Assessor::paths("/host");
     vec![
         text("name", "The machine's host name."),
         text("arch", "The processor architecture that the agent is built for."),
@@ -194,6 +204,11 @@ fn paths() -> Vec<PathSpec> {
         count("interfaces/*/mtu", "bytes", "The largest packet of an interface."),
         count("interfaces/*/speedMbps", "Mbit/s", "The speed of an interface's link."),
         fact("temperatures/*/celsius", celsius, "A sensor's temperature, to 5 °C.").unit("°C"),
+        thermal_state,
+        hot_sensors,
+        PathSpec::fact(HALT_READING, Type::Float)
+            .unit("°C")
+            .doc("The reading that has reached thermal/haltCelsius."),
         fact("skipped", Type::count(), "Things left out: an odd name, or beyond a limit."),
     ]
 }

@@ -207,6 +207,17 @@ fn hot_machines_are_throttled_and_too_hot_ones_switched_off_until_they_are_cool(
     assert_eq!(plan(&fast, &seen), [throttle, cool, "thermal/Govern"], "as fast as before");
     let seen = [(phys, "POWER_OFF"), (state, "CRITICAL"), (governor, "performance")];
     assert_eq!(plan(&asked, &seen), [cool_off, on]);
+    let unknown = plan(&asked, &[(phys, "POWER_OFF")]);
+    assert_eq!(unknown, [on, "thermal/Look"], "some sensors work only with power");
+}
+
+#[test]
+fn a_real_machine_that_should_be_off_is_never_started() {
+    let asked = |state| [("/power/driver", "ipmi"), ("/physState", state)];
+    for state in ["POWER_ON", "POWER_CYCLE", "PHYS_HANG", "PHYS_ERROR"] {
+        assert_eq!(plan(&asked("POWER_OFF"), &[("/physState", state)]), ["power/PowerOff"]);
+    }
+    assert_eq!(plan(&asked("POWER_ON"), &[("/physState", "PHYS_HANG")]), ["power/PowerCycle"]);
 }
 
 #[test]

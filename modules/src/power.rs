@@ -14,6 +14,7 @@
 //! | `/power/plug` | text | what it is called there; the node's name where absent |
 //! | `/power/secret` | text | the name of a secret in `[modules.power.secrets]` |
 //! | `/power/graceMs` | ms | how long its system may take to end before it is switched off |
+//! | `/power/requestTimeoutMs`, `switchTimeoutMs`, `bootTimeoutMs` | ms | for slow hardware |
 //! | `/power/light` | ON, OFF | the light by which people find it |
 //!
 //! What the parent sees: `/physState`, `/runState`, and of `/power` the paths `bmc` (REACHED;
@@ -22,7 +23,8 @@
 //!
 //! # Mutations, decided by the leader, carried out by the parent or a member
 //!
-//! They are those of `sim`, with the same edges, and besides
+//! They are those of `sim`, except that PowerOff starts from any known state and never leads to a
+//! power cycle, and besides
 //!
 //! | mutation | changes |
 //! |---|---|
@@ -52,6 +54,7 @@ mod measured;
 mod observation;
 mod powerman;
 pub mod qemu;
+mod queues;
 mod redfish;
 mod switch;
 #[cfg(test)]
@@ -74,7 +77,10 @@ use tokio::time::timeout;
 pub use self::config::{Config, SecretFile};
 pub(crate) use self::{driver::DRIVERS, measured::TEMPERATURES};
 use self::{qemu::Qemu, switch::Switch};
-use crate::base::{DRIVER, PHYS, RUN};
+use crate::{
+    base::{DRIVER, PHYS, RUN},
+    thermal::Assessor,
+};
 
 /// How often all machines are looked at. What happens to one is looked at soon after.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
@@ -82,17 +88,20 @@ const POLL_INTERVAL: Duration = Duration::from_mins(1);
 const LOOK_APART: Duration = Duration::from_millis(10);
 /// How long looks are waited for; those that take longer go on.
 const LOOKS_MAX: Duration = Duration::from_secs(3);
-/// The longest exchange with a BMC.
-const EXCHANGE_MAX: Duration = Duration::from_secs(20);
-/// How long after an order the power may take to be as ordered.
-const OBEYED_WITHIN: Duration = Duration::from_secs(30);
-/// How long a machine may take from power to its agent.
-const BOOT_MAX: Duration = Duration::from_mins(10);
+/// How long one request may take by default, unless its driver has another default, and at most.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_mins(5);
+/// How long an order is retried, and how long it may then take effect, by default and at most.
+const SWITCH_TIMEOUT: Duration = Duration::from_mins(2);
+const SWITCH_TIMEOUT_MAX: Duration = Duration::from_mins(5);
+/// How long a machine may take from power to its agent, by default and at most.
+const BOOT_TIMEOUT: Duration = Duration::from_mins(10);
+const BOOT_TIMEOUT_MAX: Duration = Duration::from_hours(1);
 /// How long a system may take to end, unless Cfg says otherwise, and at most.
 const GRACE: Duration = Duration::from_mins(1);
 const GRACE_MAX: Duration = Duration::from_mins(10);
-/// What an order may take: exchanges before it and the wait after it.
-const ORDER_MAX: Duration = Duration::from_mins(2);
+/// What the exchanges of a step may take, besides its retries and waits.
+const STEP_MAX: Duration = Duration::from_mins(2);
 
 /// What BMCs measure.
 const MEASURED: [&str; 4] = ["/bmc/temperatures/*", "/bmc/fans/*", "/bmc/watts", "/bmc/health"];
@@ -100,6 +109,11 @@ const ADDRESS: &str = "/power/address";
 const PLUG: &str = "/power/plug";
 const SECRET: &str = "/power/secret";
 const GRACE_MS: &str = "/power/graceMs";
+const REQUEST_TIMEOUT_MS: &str = "/power/requestTimeoutMs";
+const SWITCH_TIMEOUT_MS: &str = "/power/switchTimeoutMs";
+const BOOT_TIMEOUT_MS: &str = "/power/bootTimeoutMs";
+const BOOT_ERROR: &str = "/power/bootError";
+const SENSOR_ERROR: &str = "/bmc/error";
 const LIGHT: &str = "/power/light";
 const BMC: &str = "/power/bmc";
 const ERROR: &str = "/power/error";
@@ -117,8 +131,10 @@ impl Module for Power {
     type Config = Config;
 
     fn manifest() -> Manifest {
-        let discovered = [PHYS, RUN, STAGE, LIGHT, BMC, ERROR, HOLD, ENDED_BOOT];
-        let discovered = discovered.into_iter().chain(MEASURED);
+        let discovered = [PHYS, RUN, STAGE, LIGHT, BMC, ERROR, BOOT_ERROR, HOLD, ENDED_BOOT];
+        let sensors = measured().paths;
+        let discovered =
+            discovered.into_iter().chain(sensors.iter().map(|spec| spec.path.as_str()));
         let manifest = mutations().into_iter().fold(Manifest::new("power"), Manifest::mutation);
         let manifest = discovered.fold(manifest, Manifest::discovers);
         manifest
@@ -184,16 +200,30 @@ impl Handler<Poll> for Power {
 fn extension() -> Extension {
     let ours = |spec: PathSpec, doc: &str| spec.seen_by(SeenBy::Parent).doc(doc);
     let text = |path: &str, doc: &str| PathSpec::input(path, Type::Text).doc(doc);
-    let most = i64::try_from(GRACE_MAX.as_millis()).unwrap_or(i64::MAX);
+    let time = |path: &str, min, max: Duration| {
+        let max = i64::try_from(max.as_millis()).unwrap_or(i64::MAX);
+        PathSpec::input(path, Type::Int { min, max }).unit("ms")
+    };
     Extension::new("power")
         .path(kraken_engine::decide::quorum_guard::path_spec())
         .path(text(ADDRESS, "Where its BMC or switch is reached, as host:port; with qemu its MAC."))
         .path(text(PLUG, "What the machine is called there; the node's name where absent."))
         .path(text(SECRET, "The name of the secret that lets us in, as members have it."))
         .path(
-            PathSpec::input(GRACE_MS, Type::Int { min: 0, max: most })
-                .unit("ms")
+            time(GRACE_MS, 0, GRACE_MAX)
                 .doc("How long its system may take to end before it is switched off; 60000."),
+        )
+        .path(
+            time(REQUEST_TIMEOUT_MS, 1_000, REQUEST_TIMEOUT_MAX)
+                .doc("How long to wait for one answer; the default depends on the driver."),
+        )
+        .path(
+            time(SWITCH_TIMEOUT_MS, 1_000, SWITCH_TIMEOUT_MAX)
+                .doc("How long to retry an order, and then to wait for its effect; 120000."),
+        )
+        .path(
+            time(BOOT_TIMEOUT_MS, 1_000, BOOT_TIMEOUT_MAX)
+                .doc("How long to wait for the agent before the machine is reset; 600000."),
         )
         .path(ours(
             PathSpec::new(LIGHT, Type::enum_of(["ON", "OFF"])),
@@ -204,6 +234,10 @@ fn extension() -> Extension {
             "Whether whoever switches the machine answers and lets us in.",
         ))
         .path(ours(PathSpec::fact(ERROR, Type::Text), "What went wrong there last."))
+        .path(ours(
+            PathSpec::fact(BOOT_ERROR, Type::Text),
+            "Why the boot source was not set at the last start.",
+        ))
         .path(ours(
             PathSpec::fact(HOLD, Type::enum_of(["BUSY", "NONE"])),
             "Whether the machine must stay on, as its agent says that it is busy.",
@@ -222,21 +256,29 @@ fn measured() -> Extension {
     };
     let (celsius, count) = (Type::Int { min: -273, max: 1_000 }, Type::count());
     let healths = Type::enum_of(["OK", "WARNING", "CRITICAL"]);
+    let [state, hot] = Assessor::paths("/bmc").map(|spec| spec.seen_by(SeenBy::Parent));
     Extension::new("bmc")
         .path(fact(temperature, celsius, "The temperature at a sensor, to 5 °C.").unit("°C"))
         .path(fact(fan, count.clone(), "The speed of a fan, to 500 turns a minute.").unit("rpm"))
         .path(fact(watts, count, "How much power the machine draws, to 25 W.").unit("W"))
         .path(fact(health, healths, "How the machine is, as its BMC judges."))
+        .path(state)
+        .path(hot)
+        .path(fact(SENSOR_ERROR, Type::Text, "Why some or all sensors could not be read."))
 }
 
 fn mutations() -> Vec<MutationSpec> {
     let any = |name: &str| {
-        let mutation = MutationSpec::new(name).context(Lane::Parent).timeout(ORDER_MAX);
+        let mutation = MutationSpec::new(name).context(Lane::Parent).timeout(STEP_MAX);
         mutation.requires("/power/driver known")
     };
     let reached = |name: &str| any(name).excludes("/power/bmc in {SILENT, REFUSED}");
+    let switching = SWITCH_TIMEOUT_MAX * 2 + STEP_MAX;
     let on = |name: &str, from: From| {
-        reached(name).changes(PHYS, from, "POWER_ON").changes(RUN, From::Any, "INIT")
+        reached(name)
+            .changes(PHYS, from, "POWER_ON")
+            .changes(RUN, From::Any, "INIT")
+            .timeout(switching)
     };
     let inside = |name: &str, from: From, to: &str| {
         reached(name).changes(RUN, from, to).requires("/physState = POWER_ON")
@@ -252,23 +294,25 @@ fn mutations() -> Vec<MutationSpec> {
             .fail_to(PHYS, "PHYS_HANG")
             .cancellable(),
         reached("PowerOff")
-            .changes(PHYS, "POWER_ON", "POWER_OFF")
+            .changes(
+                PHYS,
+                From::one_of(["POWER_ON", "POWER_CYCLE", "PHYS_HANG", "PHYS_ERROR"]),
+                "POWER_OFF",
+            )
             .excludes("/power/hold = BUSY")
-            .fail_to(PHYS, "PHYS_HANG")
-            .timeout(GRACE_MAX + ORDER_MAX)
+            .timeout(GRACE_MAX + switching)
             .disruptive(),
         on("PowerCycle", From::one_of(["PHYS_HANG", "PHYS_ERROR"]))
             .via(PHYS, "POWER_CYCLE")
             .fail_to(PHYS, "PHYS_ERROR")
-            .cost(Duration::from_secs(5))
             .disruptive(),
         on("AwaitCycle", "POWER_CYCLE".into()).fail_to(PHYS, "PHYS_HANG").cancellable(),
         inside("Boot", "INIT".into(), "SYNC")
             .fail_to(RUN, "ERROR")
-            .timeout(BOOT_MAX + ORDER_MAX)
+            .timeout(BOOT_TIMEOUT_MAX + STEP_MAX)
             .cost(Duration::from_secs(30))
             .cancellable(),
-        inside("Reset", "ERROR".into(), "INIT").disruptive(),
+        inside("Reset", "ERROR".into(), "INIT").timeout(switching).disruptive(),
         reported("LookImage", IMAGE),
         reported("LookSpec", SPEC),
         reached("Light").changes(LIGHT, From::Any, To::Cfg).cancellable(),

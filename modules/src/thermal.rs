@@ -3,9 +3,10 @@
 //!
 //! | path | values | seen by | meaning |
 //! |---|---|---|---|
-//! | `/thermal/state` | NORMAL, HIGH, CRITICAL | parent | how hot the hottest sensor is |
+//! | `/thermal/state` | NORMAL, HIGH, CRITICAL | parent | the worst state among its sensors |
 //! | `/thermal/highCelsius`, `criticalCelsius` | °C | nobody | from where it is HIGH, CRITICAL |
 //! | `/thermal/haltCelsius` | °C | nobody | from where the machine shuts itself down |
+//! | `/thermal/ignoreSensors` | names | nobody | sensors that do not count |
 //! | `/thermal/governor` | as the kernel calls them | node | how fast processors may run |
 //!
 //! # Mutations
@@ -24,13 +25,15 @@
 //! Its configuration may name the `root` below which the machine's `sys` is, `/` unless said.
 //! Restarted by the module host on a panic and on a changed configuration; nothing is lost by that.
 
+mod assessor;
 mod governor;
 mod heat;
+mod sensor;
 
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -43,15 +46,24 @@ use kraken_engine::model::{
     manifest::{
         Context as Lane, Extension, From, Manifest, MutationSpec, PathSpec, SeenBy, To, Type,
     },
+    mutex::lock,
     path::Path,
     value::Value,
 };
 use serde::Deserialize;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
+pub(crate) use self::{
+    assessor::Assessor,
+    heat::halt_reading,
+    sensor::{Limits, Sensor, is_temperature},
+};
 use self::{
     governor::Governor,
-    heat::{Heat, Limits},
+    heat::{AgentHistory, Heat},
 };
 use crate::{base::DRIVER, command, power::TEMPERATURES, shim::call::Call};
 
@@ -60,6 +72,9 @@ const GOVERNOR: &str = "/thermal/governor";
 const HIGH: &str = "/thermal/highCelsius";
 const CRITICAL: &str = "/thermal/criticalCelsius";
 const HALT: &str = "/thermal/haltCelsius";
+const IGNORE: &str = "/thermal/ignoreSensors";
+/// The exact reading that has reached [`HALT`], reported by the module `host`.
+pub(crate) const HALT_READING: &str = "/host/thermal/haltReading";
 /// How long the command may take that shuts the machine down.
 const HALT_MAX: Duration = Duration::from_secs(20);
 /// What the kernel calls the governor that keeps processors slow.
@@ -96,8 +111,15 @@ struct Keeper {
     governor: Governor,
     halt: Call,
     reporter: Reporter,
-    /// The latest view of each object, for whoever waits for it.
-    views: Mutex<BTreeMap<Uid, watch::Sender<Arc<ObjectView>>>>,
+    nodes: Mutex<BTreeMap<Uid, Watched>>,
+}
+
+/// What is kept of a node between polls.
+#[derive(Default)]
+struct Watched {
+    agent: AgentHistory,
+    /// Its latest state, for the step that waits for it.
+    heat: watch::Sender<Option<Heat>>,
 }
 
 impl Module for Thermal {
@@ -117,7 +139,7 @@ impl Module for Thermal {
         let governor = Governor::below(&config.root);
         let mut halt = Call { folder: "/".into(), ..Call::new(&config.halt) };
         halt.folder = "/".into();
-        let keeper = Keeper { governor, halt, reporter: kit.reporter, views: Mutex::default() };
+        let keeper = Keeper { governor, halt, reporter: kit.reporter, nodes: Mutex::default() };
         Ok(Self { keeper: Arc::new(keeper) })
     }
 }
@@ -131,8 +153,12 @@ fn extension() -> Extension {
                 .seen_by(SeenBy::Parent)
                 .doc("How hot the machine is; ask for NORMAL to have it cooled."),
         )
-        .path(limit(HIGH, "From which temperature it is HIGH; 80."))
-        .path(limit(CRITICAL, "From which temperature it is CRITICAL; 95."))
+        .path(limit(HIGH, "Any sensor is HIGH from here; 80 for those without own limits."))
+        .path(limit(CRITICAL, "Any sensor is CRITICAL from here; 95 for those without own limits."))
+        .path(
+            PathSpec::input(IGNORE, Type::Text)
+                .doc("Sensors that do not count, separated by commas; a name may end in `*`."),
+        )
         .path(limit(HALT, "From which temperature it shuts itself down; never."))
         .path(
             PathSpec::new(GOVERNOR, Type::Text)
@@ -156,6 +182,7 @@ fn mutations() -> [MutationSpec; 5] {
             .requires("/thermal/governor = powersave")
             .cost(Duration::from_mins(2)),
         wait("CoolOff", From::one_of(["HIGH", "CRITICAL"]))
+            .via(STATE, "HIGH")
             .requires("/physState = POWER_OFF")
             .cost(Duration::from_mins(10)),
     ]
@@ -165,8 +192,15 @@ fn mutations() -> [MutationSpec; 5] {
 /// then shows what would come of asking.
 fn concerns(object: &ObjectView) -> bool {
     object.cfg.iter().any(|(path, _)| path.as_str().starts_with("/thermal/"))
+        || object.dsc.contains_key(STATE)
         || object.cfg(DRIVER).is_some()
             && object.dsc.keys().any(|path| path.as_str().starts_with(TEMPERATURES))
+}
+
+/// Whether thermal protection is enabled for a node and requires it to be off.
+pub(crate) fn must_be_off(node: &ObjectView) -> bool {
+    node.cfg(STATE).and_then(Heat::parse) == Some(Heat::Normal)
+        && node.dsc.get(STATE).and_then(Heat::parse) == Some(Heat::Critical)
 }
 
 impl Keeper {
@@ -176,20 +210,22 @@ impl Keeper {
         self.reporter.look().saw(object.uid, vec![(path, value)]).await;
     }
 
-    /// The views of an object from this one on.
-    fn views(&self, object: &Arc<ObjectView>) -> watch::Receiver<Arc<ObjectView>> {
-        let mut views = self.views.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = || watch::Sender::new(object.clone());
-        let views = views.entry(object.uid).or_insert_with(fresh);
-        views.send_replace(object.clone());
-        views.subscribe()
+    /// Reports the state of a node, and returns a subscription to it.
+    async fn assess(&self, object: &ObjectView) -> watch::Receiver<Option<Heat>> {
+        let (heat, states) = {
+            let mut nodes = lock(&self.nodes);
+            let node = nodes.entry(object.uid).or_default();
+            let heat = node.agent.heat(object, Instant::now());
+            node.heat.send_replace(heat);
+            (heat, node.heat.subscribe())
+        };
+        self.saw(object, STATE, heat.map(|heat| heat.as_str().into())).await;
+        states
     }
 
     async fn look(&self, object: &Arc<ObjectView>) {
-        drop(self.views(object));
         if object.lookers.contains(&Looker::Parent) {
-            let heat = Heat::of(object, Limits::of(object));
-            self.saw(object, STATE, heat.map(|heat| heat.as_str().into())).await;
+            self.assess(object).await;
         }
         if object.lookers.contains(&Looker::Host) {
             let governor = self.governor.read();
@@ -201,7 +237,7 @@ impl Keeper {
     }
 
     /// The last resort, for which nobody is asked: the quorum may be out of reach.
-    async fn halt(&self, object: &ObjectView, celsius: i64) {
+    async fn halt(&self, object: &ObjectView, celsius: f64) {
         self.reporter
             .event(object.uid, format!("{celsius} °C: the machine shuts itself down"))
             .await;
@@ -215,20 +251,16 @@ impl Keeper {
 
     /// Waits until a machine is as a mutation has it.
     async fn wait(&self, ask: &Mutate, is_so: impl Fn(Heat) -> bool) -> Result<(), MutateError> {
-        let mut views = self.views(&ask.object);
-        let limits = Limits::of(&ask.object);
+        let mut states = self.assess(&ask.object).await;
         let limit = if ask.mutation.as_str() == "Look" { LOOK_MAX } else { COOL_MAX };
-        let so = views.wait_for(|view| Heat::of(view, limits).is_some_and(&is_so));
-        let Ok(Ok(view)) = timeout(limit, so).await.map(|view| view.map(|view| view.clone()))
-        else {
-            let text = match Heat::of(&ask.object, limits) {
-                Some(_) => "it is still hot",
-                None => "no sensor tells how hot it is",
-            };
-            return Err(MutateError::transient(text));
+        if timeout(limit, states.wait_for(|heat| heat.is_some_and(&is_so))).await.is_ok() {
+            return Ok(());
+        }
+        let text = match *states.borrow() {
+            Some(_) => "it is still hot",
+            None => "no sensor tells how hot it is",
         };
-        self.look(&view).await;
-        Ok(())
+        Err(MutateError::transient(text))
     }
 
     async fn govern(&self, ask: &Mutate, governor: &str) -> Result<(), MutateError> {

@@ -3,6 +3,10 @@
 
 #![expect(clippy::format_push_string, reason = "configurations are short, and read so")]
 
+mod faults;
+mod heat;
+mod mock;
+
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -149,6 +153,27 @@ fn shown(path: &Path) -> String {
 fn names(machines: impl Iterator<Item = usize>) -> Vec<&'static str> {
     // A test ends soon, and its names with it.
     machines.map(|machine| &*format!("b{machine}").leak()).collect()
+}
+
+/// Waits until a node reports a value; an empty one stands for none.
+async fn shows(cluster: &TestCluster, node: &str, path: &str, value: &str) -> Result<()> {
+    let edge = cluster.edge()?;
+    wait_until(&format!("{node} shows {path}={value}"), SEEN_MAX, async || {
+        let view = edge.node(node).await?;
+        ensure!(text(&view, path) == value, "{:?}, {:?}", text(&view, path), view.status);
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until the output of a command contains a string.
+async fn prints(cluster: &TestCluster, command: &[&str], expected: &str) -> Result<()> {
+    wait_until(&format!("{command:?} prints {expected}"), SEEN_MAX, async || {
+        let output = cluster.cli().run(command).await?;
+        ensure!(output.contains(expected), "{output}");
+        Ok(())
+    })
+    .await
 }
 
 /// What a person does whatever is behind the machines; tells how long it took.

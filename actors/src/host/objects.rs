@@ -12,22 +12,27 @@ use kraken_engine::model::{
     id::{Name, Uid},
     link::LINK_PATH,
     manifest::{Manifest, SeenBy},
-    value::Value,
     workload::is_workload,
 };
 
 use crate::module::{Looker, ObjectView};
 
-/// What is said of a node that whoever switches its machine must see at once.
-const NEWS: [&str; 8] =
-    [LINK_PATH, "/host/bootId", "/busy", STAGE, FETCHED, PROBLEM, IMAGE, "/runState"];
-/// The same as it is now.
-pub(crate) type News = [Option<Value>; NEWS.len()];
-
-/// What is said of an object, of which `seen` tells what is seen at a path.
-pub(crate) fn news<'a>(seen: impl Fn(&str) -> Option<&'a Value>) -> News {
-    NEWS.map(|path| seen(path).cloned())
-}
+/// Paths of a node whose changes trigger a poll. Modules see other changes at their next poll.
+const NEWS: [&str; 13] = [
+    LINK_PATH,
+    "/host/bootId",
+    "/busy",
+    STAGE,
+    FETCHED,
+    PROBLEM,
+    IMAGE,
+    "/runState",
+    "/power/bootError",
+    "/bmc/thermal/state",
+    "/host/thermal/state",
+    "/host/thermal/haltReading",
+    "/thermal/state",
+];
 
 /// Objects that have changed, by kind.
 pub(crate) type Changed = BTreeMap<Name, BTreeSet<Uid>>;
@@ -59,7 +64,7 @@ impl Objects {
     pub(crate) fn put(&mut self, view: Arc<ObjectView>) {
         let held = self.by_uid.get(&view.uid).cloned();
         let has_news = |held: &ObjectView| {
-            view.key.is_node() && news(|path| held.dsc.get(path)) != news(|path| view.dsc.get(path))
+            view.key.is_node() && NEWS.iter().any(|path| held.dsc.get(*path) != view.dsc.get(*path))
         };
         if held
             .as_ref()

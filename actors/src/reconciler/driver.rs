@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::Duration,
 };
@@ -18,6 +19,7 @@ use kraken_engine::{
     },
     model::{
         attempt::Attempted,
+        dsc::Dsc,
         id::{AttemptId, Name, Revision, Term, Uid},
         object::Object,
         time::Millis,
@@ -39,10 +41,7 @@ use super::{
 use crate::{
     clock::Clock,
     dirty::Dirty,
-    host::{
-        AttemptEnded, Fault, HostHandle,
-        objects::{News, news},
-    },
+    host::{AttemptEnded, Fault, HostHandle},
     module::Looker,
     orders::Orders,
     quorum::{Consistency, Leadership, Quorum, read},
@@ -101,8 +100,8 @@ pub(super) struct Driver {
     wake_at: Millis,
     pub(super) term: Option<Term>,
     /// The objects that were shown to the modules and are not hosted here: as of which revision,
-    /// and for whom.
-    shown: BTreeMap<Uid, (Revision, &'static [Looker], News)>,
+    /// for whom, and with which [`fingerprint`].
+    shown: BTreeMap<Uid, (Revision, &'static [Looker], u64)>,
     /// Whether this member leads, or has led.
     has_led: bool,
 }
@@ -241,8 +240,8 @@ impl Driver {
     }
 
     /// Shows objects to the modules, those at which this node looks for somebody. One that it does
-    /// not host is shown again when something else is asked of it, or when its agent comes, goes or
-    /// boots, and not for all that is seen of it: there are many of those.
+    /// not host is shown again only when a desired or observed value has changed: there are
+    /// many of those, and most reports only confirm a value.
     fn show(&mut self, snapshot: &Snapshot) {
         let leads = self.term.is_some();
         let mut shown = Vec::new();
@@ -250,8 +249,7 @@ impl Driver {
             let known = known.as_ref();
             match (known, known.map(|known| known.lookers(&self.node, leads))) {
                 (Some(known), Some(lookers @ [_, ..])) if !lookers.contains(&Looker::Host) => {
-                    let news = news(|path| known.dsc.value(path));
-                    let mark = (known.object.revision, lookers, news);
+                    let mark = (known.object.revision, lookers, fingerprint(&known.dsc));
                     if self.shown.get(uid) != Some(&mark) {
                         self.shown.insert(*uid, mark);
                         shown.push((*uid, Some(known.view(&snapshot.catalog, lookers))));
@@ -304,6 +302,15 @@ impl Driver {
         let members = members(quorum).await;
         self.step(move |core, at| core.sweep(open, &members, at)).await
     }
+}
+
+/// A hash of the observed values of an object, without the engine's own status.
+fn fingerprint(dsc: &Dsc) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for (path, observed) in dsc.iter().filter(|(path, _)| !path.as_str().starts_with("/engine/")) {
+        (path, &observed.value, observed.is_remembered()).hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
 /// What the end of an attempt says about it.

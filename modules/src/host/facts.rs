@@ -2,7 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use kraken_engine::model::{path::Path, value::Value};
+use kraken_actors::module::ObjectView;
+use kraken_engine::model::{
+    path::Path,
+    value::{Finite, Value},
+};
+use tokio::time::Instant;
+
+use crate::thermal::{Assessor, HALT_READING, Sensor, halt_reading};
 
 /// What is shown of a machine.
 pub(super) type Shown = BTreeMap<Path, Value>;
@@ -14,6 +21,8 @@ pub(super) type Report = Vec<(Path, Option<Value>)>;
 pub(super) struct Facts {
     values: Shown,
     skipped: i64,
+    /// The exact readings of all temperature sensors.
+    pub(super) sensors: Vec<Sensor>,
 }
 
 impl Facts {
@@ -33,6 +42,15 @@ impl Facts {
         for (key, value) in values {
             self.put(&format!("{group}/{name}/{key}"), value);
         }
+    }
+
+    /// Adds the thermal states that follow from the temperature readings.
+    pub(super) fn assess(&mut self, assessor: &mut Assessor, node: &ObjectView, now: Instant) {
+        for (path, state) in assessor.assess("/host", node, &self.sensors, now) {
+            self.put(&path, Some(state));
+        }
+        let reading = halt_reading(node, &self.sensors).and_then(Finite::new);
+        self.put(HALT_READING, reading.map(Value::Float));
     }
 
     /// Counts things that are left out.

@@ -1,8 +1,9 @@
 //! The machine: where its facts stand in `/proc` and `/sys`. Reads block; texts are understood in
 //! [`parse`](super::parse).
 
+mod temperatures;
+
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::Read,
     path::{Path, PathBuf},
@@ -28,31 +29,17 @@ const DISKS_MAX: usize = 256;
 const INTERFACES_MAX: usize = 128;
 /// Most graphics processors that are told.
 const GPUS_MAX: usize = 64;
-/// Most sensors that are told.
-const SENSORS_MAX: usize = 128;
 /// The step of a percentage.
 const PERCENT_STEP: i64 = 5;
-/// The step of a temperature, in thousandths of a degree.
-const TEMPERATURE_STEP: i64 = 5_000;
-/// What a sensor may say; beyond, it is not connected. In thousandths of a degree.
-const TEMPERATURES: std::ops::RangeInclusive<i64> = -100_000..=500_000;
 /// The step of the time of boot in milliseconds: the kernel computes it anew as clocks are set.
 const BOOT_STEP: i64 = 60_000;
 /// Block devices that are no disks, or have a medium only at times: these letters and a number.
 const NO_DISKS: [&str; 5] = ["fd", "loop", "ram", "sr", "zram"];
-/// Sensors in drives: asking them keeps a drive from sleeping.
-const DRIVE_SENSORS: &str = "drivetemp";
 
 /// The machine under one root.
 #[derive(Debug, Clone)]
 pub(super) struct Machine {
     pub(super) root: PathBuf,
-}
-
-/// One temperature in thousandths of a degree.
-struct Sensor {
-    name: String,
-    milli: i64,
 }
 
 impl Machine {
@@ -193,58 +180,6 @@ impl Machine {
             ];
             facts.put_all("interfaces", &name, values);
         }
-    }
-
-    fn temperatures(&self, shown: &Shown, facts: &mut Facts) {
-        let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-        for sensor in within(self.sensors(facts), SENSORS_MAX, facts) {
-            let count = counts.entry(sensor.name.clone()).or_default();
-            *count += 1;
-            let name = match *count {
-                1 => sensor.name,
-                count => format!("{}.{count}", sensor.name),
-            };
-            let key = format!("temperatures/{name}/celsius");
-            let before = shown_int(shown, &key).and_then(|celsius| celsius.checked_mul(1_000));
-            let celsius = settle(sensor.milli, TEMPERATURE_STEP, before) / 1_000;
-            facts.put_all("temperatures", &name, vec![("celsius", Some(celsius.into()))]);
-        }
-    }
-
-    fn sensors(&self, facts: &mut Facts) -> Vec<Sensor> {
-        let mut sensors = Vec::new();
-        let mut chips = BTreeSet::new();
-        for hwmon in self.list("sys/class/hwmon", facts) {
-            let at = format!("sys/class/hwmon/{hwmon}");
-            let Some(chip) = self.line(&format!("{at}/name")) else { continue };
-            if chip == DRIVE_SENSORS {
-                continue;
-            }
-            for file in self.list(&at, facts) {
-                let Some(sensor) = file.strip_suffix("_input").filter(|s| s.starts_with("temp"))
-                else {
-                    continue;
-                };
-                let label = self.line(&format!("{at}/{sensor}_label"));
-                let name = format!("{chip}-{}", label.as_deref().unwrap_or(sensor));
-                sensors.extend(self.sensor(&name, &format!("{at}/{file}")));
-            }
-            chips.insert(chip);
-        }
-        for zone in self.list("sys/class/thermal", facts) {
-            let at = format!("sys/class/thermal/{zone}");
-            let Some(name) = self.line(&format!("{at}/type")) else { continue };
-            // Most zones are found among the chips as well, where a dash is not allowed.
-            if zone.starts_with("thermal_zone") && !chips.contains(&name.replace('-', "_")) {
-                sensors.extend(self.sensor(&name, &format!("{at}/temp")));
-            }
-        }
-        sensors
-    }
-
-    fn sensor(&self, name: &str, path: &str) -> Option<Sensor> {
-        let milli = self.number(path).filter(|milli| TEMPERATURES.contains(milli))?;
-        Some(Sensor { name: parse::segment(name), milli })
     }
 
     pub(super) fn path(&self, path: &str) -> PathBuf {

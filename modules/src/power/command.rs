@@ -6,23 +6,25 @@
 //! ```
 //!
 //! with the user and the password of the machine's secret as two lines of standard input. `status`
-//! prints `on` or `off`, `measure` a line for each sensor: `temperature NAME CELSIUS`,
-//! `fan NAME RPM` or `power WATTS`. It ends with 0 where that worked, with 64 where the hardware
+//! prints `on` or `off`, `measure` a line for each sensor:
+//! `temperature NAME CELSIUS [HIGH CRITICAL]`, `fan NAME RPM` or `power WATTS`.
+//!
+//! It ends with 0 where that worked, with 64 where the hardware
 //! has no such order, with 69 where nobody answers, with 77 where the secret is refused (as
 //! `sysexits.h` has them), else with any other; the last line that it prints is then what people
 //! are told.
 
-use std::{collections::BTreeMap, env, fs::File, io, io::Seek, io::Write, process::Stdio};
+use std::{collections::BTreeMap, env, fs::File, io, io::Seek, io::Write};
 
 use futures_util::future::{BoxFuture, FutureExt};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::{
-    EXCHANGE_MAX,
+    REQUEST_TIMEOUT,
     driver::{Driver, Failure, Machine, Order, Reading, Secret},
     measured::{Measured, Quantity},
 };
-use crate::{command, shim::call::Call};
+use crate::{command, shim::call::Call, thermal::Limits};
 
 /// What a program ends with, from `sysexits.h`.
 const NO_SUCH_ORDER: i32 = 64;
@@ -43,7 +45,7 @@ impl Command {
     async fn call(&self, word: &str, machine: &Machine) -> Result<(i32, String), Failure> {
         if self.0.is_empty() {
             let text = "[modules.power] names no command on this member";
-            return Err(Failure::Failed(text.to_owned()));
+            return Err(Failure::Permanent(text.to_owned()));
         }
         let mut call = Call::new(&self.0);
         let last = [word, machine.node.as_str(), &machine.address, &machine.plug];
@@ -52,20 +54,31 @@ impl Command {
         call.folder = "/".into();
         let input = input(machine.secret.as_ref())
             .map_err(|error| Failure::Failed(format!("cannot hand over the secret: {error}")))?;
-        let finished = command::run_with(&call, input, EXCHANGE_MAX)
-            .await
-            .map_err(|error| Failure::Failed(error.to_string()))?;
+        let limit = machine.timeout.unwrap_or(REQUEST_TIMEOUT);
+        let finished = if word == "measure" {
+            // The list of sensors may be longer than the tail that is kept of other output.
+            let captured = command::capture(&call, input, limit).await;
+            let (mut finished, list) =
+                captured.map_err(|error| Failure::Failed(error.to_string()))?;
+            finished.output = format!("{}\n{}", String::from_utf8_lossy(&list), finished.output);
+            finished
+        } else {
+            command::run_with(&call, input.into(), limit).await.map_err(|error| match error {
+                command::Error::TimedOut { .. } => Failure::Silent(error.to_string()),
+                command::Error::Start { .. } => Failure::Failed(error.to_string()),
+            })?
+        };
         Ok((finished.status.code().unwrap_or(-1), finished.output.trim().to_owned()))
     }
 }
 
 /// A standard input that holds a secret and no file that others could read.
-fn input(secret: Option<&Secret>) -> io::Result<Stdio> {
-    let Some(secret) = secret else { return Ok(Stdio::null()) };
+fn input(secret: Option<&Secret>) -> io::Result<File> {
+    let Some(secret) = secret else { return File::open("/dev/null") };
     let mut file = File::from(memfd_create("kraken-secret", MemfdFlags::CLOEXEC)?);
     write!(file, "{}\n{}\n", secret.user, secret.password)?;
     file.rewind()?;
-    Ok(file.into())
+    Ok(file)
 }
 
 /// What it printed; the last line of it says what went wrong.
@@ -74,6 +87,7 @@ fn ended(word: &str, (code, printed): (i32, String)) -> Result<String, Failure> 
     let words = last.unwrap_or_else(|| format!("{word} ended with {code}"));
     match code {
         0 => Ok(printed),
+        NO_SUCH_ORDER => Err(Failure::Permanent(words)),
         SILENT => Err(Failure::Silent(words)),
         BUSY => Err(Failure::Busy(words)),
         REFUSED => Err(Failure::Refused(words)),
@@ -82,18 +96,21 @@ fn ended(word: &str, (code, printed): (i32, String)) -> Result<String, Failure> 
 }
 
 /// What lines of sensors say; others are passed over.
-fn read(lines: &str) -> Measured {
-    let mut measured = Measured::default();
+fn read(lines: &str, measured: &mut Measured) {
     for line in lines.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         match (words.as_slice(), words.last().and_then(|value| value.parse().ok())) {
             (["temperature", name, _], Some(value)) => measured.add(Quantity::Celsius, name, value),
+            (["temperature", name, value, high, critical], _) => {
+                let Ok(value) = value.parse() else { continue };
+                let limits = Limits::reported([high.parse().ok(), critical.parse().ok(), None]);
+                measured.add_with_limits(Quantity::Celsius, name, value, limits);
+            }
             (["fan", name, _], Some(value)) => measured.add(Quantity::Rpm, name, value),
             (["power", _], watts @ Some(_)) => measured.watts = watts,
             _ => {}
         }
     }
-    measured
 }
 
 fn word_of(order: Order) -> &'static str {
@@ -124,8 +141,20 @@ impl Driver for Command {
         .boxed()
     }
 
-    fn measure<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Measured, Failure>> {
-        async { Ok(read(&ended("measure", self.call("measure", machine).await?)?)) }.boxed()
+    fn measure<'a>(
+        &'a self,
+        machine: &'a Machine,
+        measured: &'a mut Measured,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        async {
+            read(&ended("measure", self.call("measure", machine).await?)?, measured);
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn measures_concurrently(&self) -> bool {
+        false
     }
 
     fn order<'a>(

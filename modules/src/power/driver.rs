@@ -1,7 +1,7 @@
 //! What speaks to the hardware of one kind: reads its power and gives it orders. A driver decides
 //! nothing and remembers nothing of a machine that another member would have to know.
 
-use std::{collections::BTreeMap, fmt, future::ready, path::Path, sync::Arc};
+use std::{collections::BTreeMap, fmt, future::ready, path::Path, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use kraken_engine::model::id::Name;
@@ -22,6 +22,8 @@ pub(super) struct Machine {
     pub(super) plug: String,
     /// What proves that we may.
     pub(super) secret: Option<Secret>,
+    /// How long to wait for one answer; `None`: the default of the driver.
+    pub(super) timeout: Option<Duration>,
 }
 
 /// A user and a password, under the name by which Cfg speaks of them.
@@ -51,6 +53,10 @@ pub(super) enum Reading {
     On,
     /// It has none.
     Off,
+    /// It is being switched on.
+    PoweringOn,
+    /// It is being shut down or switched off.
+    PoweringOff,
 }
 
 /// What a machine can be told. Whether it was obeyed is read afterwards.
@@ -73,13 +79,20 @@ pub(super) enum Order {
     Light(bool),
 }
 
+impl Order {
+    /// Whether it is harmless to carry it out twice.
+    pub(super) fn is_repeatable(self) -> bool {
+        !matches!(self, Self::Cycle | Self::Reset)
+    }
+}
+
 /// Why nothing was read, or an order was not taken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Failure {
-    /// Nobody answers.
+    /// There is no conclusive answer. An order may have been carried out.
     #[error("{0}")]
     Silent(String),
-    /// Who answers has no time now.
+    /// The request was not carried out, and may succeed later.
     #[error("{0}")]
     Busy(String),
     /// Who answers does not let us in.
@@ -88,18 +101,44 @@ pub(super) enum Failure {
     /// Who answers cannot do it, or does not speak as expected.
     #[error("{0}")]
     Failed(String),
+    /// Repeating the request cannot help, usually because the hardware has no such order.
+    #[error("{0}")]
+    Permanent(String),
 }
 
-/// One way to switch machines. Whoever calls it waits for [`EXCHANGE_MAX`](super::EXCHANGE_MAX) at
-/// most and has one exchange with a machine at a time; a future that is dropped leaves nothing
-/// behind.
+impl Failure {
+    /// Whether the same request may succeed later.
+    pub(super) fn is_transient(&self) -> bool {
+        !matches!(self, Self::Refused(_) | Self::Permanent(_))
+    }
+
+    /// Marks a failure from before `order` was sent, after which even a restart may be retried.
+    pub(super) fn before(self, order: Order) -> Self {
+        match self {
+            Self::Silent(text) | Self::Failed(text) if !order.is_repeatable() => Self::Busy(text),
+            other => other,
+        }
+    }
+}
+
+/// One way to switch machines. It limits each request by [`Machine::timeout`]. A machine has one
+/// reading or order at a time; a future that is dropped leaves nothing behind.
 pub(super) trait Driver: Send + Sync {
     /// Reads whether a machine has power.
     fn read<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Reading, Failure>>;
 
-    /// Reads what is measured at a machine. Most tell nothing.
-    fn measure<'a>(&'a self, _: &'a Machine) -> BoxFuture<'a, Result<Measured, Failure>> {
-        Box::pin(ready(Ok(Measured::default())))
+    /// Reads the sensors of a machine, if it has any. Readings from before a failure are kept.
+    fn measure<'a>(
+        &'a self,
+        _: &'a Machine,
+        _: &'a mut Measured,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    /// Whether sensors may be read while another exchange runs, so that they delay no order.
+    fn measures_concurrently(&self) -> bool {
+        true
     }
 
     /// Gives a machine an order. Success says that the order was taken.

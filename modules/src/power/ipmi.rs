@@ -14,7 +14,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -36,12 +36,15 @@ use super::{
     driver::{Driver, Failure, Machine, Order, Reading},
     measured::Measured,
 };
+use crate::command::after_colon;
 
 /// Where BMCs listen.
 const PORT: u16 = 623;
-/// How long each try of a packet waits for its answer: 6 s in all.
-const WAITS: [Duration; 3] =
-    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(3)];
+/// How long all tries of a packet wait for an answer by default.
+const TIMEOUT: Duration = Duration::from_secs(6);
+/// How many sixths of the timeout each try waits; and the same for a packet that is sent once.
+const WAITS: [u32; 3] = [1, 2, 3];
+const SINGLE_WAIT: [u32; 1] = [6];
 /// Bytes of the longest packet that is read.
 const PACKET_MAX: usize = 1024;
 /// Longest user and password, in bytes.
@@ -49,9 +52,9 @@ const USER_MAX: usize = 16;
 const PASSWORD_MAX: usize = 20;
 
 /// How long it may take to read the list of sensors at a time; the rest is read the next time.
-const LISTING_MAX: Duration = Duration::from_secs(8);
+const LISTING_MAX: Duration = Duration::from_mins(1);
 /// Records that are read of one BMC, and bytes of one at a time where it does not tell all at once.
-const RECORDS_MAX: usize = 1_024;
+const RECORDS_MAX: usize = 4_096;
 const PIECE: u8 = 16;
 
 /// The driver. It remembers by address which suite worked, and which sensors there are.
@@ -59,6 +62,7 @@ const PIECE: u8 = 16;
 pub(super) struct Ipmi {
     suites: Mutex<BTreeMap<String, Suite>>,
     sensors: Mutex<BTreeMap<String, Sensors>>,
+    latencies: Mutex<BTreeMap<String, Arc<Mutex<Duration>>>>,
 }
 
 /// The sensors of a BMC, as far as it has told of them.
@@ -78,6 +82,9 @@ struct Sensors {
 struct Line<'a> {
     socket: UdpSocket,
     address: &'a str,
+    timeout: Duration,
+    /// How long recent answers of this BMC took.
+    latency: Arc<Mutex<Duration>>,
 }
 
 /// An open session on it, closed when this is dropped.
@@ -96,7 +103,8 @@ fn random<const N: usize>() -> Result<[u8; N], Failure> {
 }
 
 impl<'a> Line<'a> {
-    async fn open(address: &'a str) -> Result<Self, Failure> {
+    async fn open(machine: &'a Machine, latency: Arc<Mutex<Duration>>) -> Result<Self, Failure> {
+        let (address, timeout) = (machine.address.as_str(), machine.timeout.unwrap_or(TIMEOUT));
         let silent = |error: io::Error| Failure::Silent(format!("BMC {address}: {error}"));
         let found = lookup_host(address::with_port(address, PORT)).await.map_err(silent)?.next();
         let to = found.ok_or_else(|| Failure::Silent(format!("BMC {address} has no address")))?;
@@ -107,16 +115,20 @@ impl<'a> Line<'a> {
         let socket = UdpSocket::bind(from).await.map_err(silent)?;
         // Only what comes from there is heard.
         socket.connect(to).await.map_err(silent)?;
-        Ok(Self { socket, address })
+        Ok(Self { socket, address, timeout, latency })
     }
 
-    /// Sends what `write` makes for each try, until `read` finds the answer to that very try.
+    /// Sends what `write` makes for each try, until `read` finds an answer. A BMC that has
+    /// been slow gets more time, because repeated packets disturb the opening of a session.
     async fn ask<T>(
         &self,
+        waits: &[u32],
         write: impl Fn(u8) -> Result<Vec<u8>, Failure>,
         read: impl Fn(u8, &[u8]) -> Option<T>,
     ) -> Result<T, Failure> {
-        for (tag, wait) in (0..).zip(WAITS) {
+        let (begun, latency) = (Instant::now(), *lock(&self.latency));
+        for (tag, sixths) in (0..).zip(waits) {
+            let wait = (latency * 2).clamp(self.timeout * *sixths / 6, self.timeout);
             let packet = write(tag)?;
             let exchange = async {
                 self.socket.send(&packet).await?;
@@ -129,7 +141,10 @@ impl<'a> Line<'a> {
                 }
             };
             match timeout(wait, exchange).await {
-                Ok(Ok(found)) => return Ok(found),
+                Ok(Ok(found)) => {
+                    *lock(&self.latency) = begun.elapsed().max(latency * 3 / 4);
+                    return Ok(found);
+                }
                 Ok(Err(error)) => {
                     return Err(Failure::Silent(format!("BMC {}: {error}", self.address)));
                 }
@@ -146,11 +161,15 @@ impl<'a> Line<'a> {
         write: impl Fn(u8) -> Vec<u8>,
         read: impl Fn(u8, &[u8]) -> Option<Result<T, Refusal>>,
     ) -> Result<Result<T, Refusal>, Failure> {
-        let read = |tag, packet: &[u8]| match Frame::read(packet, 0)? {
-            Frame::Open(found, payload) if found == sort => read(tag, payload),
+        let read = |tag: u8, packet: &[u8]| match Frame::read(packet, 0)? {
+            Frame::Open(found, payload) if found == sort => {
+                // Each RAKP 1 makes the BMC draw a new number, so only its last answer is valid.
+                let oldest = if sort == kind::RAKP2 { tag } else { 0 };
+                (oldest..=tag).find_map(|tag| read(tag, payload))
+            }
             _ => None,
         };
-        self.ask(|tag| Ok(write(tag)), read).await
+        self.ask(&WAITS, |tag| Ok(write(tag)), read).await
     }
 
     /// Whether somebody is there who speaks IPMI 2.0.
@@ -160,7 +179,7 @@ impl<'a> Line<'a> {
             Frame::Old(message) => request.answer(0, message).map(|(_, data)| data.to_vec()),
             _ => None,
         };
-        let data = self.ask(|_| Ok(frame::old(&request.write(0))), read).await?;
+        let data = self.ask(&WAITS, |_| Ok(frame::old(&request.write(0))), read).await?;
         let too_old = || format!("BMC {} does not speak IPMI 2.0 here", self.address);
         if command::speaks_2(&data) { Ok(()) } else { Err(Failure::Failed(too_old())) }
     }
@@ -195,7 +214,8 @@ impl Conversation<'_> {
             let message = session.unseal(packet)?;
             request.answer(number, &message).map(|(code, data)| (code, data.to_vec()))
         };
-        self.line.ask(write, read).await
+        let waits: &[u32] = if command::is_restart(request) { &SINGLE_WAIT } else { &WAITS };
+        self.line.ask(waits, write, read).await
     }
 
     /// Says a message that has to succeed.
@@ -204,7 +224,7 @@ impl Conversation<'_> {
             (0, data) => Ok(data),
             (code, _) => {
                 let (address, meaning) = (self.line.address, command::meaning(code));
-                let failure = if command::is_busy(code) { Failure::Busy } else { Failure::Failed };
+                let failure = command::failure(request, code);
                 Err(failure(format!("BMC {address} does not obey: {meaning}")))
             }
         }
@@ -212,6 +232,24 @@ impl Conversation<'_> {
 }
 
 impl Conversation<'_> {
+    /// The answer to a request about a sensor; empty if the sensor is absent or has no such data.
+    async fn sensor_data(&mut self, request: &Request) -> Result<Vec<u8>, Failure> {
+        match self.demand(request).await {
+            Err(Failure::Failed(_) | Failure::Permanent(_)) => Ok(Vec::new()),
+            outcome => outcome,
+        }
+    }
+
+    async fn measure(&mut self, sensor: &Sensor, measured: &mut Measured) -> Result<(), Failure> {
+        let data = self.sensor_data(&sensor.read()).await?;
+        let thresholds = match sensor.read_thresholds() {
+            Some(request) if !data.is_empty() => self.sensor_data(&request).await?,
+            _ => Vec::new(),
+        };
+        sensor.take(&data, &thresholds, measured);
+        Ok(())
+    }
+
     /// A record, and which comes next.
     async fn record(
         &mut self,
@@ -301,7 +339,7 @@ impl Ipmi {
     }
 
     /// What the sensors of a BMC say, whose list is read again only where it has changed.
-    async fn measured(&self, machine: &Machine) -> Result<Measured, Failure> {
+    async fn measured(&self, machine: &Machine, measured: &mut Measured) -> Result<(), Failure> {
         let mut conversation = self.open(machine).await?;
         let repository = conversation.demand(&sensors::repository()).await?;
         let edition = sensors::edition(&repository).unwrap_or_default();
@@ -311,18 +349,23 @@ impl Ipmi {
         if known.next != sensors::LAST || known.records == 0 {
             let listed = conversation.list(&mut known).await;
             lock(&self.sensors).insert(machine.address.clone(), known.clone());
-            listed?;
-        }
-        let mut measured = Measured::default();
-        for sensor in &known.found {
-            if let (0, data) = conversation.say(&sensor.read()).await? {
-                sensor.take(&data, &mut measured);
+            if known.next != sensors::LAST {
+                let cause = listed.err().map(|failure| failure.to_string()).unwrap_or_default();
+                measured.error =
+                    Some(format!("the list of sensors is incomplete{}", after_colon(&cause)));
             }
         }
-        if let (0, data) = conversation.say(&sensors::power()).await? {
+        for sensor in &known.found {
+            if let Err(failure) = conversation.measure(sensor, measured).await {
+                measured.error = Some(failure.to_string());
+                // The others are read as long as the BMC itself answers.
+                conversation.say(&command::status()).await?;
+            }
+        }
+        if let Ok((0, data)) = conversation.say(&sensors::power()).await {
             measured.watts = sensors::watts(&data);
         }
-        Ok(measured)
+        Ok(())
     }
 
     async fn open<'a>(&self, machine: &'a Machine) -> Result<Conversation<'a>, Failure> {
@@ -337,7 +380,8 @@ impl Ipmi {
                 "secret {name} is longer than IPMI takes: {limits}"
             )));
         }
-        let line = Line::open(address).await?;
+        let latency = lock(&self.latencies).entry(address.to_owned()).or_default().clone();
+        let line = Line::open(machine, latency).await?;
         let suites = self.suites(address);
         let is_known = suites.len() == 1;
         if !is_known {
@@ -394,8 +438,12 @@ impl Driver for Ipmi {
         .boxed()
     }
 
-    fn measure<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Measured, Failure>> {
-        self.measured(machine).boxed()
+    fn measure<'a>(
+        &'a self,
+        machine: &'a Machine,
+        measured: &'a mut Measured,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        self.measured(machine, measured).boxed()
     }
 
     fn order<'a>(
@@ -404,8 +452,8 @@ impl Driver for Ipmi {
         order: Order,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         async move {
-            let mut conversation = self.open(machine).await?;
-            conversation.demand(&command::operator()).await?;
+            let mut conversation = self.open(machine).await.map_err(|it| it.before(order))?;
+            conversation.demand(&command::operator()).await.map_err(|it| it.before(order))?;
             for step in command::steps(order, machine.plug == "bios") {
                 if step.is_optional {
                     conversation.say(&step.request).await?;

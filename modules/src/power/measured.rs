@@ -1,16 +1,25 @@
 //! What a BMC measures of its machine, and how that is told: in steps, so that what always moves a
 //! little is no news.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use kraken_actors::module::ObjectView;
 use kraken_engine::model::{path::Path, value::Value};
+use tokio::time::Instant;
 
-use super::observation::Values;
-use crate::steps::settle;
+use super::{
+    SENSOR_ERROR,
+    observation::{Values, values},
+};
+use crate::{
+    steps::settle,
+    thermal::{Assessor, Limits, Sensor, is_temperature},
+};
 
-/// Sensors of a kind that are told of; the rest is left out.
-const SENSORS_MAX: usize = 64;
+/// Sensors of a kind whose values are reported: the highest. Thermal protection uses all.
+const REPORTED_MAX: usize = 256;
+/// Sensors of one machine that are read; more are reported as an error.
+const SENSORS_MAX: usize = 4_096;
 /// Where all of it is.
 const BMC: &str = "/bmc/";
 pub(crate) const TEMPERATURES: &str = "/bmc/temperatures/";
@@ -54,26 +63,51 @@ pub(super) enum Health {
 /// All that was measured at one look.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Measured {
-    sensors: BTreeMap<(Quantity, String), f64>,
+    sensors: BTreeMap<(Quantity, String), (f64, Limits)>,
     health: Option<Health>,
     /// How much power the machine draws.
     pub(super) watts: Option<f64>,
+    /// Why some or all sensors could not be read.
+    pub(super) error: Option<String>,
 }
 
 impl Measured {
     /// A sensor's value, which is known by its name.
     pub(super) fn add(&mut self, quantity: Quantity, name: &str, value: f64) {
-        let plain = |c: char| if c.is_ascii_alphanumeric() || "_.:-".contains(c) { c } else { '-' };
-        let name: String = name.trim().chars().map(plain).collect();
-        let count = self.sensors.keys().filter(|(kind, _)| *kind == quantity).count();
-        if count < SENSORS_MAX && !name.is_empty() && value.is_finite() {
+        self.add_with_limits(quantity, name, value, Limits::default());
+    }
+
+    /// The same with the sensor's own limits.
+    pub(super) fn add_with_limits(
+        &mut self,
+        quantity: Quantity,
+        name: &str,
+        value: f64,
+        limits: Limits,
+    ) {
+        let name = Sensor::path_name(name);
+        let is_reading = match quantity {
+            Quantity::Celsius => is_temperature(&name, value),
+            Quantity::Rpm => value.is_finite(),
+        };
+        if self.sensors.len() >= SENSORS_MAX {
+            self.error = Some(format!("the machine has more than {SENSORS_MAX} sensors"));
+        } else if is_reading {
+            let name = if name.is_empty() { "unnamed".to_owned() } else { name };
             // Some call the sensor of each processor `Temp`.
             let numbered = (2..=SENSORS_MAX).map(|number| format!("{name}.{number}"));
             let mut keys =
                 std::iter::once(name.clone()).chain(numbered).map(|name| (quantity, name));
             let free = keys.find(|key| !self.sensors.contains_key(key));
-            self.sensors.extend(free.map(|key| (key, value)));
+            self.sensors.extend(free.map(|key| (key, (value, limits))));
         }
+    }
+
+    /// The exact temperature readings.
+    pub(super) fn temperatures(&self) -> Vec<Sensor> {
+        let all = self.sensors.iter().filter(|((quantity, _), _)| *quantity == Quantity::Celsius);
+        all.map(|((_, name), &(celsius, limits))| Sensor { name: name.clone(), celsius, limits })
+            .collect()
     }
 
     /// The machine is no better than that.
@@ -82,21 +116,40 @@ impl Measured {
     }
 
     /// What is to be told of an object, of which some was told before.
-    pub(super) fn told(&self, object: &ObjectView) -> Values {
-        let shown = |path: &str| object.dsc.get(path).and_then(Value::as_int);
-        let mut told: BTreeMap<String, Value> = BTreeMap::new();
-        let mut settled = |path: String, value: f64, step| {
+    pub(super) fn report(
+        &self,
+        object: &ObjectView,
+        assessor: &mut Assessor,
+        now: Instant,
+    ) -> Values {
+        let (temperatures, error) = (self.temperatures(), self.error.clone().map(Value::from));
+        // A failed request does not show that a machine has cooled down.
+        if error.is_some()
+            && temperatures.is_empty()
+            && object.dsc.keys().any(|path| path.as_str().starts_with(TEMPERATURES))
+        {
+            return values([(SENSOR_ERROR, error)]);
+        }
+        let mut told: BTreeMap<String, Value> =
+            assessor.assess("/bmc", object, &temperatures, now).into_iter().collect();
+        told.extend(error.map(|error| (SENSOR_ERROR.to_owned(), error)));
+        let settled = |path: String, value: f64, step| {
+            let shown = object.dsc.get(path.as_str()).and_then(Value::as_int);
             // No sensor measures what would not fit.
             #[expect(clippy::cast_possible_truncation, reason = "it ends at the greatest number")]
-            let value = settle(value.round() as i64, step, shown(&path));
-            told.insert(path, value.into());
+            let value = settle(value.round() as i64, step, shown);
+            (path, Value::from(value))
         };
-        for ((quantity, name), value) in &self.sensors {
-            settled(format!("{}{name}", quantity.path()), *value, quantity.step());
+        for quantity in [Quantity::Celsius, Quantity::Rpm] {
+            let sensors = self.sensors.iter().filter(|((kind, _), _)| *kind == quantity);
+            let rounded = sensors.map(|((_, name), (value, _))| {
+                settled(format!("{}{name}", quantity.path()), *value, quantity.step())
+            });
+            let mut rounded: Vec<_> = rounded.collect();
+            rounded.sort_by_key(|(_, value)| Reverse(value.as_int()));
+            told.extend(rounded.into_iter().take(REPORTED_MAX));
         }
-        if let Some(watts) = self.watts {
-            settled(WATTS.to_owned(), watts, WATTS_STEP);
-        }
+        told.extend(self.watts.map(|watts| settled(WATTS.to_owned(), watts, WATTS_STEP)));
         let health = self.health.map(|health| match health {
             Health::Ok => "OK",
             Health::Warning => "WARNING",
@@ -115,7 +168,7 @@ impl Measured {
 
     #[cfg(test)]
     pub(super) fn of(&self, quantity: Quantity, name: &str) -> Option<f64> {
-        self.sensors.get(&(quantity, name.to_owned())).copied()
+        self.sensors.get(&(quantity, name.to_owned())).map(|(value, _)| *value)
     }
 
     #[cfg(test)]
@@ -129,6 +182,32 @@ mod tests {
     use kraken_actors::module::fake;
 
     use super::*;
+
+    fn report(measured: &Measured, node: &ObjectView) -> Values {
+        measured.report(node, &mut Assessor::default(), Instant::now())
+    }
+
+    #[test]
+    fn sensors_beyond_the_reported_ones_are_assessed() {
+        let mut measured = Measured::default();
+        for number in 1..SENSORS_MAX {
+            measured.add(Quantity::Celsius, &format!("T{number}"), 60.0);
+        }
+        let limits = Limits::reported([None, Some(42.0), None]);
+        measured.add_with_limits(Quantity::Celsius, "inlet", 42.0, limits);
+        let report = report(&measured, &fake::node("n1"));
+        let hot = ["/bmc/thermal/sensors/inlet", "/bmc/thermal/state"];
+        assert_eq!(report[REPORTED_MAX..], values(hot.map(|path| (path, Some("CRITICAL".into())))));
+        measured.add(Quantity::Celsius, "more", 60.0);
+        assert!(measured.error.is_some());
+    }
+
+    #[test]
+    fn a_failed_pass_leaves_the_last_readings() {
+        let failed = Measured { error: Some("busy".into()), ..Measured::default() };
+        let node = fake::seen(&fake::node("n1"), "/bmc/temperatures/cpu", 105);
+        assert_eq!(report(&failed, &node), values([(SENSOR_ERROR, Some("busy".into()))]));
+    }
 
     #[test]
     fn sensors_of_one_name_are_all_kept() {
@@ -153,7 +232,7 @@ mod tests {
             let shown = |(path, value): (Path, Option<Value>)| {
                 format!("{path}={}", value.map_or("unknown".to_owned(), |value| value.to_string()))
             };
-            measured.told(node).into_iter().map(shown).collect()
+            report(&measured, node).into_iter().map(shown).collect()
         };
         assert_eq!(
             told(&node),
@@ -161,6 +240,7 @@ mod tests {
                 "/bmc/fans/FAN-1=5500",
                 "/bmc/health=WARNING",
                 "/bmc/temperatures/CPU1-Temp=45",
+                "/bmc/thermal/state=NORMAL",
                 "/bmc/watts=250",
                 "/bmc/temperatures/old=unknown",
             ]

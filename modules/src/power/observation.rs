@@ -82,11 +82,16 @@ pub(super) fn tells_image(object: &ObjectView) -> bool {
     seen(object, IMAGE).is_some()
 }
 
-/// What a look that was answered tells.
-pub(super) fn looked(object: &ObjectView, reading: Reading, run: &str) -> Values {
+/// What a look that was answered tells. Of earlier errors, only `boot_error` remains.
+pub(super) fn looked(
+    object: &ObjectView,
+    reading: Reading,
+    run: &str,
+    boot_error: Option<Value>,
+) -> Values {
     let (phys, run) = match reading {
-        Reading::On => ("POWER_ON", Some(run.into())),
-        Reading::Off => ("POWER_OFF", None),
+        Reading::On | Reading::PoweringOff => ("POWER_ON", Some(run.into())),
+        Reading::Off | Reading::PoweringOn => ("POWER_OFF", None),
     };
     let is_busy = seen(object, LINK_PATH) == Some("UP") && seen(object, "/busy") == Some("BUSY");
     let hold = if is_busy { "BUSY" } else { "NONE" };
@@ -94,7 +99,7 @@ pub(super) fn looked(object: &ObjectView, reading: Reading, run: &str) -> Values
         (PHYS, Some(phys.into())),
         (RUN, run),
         (BMC, Some("REACHED".into())),
-        (ERROR, None),
+        (ERROR, boot_error),
         (HOLD, Some(hold.into())),
     ])
 }

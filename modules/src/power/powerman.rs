@@ -31,8 +31,10 @@ use super::{
 
 /// Where `powermand` listens.
 const PORT: u16 = 10101;
-/// How long one line may take; the hardware behind a daemon is slow.
-const LINE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long one line may take by default. The device files of powerman allow up to 100 seconds.
+const LINE_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long the daemon may take to greet, which involves no device.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bytes of the longest answer.
 const ANSWER_MAX: usize = 1 << 20;
 
@@ -46,6 +48,7 @@ pub(super) struct Powerman {
 struct Errand {
     word: Instruction,
     plug: String,
+    timeout: Duration,
     answer: oneshot::Sender<Outcome>,
 }
 
@@ -60,7 +63,8 @@ impl Powerman {
             return Err(Failure::Failed(format!("{plug:?} is no plug's name: set power/plug")));
         }
         let (answer, answered) = oneshot::channel();
-        let errand = Errand { word, plug, answer };
+        let timeout = machine.timeout.unwrap_or(LINE_TIMEOUT);
+        let errand = Errand { word, plug, timeout, answer };
         let is_first = match lock(&self.waiting).entry(address.clone()) {
             Entry::Occupied(mut entry) => {
                 entry.get_mut().push(errand);
@@ -89,8 +93,6 @@ async fn run(waiting: Arc<Mutex<BTreeMap<String, Vec<Errand>>>>, address: String
             Entry::Occupied(mut entry) => mem::take(entry.get_mut()),
             Entry::Vacant(_) => return,
         };
-        // Nobody waits any more for what was given up.
-        errands.retain(|errand| !errand.answer.is_closed());
         errands.sort_by(|a, b| (a.word, &a.plug).cmp(&(b.word, &b.plug)));
         let mut daemon = None;
         while let Some(first) = errands.first() {
@@ -109,12 +111,15 @@ async fn run(waiting: Arc<Mutex<BTreeMap<String, Vec<Errand>>>>, address: String
 async fn settle(daemon: &mut Option<TcpStream>, address: &str, errands: Vec<Errand>) {
     let mut parts = vec![errands];
     while let Some(mut errands) = parts.pop() {
+        // Nobody waits any more for what was given up.
+        errands.retain(|errand| !errand.answer.is_closed());
         let Some(word) = errands.first().map(|errand| errand.word) else { continue };
         let line = protocol::line(word, errands.iter().map(|errand| errand.plug.as_str()));
-        let answer = timeout(LINE_TIMEOUT, say(daemon, address, &line)).await;
+        let limit = errands.iter().map(|errand| errand.timeout).max().unwrap_or(LINE_TIMEOUT);
+        let answer = timeout(limit, say(daemon, address, &line)).await;
         let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let can_split = match &answer {
-            Ok(Answer::NoSuch(_)) => true,
+            Ok(Answer::NoSuch(_) | Answer::Unsupported(_)) => true,
             Ok(Answer::Failed(_)) => word.is_repeatable(),
             _ => false,
         };
@@ -135,14 +140,16 @@ async fn settle(daemon: &mut Option<TcpStream>, address: &str, errands: Vec<Erra
 }
 
 fn outcome(answer: &io::Result<Answer>, address: &str, word: Instruction, plug: &str) -> Outcome {
+    let of_plug = |words: &str| format!("powerman at {address}, plug {plug}: {words}");
     match answer {
         Err(error) => Err(Failure::Silent(format!("powerman at {address}: {error}"))),
         Ok(Answer::NoSuch(_)) => Err(Failure::Failed(format!(
             "powerman at {address} has no plug {plug}: set power/plug"
         ))),
-        Ok(Answer::Failed(words)) => {
-            Err(Failure::Failed(format!("powerman at {address}, plug {plug}: {words}")))
-        }
+        Ok(Answer::Unsupported(words)) => Err(Failure::Permanent(of_plug(words))),
+        Ok(Answer::Failed(words)) if word.is_repeatable() => Err(Failure::Failed(of_plug(words))),
+        // The error may be a timeout, or that of another plug in the same line.
+        Ok(Answer::Failed(words)) => Err(Failure::Silent(of_plug(words))),
         Ok(Answer::Done(_)) if word != Instruction::Status => Ok(None),
         Ok(Answer::Done(known)) => match known.get(plug) {
             Some(reading) => Ok(Some(*reading)),
@@ -158,8 +165,9 @@ async fn say(daemon: &mut Option<TcpStream>, address: &str, line: &str) -> io::R
     let mut stream = if let Some(stream) = daemon.take() {
         stream
     } else {
-        let mut stream = TcpStream::connect(address::with_port(address, PORT)).await?;
-        hear(&mut stream).await?;
+        let connecting = TcpStream::connect(address::with_port(address, PORT));
+        let mut stream = timeout(GREETING_TIMEOUT, connecting).await??;
+        timeout(GREETING_TIMEOUT, hear(&mut stream)).await??;
         // One line a plug, instead of ranges.
         stream.write_all(b"exprange\r\n").await?;
         hear(&mut stream).await?;
@@ -207,7 +215,7 @@ impl Driver for Powerman {
                 Some(word) => self.say(machine, word).await.map(drop),
                 // A plug does not know what its machine boots from.
                 None if order == Order::BootFromNetwork => Ok(()),
-                None => Err(Failure::Failed("a plug cannot ask a system to end".to_owned())),
+                None => Err(Failure::Permanent("a plug cannot ask a system to end".to_owned())),
             }
         }
         .boxed()

@@ -85,7 +85,13 @@ pub struct Qemu {
 impl Qemu {
     /// Switches on a machine that is no node, as a person does who presses its button.
     pub async fn start(&self, name: Name, mac: String) -> io::Result<()> {
-        let machine = Machine { plug: name.to_string(), node: name, address: mac, secret: None };
+        let machine = Machine {
+            plug: name.to_string(),
+            node: name,
+            address: mac,
+            secret: None,
+            timeout: None,
+        };
         let guest =
             Guest { qemu: self, folder: self.folder.join(&machine.plug), machine: &machine };
         guest.start().await.map_err(io::Error::other)
@@ -124,7 +130,7 @@ impl Hypervisor {
 impl Guest<'_> {
     /// Starts the machine, unless it runs.
     async fn start(&self) -> Result<(), Failure> {
-        if read(&self.folder).await? == Reading::On {
+        if read(&self.folder, self.machine.timeout).await? == Reading::On {
             return Ok(());
         }
         let failed = |error: io::Error| {
@@ -135,12 +141,13 @@ impl Guest<'_> {
         call.env = BTreeMap::from([("PATH".to_owned(), env::var("PATH").unwrap_or_default())]);
         call.env.extend(self.qemu.bridge.clone().map(|bridge| ("BRIDGE".to_owned(), bridge)));
         call.folder.clone_from(&self.folder);
-        let finished = command::run_with(&call, Stdio::null(), START_MAX).await;
+        let limit = self.machine.timeout.unwrap_or(START_MAX);
+        let finished = command::run_with(&call, Stdio::null(), limit).await;
         let finished = finished.map_err(|error| Failure::Failed(error.to_string()))?;
         if finished.status.success() {
             return Ok(());
         }
-        Err(Failure::Failed(format!("QEMU does not start: {}", finished.output)))
+        Err(Failure::Permanent(format!("QEMU does not start: {}", finished.output)))
     }
 
     /// The command line of the machine.
@@ -150,7 +157,7 @@ impl Guest<'_> {
             && mac.split(':').all(|part| u8::from_str_radix(part, 16).is_ok() && part.len() == 2);
         if !is_mac {
             let text = format!("power/address {mac:?} is not the MAC of its card");
-            return Err(Failure::Failed(text));
+            return Err(Failure::Permanent(text));
         }
         let (accelerator, cpu) =
             if has_kvm() { ("kvm", "host") } else { ("tcg", "qemu64,+rdrand") };
@@ -212,7 +219,7 @@ impl Guest<'_> {
             }
             (None, None) => {
                 let text = "[modules.power.qemu] has neither boot nor bridge";
-                return Err(Failure::Failed(text.to_owned()));
+                return Err(Failure::Permanent(text.to_owned()));
             }
         };
         // UEFI has a loader of its own for the card; what the card brings is for a BIOS.
@@ -286,7 +293,11 @@ async fn hear(stream: &mut BufReader<UnixStream>) -> io::Result<Json> {
 }
 
 /// Has QEMU execute a command; `None`: the machine is off.
-async fn execute(folder: &Path, command: &str) -> Result<Option<Json>, Failure> {
+async fn execute(
+    folder: &Path,
+    command: &str,
+    limit: Option<Duration>,
+) -> Result<Option<Json>, Failure> {
     let Some(mut stream) = connect(folder).await? else { return Ok(None) };
     let talk = async {
         hear(&mut stream).await?;
@@ -299,8 +310,9 @@ async fn execute(folder: &Path, command: &str) -> Result<Option<Json>, Failure> 
         io::Result::Ok(answer)
     };
     let silent = |why: String| Failure::Silent(format!("QEMU does not answer: {why}"));
-    let answer = timeout(ANSWER_MAX, talk).await;
-    let answer = answer.map_err(|_| silent(format!("waited {ANSWER_MAX:?}")))?;
+    let limit = limit.unwrap_or(ANSWER_MAX);
+    let answer = timeout(limit, talk).await;
+    let answer = answer.map_err(|_| silent(format!("waited {limit:?}")))?;
     let answer = answer.map_err(|error| silent(error.to_string()))?;
     match answer.get("error") {
         Some(error) => Err(Failure::Failed(format!("QEMU cannot {command}: {}", error["desc"]))),
@@ -308,15 +320,15 @@ async fn execute(folder: &Path, command: &str) -> Result<Option<Json>, Failure> 
     }
 }
 
-async fn read(folder: &Path) -> Result<Reading, Failure> {
-    let status = execute(folder, "query-status").await?;
+async fn read(folder: &Path, limit: Option<Duration>) -> Result<Reading, Failure> {
+    let status = execute(folder, "query-status", limit).await?;
     Ok(if status.is_some() { Reading::On } else { Reading::Off })
 }
 
 /// Takes the power away, and waits until the process has ended.
 async fn end(folder: &Path) -> Result<(), Failure> {
     let deadline = Instant::now() + END_MAX;
-    match execute(folder, "quit").await {
+    match execute(folder, "quit", None).await {
         // It may be gone before it has answered.
         Ok(_) | Err(Failure::Silent(_)) => {}
         Err(failure) => return Err(failure),
@@ -348,7 +360,7 @@ pub async fn end_all(folder: &Path) -> io::Result<usize> {
 
 impl Driver for Hypervisor {
     fn read<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Reading, Failure>> {
-        async { read(&self.guest(machine)?.folder).await }.boxed()
+        async { read(&self.guest(machine)?.folder, machine.timeout).await }.boxed()
     }
 
     fn order<'a>(
@@ -357,7 +369,7 @@ impl Driver for Hypervisor {
         order: Order,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         async move {
-            let guest = self.guest(machine)?;
+            let (guest, limit) = (self.guest(machine)?, machine.timeout);
             match order {
                 Order::On => guest.start().await,
                 Order::Off => end(&guest.folder).await,
@@ -365,10 +377,12 @@ impl Driver for Hypervisor {
                     end(&guest.folder).await?;
                     guest.start().await
                 }
-                Order::Shutdown => execute(&guest.folder, "system_powerdown").await.map(drop),
-                Order::Reset => execute(&guest.folder, "system_reset").await.map(drop),
+                Order::Shutdown => {
+                    execute(&guest.folder, "system_powerdown", limit).await.map(drop)
+                }
+                Order::Reset => execute(&guest.folder, "system_reset", limit).await.map(drop),
                 Order::BootFromNetwork => Ok(()),
-                Order::Light(_) => Err(Failure::Failed("QEMU has no light".to_owned())),
+                Order::Light(_) => Err(Failure::Permanent("QEMU has no light".to_owned())),
             }
         }
         .boxed()
@@ -406,16 +420,20 @@ mod tests {
     async fn a_machine_is_found_by_its_socket_and_is_off_without_one() {
         let folder = tempfile::tempdir().unwrap();
         let machine = folder.path().join("q1");
-        assert_eq!(read(&machine).await, Ok(Reading::Off));
+        assert_eq!(read(&machine, None).await, Ok(Reading::Off));
         fs::create_dir(&machine).unwrap();
         let listener = UnixListener::bind(machine.join(SOCKET)).unwrap();
         let told = tokio::spawn(emulate(listener));
-        assert_eq!(read(&machine).await, Ok(Reading::On));
+        assert_eq!(read(&machine, None).await, Ok(Reading::On));
         assert_eq!(end_all(folder.path()).await.unwrap(), 1);
         let told = told.await.unwrap();
         let commands = told.iter().filter(|told| *told != "qmp_capabilities");
         assert_eq!(commands.collect::<Vec<_>>(), ["query-status", "quit"]);
-        assert_eq!(read(&machine).await, Ok(Reading::Off), "the socket that is left says nothing");
+        assert_eq!(
+            read(&machine, None).await,
+            Ok(Reading::Off),
+            "the socket that is left says nothing"
+        );
     }
 
     fn machine(address: &str, plug: &str) -> Machine {
@@ -424,6 +442,7 @@ mod tests {
             address: address.to_owned(),
             plug: plug.to_owned(),
             secret: None,
+            timeout: None,
         }
     }
 

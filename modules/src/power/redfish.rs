@@ -5,6 +5,7 @@ mod line;
 mod pins;
 mod sensors;
 mod service;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -29,9 +30,10 @@ use self::{
     line::{Line, Place, Reply},
     pins::Pins,
     service::{Change, Root, Task},
+    survey::Survey,
 };
 use super::{
-    address,
+    REQUEST_TIMEOUT, address,
     driver::{Driver, Failure, Machine, Order, Reading, Secret},
     measured::Measured,
 };
@@ -61,6 +63,8 @@ struct Memory {
     session: Option<(String, Secret)>,
     /// Paths of systems by plug.
     systems: BTreeMap<String, String>,
+    /// By path, whether a sensor is a temperature or fan that no other resource lists.
+    useful_sensors: BTreeMap<String, bool>,
 }
 
 /// One exchange with a service.
@@ -68,6 +72,8 @@ struct Visit<'a> {
     service: &'a Service,
     machine: &'a Machine,
     line: Line<'a>,
+    /// The last login failed for a temporary reason, so a 401 does not prove a wrong password.
+    is_login_busy: bool,
 }
 
 impl Redfish {
@@ -98,7 +104,24 @@ impl Redfish {
     }
 }
 
-impl Visit<'_> {
+impl<'a> Visit<'a> {
+    fn new(service: &'a Service, machine: &'a Machine) -> Self {
+        let line = Line::new(&service.place, machine.timeout.unwrap_or(REQUEST_TIMEOUT));
+        Self { service, machine, line, is_login_busy: false }
+    }
+
+    fn unreadable(&self, path: &str, reply: &Reply) -> Failure {
+        let (status, words) = (reply.status, service::words(&reply.body));
+        self.failed(&format!("answers {status} to GET {path}: {words}"))
+    }
+
+    fn check_not_busy(&self, reply: &Reply) -> Result<(), Failure> {
+        match reply.status {
+            429 | 503 => Err(Failure::Busy(self.failed("is busy").to_string())),
+            _ => Ok(()),
+        }
+    }
+
     fn failed(&self, words: &str) -> Failure {
         Failure::Failed(format!("BMC {} {words}", self.service.place.authority))
     }
@@ -117,6 +140,7 @@ impl Visit<'_> {
             return Ok(root);
         }
         let reply = self.line.send(&Method::GET, service::ROOT, &[], None).await?;
+        self.check_not_busy(&reply)?;
         let root = Root::read(&reply.body);
         let root = root.ok_or_else(|| self.failed("does not speak Redfish"))?;
         lock(&self.service.memory).root = Some(root.clone());
@@ -142,6 +166,7 @@ impl Visit<'_> {
             if service::is_refusal(reply.status, &reply.body) {
                 return Err(self.refused());
             }
+            self.is_login_busy = matches!(reply.status, 429 | 500 | 502..=504);
         }
         let pair = STANDARD.encode(format!("{}:{}", secret.user, secret.password));
         Ok(Some((AUTHORIZATION, format!("Basic {pair}"))))
@@ -160,9 +185,14 @@ impl Visit<'_> {
             let version = version.clone().map(|version| (IF_MATCH, version));
             let headers: Vec<_> = proof.into_iter().chain(version).collect();
             let reply = self.line.send(method, path, &headers, body).await?;
+            self.check_not_busy(&reply)?;
             match reply.status {
+                401 if self.is_login_busy => {
+                    return Err(Failure::Busy(
+                        self.failed("cannot open a session now").to_string(),
+                    ));
+                }
                 401 => {}
-                429 | 503 => return Err(Failure::Busy(self.failed("is busy").to_string())),
                 // Who has read a system was let in, and only may not do this one thing.
                 403 if lock(&self.service.memory).systems.is_empty() => {}
                 _ => return Ok(reply),
@@ -179,10 +209,7 @@ impl Visit<'_> {
         let reply = self.send(&Method::GET, path, None, None).await?;
         match reply.status {
             200..=299 => Ok(reply),
-            status => {
-                let words = service::words(&reply.body);
-                Err(self.failed(&format!("answers {status} to GET {path}: {words}")))
-            }
+            _ => Err(self.unreadable(path, &reply)),
         }
     }
 
@@ -215,7 +242,12 @@ impl Visit<'_> {
     }
 
     /// Carries a change out, and waits for what comes of it for a while.
-    async fn change(&mut self, change: &Change, version: Option<&str>) -> Result<(), Failure> {
+    async fn change(
+        &mut self,
+        order: Order,
+        change: &Change,
+        version: Option<&str>,
+    ) -> Result<(), Failure> {
         let versions = match change.method {
             Method::PATCH => service::versions(version),
             _ => vec![None],
@@ -228,22 +260,30 @@ impl Visit<'_> {
             }
         }
         match (reply.status, &reply.location) {
-            (202, Some(location)) => self.task(location).await,
+            (202, Some(location)) => self.task(order, location).await,
             (200..=299, _) => Ok(()),
             (status, _) => {
                 let words = service::words(&reply.body);
-                Err(self.failed(&format!("does not obey ({status}): {words}")))
+                let text = self.failed(&format!("does not obey ({status}): {words}")).to_string();
+                Err(service::rejection(order, status, &reply.body)(text))
             }
         }
     }
 
-    async fn task(&mut self, location: &str) -> Result<(), Failure> {
+    async fn task(&mut self, order: Order, location: &str) -> Result<(), Failure> {
         // It may name the service, too.
         let path = location.find("/redfish/").and_then(|at| location.get(at..));
         let Some(path) = path else { return Ok(()) };
         for _ in 0..TASK_LOOKS {
-            let reply = self.send(&Method::GET, path, None, None).await?;
-            match service::task(reply.status, &reply.body) {
+            let task = match self.send(&Method::GET, path, None, None).await {
+                Ok(reply) if reply.status < 500 || order.is_repeatable() => {
+                    service::task(reply.status, &reply.body)
+                }
+                // The order was accepted, and must not be repeated because its monitor fails.
+                Ok(_) | Err(Failure::Busy(_)) => Task::Running,
+                Err(_) => break,
+            };
+            match task {
                 Task::Done => break,
                 Task::Failed(words) => return Err(self.failed(&format!("gave up: {words}"))),
                 Task::Running => sleep(TASK_INTERVAL).await,
@@ -252,24 +292,8 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// What the chassis of the machine measures. What it does not have is left out.
-    async fn measured(&mut self) -> Result<Measured, Failure> {
-        let (_, system) = self.system().await?;
-        let mut measured = Measured::default();
-        sensors::take_health(&system.body, &mut measured);
-        let Some(chassis) = sensors::chassis(&system.body) else { return Ok(measured) };
-        let chassis = self.get(&chassis).await?.body;
-        for (path, take) in sensors::parts(&chassis) {
-            match self.get(&path).await {
-                Ok(reply) => take(&reply.body, &mut measured),
-                Err(Failure::Failed(words)) => tracing::debug!(%words, "a part measures nothing"),
-                Err(failure) => return Err(failure),
-            }
-        }
-        Ok(measured)
-    }
-
-    async fn order(&mut self, order: Order) -> Result<(), Failure> {
+    /// The request that carries an order out, and the version of the resource that it changes.
+    async fn prepare(&mut self, order: Order) -> Result<(Change, Option<String>), Failure> {
         let root = self.root().await?;
         let (path, system) = self.system().await?;
         let info = match service::reset_info(&system.body) {
@@ -277,9 +301,15 @@ impl Visit<'_> {
             None => None,
         };
         let change = service::change(order, &root, (&path, &system.body), info.as_ref());
-        let change = change.map_err(|words| self.failed(&words))?;
+        let change = change.map_err(|words| {
+            // What a system offers during a transition says nothing about its abilities.
+            let is_steady =
+                matches!(service::reading(&system.body), Some(Reading::On | Reading::Off));
+            let failure = if is_steady { Failure::Permanent } else { Failure::Busy };
+            failure(self.failed(&words).to_string())
+        })?;
         let version = system.version().filter(|_| change.path == path).map(str::to_owned);
-        self.change(&change, version.as_deref()).await
+        Ok((change, version))
     }
 }
 
@@ -287,8 +317,7 @@ impl Driver for Redfish {
     fn read<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Reading, Failure>> {
         async {
             let service = self.service(&machine.address)?;
-            let line = Line::new(&service.place);
-            let mut visit = Visit { service: &service, machine, line };
+            let mut visit = Visit::new(&service, machine);
             let (path, system) = visit.system().await?;
             let reading = service::reading(&system.body);
             reading.ok_or_else(|| visit.failed(&format!("does not tell whether {path} has power")))
@@ -296,11 +325,14 @@ impl Driver for Redfish {
         .boxed()
     }
 
-    fn measure<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Measured, Failure>> {
+    fn measure<'a>(
+        &'a self,
+        machine: &'a Machine,
+        measured: &'a mut Measured,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
         async {
             let service = self.service(&machine.address)?;
-            let line = Line::new(&service.place);
-            Visit { service: &service, machine, line }.measured().await
+            Survey::new(Visit::new(&service, machine), measured).run().await
         }
         .boxed()
     }
@@ -312,8 +344,9 @@ impl Driver for Redfish {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         async move {
             let service = self.service(&machine.address)?;
-            let line = Line::new(&service.place);
-            Visit { service: &service, machine, line }.order(order).await
+            let mut visit = Visit::new(&service, machine);
+            let (change, version) = visit.prepare(order).await.map_err(|it| it.before(order))?;
+            visit.change(order, &change, version.as_deref()).await
         }
         .boxed()
     }

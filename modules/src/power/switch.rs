@@ -1,6 +1,8 @@
 //! Carries orders out and looks at machines, one exchange with each at a time, whatever their
 //! drivers are.
 
+mod step;
+
 use std::{
     collections::BTreeMap,
     path::Path,
@@ -14,52 +16,49 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{
-    boot::STAGE,
     id::{Name, Uid},
     mutex::lock,
 };
 use tokio::{
-    sync::{Mutex as Turn, OwnedSemaphorePermit, Semaphore},
+    sync::OwnedSemaphorePermit,
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
 
+use self::step::Step;
 use super::{
-    ADDRESS, BMC, BOOT_MAX, ENDED_BOOT, ERROR, EXCHANGE_MAX, GRACE, GRACE_MAX, GRACE_MS, LIGHT,
-    OBEYED_WITHIN, PLUG, SECRET,
+    ADDRESS, BMC, BOOT_ERROR, BOOT_TIMEOUT, BOOT_TIMEOUT_MS, ERROR, PLUG, REQUEST_TIMEOUT_MS,
+    SECRET,
     config::Config,
     driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret, drivers},
     measured::Measured,
     observation::{self, Values, values},
+    queues::Queues,
     tracked::Tracked,
 };
 use crate::{
-    base::{DRIVER, PHYS, RUN},
+    base::{DRIVER, RUN},
     command::after_colon,
     secrets::AGE_FOR_LOOKS,
+    thermal,
 };
 
-/// Exchanges of one member at once; others wait for their turn.
-const EXCHANGES_MAX: usize = 256;
-/// Exchanges at once with the machines that have one value of the label `chassis`.
-const CHASSIS_EXCHANGES_MAX: usize = 4;
+/// How long one pass over the sensors of a machine may take.
+const MEASURE_MAX: Duration = Duration::from_mins(5);
 /// How long an agent may take to say which image runs.
 const IMAGE_MAX: Duration = Duration::from_secs(15);
 /// How far apart the stages of a boot are told: the engine drops what follows within a second.
 const PROGRESS_APART: Duration = Duration::from_millis(1_500);
-/// How often the power is read while an order is awaited.
-const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All machines that this member was asked about.
 pub(super) struct Switch {
     config: Config,
     drivers: Drivers,
     reporter: Reporter,
-    exchanges: Semaphore,
-    /// By address. Those of BMCs that have moved stay.
-    turns: Mutex<BTreeMap<String, Arc<Turn<()>>>>,
-    /// By the label `chassis`.
-    chassis: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+    /// For power readings and orders.
+    control: Queues,
+    /// For sensors, which can take minutes to read.
+    sensors: Queues,
     /// Those of removed nodes stay; there are as many as nodes were worked on.
     tracked: Mutex<BTreeMap<Uid, Arc<Tracked>>>,
 }
@@ -73,6 +72,11 @@ struct Line<'a> {
     tracked: Arc<Tracked>,
 }
 
+/// A duration that the desired state gives in milliseconds.
+fn duration(object: &ObjectView, path: &str) -> Option<Duration> {
+    Some(Duration::from_millis(object.cfg(path)?.as_int()?.try_into().ok()?))
+}
+
 impl Switch {
     /// What one has to keep, it keeps in `folder`.
     pub(super) fn new(config: Config, reporter: Reporter, folder: &Path) -> Self {
@@ -80,27 +84,10 @@ impl Switch {
             drivers: drivers(&config, folder),
             config,
             reporter,
-            exchanges: Semaphore::new(EXCHANGES_MAX),
-            turns: Mutex::default(),
-            chassis: Mutex::default(),
+            control: Queues::new(),
+            sensors: Queues::new(),
             tracked: Mutex::default(),
         }
-    }
-
-    /// Held by whoever speaks with an address that is spoken with by one at a time.
-    fn turn(&self, line: &Line<'_>) -> Option<Arc<Turn<()>>> {
-        let address = &line.machine.address;
-        let takes_turns = line.driver.takes_turns() && !address.is_empty();
-        let mut turns = lock(&self.turns);
-        takes_turns.then(|| turns.entry(address.clone()).or_default().clone())
-    }
-
-    /// Waits for a place among the exchanges with a chassis, whose BMCs share a controller.
-    async fn place_in_chassis(&self, object: &ObjectView) -> Option<OwnedSemaphorePermit> {
-        let label = object.labels.get(&Name::constant("chassis"))?.clone();
-        let fresh = || Arc::new(Semaphore::new(CHASSIS_EXCHANGES_MAX));
-        let places = lock(&self.chassis).entry(label).or_insert_with(fresh).clone();
-        places.acquire_owned().await.ok()
     }
 
     /// What is known of an object's machine, of which this is the latest view.
@@ -125,7 +112,11 @@ impl Switch {
         Ok(Secret { name: name.to_owned(), user: user.to_owned(), password: password.to_owned() })
     }
 
-    async fn line<'a>(&'a self, object: &'a Arc<ObjectView>) -> Result<Line<'a>, Failure> {
+    async fn line<'a>(
+        &'a self,
+        object: &'a ObjectView,
+        tracked: Arc<Tracked>,
+    ) -> Result<Line<'a>, Failure> {
         let text = |path: &str| object.cfg_text(path).unwrap_or_default().to_owned();
         let name = text(DRIVER);
         let driver = self.drivers.get(name.as_str()).cloned();
@@ -135,8 +126,9 @@ impl Switch {
         let secret = secret.transpose().map_err(Failure::Failed)?;
         let node = object.key.name.clone();
         let plug = object.cfg_text(PLUG).unwrap_or(node.as_str()).to_owned();
-        let machine = Machine { node, address: text(ADDRESS), plug, secret };
-        Ok(Line { switch: self, driver, machine, object, tracked: self.tracked(object) })
+        let timeout = duration(object, REQUEST_TIMEOUT_MS);
+        let machine = Machine { node, address: text(ADDRESS), plug, secret, timeout };
+        Ok(Line { switch: self, driver, machine, object, tracked })
     }
 
     async fn saw(&self, object: &ObjectView, values: Values) {
@@ -156,13 +148,20 @@ impl Switch {
             if !tracked.begins_look() {
                 return;
             }
-            let turn = self.exchanges.acquire().await;
+            // Polls of a slow BMC must not pile up ahead of orders.
+            drop(tracked.turn.lock().await);
+            drop(self.control.enter(None, None).await);
             tracked.looks();
-            drop(turn);
-            let object = tracked.view.borrow().clone();
+            let object = tracked.latest();
             let looked = async {
-                self.look(&object).await?;
-                self.measure(&object).await
+                let line = self.line(&object, tracked).await;
+                if let Err(failure) = &line {
+                    self.saw(&object, values([(ERROR, Some(failure.to_string().into()))])).await;
+                }
+                let line = line?;
+                line.look().await?;
+                line.measure().await;
+                Ok::<(), Failure>(())
             };
             if let Err(failure) = looked.await {
                 tracing::debug!(node = %object.key.name, %failure, "a machine cannot be seen");
@@ -170,60 +169,21 @@ impl Switch {
         })
     }
 
-    /// Reads the power and tells all that is to be seen.
-    async fn look(&self, object: &Arc<ObjectView>) -> Result<(), Failure> {
-        let line = match self.line(object).await {
-            Ok(line) => line,
-            Err(failure) => {
-                self.saw(object, values([(ERROR, Some(failure.to_string().into()))])).await;
-                return Err(failure);
-            }
-        };
-        let look = self.reporter.look();
-        let reading = line.read().await?;
-        let (ended, told) = (line.tracked.ended(), line.tracked.told());
-        // Its agent may have come while the BMC took its time.
-        let latest = line.tracked.view.borrow().clone();
-        let run = observation::run_state(&latest, ended.as_deref(), told.as_deref());
-        look.saw(object.uid, observation::looked(&latest, reading, &run)).await;
-        Ok(())
-    }
-
-    /// Reads the sensors of a machine, once a while. One whose BMC tells nothing has none.
-    async fn measure(&self, object: &Arc<ObjectView>) -> Result<(), Failure> {
-        let line = self.line(object).await?;
-        if !line.tracked.is_to_be_measured() {
-            return Ok(());
-        }
-        let look = self.reporter.look();
-        let measuring = async {
-            match line.driver.measure(&line.machine).await {
-                Err(Failure::Failed(words)) => {
-                    tracing::debug!(node = %line.machine.node, %words, "no sensors are read");
-                    Ok(Measured::default())
-                }
-                measured => measured,
-            }
-        };
-        let measured = line.exchange(measuring).await?;
-        let latest = line.tracked.view.borrow().clone();
-        look.saw(object.uid, measured.told(&latest)).await;
-        Ok(())
-    }
-
     /// Carries a mutation out.
     pub(super) async fn mutate(&self, ask: &Mutate) -> Result<(), MutateError> {
-        let line = self.line(&ask.object).await.map_err(MutateError::transient)?;
+        let line = self.line(&ask.object, self.tracked(&ask.object)).await;
+        let line = line.map_err(MutateError::transient)?;
+        let step = Step { line: &line, ask };
         let outcome = match ask.mutation.as_str() {
-            "Look" | "LookInside" => self.look(&ask.object).await,
-            "PowerOn" => line.start(Order::On).await,
-            "AwaitCycle" => line.started().await,
-            "PowerCycle" => line.cycle().await,
-            "Reset" => line.start(Order::Reset).await,
-            "PowerOff" => line.end(ask).await,
+            "Look" | "LookInside" => line.look().await,
+            "PowerOn" => step.start(None).await,
+            "AwaitCycle" => step.await_cycle().await,
+            "PowerCycle" => step.cycle().await,
+            "Reset" => step.start(Some(Order::Reset)).await,
+            "PowerOff" => step.stop().await,
             "Boot" => line.boot(ask).await,
             "LookImage" | "LookSpec" => line.image().await,
-            "Light" => line.light().await,
+            "Light" => step.light().await,
             other => {
                 let text = format!("module power has no mutation {other}");
                 return Err(MutateError::permanent(text));
@@ -234,6 +194,54 @@ impl Switch {
 }
 
 impl Line<'_> {
+    async fn report(&self, values: Values) {
+        self.switch.saw(self.object, values).await;
+    }
+
+    async fn enter(&self, queues: &Queues) -> Vec<OwnedSemaphorePermit> {
+        let address = &self.machine.address;
+        let address = (self.driver.takes_turns() && !address.is_empty()).then_some(address);
+        queues.enter(address, self.object.labels.get(&Name::constant("chassis"))).await
+    }
+
+    /// Reads the power and tells all that is to be seen.
+    async fn look(&self) -> Result<(), Failure> {
+        let look = self.switch.reporter.look();
+        let reading = self.read().await?;
+        let (ended, told) = (self.tracked.ended(), self.tracked.told());
+        // Its agent may have come while the BMC took its time.
+        let latest = self.tracked.latest();
+        let run = observation::run_state(&latest, ended.as_deref(), told.as_deref());
+        let boot_error = latest.dsc.get(BOOT_ERROR).cloned();
+        look.saw(latest.uid, observation::looked(&latest, reading, &run, boot_error)).await;
+        Ok(())
+    }
+
+    /// Reads the sensors if that is due. Recent readings are assessed again, as the node's limits
+    /// may have changed.
+    async fn measure(&self) {
+        let Ok(mut sensors) = self.tracked.sensors.try_lock() else { return };
+        let (measured, assessor) = &mut *sensors;
+        let look = self.switch.reporter.look();
+        if self.tracked.is_to_be_measured() {
+            let _turns = if self.driver.measures_concurrently() {
+                (None, self.enter(&self.switch.sensors).await)
+            } else {
+                (Some(self.tracked.turn.lock().await), self.enter(&self.switch.control).await)
+            };
+            *measured = Measured::default();
+            let outcome = timeout(MEASURE_MAX, self.driver.measure(&self.machine, measured)).await;
+            match outcome {
+                Ok(Ok(()) | Err(Failure::Permanent(_))) => {}
+                Ok(Err(failure)) => measured.error = Some(failure.to_string()),
+                Err(_) => measured.error = Some(format!("timed out after {MEASURE_MAX:?}")),
+            }
+            self.tracked.was_measured();
+        }
+        let report = measured.report(&self.tracked.latest(), assessor, Instant::now());
+        look.saw(self.object.uid, report).await;
+    }
+
     /// Has one exchange with the machine, and tells what it says of whoever switches it.
     async fn exchange<T>(
         &self,
@@ -243,15 +251,8 @@ impl Line<'_> {
         if let Some(words) = self.tracked.refusal(&self.machine) {
             return Err(Failure::Refused(words));
         }
-        let bmc = self.switch.turn(self);
-        let _bmc = match &bmc {
-            Some(turn) => Some(turn.lock().await),
-            None => None,
-        };
-        let _chassis = self.switch.place_in_chassis(self.object).await;
-        let _permit = self.switch.exchanges.acquire().await;
-        let silent = || Failure::Silent(format!("no answer within {EXCHANGE_MAX:?}"));
-        let outcome = timeout(EXCHANGE_MAX, exchange).await.unwrap_or_else(|_| Err(silent()));
+        let _permits = self.enter(&self.switch.control).await;
+        let outcome = exchange.await;
         let said = match &outcome {
             Ok(_) => {
                 self.tracked.answered();
@@ -262,12 +263,12 @@ impl Line<'_> {
                 self.tracked.refused(&self.machine, words);
                 Some("REFUSED")
             }
-            Err(Failure::Busy(_) | Failure::Failed(_)) => None,
+            Err(Failure::Busy(_) | Failure::Failed(_) | Failure::Permanent(_)) => None,
         };
         let error = outcome.as_ref().err().map(|failure| failure.to_string().into());
         let mut told = values([(ERROR, error)]);
         told.extend(said.into_iter().flat_map(|said| values([(BMC, Some(said.into()))])));
-        self.switch.saw(self.object, told).await;
+        self.report(told).await;
         outcome
     }
 
@@ -275,92 +276,8 @@ impl Line<'_> {
         self.exchange(self.driver.read(&self.machine)).await
     }
 
-    /// Gives an order; again while nobody answers, until that counts as silence: a BMC that is busy
-    /// is no reason to take its machine for broken.
     async fn order(&self, order: Order) -> Result<(), Failure> {
-        let deadline = Instant::now() + OBEYED_WITHIN;
-        loop {
-            let outcome = self.exchange(self.driver.order(&self.machine, order)).await;
-            match outcome {
-                Err(Failure::Silent(_)) if !self.tracked.is_silent() => sleep(READ_INTERVAL).await,
-                Err(Failure::Busy(_)) if Instant::now() < deadline => sleep(READ_INTERVAL).await,
-                outcome => return outcome,
-            }
-        }
-    }
-
-    /// Reads until the power is as it should be, for a while; tells whether it came to that.
-    async fn until(&self, wanted: Reading, limit: Duration) -> Result<bool, Failure> {
-        let deadline = Instant::now() + limit;
-        loop {
-            match self.read().await {
-                Ok(reading) if reading == wanted => return Ok(true),
-                Err(refused @ Failure::Refused(_)) => return Err(refused),
-                // Some are silent or confused while they switch.
-                _ if Instant::now() < deadline => {}
-                Ok(_) => return Ok(false),
-                Err(failure) => return Err(failure),
-            }
-            sleep(READ_INTERVAL).await;
-        }
-    }
-
-    /// Starts the machine by an order, from the network.
-    async fn start(&self, order: Order) -> Result<(), Failure> {
-        match self.order(Order::BootFromNetwork).await {
-            // Not all hardware can be told, and then the machine has an order of its own.
-            Err(Failure::Failed(words)) => {
-                tracing::warn!(%words, node = %self.machine.node, "the boot source stays as it is");
-            }
-            outcome => outcome?,
-        }
-        self.order(order).await?;
-        self.started().await
-    }
-
-    /// Waits for power, and tells that what runs is as new.
-    async fn started(&self) -> Result<(), Failure> {
-        if !self.until(Reading::On, OBEYED_WITHIN).await? {
-            let text =
-                format!("the order was accepted, power is still off after {OBEYED_WITHIN:?}");
-            return Err(Failure::Failed(text));
-        }
-        let ended = observation::boot(self.object);
-        self.tracked.ends(ended);
-        let mut told = observation::looked(self.object, Reading::On, "INIT");
-        told.extend(values([(ENDED_BOOT, ended.map(Into::into)), (STAGE, None)]));
-        self.switch.saw(self.object, told).await;
-        Ok(())
-    }
-
-    /// Takes the power away and gives it again; what has none is only given it.
-    async fn cycle(&self) -> Result<(), Failure> {
-        let order = match self.read().await? {
-            Reading::On => Order::Cycle,
-            Reading::Off => Order::On,
-        };
-        let cycling = values([(PHYS, Some("POWER_CYCLE".into()))]);
-        self.switch.saw(self.object, cycling).await;
-        self.start(order).await
-    }
-
-    /// Asks the system to end, and takes the power away where it does not.
-    async fn end(&self, ask: &Mutate) -> Result<(), Failure> {
-        let grace = self.object.cfg(GRACE_MS).and_then(|grace| u64::try_from(grace.as_int()?).ok());
-        let grace = grace.map_or(GRACE, Duration::from_millis).min(GRACE_MAX);
-        let asked = !grace.is_zero() && self.order(Order::Shutdown).await.is_ok();
-        if asked {
-            ask.reporter.progress(&ask.attempt, "its system was asked to end").await;
-        }
-        if !(asked && self.until(Reading::Off, grace).await?) {
-            self.order(Order::Off).await?;
-            if !self.until(Reading::Off, OBEYED_WITHIN).await? {
-                let text = format!("the order was accepted, power is on after {OBEYED_WITHIN:?}");
-                return Err(Failure::Failed(text));
-            }
-        }
-        self.switch.saw(self.object, observation::looked(self.object, Reading::Off, "")).await;
-        Ok(())
+        self.exchange(self.driver.order(&self.machine, order)).await
     }
 
     /// Waits for the machine's agent. Whoever is its parent by then tells of it as well.
@@ -373,6 +290,10 @@ impl Line<'_> {
                 let view = views.borrow_and_update().clone();
                 if observation::has_booted(&view, ended.as_deref()) {
                     return Ok(());
+                }
+                // Waiting on would delay the step that switches it off.
+                if thermal::must_be_off(&view) {
+                    return Err(Failure::Failed("it overheated while it booted".to_owned()));
                 }
                 // The view may be of before it was switched on.
                 if observation::is_off(&view) && self.read().await == Ok(Reading::Off) {
@@ -390,15 +311,16 @@ impl Line<'_> {
                 drop(timeout(observation::FIRMWARE_MAX, views.changed()).await);
             }
         };
-        let (run, outcome) = if let Ok(came) = timeout(BOOT_MAX, came).await {
+        let limit = duration(self.object, BOOT_TIMEOUT_MS).unwrap_or(BOOT_TIMEOUT);
+        let (run, outcome) = if let Ok(came) = timeout(limit, came).await {
             came?;
             ("SYNC", Ok(()))
         } else {
             let last = after_colon(&told.unwrap_or_default());
-            ("ERROR", Err(Failure::Failed(format!("no agent came within {BOOT_MAX:?}{last}"))))
+            ("ERROR", Err(Failure::Failed(format!("no agent came within {limit:?}{last}"))))
         };
         self.tracked.tells(run);
-        self.switch.saw(self.object, values([(RUN, Some(run.into()))])).await;
+        self.report(values([(RUN, Some(run.into()))])).await;
         outcome
     }
 
@@ -410,13 +332,5 @@ impl Line<'_> {
             Ok(_) => Ok(()),
             Err(_) => Err(Failure::Failed("it does not say which image it runs".to_owned())),
         }
-    }
-
-    async fn light(&self) -> Result<(), Failure> {
-        let wanted = self.object.cfg(LIGHT);
-        let is_on = wanted.and_then(|light| light.as_str()) == Some("ON");
-        self.order(Order::Light(is_on)).await?;
-        self.switch.saw(self.object, values([(LIGHT, wanted.cloned())])).await;
-        Ok(())
     }
 }

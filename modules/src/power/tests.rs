@@ -26,6 +26,7 @@ case $1 in
 status) cat power ;;
 on | reset | cycle) [ -e stuck ] || echo on >power ;;
 off | shutdown) echo off >power ;;
+measure) echo temperature inlet 43 - 42; seq -f 'temperature T%g 50' 400 ;;
 netboot) exit 64 ;;
 light-*) echo "$1" >light ;;
 esac
@@ -135,6 +136,38 @@ fn what_goes_wrong_is_told_and_who_refuses_is_left_alone() {
         let wrong = power.mutate("Look", &[], &fake::asked(&node(), SECRET, "other")).await;
         let wrong = wrong.unwrap_err().to_string();
         assert!(wrong.contains("there is no [modules.power.secrets.other]"), "{wrong}");
+    });
+}
+
+#[test]
+fn an_order_is_repeated_only_where_that_is_safe_and_can_help() {
+    for (power, mutation, order, code, expected) in [
+        ("on", "PowerOff", "shutdown", "1", "shutdown shutdown"),
+        ("on", "PowerOff", "shutdown", "64", "shutdown off"),
+        ("off", "PowerOn", "on", "69", "on on"),
+        ("on", "PowerCycle", "cycle", "75", "cycle cycle"),
+        ("on", "PowerCycle", "cycle", "69", "cycle"),
+    ] {
+        harness::run(Time::Real, async {
+            let hardware = Hardware::new(power);
+            hardware.put(&format!("once-{order}"), code);
+            let mut power = Harness::start(Power::factory(), hardware.config()).await.unwrap();
+            power.mutate(mutation, &[], &node()).await.unwrap();
+            let calls = hardware.text("orders");
+            let words = calls.lines().filter_map(|line| line.split(' ').next());
+            let orders: Vec<_> = words.filter(|it| !["status", "netboot"].contains(it)).collect();
+            assert_eq!(orders.join(" "), expected, "{mutation} after status {code}");
+        });
+    }
+}
+
+#[test]
+fn the_first_of_many_sensors_of_a_program_is_assessed_by_its_limit() {
+    harness::run(Time::Real, async {
+        let hardware = Hardware::new("on");
+        let mut power = Harness::start(Power::factory(), hardware.config()).await.unwrap();
+        power.poll(&[node()]).await;
+        assert!(power.until_seen(&node(), "/bmc/thermal/sensors/inlet", "CRITICAL").await);
     });
 }
 

@@ -12,14 +12,15 @@ use tokio::{
     time::Instant,
 };
 
-use super::driver::Machine;
+use super::{driver::Machine, measured::Measured};
+use crate::thermal::Assessor;
 
 /// Looks without an answer after which a BMC counts as silent.
 const MISSED_MAX: u32 = 3;
 /// How long after a refusal it is tried again with the same secret: BMCs lock out who guesses.
 const REFUSED_PAUSE: Duration = Duration::from_mins(10);
-/// How often its sensors are read at most.
-const MEASURE_INTERVAL: Duration = Duration::from_secs(45);
+/// The shortest pause between two passes over its sensors.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(20);
 /// For how long what we said counts more than what is seen, which may be older.
 const TOLD: Duration = Duration::from_secs(10);
 
@@ -29,6 +30,8 @@ pub(super) struct Tracked {
     pub(super) turn: Turn<()>,
     /// The machine's object, as it was seen last.
     pub(super) view: watch::Sender<Arc<ObjectView>>,
+    /// The last sensor readings and their assessor. Held while the sensors are read.
+    pub(super) sensors: Turn<(Measured, Assessor)>,
     memory: Mutex<Memory>,
 }
 
@@ -44,7 +47,17 @@ struct Memory {
 
 impl Tracked {
     pub(super) fn new(object: Arc<ObjectView>) -> Self {
-        Self { turn: Turn::new(()), view: watch::Sender::new(object), memory: Mutex::default() }
+        Self {
+            turn: Turn::new(()),
+            view: watch::Sender::new(object),
+            sensors: Turn::default(),
+            memory: Mutex::default(),
+        }
+    }
+
+    /// The latest view of the machine's object.
+    pub(super) fn latest(&self) -> Arc<ObjectView> {
+        self.view.borrow().clone()
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
@@ -62,11 +75,6 @@ impl Tracked {
         let mut memory = self.memory();
         memory.missed = memory.missed.saturating_add(1);
         memory.missed >= MISSED_MAX
-    }
-
-    /// Whether it did not answer once too often.
-    pub(super) fn is_silent(&self) -> bool {
-        self.memory().missed >= MISSED_MAX
     }
 
     /// It refused us.
@@ -110,12 +118,12 @@ impl Tracked {
 
     /// Whether its sensors are to be read, which is not done at each look.
     pub(super) fn is_to_be_measured(&self) -> bool {
-        let mut memory = self.memory();
-        let is_due = memory.measured.is_none_or(|last| last.elapsed() >= MEASURE_INTERVAL);
-        if is_due {
-            memory.measured = Some(Instant::now());
-        }
-        is_due
+        self.memory().measured.is_none_or(|last| last.elapsed() >= MEASURE_INTERVAL)
+    }
+
+    /// A pass over its sensors has ended.
+    pub(super) fn was_measured(&self) {
+        self.memory().measured = Some(Instant::now());
     }
 
     /// What comes from now on needs another look.
@@ -149,6 +157,7 @@ mod tests {
                 address: address.to_owned(),
                 plug: "n1".to_owned(),
                 secret: None,
+                timeout: None,
             };
             tracked.refused(&machine("a"), "wrong password");
             assert_eq!(tracked.refusal(&machine("a")).as_deref(), Some("wrong password"));

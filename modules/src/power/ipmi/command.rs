@@ -1,7 +1,7 @@
 //! The commands that a BMC is given (IPMI 2.0, chapters 22 and 28), and what it may answer.
 
 use super::frame::Request;
-use crate::power::driver::Order;
+use crate::power::driver::{Failure, Order};
 
 /// The groups of commands.
 const CHASSIS: u8 = 0x00;
@@ -17,7 +17,7 @@ pub(super) struct Step {
 }
 
 fn request(function: u8, command: u8, data: &[u8]) -> Request {
-    Request { function, command, data: data.to_vec() }
+    Request { function, lun: 0, command, data: data.to_vec() }
 }
 
 /// Whether the BMC speaks IPMI 2.0 on the channel that the question comes by.
@@ -83,7 +83,18 @@ pub(super) fn meaning(code: u8) -> String {
     text.to_owned()
 }
 
-/// Whether a completion code says that the same may work a moment later.
-pub(super) fn is_busy(code: u8) -> bool {
-    matches!(code, 0xc0 | 0xc3)
+/// Whether a request is a power cycle or a reset, which must not be sent twice.
+pub(super) fn is_restart(request: &Request) -> bool {
+    matches!((request.function, request.command, &*request.data), (CHASSIS, 0x02, [2 | 3]))
+}
+
+/// The kind of failure that a completion code stands for.
+pub(super) fn failure(request: &Request, code: u8) -> fn(String) -> Failure {
+    match code {
+        0xc3 | 0xce if is_restart(request) => Failure::Silent,
+        0xc0 | 0xc3 | 0xd0..=0xd2 => Failure::Busy,
+        0xd5 if is_restart(request) => Failure::Busy,
+        0xc1 | 0xc2 | 0xc9 | 0xcc => Failure::Permanent,
+        _ => Failure::Failed,
+    }
 }

@@ -108,6 +108,8 @@ fn header(flags: u8, session: u32, sequence: u32, payload: &[u8]) -> Vec<u8> {
 pub(super) struct Request {
     /// The group of commands.
     pub(super) function: u8,
+    /// The logical unit of the BMC that is addressed, from 0 to 3.
+    pub(super) lun: u8,
     /// The command in it.
     pub(super) command: u8,
     /// What belongs to it.
@@ -117,7 +119,7 @@ pub(super) struct Request {
 impl Request {
     /// The message, numbered from 0 to 63.
     pub(super) fn write(&self, number: u8) -> Vec<u8> {
-        let head = [BMC, self.function << 2];
+        let head = [BMC, self.function << 2 | self.lun];
         let rest = [&[CONSOLE, number << 2, self.command], self.data.as_slice()].concat();
         [head.as_slice(), &[checksum(&head)], &rest, &[checksum(&rest)]].concat()
     }

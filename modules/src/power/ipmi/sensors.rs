@@ -2,7 +2,10 @@
 //! which say how a byte that is read becomes a value. Functions from bytes to values.
 
 use super::frame::Request;
-use crate::power::measured::{Health, Measured, Quantity};
+use crate::{
+    power::measured::{Health, Measured, Quantity},
+    thermal::Limits,
+};
 
 /// The groups of commands.
 const STORAGE: u8 = 0x0a;
@@ -18,7 +21,7 @@ pub(super) const HEAD: u8 = 5;
 const FULL: u8 = 0x01;
 
 fn request(function: u8, command: u8, data: &[u8]) -> Request {
-    Request { function, command, data: data.to_vec() }
+    Request { function, lun: 0, command, data: data.to_vec() }
 }
 
 /// How many records there are, and when one was added or erased.
@@ -64,12 +67,17 @@ pub(super) fn watts(data: &[u8]) -> Option<f64> {
 /// A sensor of which the value can be read.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Sensor {
+    lun: u8,
     number: u8,
     name: String,
     quantity: Quantity,
     is_signed: bool,
     factor: f64,
     offset: f64,
+    /// The mask of readable thresholds, then the raw upper warning, critical and fatal ones.
+    thresholds: [u8; 4],
+    /// Whether the BMC answers a request for the current thresholds.
+    has_current_thresholds: bool,
 }
 
 impl Sensor {
@@ -77,7 +85,7 @@ impl Sensor {
     /// where its values are no straight line.
     pub(super) fn of(record: &[u8]) -> Option<Self> {
         let byte = |place: usize| record.get(place).copied();
-        let is_ours = byte(3)? == FULL && byte(5)? == 0x20 && byte(6)?.trailing_zeros() >= 2;
+        let is_ours = byte(3)? == FULL && byte(5)? == 0x20;
         let quantity = match (byte(12)?, byte(21)?) {
             (0x01, 1) => Quantity::Celsius,
             (0x04, 18) => Quantity::Rpm,
@@ -99,29 +107,52 @@ impl Sensor {
         let length = usize::from(byte(47)? & 0x1f);
         let name = record.get(48..)?.iter().take(length).map(|byte| char::from(*byte));
         Some(Self {
+            lun: byte(6)? & 0x03,
             number: byte(7)?,
             name: name.collect(),
             quantity,
             is_signed: format == 2,
             factor: slope * scale,
             offset: start * 10_f64.powi(start_power) * scale,
+            thresholds: [byte(18)?, byte(38)?, byte(37)?, byte(36)?],
+            has_current_thresholds: matches!(byte(11)? >> 2 & 0x03, 1 | 2),
         })
     }
 
     /// Asks for its value.
     pub(super) fn read(&self) -> Request {
-        request(SENSORS, 0x2d, &[self.number])
+        Request { lun: self.lun, ..request(SENSORS, 0x2d, &[self.number]) }
     }
 
-    /// Takes the answer, if there is a value in it.
-    pub(super) fn take(&self, data: &[u8], measured: &mut Measured) {
+    /// Asks for the current thresholds of a temperature, which may differ from its record.
+    pub(super) fn read_thresholds(&self) -> Option<Request> {
+        let is_needed = self.has_current_thresholds && self.quantity == Quantity::Celsius;
+        is_needed.then(|| Request { command: 0x27, ..self.read() })
+    }
+
+    fn convert(&self, raw: u8) -> f64 {
+        let raw = if self.is_signed { f64::from(raw.cast_signed()) } else { f64::from(raw) };
+        raw.mul_add(self.factor, self.offset)
+    }
+
+    fn limits(&self, [mask, warning, critical, fatal]: [u8; 4]) -> Limits {
+        let all = [(0x08, warning), (0x10, critical), (0x20, fatal)];
+        Limits::reported(all.map(|(bit, raw)| (mask & bit != 0).then(|| self.convert(raw))))
+    }
+
+    /// Takes the answers to both requests, if there is a value in them.
+    pub(super) fn take(&self, data: &[u8], thresholds: &[u8], measured: &mut Measured) {
         let &[raw, flags, ref states @ ..] = data else { return };
         // It is scanned, and has been.
         if flags & 0x40 == 0 || flags & 0x20 != 0 {
             return;
         }
-        let raw = if self.is_signed { f64::from(raw.cast_signed()) } else { f64::from(raw) };
-        measured.add(self.quantity, &self.name, raw.mul_add(self.factor, self.offset));
+        let current = match *thresholds {
+            [mask, _, _, _, warning, critical, fatal, ..] => [mask, warning, critical, fatal],
+            _ => self.thresholds,
+        };
+        let limits = self.limits(current).or(self.limits(self.thresholds));
+        measured.add_with_limits(self.quantity, &self.name, self.convert(raw), limits);
         measured.is_at_best(match states.first().unwrap_or(&0) & 0x3f {
             0 => Health::Ok,
             // Beyond the first limit, below or above.
@@ -162,9 +193,21 @@ mod tests {
             (&[(20, 0x80)], 0xfb, -5.0),
         ] {
             let mut measured = Measured::default();
-            Sensor::of(&with(changes)).unwrap().take(&[raw, 0xc0, 0xc0], &mut measured);
+            Sensor::of(&with(changes)).unwrap().take(&[raw, 0xc0, 0xc0], &[], &mut measured);
             assert_eq!(measured.of(Quantity::Celsius, "DJtemp"), Some(expected), "{changes:?}");
             assert_eq!(measured.health(), Some(Health::Ok));
+        }
+    }
+
+    #[test]
+    fn a_sensor_is_read_on_its_lun_with_its_current_or_recorded_limits() {
+        let sensor = Sensor::of(&with(&[(6, 1)])).unwrap();
+        assert_eq!(sensor.read_thresholds().unwrap().write(0)[1], 0x11);
+        for (current, critical) in [(&[][..], 144.0), (&[0x10, 0, 0, 0, 50, 120, 0], 120.0)] {
+            let mut measured = Measured::default();
+            sensor.take(&[40, 0xc0], current, &mut measured);
+            let expected = Limits::reported([Some(112.0), Some(critical), None]);
+            assert_eq!(measured.temperatures()[0].limits, expected);
         }
     }
 
@@ -179,7 +222,7 @@ mod tests {
             (&[50, 0xc0, 0xd8], Some(Health::Critical)),
         ] {
             let mut measured = Measured::default();
-            sensor.take(data, &mut measured);
+            sensor.take(data, &[], &mut measured);
             assert_eq!(measured.health(), health, "{data:?}");
         }
         // A compact record, a voltage, a logarithm, another controller's, one that is cut off.

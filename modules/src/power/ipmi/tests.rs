@@ -101,6 +101,10 @@ enum Manners {
     Mute,
     /// It obeys nothing.
     Stubborn,
+    /// While a session opens, it answers the first try only after the second has come.
+    Late,
+    /// It counts restarts in `power`, and does not answer them.
+    Lossy,
 }
 
 /// A BMC on loopback, and what was asked of it.
@@ -132,7 +136,13 @@ impl Fake {
         let secret =
             Secret { name: "bmc-r1".into(), user: "admin".into(), password: password.into() };
         let node = Name::new("n1").unwrap();
-        Machine { node, address: self.address.clone(), plug: "n1".into(), secret: Some(secret) }
+        Machine {
+            node,
+            address: self.address.clone(),
+            plug: "n1".into(),
+            secret: Some(secret),
+            timeout: None,
+        }
     }
 }
 
@@ -156,6 +166,13 @@ impl Side {
         match Frame::read(packet, 0)? {
             Frame::Old(message) => {
                 Some(frame::old(&reply(message, &[0, 1, 0x80, 4, 2, 0, 0, 0, 0])))
+            }
+            Frame::Open(sort @ (kind::OPEN | kind::RAKP3), p) if self.manners == Manners::Late => {
+                let first = frame::open(sort, &[&[0], &p[1..]].concat());
+                self.manners = Manners::Good;
+                let answer = if p[0] == 1 { self.answer(&first) } else { None };
+                self.manners = Manners::Late;
+                answer
             }
             Frame::Open(kind::OPEN, p) => self.open(p),
             Frame::Open(kind::RAKP1, p) => {
@@ -184,6 +201,10 @@ impl Side {
                 let message = session.unseal(packet)?;
                 let data = match (message[1] >> 2, message[5], &message[6..message.len() - 1]) {
                     (0, 1, []) => vec![0, self.power.load(Ordering::SeqCst), 0, 0],
+                    (0, 2, [2 | 3]) if self.manners == Manners::Lossy => {
+                        self.power.fetch_add(1, Ordering::SeqCst);
+                        return None;
+                    }
                     (0, 2, [order]) => {
                         if self.manners != Manners::Stubborn {
                             self.power.store((*order).min(1), Ordering::SeqCst);
@@ -268,9 +289,27 @@ fn a_bmc_that_lies_or_says_nothing_is_told_as_such() {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = socket.local_addr().unwrap().to_string();
         let node = Name::new("n1").unwrap();
-        let machine = Machine { node, address: address.clone(), plug: "n1".into(), secret: None };
+        let machine = Machine {
+            node,
+            address: address.clone(),
+            plug: "n1".into(),
+            secret: None,
+            timeout: None,
+        };
         let silent = Failure::Silent(format!("BMC {address} does not answer"));
         assert_eq!(Ipmi::default().read(&machine).await, Err(silent));
+    });
+}
+
+#[test]
+fn late_answers_are_accepted_and_a_restart_is_sent_once() {
+    run(Time::Real, async {
+        let (late, ipmi) = (Fake::start(Manners::Late).await, Ipmi::default());
+        assert_eq!(ipmi.read(&late.machine(PASSWORD)).await, Ok(Reading::Off));
+        let lossy = Fake::start(Manners::Lossy).await;
+        let machine = Machine { timeout: Some(Duration::from_secs(2)), ..lossy.machine(PASSWORD) };
+        assert!(matches!(ipmi.order(&machine, Order::Cycle).await, Err(Failure::Silent(_))));
+        assert_eq!(lossy.power.load(Ordering::SeqCst), 1);
     });
 }
 

@@ -88,6 +88,8 @@ pub(super) enum Answer {
     Done(BTreeMap<String, Reading>),
     /// One of the plugs, or more, does not exist, and nothing was done.
     NoSuch(String),
+    /// A device has no such command, and nothing was done.
+    Unsupported(String),
     /// It was done in part or not at all, for a reason.
     Failed(String),
 }
@@ -110,6 +112,7 @@ pub(super) fn answer(text: &str) -> Option<Answer> {
                 known.extend(reading(state).map(|reading| (plug.to_owned(), reading)));
             }
             "209" => return Some(Answer::NoSuch(rest.to_owned())),
+            "213" => return Some(Answer::Unsupported(rest.to_owned())),
             "308" => words.push(rest.to_owned()),
             // Some states are not known, which is told plug by plug.
             "211" => return Some(Answer::Done(known)),

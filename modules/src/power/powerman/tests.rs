@@ -78,7 +78,13 @@ impl Fake {
 
     fn machine(&self, plug: &str) -> Machine {
         let node = Name::new("n1").unwrap();
-        Machine { node, address: self.address.clone(), plug: plug.to_owned(), secret: None }
+        Machine {
+            node,
+            address: self.address.clone(),
+            plug: plug.to_owned(),
+            secret: None,
+            timeout: None,
+        }
     }
 }
 
@@ -117,7 +123,7 @@ fn what_a_plug_cannot_do_is_told_and_booting_is_no_matter_of_its() {
         assert_eq!(powerman.order(&b1, Order::BootFromNetwork).await, Ok(()));
         for order in [Order::Shutdown, Order::Reset] {
             let outcome = powerman.order(&b1, order).await;
-            assert!(matches!(outcome, Err(Failure::Failed(_))), "{outcome:?}");
+            assert!(matches!(outcome, Err(Failure::Permanent(_))), "{outcome:?}");
         }
         let odd = powerman.read(&fake.machine("b1\r\noff b2")).await;
         assert!(matches!(odd, Err(Failure::Failed(_))), "{odd:?}");
@@ -135,5 +141,16 @@ fn a_daemon_that_hangs_is_silent_and_comes_back() {
     run(Time::Real, async {
         let fake = Fake::start().await;
         assert_eq!(Powerman::default().read(&fake.machine("b1")).await, Ok(Reading::Off));
+    });
+}
+
+#[test]
+fn a_line_waits_for_the_timeout_of_its_machine() {
+    run(Time::Real, async {
+        let (fake, powerman) = (Fake::start().await, Powerman::default());
+        fake.hangs.store(true, Ordering::SeqCst);
+        let machine = Machine { timeout: Some(Duration::from_secs(1)), ..fake.machine("b1") };
+        let outcome = timeout(GREETING_TIMEOUT, powerman.order(&machine, Order::On)).await;
+        assert!(matches!(outcome, Ok(Err(Failure::Silent(_)))), "{outcome:?}");
     });
 }

@@ -27,7 +27,7 @@ impl Qemu {
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
             let Ok(tag) = fs::read_to_string(entry.path().join(TAG)) else { continue };
-            match read(&entry.path()).await {
+            match read(&entry.path(), None).await {
                 Ok(Reading::Off) => {}
                 reading => all.push((
                     entry.file_name().to_string_lossy().into_owned(),

@@ -1,7 +1,7 @@
 //! A connection to a service, by HTTP/1.1 over TCP or TLS. It is opened anew where the service has
 //! closed it, as many do after each answer.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
+    time::timeout,
 };
 use tokio_rustls::{
     TlsConnector,
@@ -59,17 +60,34 @@ impl Reply {
 /// The connection, if one is open.
 pub(super) struct Line<'a> {
     place: &'a Place,
+    timeout: Duration,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl<'a> Line<'a> {
     /// None is open yet.
-    pub(super) fn new(place: &'a Place) -> Self {
-        Self { place, sender: None }
+    pub(super) fn new(place: &'a Place, timeout: Duration) -> Self {
+        Self { place, timeout, sender: None }
     }
 
     /// Sends a request and reads its answer.
     pub(super) async fn send(
+        &mut self,
+        method: &Method,
+        path: &str,
+        headers: &[(HeaderName, String)],
+        body: Option<&Value>,
+    ) -> Result<Reply, Failure> {
+        let (place, limit) = (self.place, self.timeout);
+        timeout(limit, self.exchange(method, path, headers, body)).await.map_err(|_| {
+            Failure::Silent(format!(
+                "BMC {}: no answer within {limit:?}; if it is slow, raise power/requestTimeoutMs",
+                place.authority
+            ))
+        })?
+    }
+
+    async fn exchange(
         &mut self,
         method: &Method,
         path: &str,
@@ -104,7 +122,7 @@ impl<'a> Line<'a> {
         };
         let (head, body) = sender.send_request(request).await.map_err(silent)?.into_parts();
         let body = Limited::new(body, ANSWER_MAX).collect().await;
-        let body = body.map_err(|error| Failure::Failed(format!("{method} {path}: {error}")))?;
+        let body = body.map_err(|error| Failure::Silent(format!("{method} {path}: {error}")))?;
         self.sender = Some(sender);
         let text = |name| head.headers.get(name)?.to_str().ok().map(str::to_owned);
         Ok(Reply {

@@ -1,33 +1,15 @@
 //! What a Redfish service measures: the schemas Thermal and Power, and in their place, since 2020,
-//! ThermalMetrics and EnvironmentMetrics (DMTF DSP0268). Functions from JSON to values.
+//! Sensor, ThermalMetrics and EnvironmentMetrics (DMTF DSP0268). Functions from JSON to values.
 
 use serde_json::Value;
 
-use super::service::path_at;
-use crate::power::measured::{Health, Measured, Quantity};
+use crate::{
+    power::measured::{Health, Measured, Quantity},
+    thermal::{Limits, is_temperature},
+};
 
-/// Takes what a part measures.
-pub(super) type Take = fn(&Value, &mut Measured);
-
-/// The chassis that a system is in.
-pub(super) fn chassis(system: &Value) -> Option<String> {
-    path_at(system, "/Links/Chassis/0")
-}
-
-/// The parts of a chassis that measure, each with what takes it: the old ones where it has them, as
-/// they tell all in one piece.
-pub(super) fn parts(chassis: &Value) -> Vec<(String, Take)> {
-    let heat = path_at(chassis, "/ThermalSubsystem").map(|path| {
-        (format!("{}/ThermalMetrics", path.trim_end_matches('/')), take_metrics as Take)
-    });
-    let heat = path_at(chassis, "/Thermal").map(|path| (path, take_thermal as Take)).or(heat);
-    let power =
-        path_at(chassis, "/EnvironmentMetrics").map(|path| (path, take_environment as Take));
-    let power = path_at(chassis, "/Power").map(|path| (path, take_power as Take)).or(power);
-    heat.into_iter().chain(power).collect()
-}
-
-fn list<'a>(from: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+/// The items of an array field.
+pub(super) fn list<'a>(from: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
     from.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
@@ -47,82 +29,87 @@ pub(super) fn take_health(system: &Value, measured: &mut Measured) {
     }
 }
 
-fn take_thermal(thermal: &Value, measured: &mut Measured) {
+/// Whether the power that a chassis draws is that of a machine, and not of one of its parts.
+pub(super) fn is_whole_machine(chassis: &Value) -> bool {
+    matches!(text(chassis, &["ChassisType"]), Some("RackMount" | "StandAlone" | "Blade" | "Sled"))
+}
+
+/// The reading of a sensor that is present. Absent ones may show 0 or their last value.
+fn reading(sensor: &Value, field: &str) -> Option<f64> {
+    let state = sensor["Status"]["State"].as_str();
+    let is_absent = matches!(state, Some("Absent" | "Disabled" | "UnavailableOffline"));
+    sensor[field].as_f64().filter(|_| !is_absent)
+}
+
+/// Takes the temperatures and fans of a Thermal resource.
+pub(super) fn take_thermal(thermal: &Value, measured: &mut Measured) {
     for sensor in list(thermal, "Temperatures") {
-        let value = sensor.get("ReadingCelsius").and_then(Value::as_f64);
-        if let Some((name, value)) = text(sensor, &["Name", "MemberId"]).zip(value) {
-            measured.add(Quantity::Celsius, name, value);
-        }
+        let Some(value) = reading(sensor, "ReadingCelsius") else { continue };
+        let name = text(sensor, &["Name", "MemberId"]).unwrap_or_default();
+        let fields = ["UpperThresholdNonCritical", "UpperThresholdCritical", "UpperThresholdFatal"];
+        let limits = Limits::reported(fields.map(|field| sensor[field].as_f64()));
+        measured.add_with_limits(Quantity::Celsius, name, value, limits);
     }
     for fan in list(thermal, "Fans") {
         // Others are told in percent of what is not told.
         let is_rpm = text(fan, &["ReadingUnits"]).is_none_or(|unit| unit == "RPM");
-        let value = fan.get("Reading").and_then(Value::as_f64).filter(|_| is_rpm);
+        let value = reading(fan, "Reading").filter(|_| is_rpm);
         if let Some((name, value)) = text(fan, &["Name", "FanName", "MemberId"]).zip(value) {
             measured.add(Quantity::Rpm, name, value);
         }
     }
 }
 
-fn take_metrics(metrics: &Value, measured: &mut Measured) {
-    for sensor in list(metrics, "TemperatureReadingsCelsius") {
-        let source = text(sensor, &["DataSourceUri"]).and_then(|uri| uri.rsplit('/').next());
-        let name = text(sensor, &["DeviceName"]).or(source);
-        let value = sensor.get("Reading").and_then(Value::as_f64);
-        if let Some((name, value)) = name.zip(value) {
-            measured.add(Quantity::Celsius, name, value);
-        }
+/// Whether the Thermal resource of its chassis has a Sensor as well.
+pub(super) fn is_listed(sensor: &Value, thermal: &Value) -> bool {
+    let listed = list(thermal, "Temperatures").chain(list(thermal, "Fans"));
+    let mut names = listed.filter_map(|entry| text(entry, &["Name", "FanName"]));
+    names.any(|name| sensor["Name"] == name || sensor["Id"] == name)
+}
+
+/// The path of the Sensor behind an entry of ThermalMetrics.
+pub(super) fn source(excerpt: &Value) -> Option<String> {
+    text(excerpt, &["DataSourceUri"]).map(str::to_owned)
+}
+
+/// Takes an entry of ThermalMetrics with its Sensor, which is null if there is none.
+pub(super) fn take_excerpt(excerpt: &Value, sensor: &Value, measured: &mut Measured) {
+    let id = text(excerpt, &["DataSourceUri"]).and_then(|uri| uri.rsplit('/').next());
+    let id = id.unwrap_or_default();
+    let value = reading(if sensor.get("Reading").is_some() { sensor } else { excerpt }, "Reading");
+    if let Some(value) = value.filter(|value| is_temperature(id, *value)) {
+        take_temperature(text(excerpt, &["DeviceName"]).unwrap_or(id), value, sensor, measured);
     }
 }
 
-fn take_power(power: &Value, measured: &mut Measured) {
-    let watts = list(power, "PowerControl").find_map(|control| control.get("PowerConsumedWatts"));
-    measured.watts = watts.and_then(Value::as_f64);
-}
-
-fn take_environment(metrics: &Value, measured: &mut Measured) {
-    measured.watts = metrics.pointer("/PowerWatts/Reading").and_then(Value::as_f64);
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn old_and_new_schemas_say_the_same() {
-        let link = |path: &str| json!({ "@odata.id": path });
-        let old = json!({ "Thermal": link("/c/Thermal"), "Power": link("/c/Power") });
-        let new = json!({
-            "ThermalSubsystem": link("/c/ThermalSubsystem"),
-            "EnvironmentMetrics": link("/c/EnvironmentMetrics"),
-        });
-        let answers = json!({
-            "/c/Thermal": {
-                "Temperatures": [
-                    { "Name": "CPU1", "ReadingCelsius": 61.5 },
-                    { "Name": "CPU2", "ReadingCelsius": null },
-                ],
-                "Fans": [{ "FanName": "F1", "Reading": 40, "ReadingUnits": "Percent" }],
-            },
-            "/c/Power": { "PowerControl": [{ "PowerConsumedWatts": 310 }] },
-            "/c/ThermalSubsystem/ThermalMetrics": {
-                "TemperatureReadingsCelsius": [
-                    { "DataSourceUri": "/redfish/v1/Chassis/1/Sensors/CPU1", "Reading": 61.5 },
-                ],
-            },
-            "/c/EnvironmentMetrics": { "PowerWatts": { "Reading": 310 } },
-        });
-        let measured = |chassis: &Value| {
-            let mut measured = Measured::default();
-            for (path, take) in parts(chassis) {
-                take(&answers[&path], &mut measured);
-            }
-            measured
-        };
-        assert_eq!(measured(&old), measured(&new));
-        assert_eq!(measured(&old).of(Quantity::Celsius, "CPU1"), Some(61.5));
-        assert_eq!(measured(&old).watts, Some(310.0));
+/// Takes a Sensor, and returns whether it is a temperature or a fan.
+pub(super) fn take_sensor(sensor: &Value, measured: &mut Measured) -> bool {
+    let name = text(sensor, &["Name", "Id"]).unwrap_or_default();
+    let is_celsius = sensor["ReadingType"] == "Temperature" || sensor["ReadingUnits"] == "Cel";
+    let is_rpm = matches!(text(sensor, &["ReadingUnits"]), Some("RPM" | "{rev}/min"));
+    match reading(sensor, "Reading") {
+        Some(value) if is_celsius => take_temperature(name, value, sensor, measured),
+        Some(value) if is_rpm => measured.add(Quantity::Rpm, name, value),
+        _ => {}
     }
+    is_celsius || is_rpm
+}
+
+fn take_temperature(name: &str, value: f64, sensor: &Value, measured: &mut Measured) {
+    let threshold = |name: &str| sensor["Thresholds"][name]["Reading"].as_f64();
+    let limits = Limits::reported(["UpperCaution", "UpperCritical", "UpperFatal"].map(threshold));
+    // The distance to a limit, which grows as a part cools down.
+    let is_margin = matches!(text(sensor, &["ReadingBasis"]), Some("Headroom" | "Delta"))
+        || sensor["Implementation"] == "Synthesized"
+            && limits == Limits::default()
+            && threshold("LowerCritical").is_some();
+    if !is_margin {
+        measured.add_with_limits(Quantity::Celsius, name, value, limits);
+    }
+}
+
+/// The power draw in a Power or EnvironmentMetrics resource.
+pub(super) fn watts(power: &Value) -> Option<f64> {
+    let old = list(power, "PowerControl").find_map(|control| control.get("PowerConsumedWatts"));
+    old.unwrap_or(&power["PowerWatts"]["Reading"]).as_f64()
 }

@@ -4,7 +4,7 @@
 use hyper::Method;
 use serde_json::{Value, json};
 
-use crate::power::driver::{Order, Reading};
+use crate::power::driver::{Failure, Order, Reading};
 
 /// Where every service begins.
 pub(super) const ROOT: &str = "/redfish/v1/";
@@ -35,6 +35,8 @@ enum Quirk {
 pub(super) struct Root {
     /// Where its systems are listed.
     pub(super) systems: String,
+    /// Where its chassis are listed.
+    pub(super) chassis: Option<String>,
     /// Where one logs in; some take the password with each request instead.
     pub(super) sessions: Option<String>,
     vendor: String,
@@ -48,6 +50,7 @@ impl Root {
         let vendor = root.get("Vendor").and_then(Value::as_str).or(oem.map(String::as_str));
         Some(Self {
             systems: link("/Systems")?,
+            chassis: link("/Chassis"),
             sessions: link("/Links/Sessions"),
             vendor: vendor.unwrap_or_default().to_lowercase(),
         })
@@ -67,16 +70,25 @@ pub(super) fn path_at(from: &Value, pointer: &str) -> Option<String> {
     path.starts_with('/').then(|| path.to_owned())
 }
 
+/// The paths of a list of links.
+pub(super) fn paths_at(from: &Value, pointer: &str) -> Vec<String> {
+    let links = from.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+    links.filter_map(|link| path_at(link, "")).collect()
+}
+
+/// Whether the system at a path is a board in another system.
+pub(super) fn is_board(path: &str) -> bool {
+    BOARDS.iter().any(|board| path.contains(board))
+}
+
 /// The system that a machine is: the one whose path ends with `plug`, or the only one. The error
 /// says what would be right.
 pub(super) fn system(collection: &Value, plug: &str) -> Result<String, String> {
-    let members = collection.get("Members").and_then(Value::as_array).into_iter().flatten();
-    let paths: Vec<String> = members.filter_map(|member| path_at(member, "")).collect();
+    let paths = paths_at(collection, "/Members");
     let id = |path: &str| path.trim_end_matches('/').rsplit('/').next().map(str::to_owned);
     if let Some(path) = paths.iter().find(|path| id(path).as_deref() == Some(plug)) {
         return Ok(path.clone());
     }
-    let is_board = |path: &&String| BOARDS.iter().any(|board| path.contains(board));
     let machines: Vec<&String> = paths.iter().filter(|path| !is_board(path)).collect();
     match machines.as_slice() {
         [] => Err("has no system".to_owned()),
@@ -90,11 +102,13 @@ pub(super) fn system(collection: &Value, plug: &str) -> Result<String, String> {
     }
 }
 
-/// Whether a system has power. One that is on its way is not there yet.
+/// Whether a system has power.
 pub(super) fn reading(system: &Value) -> Option<Reading> {
     match system.get("PowerState")?.as_str()? {
-        "On" | "PoweringOff" | "Paused" => Some(Reading::On),
-        "Off" | "PoweringOn" => Some(Reading::Off),
+        "On" | "Paused" => Some(Reading::On),
+        "Off" => Some(Reading::Off),
+        "PoweringOn" => Some(Reading::PoweringOn),
+        "PoweringOff" => Some(Reading::PoweringOff),
         _ => None,
     }
 }
@@ -184,12 +198,12 @@ fn boot(root: &Root, system: &Value) -> Value {
 }
 
 /// The versions to name in `If-Match`, one after the other while the service finds none that it
-/// takes: as it gave it, without the mark of a weak one, and any.
+/// takes: as it gave it, without the mark of a weak one, any, and none.
 pub(super) fn versions(etag: Option<&str>) -> Vec<Option<String>> {
     let Some(etag) = etag else { return vec![None, Some("*".to_owned())] };
     let strong = etag.strip_prefix("W/").map(str::to_owned);
     let all = [Some(etag.to_owned()), strong, Some("*".to_owned())];
-    all.into_iter().flatten().map(Some).collect()
+    all.into_iter().flatten().map(Some).chain([None]).collect()
 }
 
 /// How a task stands that the service was given.
@@ -207,9 +221,12 @@ pub(super) enum Task {
 pub(super) fn task(status: u16, body: &Value) -> Task {
     match body.get("TaskState").and_then(Value::as_str) {
         Some("Exception" | "Cancelled" | "Killed" | "Interrupted") => Task::Failed(words(body)),
+        Some("Completed") if body["TaskStatus"] == "Critical" => Task::Failed(words(body)),
         Some("Completed") => Task::Done,
         Some(_) => Task::Running,
         None if status == 202 => Task::Running,
+        // The monitor of a finished task may be gone, or closed to this user.
+        None if status >= 400 && !matches!(status, 403..=405 | 410) => Task::Failed(words(body)),
         None => Task::Done,
     }
 }
@@ -220,6 +237,23 @@ pub(super) fn words(body: &Value) -> String {
     let first = extended.and_then(|all| all.get(0)?.get("Message")?.as_str());
     let plain = || body.pointer("/error/message").and_then(Value::as_str);
     first.or_else(plain).unwrap_or("it does not say why").chars().take(200).collect()
+}
+
+/// The kind of failure that an error response to an order stands for.
+pub(super) fn rejection(order: Order, status: u16, body: &Value) -> fn(String) -> Failure {
+    let text = body.to_string().to_lowercase().replace(' ', "");
+    let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+    let is_busy = says(&["sys518", "notready", "busy", "resourceinuse", "temporarilyunavailable"]);
+    match status {
+        _ if is_busy => Failure::Busy,
+        409 => Failure::Busy,
+        405 | 501 => Failure::Permanent,
+        400 if says(&["notsupported", "valuenotinlist", "notwritable"]) => Failure::Permanent,
+        // An internal error or a gateway timeout may come after the order was carried out.
+        500.. if !order.is_repeatable() => Failure::Silent,
+        400 if !order.is_repeatable() => Failure::Busy,
+        _ => Failure::Failed,
+    }
 }
 
 /// Whether a login was refused for its user and password. Some say so by 400.

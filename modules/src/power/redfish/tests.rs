@@ -132,7 +132,13 @@ impl Fake {
         let secret =
             Secret { name: "bmc-r1".into(), user: "admin".into(), password: password.into() };
         let node = Name::new("n1").unwrap();
-        Machine { node, address: self.address.clone(), plug: "n1".into(), secret: Some(secret) }
+        Machine {
+            node,
+            address: self.address.clone(),
+            plug: "n1".into(),
+            secret: Some(secret),
+            timeout: None,
+        }
     }
 }
 
@@ -298,6 +304,23 @@ fn what_vendors_do_differently_is_heeded() {
         let told = change.body.pointer("/Boot/BootSourceOverrideMode").and_then(Value::as_str);
         assert_eq!((change.path.as_str(), told), (path, mode));
     }
+}
+
+#[test]
+fn an_error_response_is_classified_by_its_status_and_message() {
+    let text = String::new;
+    for (order, status, message, expected) in [
+        (Order::Reset, 500, "IDRAC.2.8.SYS518", Failure::Busy(text())),
+        (Order::Reset, 500, "Base.1.8.InternalError", Failure::Silent(text())),
+        (Order::Shutdown, 500, "Base.1.8.InternalError", Failure::Failed(text())),
+        (Order::Shutdown, 400, "InvalidOperationForSystemState", Failure::Failed(text())),
+        (Order::Shutdown, 400, "ActionParameterNotSupported", Failure::Permanent(text())),
+    ] {
+        let body = json!({ "error": { "code": message } });
+        assert_eq!(service::rejection(order, status, &body)(text()), expected, "{message}");
+    }
+    assert!(matches!(service::task(400, &Value::Null), Task::Failed(_)));
+    assert_eq!(service::task(404, &Value::Null), Task::Done);
 }
 
 mod properties {
