@@ -8,6 +8,7 @@ pub(crate) mod applications;
 mod groups;
 mod network;
 mod policies;
+mod power;
 mod quorum;
 mod removals;
 mod report;
@@ -38,6 +39,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     network::boot,
     groups::ineffective,
     policies::ignored,
+    power::ignored,
     selectors::stored,
 ];
 
@@ -140,5 +142,9 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
         Report::collect(|report| found.into_iter().for_each(|it| report.general(it.text)))
     };
     let standing = [removals::unsupervised(object, dsc), policies::unprotected(store, object)];
-    found.flat_map(lines).chain(standing.into_iter().flatten()).collect()
+    found
+        .flat_map(lines)
+        .chain(standing.into_iter().flatten())
+        .chain(power::reported(object, dsc))
+        .collect()
 }

@@ -14,7 +14,7 @@
 //! | mutation | changes | requires |
 //! |---|---|---|
 //! | Look | state: unknown to NORMAL (whatever is seen) | |
-//! | Throttle | governor: any to powersave | |
+//! | Throttle | governor: any to powersave | state HIGH |
 //! | Govern | governor: any to what is asked | |
 //! | CoolDown | state: HIGH to NORMAL, by waiting | governor powersave |
 //! | CoolOff | state: HIGH, CRITICAL to NORMAL, by waiting | power off |
@@ -176,7 +176,10 @@ fn mutations() -> [MutationSpec; 5] {
     };
     [
         wait("Look", From::Unknown).timeout(LOOK_MAX),
-        MutationSpec::new("Throttle").changes(GOVERNOR, From::Any, POWERSAVE),
+        // An agent is sent the state, which its parent observes, only if one of its steps names it.
+        MutationSpec::new("Throttle")
+            .changes(GOVERNOR, From::Any, POWERSAVE)
+            .requires("/thermal/state = HIGH"),
         MutationSpec::new("Govern").changes(GOVERNOR, From::Any, To::Cfg),
         wait("CoolDown", "HIGH".into())
             .requires("/thermal/governor = powersave")

@@ -75,3 +75,18 @@ async fn a_reset_whose_answer_is_lost_is_not_repeated() -> Result<()> {
     assert_eq!(mock.state().orders, ["ForceRestart"]);
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_and_thermal_settings_without_effect_are_reported() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    for (cfg, expected) in [
+        ("power: {graceMs: 1}", "/power/graceMs has no effect without /power/driver"),
+        ("power: {driver: command}", "switches nothing until /physState is set"),
+        ("power: {driver: qemu, secret: a}", "QEMU takes no password"),
+        ("thermal: {highCelsius: 70}", "does not cool the machine"),
+    ] {
+        cluster.edge()?.apply(&format!("kind: node\nname: b1\ncfg: {{{cfg}}}")).await?;
+        prints(&cluster, &["why", "b1"], expected).await?;
+    }
+    cluster.pass()
+}

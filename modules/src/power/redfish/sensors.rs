@@ -31,7 +31,10 @@ pub(super) fn take_health(system: &Value, measured: &mut Measured) {
 
 /// Whether the power that a chassis draws is that of a machine, and not of one of its parts.
 pub(super) fn is_whole_machine(chassis: &Value) -> bool {
-    matches!(text(chassis, &["ChassisType"]), Some("RackMount" | "StandAlone" | "Blade" | "Sled"))
+    matches!(
+        text(chassis, &["ChassisType"]),
+        Some("RackMount" | "StandAlone" | "Blade" | "Sled" | "Shelf")
+    )
 }
 
 /// The reading of a sensor that is present. Absent ones may show 0 or their last value.
@@ -85,7 +88,9 @@ pub(super) fn take_excerpt(excerpt: &Value, sensor: &Value, measured: &mut Measu
 /// Takes a Sensor, and returns whether it is a temperature or a fan.
 pub(super) fn take_sensor(sensor: &Value, measured: &mut Measured) -> bool {
     let name = text(sensor, &["Name", "Id"]).unwrap_or_default();
-    let is_celsius = sensor["ReadingType"] == "Temperature" || sensor["ReadingUnits"] == "Cel";
+    // Lenovo lists alarm flags as temperatures with an empty unit.
+    let unit = &sensor["ReadingUnits"];
+    let is_celsius = unit == "Cel" || sensor["ReadingType"] == "Temperature" && unit != "";
     let is_rpm = matches!(text(sensor, &["ReadingUnits"]), Some("RPM" | "{rev}/min"));
     match reading(sensor, "Reading") {
         Some(value) if is_celsius => take_temperature(name, value, sensor, measured),

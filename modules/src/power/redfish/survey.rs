@@ -23,7 +23,7 @@ const RETRIES_MAX: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Most chassis of a service with several machines that are searched for a link to one of them.
 const SHARED_CHASSIS_MAX: usize = 32;
-/// For how long a pass examines new sensors beyond those that a chassis lists as temperatures. There
+/// How long a pass examines new sensors beyond those that a chassis lists as temperatures. There
 /// may be hundreds, at one request each; the next pass goes on with the rest.
 const DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
