@@ -281,7 +281,8 @@ impl Client {
             call.headers.push((REQUEST_HEADER, self.request_id()));
         }
         let answer = self.persist(&call, Self::try_whole).await?;
-        if call.method != Method::GET || call.path.contains("selector=") {
+        let selects = ["selector=", "names=%40"].iter().any(|query| call.path.contains(query));
+        if call.method != Method::GET || selects {
             self.warn_of(&answer);
         }
         Ok(answer)

@@ -35,7 +35,7 @@ use self::tree::{Node, Tree};
 use crate::{
     declaration,
     problem::{FAULTS_MAX, Fault, Problem},
-    sense::{Sense, check_key},
+    sense::{Sense, check_key, check_stray_digits},
 };
 
 /// Most documents of one body.
@@ -184,8 +184,12 @@ impl Document {
             self.fault(&object, path, Some(*place), why)
         });
         let unknown = self.empty.iter().chain(&self.null).filter_map(|(path, place)| {
-            let (schema, inner) = nested::resolve(catalog, &self.kind, &self.cfg, path)?;
-            Some(self.fault(&object, path, Some(*place), check_key(schema, &inner).err()?))
+            let checked = match nested::resolve(catalog, &self.kind, &self.cfg, path) {
+                Some((schema, inner)) => check_key(schema, &inner),
+                // A flavour does not say which kind it is for.
+                None => check_stray_digits(path),
+            };
+            Some(self.fault(&object, path, Some(*place), checked.err()?))
         });
         let label = self.labels.iter().filter_map(|labels| {
             let fault = self.keys().find_map(|key| sense.label_fault(Some(&key), labels))?;

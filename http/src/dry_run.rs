@@ -196,6 +196,7 @@ pub(crate) async fn answer(
     call: &Call,
     (declared, txn): (Declarations, Txn),
     expect: Option<Revision>,
+    mut warnings: Vec<String>,
 ) -> Result<Response, Problem> {
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     if let Some(expected) = expect {
@@ -213,7 +214,7 @@ pub(crate) async fn answer(
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let moves = moves::of(&store, &plan, &members, now);
-        let warnings = warnings::of_write(&scope, &store, &plan.scene.store);
+        warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
         Ok(Foreseen { moves, plan, declares, warnings })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {

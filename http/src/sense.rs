@@ -115,10 +115,16 @@ pub(crate) fn check_key(schema: &Schema, path: &Path) -> Result<(), String> {
     if is_declared || is_template() {
         return Ok(());
     }
+    check_stray_digits(path)?;
+    schema.check_set(path, &Value::Bool(false))
+}
+
+/// Refuses the key that a thousands separator leaves behind.
+pub(crate) fn check_stray_digits(path: &Path) -> Result<(), String> {
     if path.segments().last().is_some_and(|key| key.starts_with(|c: char| c.is_ascii_digit())) {
         let why = "unknown key without a value; within { } a comma starts a new key, so write \
                    numbers without commas and put strings in quotes";
         return Err(why.to_owned());
     }
-    schema.check_set(path, &Value::Bool(false))
+    Ok(())
 }

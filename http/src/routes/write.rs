@@ -91,7 +91,7 @@ impl WriteOptions {
     ) -> Result<Response, Problem> {
         txn.note = txn.note.or(self.note);
         // In a box, so that the future of a write is not as large as that of a plan.
-        Box::pin(dry_run::answer(call, (declared, txn), self.expect)).await
+        Box::pin(dry_run::answer(call, (declared, txn), self.expect, self.warnings)).await
     }
 
     /// Takes what is expected into a transaction that follows another write: what it touches must

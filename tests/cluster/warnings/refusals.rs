@@ -60,6 +60,8 @@ async fn malformed_values_selectors_labels_and_keys_are_refused() -> Result<()> 
         let line = node("cfg: {services: {a: {stop: {graceMs: 10,000}}}}") + option;
         shell.fails(&line, "a comma starts a new key").await?;
     }
+    let flavour = apply("{kind: flavour, name: f, cfg: {stop: {graceMs: 10,000}}}");
+    shell.fails(&flavour, "a comma starts a new key").await?;
     for empty in ["", "null", "{}"] {
         shell.fails(&node(&format!("cfg: {{servces: {empty}}}")), "no extension declares").await?;
         quiet(&shell, &node(&format!("cfg: {{services: {empty}}}"))).await?;
