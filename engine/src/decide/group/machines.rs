@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Member, Round};
+use super::{Group, Member, Round};
 use crate::{
     model::{
         id::Uid,
@@ -19,16 +19,17 @@ pub(super) const RETAINED: &str = "/retained";
 /// Most machines that one group retains.
 const RETAINED_MAX: usize = 100;
 
+impl Group {
+    /// With `OLD_FIRST`, policies pace a rollout by its deletions.
+    pub(super) fn keeps_outdated(&self) -> bool {
+        self.object.cfg.text("/replaced") == Some("KEEP") && self.spec.order == Order::NewFirst
+    }
+}
+
 impl Round<'_> {
     fn keeps_replaced(&self) -> bool {
         let by_default = self.group.spec.order == Order::NewFirst;
         self.group.object.cfg.text("/replaced").map_or(by_default, |it| it == "KEEP")
-    }
-
-    /// With `OLD_FIRST`, policies pace a rollout by its deletions.
-    fn keeps_outdated(&self) -> bool {
-        self.group.object.cfg.text("/replaced") == Some("KEEP")
-            && self.group.spec.order == Order::NewFirst
     }
 
     /// Whether someone has asked for the replacement of a replica by changing the template.
@@ -45,7 +46,7 @@ impl Round<'_> {
         if key.kind.as_str() != MACHINE {
             return self.retire(member, cause, why);
         }
-        let is_requested = self.is_rolled_out(member) && !self.keeps_outdated();
+        let is_requested = self.is_rolled_out(member) && !self.group.keeps_outdated();
         if is_requested || member.resource.is_absent && !member.is_missing() {
             return self.retire(member, cause, why);
         }

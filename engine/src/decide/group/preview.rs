@@ -12,7 +12,7 @@ use crate::{
         state::State,
         value::Value,
         workload::{
-            Action, MOVES_MAX, PLACEMENT, PRESENCE, called,
+            Action, MACHINE, MOVES_MAX, PLACEMENT, PRESENCE, called,
             resource::{self, ON_REMOVAL},
         },
     },
@@ -87,7 +87,12 @@ impl Group {
             }
             let is_replaced = member.is_outdated || member.eviction.is_some();
             if is_replaced && !self.spec.is_application && !self.spec.suspends("retire") {
-                deleted.push(member.object.uid);
+                let key = &member.object.key;
+                if key.kind.as_str() == MACHINE && self.keeps_outdated() {
+                    lines.push(format!("keeps {MACHINE}/{}: replaced is KEEP", called(key)));
+                } else {
+                    deleted.push(member.object.uid);
+                }
             }
         }
         let mut memory = Memory::default();
