@@ -118,7 +118,7 @@ async fn a_plan_names_the_replicas_that_are_then_deleted() -> Result<()> {
     let fleet = Fleet::start(&Shape::of(1, 1)).await?;
     let template = "template: {kind: task, cfg: {command: sleep, args: ['600']}}";
     fleet.apply(&format!("{{kind: group, name: web, cfg: {{size: 3, {template}}}}}")).await?;
-    let names = "kraken wait -k group default/web --timeout 1m > /dev/null; \
+    let names = "kraken wait -k group default/web --timeout 1m &> /dev/null; \
                  kraken get task -o name | grep -o 'web-.*' | sort";
     for change in ["size=1", "update=REPLACE template/cfg/env/A=b"] {
         let set = format!("kraken set group/default/web {change}");
@@ -244,6 +244,7 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
     manifests(shell).await?;
     moves(shell).await?;
     tokio::try_join!(Box::pin(data::check(shell)), Box::pin(manifests::check(shell)))?;
+    data::a_namespace_stays_if_its_contents_cannot_be_listed(shell).await?;
     outages(shell, &mut kube).await?;
     shell.run(&format!("kraken delete -k application default/shop; {WAIT} --for deleted")).await?;
     shell.says("./west get deploy,svc,cm -l kraken/placement", "No resources").await?;

@@ -1,13 +1,14 @@
 //! What Kubernetes would delete along with an object: the contents of a namespace, the instances of
 //! a custom resource definition, and dependents by owner reference.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use hyper::Method;
 use kraken_engine::model::workload::resource::{
     CRD, items, keep_annotation, requests_deletion, text, title,
 };
 use serde_json::{Value as Json, json};
+use tokio::time::sleep;
 
 use super::{
     api::{Api, Error, JSON, METADATA_LIST, version_path},
@@ -17,6 +18,9 @@ use super::{
 use crate::web::escaped;
 
 pub(super) const CLAIM: &str = "PersistentVolumeClaim";
+/// How often a failed listing is repeated. Discovery is stale for a moment after a kind is deleted.
+const RETRIES_MAX: usize = 3;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The kind and path of each collection in a namespace.
 async fn namespaced_collections(api: &Api, name: &str) -> Result<Vec<(String, String)>, Error> {
@@ -82,6 +86,20 @@ pub(super) async fn first_held(
     container: &Json,
     deleted: &BTreeSet<String>,
 ) -> Result<Option<String>, Error> {
+    let mut retries = 0..RETRIES_MAX;
+    loop {
+        match search(api, container, deleted).await {
+            Err(why) if why.status >= 404 && retries.next().is_some() => sleep(RETRY_AFTER).await,
+            result => return result,
+        }
+    }
+}
+
+async fn search(
+    api: &Api,
+    container: &Json,
+    deleted: &BTreeSet<String>,
+) -> Result<Option<String>, Error> {
     let collections = if container["kind"] == CRD {
         vec![defined_collection(container)?]
     } else {
@@ -95,7 +113,8 @@ pub(super) async fn first_held(
                 found = Some(title(&object));
             }
         })
-        .await?;
+        .await
+        .map_err(|why| why.of(&kind))?;
         if found.is_some() {
             break;
         }

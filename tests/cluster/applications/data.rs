@@ -145,3 +145,22 @@ async fn claims_move_only_with_a_written_migration(shell: &Shell) -> Result<()> 
     assert_eq!(identities(shell, "pvc/moved").await?, before);
     app.delete().await
 }
+
+/// This breaks discovery for the whole cluster, so it runs alone.
+pub(super) async fn a_namespace_stays_if_its_contents_cannot_be_listed(
+    shell: &Shell,
+) -> Result<()> {
+    let app = App::new(shell, "blind").await?;
+    app.deploy(&[&core("Namespace", "blind", "")], "").await?;
+    let service = "{apiVersion: apiregistration.k8s.io/v1, kind: APIService, \
+        metadata: {name: v1.down.example.com}, spec: {group: down.example.com, version: v1, \
+        groupPriorityMinimum: 1, versionPriority: 1, service: {namespace: default, name: none}}}";
+    create(shell, service).await?;
+    shell.soon("./east-http apis", "down.example.com").await?;
+    app.delete().await?;
+    shell.run("./east delete apiservice v1.down.example.com --wait=false").await?;
+    shell.says("./east get ns blind", "Active").await?;
+    shell
+        .soon("kraken why -k cluster default/east", "blind: its contents could not be listed")
+        .await
+}
