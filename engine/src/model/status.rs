@@ -328,7 +328,11 @@ impl Status {
                 if blind && quorum.is_converged_at(own.revision) {
                     return Some(Self { revision, ..quorum });
                 }
-                let louder = if quorum.urgency() > own.urgency() { quorum } else { own };
+                // A node that waits for the leader has no reason of its own to give.
+                let rank = |it: &Self| {
+                    (it.urgency(), it.phase == PhaseName::Waiting && it.reason.is_some())
+                };
+                let louder = if rank(&quorum) > rank(&own) { quorum } else { own };
                 Some(Self { revision, ..louder })
             }
             (one, other) => one.or(other),

@@ -17,7 +17,7 @@ case $1 in
 esac
 "#;
 const COUNT_OFF: &str = "find $SWITCHES -name 'm*.off' | wc -l";
-const COUNT_HELD: &str = "kraken get nodes -o wide | grep -c 'the quorum needs'";
+const COUNT_HELD: &str = "(kraken why m1; kraken why m2) | grep -c 'who acts.*the quorum needs'";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_selector_leaves_a_majority_of_the_members_on() -> Result<()> {
