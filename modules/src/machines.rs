@@ -4,7 +4,7 @@
 //! request is sent, that is noted on disk and in Dsc. From then on the machine is `UNSURE` until a
 //! listing shows it, or one that began `settleMs` after the request was over does not.
 //!
-//! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, and is then `ABSENT`.
+//! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, then `ABSENT`.
 //! Another is created only when `recreate` names it.
 
 mod history;
@@ -65,6 +65,8 @@ pub(crate) struct State {
     doubt: Cell<Doubt>,
     /// It has given up a resource that never became its own.
     has_let_go: Cell<bool>,
+    /// A request has brought nothing in time, so its resource may still turn up as a duplicate.
+    has_late_request: Cell<bool>,
     history: RefCell<History>,
     absence: Cell<Option<Absence>>,
     /// The resources that were last destroyed, whose absence needs no confirmation.
@@ -234,7 +236,11 @@ impl Machines {
         if matches!(answer, Err(Failure::Refused(_))) {
             self.clear_doubt(machine);
         }
-        match (self.until(machine, |_| true).await?.presence, answer) {
+        let presence = self.until(machine, |_| true).await?.presence;
+        if presence == "ABSENT" && !matches!(answer, Err(Failure::Refused(_))) {
+            machine.state.has_late_request.set(true);
+        }
+        match (presence, answer) {
             ("ABSENT", Ok(())) => Err(Failure::Refused(
                 "no listing shows what was created; is settleMs too short?".to_owned(),
             )),
@@ -248,15 +254,18 @@ impl Machines {
         }
     }
 
-    /// Destroys duplicates. One that has served needs `duplicates: DELETE`.
+    /// Destroys duplicates that a late request explains. Any other may hold data, as a clone or
+    /// an original that a restore has forgotten does, and needs `duplicates: DELETE`.
     async fn trim(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
         let view = machine.view();
         let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
         self.destroy(machine, provider, |id| {
             let history = machine.state.history.borrow();
-            history.current.as_deref() != Some(id) && (deletes_all || history.rank(id).is_none())
+            let is_blank = machine.state.has_late_request.get() && history.rank(id).is_none();
+            history.current.as_deref() != Some(id) && (deletes_all || is_blank)
         })
         .await?;
+        machine.state.has_late_request.set(false);
         match &self.find(machine, machine.since).await?.resources[..] {
             [first, second, ..] => Err(Failure::Refused(format!(
                 "{} is in use, and its duplicate {} may hold data too; destroy one at the provider, \

@@ -7,7 +7,7 @@ use kraken_engine::model::workload::{PRESENCE, RECREATE, called};
 use tokio::time::Instant;
 
 use super::{
-    Doubt, Failure, Machine, Machines,
+    Failure, Machine, Machines,
     history::History,
     provider::{Access, Resource},
 };
@@ -74,12 +74,6 @@ impl Machines {
         let (file, mut history) = (self.history_file(&view), state.history.borrow().clone());
         if history.ids.is_empty() {
             history = History::load(&view, &file);
-        }
-        if history.ids.is_empty() && state.doubt.get() == Doubt::NeverAsked {
-            // Nothing tells which of them have served.
-            for resource in &*resources {
-                history.add(&resource.id);
-            }
         }
         resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
         let absence = Absence::extend(state.absence.take(), begun);

@@ -107,6 +107,9 @@ fn a_request_outlives_the_module_and_of_two_the_known_one_stays() {
         module.end(again).await.0.unwrap();
         assert_eq!(fs::read(asked).unwrap(), b"\n");
         fs::write(at("b.json"), r#"{"id": "b", "tag": "a"}"#).unwrap();
+        let kept = module.mutate("Trim", &[], &machine).await.unwrap_err().text;
+        assert!(kept.contains("b may hold data") && at("b.json").exists(), "{kept}");
+        let machine = fake::asked(&machine, "/access/duplicates", "DELETE");
         module.mutate("Trim", &[], &machine).await.unwrap();
         assert_eq!(files(folder.path()), [at("z.json")]);
     });

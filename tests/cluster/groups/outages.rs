@@ -134,3 +134,23 @@ async fn a_task_that_runs_on_after_a_failed_update_is_not_replaced() -> Result<(
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_is_destroyed_only_if_a_late_request_explains_it() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        // The first request to create is only put aside.
+        let delay = r#"[ "$2" != create -o -e late ] || { echo "$request" > late; exit; }"#;
+        shell.run(&format!("sed -i '1a {delay}' cloud")).await?;
+        fleet.apply("{kind: machine, name: a, cfg: {provider: east}}").await?;
+        let wait = "kraken wait -k machine default/a";
+        let duplicate = format!("{PROVIDER} east create < late");
+        shell.run(wait).await?;
+        let original = shell.run(&format!("ls east; {duplicate}")).await?;
+        shell.soon("kraken events", "Trim done").await?;
+        assert_eq!(shell.run(&format!("ls east; {duplicate}")).await?, original);
+        shell.soon("kraken why -k machine default/a", "may hold data too").await?;
+        shell.says(CALLS, "2 created, 1 destroyed").await
+    })
+    .await
+}

@@ -102,7 +102,7 @@ impl Round<'_> {
         let Series { failures, .. } =
             self.series().filter(|it| it.failures >= self.failures_max())?;
         Some(format!(
-            "{failures} replacements have failed too; fix the cause, then resume with {set} healing-"
+            "{failures} replacements have failed too; fix the cause, then run {set} healing-"
         ))
     }
 
