@@ -6,6 +6,7 @@
 mod authenticate;
 mod browsers;
 mod caller;
+pub(crate) mod halt;
 mod needs;
 pub(crate) mod oidc;
 mod recent;

@@ -15,6 +15,7 @@ use kraken_engine::{
 use warp::{http::StatusCode, reply::Response};
 
 use crate::{
+    access::halt,
     call::{Call, Done, IfMatch},
     dry_run,
     problem::Problem,
@@ -122,6 +123,7 @@ impl WriteOptions {
         status: impl FnOnce(&Done) -> StatusCode,
     ) -> Result<Response, Problem> {
         txn = call.admit_txn(txn).await?;
+        halt::check(call, &txn).await?;
         super::images::guard(call, &mut txn).await?;
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;

@@ -13,7 +13,7 @@ use kraken_engine::{
 };
 
 use super::{Edit, Report, Write};
-use crate::call::Call;
+use crate::{access::halt::HALT_PATH, call::Call};
 
 /// Whether a running machine goes down when a path gets this new value.
 fn stops_machine((path, value): &(&Path, &Value)) -> bool {
@@ -27,7 +27,8 @@ fn stops_machine((path, value): &(&Path, &Value)) -> bool {
 pub(super) fn voters(call: &Call, txn: &Txn) -> BTreeSet<Name> {
     let is_relevant = |op: &Op| match op {
         Op::Put { cfg, .. } | Op::Merge { set: cfg, .. } => {
-            cfg.iter().any(|entry| stops_machine(&entry)) || cfg.get(UNPROTECTED_UNTIL).is_some()
+            cfg.iter().any(|entry| stops_machine(&entry))
+                || cfg.get(UNPROTECTED_UNTIL).or(cfg.get(HALT_PATH)).is_some()
         }
         _ => false,
     };
@@ -46,6 +47,11 @@ pub(super) fn disrupted(write: &Write<'_>, report: &mut Report) {
         let held = |path: &Path| before.and_then(|before| before.cfg.get(path.as_str()));
         let mut changed = after.cfg.iter().filter(|(path, value)| held(path) != Some(*value));
         let is_voter = after.key.is_node() && voters.contains(&after.key.name);
+        let halt = after.cfg.get(HALT_PATH);
+        if is_voter && halt.is_some() && halt != before.and_then(|it| it.cfg.get(HALT_PATH)) {
+            let text = format!("{HALT_PATH} shuts a member down even if the quorum needs it");
+            report.object(&after.key, text);
+        }
         if is_voter && changed.any(|entry| stops_machine(&entry)) {
             let text = format!(
                 "the quorum needs {} of its {} members; a member is powered off or rebooted only \

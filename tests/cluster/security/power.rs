@@ -30,6 +30,9 @@ async fn a_mistyped_selector_leaves_a_majority_of_the_members_on() -> Result<()>
     let operator = user(&admin, "ann", "operator").await?;
     admin.run("kraken set 'm[1-2]' power/driver=command physState=POWER_ON").await?;
     admin.soon("kraken wait 'm[1-2]'", "").await?;
+    let halt = "kraken set '@role!=haed' thermal/haltCelsius=200";
+    operator.fails(halt, "on a member only an admin may").await?;
+    admin.says(halt, "even if the quorum needs it").await?;
 
     // One member is down already, so the quorum needs both of the others.
     cluster.kill9("m3")?;
