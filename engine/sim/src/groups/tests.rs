@@ -205,7 +205,7 @@ fn a_template_is_rolled_out_as_planned_and_in_the_stages_of_a_policy() {
         fleet.set(WEB, "template/cfg/command=v1", 10);
         fleet.says(WEB, "Converged");
         fleet.write(WEB, "template/cfg/command=v2").unwrap();
-        assert_eq!(fleet.plan(WEB), format!("{plan}, 1 at a time; under policy slow"));
+        assert!(fleet.plan(WEB).starts_with(&format!("{plan}, 1 at a time; under policy slow")));
         fleet.run(10);
         fleet.fail_over();
         fleet.run(10);

@@ -65,8 +65,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether an application must stay with its data. The deployed manifest counts, so that one
-    /// write cannot both drop a claim and move away from it.
+    /// Whether an application must stay with its data.
     pub(super) fn is_pinned(&self) -> bool {
         self.group.spec.is_application
             && self.group.object.cfg.get("/migration").is_none()

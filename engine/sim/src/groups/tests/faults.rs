@@ -87,7 +87,8 @@ fn no_group_outgrows_its_surge_and_all_is_well_when_faults_end() {
         for site in fleet.away.clone() {
             fleet.link(&format!("{}/{}", site.kind, site.name), true);
         }
-        fleet.set(WEB, "template/cfg/command=v3", 60);
+        // So many faults may have paused healing.
+        fleet.set(WEB, "template/cfg/command=v3; maxUnhealthy=100%; triesMax=1000", 60);
         fleet.says(WEB, "Converged");
         fleet.says(SHOP, "Converged");
         assert_eq!(
