@@ -18,9 +18,6 @@ use crate::model::{
     value::Value,
 };
 
-/// How the error begins of a step that did not stop a process, because a new one could not start.
-pub const KEPT_RUNNING: &str = "kept running, as its replacement cannot start";
-
 /// The path of the power of a node's machine.
 const PHYS_PATH: &str = "/physState";
 

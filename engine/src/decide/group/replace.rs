@@ -8,7 +8,6 @@ use crate::{
         path::Path,
         predicate::On,
         schema::Goal,
-        status::KEPT_RUNNING,
         value::Value,
         workload::{Action, Cause, MACHINE, called, site_of},
     },
@@ -242,8 +241,6 @@ impl<'a> Round<'a> {
                     lost.push((member, why));
                 }
             } else if room > 0
-                // It still serves, and its successor could not start either.
-                && (spec.order == Order::NewFirst || !why.contains(KEPT_RUNNING))
                 && !member.has_failed_to_come(spec, now)
                 && !is_mended_by_template(self, &mut planner)
                 && self.may_touch(member)

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use kraken_actors::module::{MutateError, ObjectView};
-use kraken_engine::model::status::KEPT_RUNNING;
 
 use super::{Keeper, Outcome};
 use crate::{
@@ -16,6 +15,7 @@ use crate::{
     spec_reader::SpecReader,
 };
 
+const KEPT_RUNNING: &str = "kept running, as its replacement cannot start";
 /// How long the check of the programs may take.
 const CHECK_MAX: Duration = Duration::from_secs(10);
 
