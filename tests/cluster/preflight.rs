@@ -9,11 +9,11 @@ use kraken_testkit::{
 
 use crate::KRAKEN;
 
-const SETUP: &str = r#"echo hunter2 | kraken secret set db
+const SETUP: &str = r"echo hunter2 | kraken secret set db
 printf '#!/bin/sh\necho $$ >> %s/pids; exec sleep 600\n' $PWD > serve
 printf '#!/no/shell\n' > orphan; printf '#!/usr/bin/env no-perl\n' > by-env
 printf '#!/bin/sh\r\n' > dos; LC_ALL=C sed s/ld-linux/no-linux/ /bin/sleep > loaderless
-cp serve plain; chmod 700 serve orphan by-env dos loaderless"#;
+cp serve plain; chmod 700 serve orphan by-env dos loaderless";
 /// Succeeds if the first process is still the only one.
 const IS_KEPT: &str = "test $(wc -l < pids) = 1; kill -0 $(cat pids)";
 const WAIT: &str = "kraken wait n1 --timeout 60s";

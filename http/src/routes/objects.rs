@@ -102,16 +102,15 @@ impl Found {
         };
         let now = api.clock.moment();
         if seen.len() <= OBJECTS_FEW && !call.turn.initialized() {
-            return Ok(self.views(&seen, shown, fields.as_ref(), now, keep));
+            return Ok(self.views(&seen, (shown, fields.as_ref()), now, keep));
         }
-        offload(move || self.views(&seen, shown, fields.as_ref(), now, keep)).await
+        offload(move || self.views(&seen, (shown, fields.as_ref()), now, keep)).await
     }
 
     fn views<T>(
         &self,
         seen: &[Arc<Dsc>],
-        shown: Shown,
-        fields: Option<&Fields>,
+        (shown, fields): (Shown, Option<&Fields>),
         now: Moment,
         keep: fn(Chosen) -> T,
     ) -> Vec<T> {

@@ -87,7 +87,7 @@ pub(super) fn ignored(store: &Store, object: &Object, found: &mut Vec<Finding>) 
             }
             match (top, section.text("state")) {
                 (_, None) => {
-                    section.warn(&format!("has no effect without state; set it to {states}"))
+                    section.warn(&format!("has no effect without state; set it to {states}"));
                 }
                 ("/services/", Some("RUN")) => service(&mut section),
                 ("/files/", Some("PRESENT")) if section.has("content") && section.has("secret") => {
@@ -95,7 +95,7 @@ pub(super) fn ignored(store: &Store, object: &Object, found: &mut Vec<Finding>) 
                 }
                 ("/execs/", Some("DONE")) => exec(&mut section),
                 ("/execs/", Some("PENDING")) => {
-                    section.warn("does not run until its state is DONE")
+                    section.warn("does not run until its state is DONE");
                 }
                 _ => {}
             }

@@ -15,7 +15,7 @@ const TOOLS: [&str; 7] = ["busybox", "getfattr", "jq", "setcap", "setfacl", "sqf
 /// A member, and a shell that has the functions of `sources.sh`.
 async fn start() -> Result<Option<(TestCluster, Shell)>> {
     let has_all = is_root() && TOOLS.into_iter().all(tool::has);
-    if !needs(&format!("root, {}", TOOLS.join(", ")), has_all)? {
+    if !needs(format!("root, {}", TOOLS.join(", ")), has_all)? {
         return Ok(None);
     }
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;

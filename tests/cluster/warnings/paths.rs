@@ -70,7 +70,7 @@ async fn every_settable_path_has_a_test_of_its_effect_or_a_warning() -> Result<(
             [] => {}
             [test] => ensure!(functions.contains(&format!("fn {test}")), "no test {test}"),
             [kind, top, keys @ ..] => {
-                classified.extend(keys.iter().map(|key| format!("{kind} {top}{key}")))
+                classified.extend(keys.iter().map(|key| format!("{kind} {top}{key}")));
             }
         }
     }

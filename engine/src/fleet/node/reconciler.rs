@@ -274,7 +274,7 @@ impl Reconciler {
     }
 
     /// A leader closes the open intents whose time is over, asks for those of earlier leaders, and
-    /// looks again at objects for which a proposal may have been lost or that wait for other members.
+    /// looks again at objects for which a proposal may have been lost, and at held members.
     pub fn sweep(
         &mut self,
         open: Vec<Intent>,

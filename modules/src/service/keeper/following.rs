@@ -58,7 +58,7 @@ impl Keeper {
                 }
             }
             Reload::Exec(command) => {
-                let ran = self.run_beside(slot, &up, &ask.object, &command, RELOAD_MAX).await;
+                let ran = self.run_beside((slot, &up), &ask.object, &command, RELOAD_MAX).await;
                 ran.map_err(|why| MutateError::transient(format!("not reloaded: {why}")))?;
             }
         }
@@ -70,8 +70,7 @@ impl Keeper {
     /// desired ones are not available, it gets those that the process was started with.
     pub(super) async fn run_beside(
         &self,
-        slot: &Arc<Slot>,
-        up: &Up,
+        (slot, up): (&Arc<Slot>, &Up),
         object: &Arc<ObjectView>,
         words: &[String],
         limit: Duration,

@@ -38,7 +38,7 @@ impl Keeper {
                 .ready()
                 .map_err(|why| why.to_string())?;
             match &ready.probe {
-                Probe::Exec(words) => self.run_beside(&slot, &up, object, words, limit).await,
+                Probe::Exec(words) => self.run_beside((&slot, &up), object, words, limit).await,
                 other => probe::connect(other, limit).await,
             }
         };
