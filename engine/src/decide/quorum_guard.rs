@@ -11,6 +11,7 @@ use crate::{
         manifest::{PathSpec, Type},
         mutation::Instance,
         object::Object,
+        program::HOST_MODULE,
         time::{Millis, Moment},
     },
     store::policy::{Hold, On},
@@ -53,7 +54,9 @@ impl QuorumGuard {
 
     /// Why a step must wait, if it must.
     pub fn hold(&mut self, object: &Object, step: &Instance, now: Moment) -> Option<Hold> {
+        // Replacing the program of a module leaves the member running.
         if !step.mutation.disruptive
+            || step.mutation.id.module.as_str() == HOST_MODULE
             || !self.is_voter(object)
             || is_unprotected(object, now.ahead.day(now.steady))
         {
