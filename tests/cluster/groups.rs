@@ -350,3 +350,15 @@ async fn a_solo_moves_and_a_task_outlives_its_agent() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_min_and_the_quota_of_a_provider_bound_a_group() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.apply("{kind: quota, name: default, cfg: {providers: {east: 2}}}").await?;
+        fleet.web("sizeMin: 2, template: {kind: machine, cfg: {provider: east}}").await?;
+        shell.says("ls east | wc -l", "2").await?;
+        shell.fails(&format!("{SET} size=3"), "of 2 machines at east").await
+    })
+    .await
+}
