@@ -2,6 +2,7 @@
 //! keep a node from converging.
 
 use kraken_engine::{
+    decide::quorum_guard::UNPROTECTED_UNTIL,
     model::{dsc::Dsc, object::Object, value::Value},
     plan::catalog::yielding::has_machines,
     store::Store,
@@ -26,7 +27,8 @@ pub(super) fn ignored(store: &Store, node: &Object, found: &mut Vec<Finding>) {
     };
     match text("/power/driver") {
         None => {
-            for path in paths().filter(|path| path.starts_with("/power/")) {
+            // The quorum guard also holds the steps of other modules.
+            for path in paths().filter(|it| it.starts_with("/power/") && *it != UNPROTECTED_UNTIL) {
                 warn(path, "has no effect without /power/driver");
             }
             warn("/thermal/state", "cannot switch a CRITICAL machine off without /power/driver");
