@@ -12,8 +12,7 @@ use crate::{
 };
 
 /// Who may depend on whom; the test kit counts as a dependency like any other.
-const ARROWS: [(&str, &[&str]); 14] = [
-    ("base2histogram", &[]),
+const ARROWS: &[(&str, &[&str])] = &[
     ("kraken-module", &[]),
     ("kraken-contract", &["kraken", "kraken-engine", "kraken-actors"]),
     ("kraken-figure", &[]),

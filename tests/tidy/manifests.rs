@@ -12,8 +12,6 @@ use crate::{
 
 /// Keys of `[package]` that the workspace answers for all.
 const INHERITED: [&str; 5] = ["edition", "license", "publish", "rust-version", "version"];
-/// It has the name and the version of another's crate, and is never published.
-const PATCH: &str = "raft/histogram/Cargo.toml";
 const DEPENDENCY_TABLES: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// The manifests of this workspace; the fuzz targets are one of their own.
@@ -64,8 +62,7 @@ fn own_versions(file: &File) -> anyhow::Result<Vec<Finding>> {
         }
     }
     if let Some(package) = manifest.get("package").and_then(Value::as_table) {
-        let is_own = |key: &&str| file.path != PATCH || !["publish", "version"].contains(key);
-        for key in INHERITED.into_iter().filter(is_own) {
+        for key in INHERITED {
             if !package.get(key).is_some_and(inherits) {
                 find(key, "the workspace says it for all; write `.workspace = true`");
             }
