@@ -12,11 +12,6 @@ use std::{
 use anyhow::Context as _;
 use async_trait::async_trait;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
 use kraken_actors::{
     spans::{SpanSink, Spans},
     task,
@@ -25,6 +20,7 @@ use kraken_engine::model::{
     id::Name,
     span::{Attribute, Micros, Share, Span, SpanContext, SpanKind},
 };
+use kraken_outbound::{Client, Options, read_body};
 use opentelemetry::{
     InstrumentationScope, KeyValue,
     trace::{
@@ -175,16 +171,13 @@ fn moment(at: Micros) -> SystemTime {
 /// none.
 #[derive(Debug)]
 struct Collector {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: Client,
     runtime: Handle,
 }
 
 impl Collector {
     fn new(runtime: Handle) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .build_http();
+        let client = Client::new(Options { idle_timeout: IDLE_MAX, ..Options::external(TIMEOUT) });
         Self { client, runtime }
     }
 }
@@ -192,11 +185,11 @@ impl Collector {
 #[async_trait]
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let asked = self.client.request(request.map(Full::new));
+        let client = self.client.clone();
         let sent = async move {
-            let (head, body) = asked.await?.into_parts();
-            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
-            Ok(Response::from_parts(head, body.to_bytes()))
+            let (head, body) = client.send(request).await?.into_parts();
+            let body = read_body(body, ANSWER_BYTES_MAX).await?;
+            Ok(Response::from_parts(head, body))
         };
         // Timers are made where the runtime is.
         self.runtime.spawn(async move { tokio::time::timeout(TIMEOUT, sent).await }).await??

@@ -5,7 +5,7 @@
 //! beside it. A write carries a request id, so that repeating it does it once, whichever member
 //! took it first.
 
-mod connector;
+mod credentials;
 mod error;
 mod follow;
 mod images;
@@ -30,19 +30,15 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
-use hyper_util::{
-    client::legacy::Client as Pool,
-    rt::{TokioExecutor, TokioTimer},
-};
 use kraken_engine::model::span::SpanContext;
+use kraken_outbound::{Options, read_body};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::{connector::Connector, error::root as root_cause, url::with_tls};
+pub(crate) use self::url::with_tls;
 pub use self::{
-    connector::Credentials,
+    credentials::Credentials,
     error::{Error, Failure, Trouble, UNTRUSTED},
     follow::{Events, Watch, WatchKind, WatchLine},
     plans::{PlanPart, Plans},
@@ -60,10 +56,6 @@ use crate::{
 
 /// Largest answer that is taken, in bytes.
 pub const ANSWER_BYTES_MAX: usize = 512 << 20;
-/// Idle connections that are kept to each server.
-const IDLE_CONNECTIONS_MAX: usize = 16;
-/// How long an idle connection is kept: less than servers keep it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The first wait after all servers were tried; it doubles.
 const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 /// The longest wait after all servers were tried.
@@ -116,8 +108,8 @@ struct Inner {
     /// The server that answered last.
     preferred: AtomicUsize,
     settings: Settings,
-    pool: Pool<Connector, Full<Bytes>>,
-    connector: Connector,
+    http: kraken_outbound::Client,
+    credentials: Credentials,
     /// Makes request ids unique to this client, together with a count.
     seed: u64,
     count: AtomicU64,
@@ -220,7 +212,7 @@ impl Client {
         let is_tls = self.servers().iter().all(|url| url.starts_with("https://"));
         let url = |url: &S| if is_tls { with_tls(url.as_ref()) } else { url.as_ref().to_owned() };
         let servers: Vec<String> = servers.iter().map(url).collect();
-        let credentials = self.inner.connector.credentials().clone();
+        let credentials = self.inner.credentials.clone();
         let client = Self::with_credentials(&servers, settings, credentials)?;
         Ok(Self { on_warning: self.on_warning.clone(), ..client })
     }
@@ -239,25 +231,25 @@ impl Client {
                 why: "name at least one".to_owned(),
             });
         }
-        let mut connector = Connector::new(credentials, settings.connect_timeout);
-        connector.socket = servers.iter().find_map(Base::socket).map(Into::into);
-        if connector.socket.is_some() && servers.len() > 1 {
+        let socket = servers.iter().find_map(Base::socket).map(Into::into);
+        if socket.is_some() && servers.len() > 1 {
             return Err(Error::BadServer {
                 url: "unix:".to_owned(),
                 why: "a socket cannot be one of several servers".to_owned(),
             });
         }
-        let pool = Pool::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(connector.clone());
+        let http = kraken_outbound::Client::new(Options {
+            trust: credentials.trust(),
+            socket,
+            has_token: credentials.bearer.is_some(),
+            ..Options::direct(settings.connect_timeout)
+        });
         let inner = Inner {
             servers,
             preferred: AtomicUsize::new(0),
             settings,
-            pool,
-            connector,
+            http,
+            credentials,
             seed: RandomState::new().hash_one(std::process::id()),
             count: AtomicU64::new(0),
         };
@@ -401,7 +393,7 @@ impl Client {
     }
 
     fn request(&self) -> hyper::http::request::Builder {
-        match &self.inner.connector.credentials().bearer {
+        match &self.inner.credentials.bearer {
             Some(token) => Request::builder().header("authorization", format!("Bearer {token}")),
             None => Request::builder(),
         }
@@ -434,11 +426,9 @@ impl Client {
             request = request.header(*name, value);
         }
         let request = request
-            .body(Full::new(call.body.clone()))
+            .body(call.body.clone())
             .map_err(|error| Broken::Unsendable(error.to_string()))?;
-        let response = self.inner.pool.request(request).await.map_err(|error| {
-            if error.is_connect() { Broken::unreachable(&error) } else { Broken::cut(&error) }
-        })?;
+        let response = self.inner.http.send(request).await?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -449,9 +439,7 @@ impl Client {
 }
 
 async fn collect(body: Incoming) -> Result<Bytes, Broken> {
-    let limited = Limited::new(body, ANSWER_BYTES_MAX);
-    let collected = limited.collect().await.map_err(|error| Broken::cut(error.as_ref()))?;
-    Ok(collected.to_bytes())
+    read_body(body, ANSWER_BYTES_MAX).await.map_err(|error| Broken::cut(&*error))
 }
 
 /// A problem as it was answered. Words that are none were said by no member.

@@ -1,20 +1,19 @@
 //! Downloads a file of which the caller knows the checksum.
 
-use std::{error::Error, fs::File, io::Write as _, time::Duration};
+use std::{fs::File, io::Write as _, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::{
     Request, Uri,
     header::{LOCATION, USER_AGENT},
 };
-use hyper_util::{client::legacy::Client as Pool, rt::TokioExecutor};
+use kraken_outbound::{BoxError, Client, Options, root_cause};
 use tokio::time::timeout;
-
-use crate::client::{Connector, Credentials, root_cause};
 
 /// How long a server may be silent.
 const SILENT_MAX: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const REDIRECTS_MAX: usize = 5;
 const DOWNLOAD_BYTES_MAX: usize = 512 << 20;
 
@@ -39,14 +38,12 @@ fn resolve(from: &Uri, to: &str) -> String {
     }
 }
 
-async fn follow(url: &str, mut file: File) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let pool = Pool::builder(TokioExecutor::new())
-        .build(Connector::new(Credentials::default(), SILENT_MAX));
+async fn follow(url: &str, mut file: File) -> Result<(), BoxError> {
+    let client = Client::new(Options::external(CONNECT_TIMEOUT));
     let mut uri: Uri = url.parse()?;
     for _ in 0..=REDIRECTS_MAX {
-        let request =
-            Request::get(&uri).header(USER_AGENT, "kraken").body(Full::<Bytes>::default())?;
-        let (head, body) = timeout(SILENT_MAX, pool.request(request)).await??.into_parts();
+        let request = Request::get(&uri).header(USER_AGENT, "kraken").body(Bytes::new())?;
+        let (head, body) = timeout(SILENT_MAX, client.send(request)).await??.into_parts();
         if let Some(to) = head.headers.get(LOCATION).filter(|_| head.status.is_redirection()) {
             uri = resolve(&uri, to.to_str()?).parse()?;
             continue;

@@ -1,23 +1,18 @@
 //! Requests to an OpenID Connect provider: discovery, and the device flow of the command line.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{
     Request, Uri,
     header::{ACCEPT, CONTENT_TYPE, USER_AGENT},
 };
-use hyper_util::{client::legacy::Client as Pool, rt::TokioExecutor};
+use kraken_outbound::{BoxError, Client, Options, is_loopback, read_body, root_cause};
 use serde::Deserialize;
 use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    client::{Connector, Credentials, root_cause},
-    media::JSON,
-    view::security::WayView,
-};
+use crate::{media::JSON, view::security::WayView};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -39,12 +34,8 @@ pub(crate) struct Provider {
 
 /// Takes HTTPS, and HTTP on loopback.
 pub(crate) fn checked(url: &str) -> Result<Uri, String> {
-    let is_local = |host: &str| {
-        host == "localhost"
-            || host.trim_matches(['[', ']']).parse().is_ok_and(|it: IpAddr| it.is_loopback())
-    };
     let is_safe = |uri: &Uri| match uri.scheme_str() {
-        Some("http") => uri.host().is_some_and(is_local),
+        Some("http") => is_loopback(uri),
         scheme => scheme == Some("https"),
     };
     url.parse().ok().filter(is_safe).ok_or(format!("{url:?} is no URL that begins with https://"))
@@ -64,15 +55,14 @@ pub(crate) async fn fetch(url: &str, posted: Option<String>) -> Result<Json, Str
         None => Request::get(checked(url)?),
     };
     let request = request.header(ACCEPT, JSON).header(USER_AGENT, "kraken");
-    let request = request.body(Full::new(Bytes::from(posted.unwrap_or_default())));
-    let pool =
-        Pool::builder(TokioExecutor::new()).build(Connector::new(Credentials::default(), TIMEOUT));
+    let request = request.body(Bytes::from(posted.unwrap_or_default()));
+    let client = Client::new(Options::external(TIMEOUT));
     let ask = async {
-        let (head, body) = pool.request(request?).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        let (head, body) = client.send(request?).await?.into_parts();
+        let body = read_body(body, ANSWER_BYTES_MAX).await?;
         let json =
             serde_json::from_slice(&body).map_err(|_| format!("{} and no JSON", head.status))?;
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(json)
+        Ok::<_, BoxError>(json)
     };
     let answer = timeout(TIMEOUT, ask).await.map_err(|_| format!("{url} does not answer"))?;
     answer.map_err(|error| format!("{url}: {}", root_cause(&*error)))

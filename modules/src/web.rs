@@ -1,24 +1,28 @@
 //! HTTP with JSON, for the modules that talk to Kubernetes and Prometheus.
 
-mod client;
-mod lines;
+mod response;
 
 use std::{
     error::Error,
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 
+use bytes::Bytes;
+use hyper::Request;
+use kraken_outbound::{Client, Options, root_cause};
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
-    client::Resumption,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 
-pub(crate) use self::client::{Answer, Stream, Web};
+pub(crate) use self::response::Response;
 
 /// The largest answer, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 32 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[expect(deprecated, reason = "ring is the one provider that is built in")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| ring::default_provider().into());
@@ -37,7 +41,6 @@ pub(crate) struct Trust {
 fn roots(certificates: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
-    roots.roots.shrink_to_fit();
     Arc::new(roots)
 }
 
@@ -55,20 +58,40 @@ pub(crate) fn client(trust: Trust) -> Result<Web, Box<dyn Error>> {
     let tls = ClientConfig::builder_with_provider(PROVIDER.clone())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);
-    let mut tls = match trust.identity {
+    let tls = match trust.identity {
         Some((certificate, key)) => tls.with_client_auth_cert(
             chain(&certificate)?,
             PrivateKeyDer::from_pem_slice(&key).map_err(|_| "the key is not PEM")?,
         )?,
         None => tls.with_no_client_auth(),
     };
-    // Connections last, and a cache of sessions is larger than one of them.
-    tls.resumption = Resumption::disabled();
-    Ok(Web::new(tls, trust.server_name.map(ServerName::try_from).transpose()?))
+    trust.server_name.as_deref().map(ServerName::try_from).transpose()?;
+    Ok(Web(Client::new(Options {
+        trust: kraken_outbound::Trust::Roots(Arc::new(tls).into()),
+        server_name: trust.server_name,
+        idle_timeout: IDLE_TIMEOUT,
+        ..Options::external(CONNECT_TIMEOUT)
+    })))
 }
 
-pub(crate) fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
+/// A client for idempotent requests.
+pub(crate) struct Web(Client);
+
+impl Web {
+    /// Sends a request and waits for the head of the response.
+    pub(crate) async fn open(
+        &self,
+        request: hyper::http::Result<Request<Bytes>>,
+    ) -> Result<Response, String> {
+        let request = request.map_err(|error| error.to_string())?;
+        loop {
+            match self.0.send(request.clone()).await.map(hyper::Response::into_parts) {
+                Ok((head, body)) => return Ok(Response { head, body }),
+                Err(error) if error.was_reused() => {}
+                Err(error) => return Err(root_cause(&error)),
+            }
+        }
+    }
 }
 
 /// A text as a segment of a path, or as a value in a query.

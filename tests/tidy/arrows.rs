@@ -20,10 +20,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("kraken-sim", &["kraken-engine"]),
     ("kraken-identity", &["kraken-engine"]),
     ("kraken-tls", &["kraken-engine", "kraken-identity"]),
+    ("kraken-outbound", &["kraken-engine", "kraken-tls"]),
     ("kraken-raft", &["kraken-engine", "kraken-tls"]),
     ("kraken-actors", &["kraken-engine", "kraken-identity", "kraken-tls"]),
-    ("kraken-modules", &["kraken-module", "kraken-engine", "kraken-tls", "kraken-actors"]),
-    ("kraken-http", &["kraken-engine", "kraken-identity", "kraken-tls", "kraken-actors"]),
+    (
+        "kraken-modules",
+        &["kraken-outbound", "kraken-module", "kraken-engine", "kraken-tls", "kraken-actors"],
+    ),
+    (
+        "kraken-http",
+        &["kraken-outbound", "kraken-engine", "kraken-identity", "kraken-tls", "kraken-actors"],
+    ),
     (
         "kraken-testkit",
         &[
@@ -48,6 +55,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "kraken-actors",
             "kraken-module",
             "kraken-modules",
+            "kraken-outbound",
             "kraken-http",
             "kraken-testkit",
         ],

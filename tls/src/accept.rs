@@ -25,17 +25,12 @@ use tokio_rustls::{
         pki_types::CertificateDer,
         server::{Acceptor, ClientHello},
     },
-    server::StartHandshake,
 };
-use tokio_util::io::InspectReader;
 
 use crate::{
     Peer, Places, Protocol, Stream, Tls,
     config::{self, Verifier},
     local, now,
-    secured::Secured,
-    stream::Io,
-    unbuffered::Unbuffered,
     web::Certificate,
 };
 
@@ -132,11 +127,10 @@ impl Port {
         Err(io::Error::new(ErrorKind::PermissionDenied, "tls_required"))
     }
 
-    async fn shake(self, mut tcp: TcpStream, mut peer: Peer) -> io::Result<Option<Stream>> {
-        let (own, mut received) = (tcp.local_addr()?, Vec::new());
-        let copied = InspectReader::new(&mut tcp, |bytes| received.extend_from_slice(bytes));
-        let begun = LazyConfigAcceptor::new(Acceptor::default(), copied);
-        let begun = timeout(HELLO_TIMEOUT, begun).await??.accepted;
+    async fn shake(self, tcp: TcpStream, mut peer: Peer) -> io::Result<Option<Stream>> {
+        let own = tcp.local_addr()?;
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), tcp);
+        let begun = timeout(HELLO_TIMEOUT, begun).await??;
         let waiting = self.waiting.try_acquire().map_err(io::Error::other)?;
         let turn = self.turns.acquire().await.map_err(io::Error::other)?;
         drop(waiting);
@@ -149,19 +143,10 @@ impl Port {
         let verifier = self.verifier(protocol);
         let config = config::server(protocol, shown.ok_or(ErrorKind::NotFound)?, verifier.clone())?;
 
-        let mut shaking = pin!(async {
-            if protocol == Protocol::Sync {
-                // There are thousands of these, and most are idle.
-                let tls = Unbuffered::accept(tcp, config, received).await?;
-                return Ok((key_of(tls.peer_certificates())?, Box::new(tls) as Box<dyn Io>));
-            }
-            let tls = StartHandshake::from_parts(begun, tcp).into_stream(config).await?;
-            let key = key_of(tls.get_ref().1.peer_certificates())?;
-            io::Result::Ok((key, Box::new(Secured(tls.into()))))
-        });
+        let mut shaking = pin!(begun.into_stream(config));
         let quick = timeout(TURN, &mut shaking).await;
         drop(turn);
-        let (key, io) = match quick {
+        let tls = match quick {
             Ok(done) => done?,
             Err(_) => timeout(HANDSHAKE_TIMEOUT, shaking).await??,
         };
@@ -170,10 +155,11 @@ impl Port {
                 peer.uid = local::uid_of(peer.address, own).await;
             }
             let origin = self.origin(&peer);
-            return self.tls.answer(Stream::boxed(io, peer), origin).await.map(|()| None);
+            return self.tls.answer(Stream::secured(tls, peer), origin).await.map(|()| None);
         }
         let node = verifier.and_then(|verifier| verifier.verdict.get()?.clone().ok());
-        Ok(Some(Stream::boxed(io, Peer { is_tls: true, uid: None, key, node, ..peer })))
+        let key = key_of(tls.get_ref().1.peer_certificates())?;
+        Ok(Some(Stream::secured(tls, Peer { is_tls: true, uid: None, key, node, ..peer })))
     }
 
     /// rustls refuses who names only other protocols. Only HTTP clients may name none.

@@ -13,7 +13,6 @@ mod local;
 mod places;
 mod secured;
 mod stream;
-pub mod unbuffered;
 mod upkeep;
 pub mod web;
 

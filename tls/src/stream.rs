@@ -68,11 +68,7 @@ impl fmt::Debug for Stream {
 
 impl Stream {
     pub(crate) fn new(io: impl Io, peer: Peer) -> Self {
-        Self::boxed(Box::new(io), peer)
-    }
-
-    pub(crate) fn boxed(io: Box<dyn Io>, peer: Peer) -> Self {
-        Self { io, peer: Arc::new(peer), tracked: None }
+        Self { io: Box::new(io), peer: Arc::new(peer), tracked: None }
     }
 
     pub(crate) fn secured(tls: impl Into<TlsStream<TcpStream>>, peer: Peer) -> Self {

@@ -63,13 +63,20 @@ impl Roots {
         Ok(Self(Arc::new(builder.with_root_certificates(roots).with_no_client_auth())))
     }
 
-    /// Shakes hands with a host.
+    /// Runs the TLS handshake. Fails if the certificate is not valid for `host`.
     pub async fn secure(&self, tcp: TcpStream, host: &str) -> io::Result<Stream> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let (name, peer) = (name.map_err(io::Error::other)?, Peer::of(&tcp)?);
         tcp.set_nodelay(true)?;
         let secured = TlsConnector::from(self.0.clone()).connect(name, tcp).await?;
         Ok(Stream::secured(secured, Peer { is_tls: true, ..peer }))
+    }
+}
+
+/// For clients that need their own verifier or a client certificate.
+impl From<Arc<ClientConfig>> for Roots {
+    fn from(config: Arc<ClientConfig>) -> Self {
+        Self(config)
     }
 }
 

@@ -1,8 +1,10 @@
 //! What may go wrong between a client and its servers.
 
-use std::{error::Error as StdError, fmt, time::Duration};
+use std::{error::Error as StdError, fmt, io::ErrorKind, time::Duration};
 
-use super::{connector::Untrusted, url::Base};
+use kraken_outbound::{ConnectError, root_cause};
+
+use super::url::Base;
 use crate::problem::ProblemBody;
 
 /// A request did not get the answer that it was sent for.
@@ -144,19 +146,25 @@ const PASSED_ON: [&str; 3] = ["unavailable", "overloaded", "timeout"];
 /// What a failure begins with whose server could not prove who it is.
 pub const UNTRUSTED: &str = "not trusted: ";
 
-impl Broken {
-    pub(super) fn unreachable(error: &(dyn StdError + 'static)) -> Self {
-        if error.source().is_some_and(<dyn StdError>::is::<Untrusted>) {
-            return Self::Untrusted(root(error));
+impl From<kraken_outbound::Error> for Broken {
+    fn from(error: kraken_outbound::Error) -> Self {
+        match error.connect_error() {
+            Some(ConnectError::Handshake(cause)) if cause.kind() == ErrorKind::InvalidData => {
+                Self::Untrusted(cause.to_string())
+            }
+            Some(cause @ ConnectError::Unencrypted) => Self::Untrusted(cause.to_string()),
+            Some(cause) => Self::Unreachable(root_cause(cause)),
+            None => Self::cut(&error),
         }
-        Self::Unreachable(root(error))
     }
+}
 
+impl Broken {
     pub(super) fn cut(error: &(dyn StdError + 'static)) -> Self {
         if is_no_http(error) {
             return Self::Foreign("it speaks no HTTP".to_owned());
         }
-        Self::Cut(root(error))
+        Self::Cut(root_cause(error))
     }
 
     /// Whether no other server would answer otherwise.
@@ -203,15 +211,6 @@ impl Broken {
             }
         }
     }
-}
-
-/// The first cause of an error: the layers above it only say that a request failed.
-pub(crate) fn root(error: &(dyn StdError + 'static)) -> String {
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    cause.to_string()
 }
 
 /// Whether what came back is no answer of HTTP.

@@ -1,15 +1,10 @@
 //! Backups as streams: a cluster's Cfg may be larger than what one wants to hold in memory.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream::BoxStream};
-use http_body_util::{BodyExt, StreamBody};
-use hyper::{
-    Method,
-    body::{Frame, Incoming},
-};
-use hyper_util::{client::legacy::Client as Pool, rt::TokioExecutor};
+use http_body_util::BodyExt;
+use hyper::{Method, body::Incoming};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -89,20 +84,14 @@ impl Client {
         base: &Base,
         pieces: mpsc::Receiver<Bytes>,
     ) -> Result<Bytes, Broken> {
-        type Pieces = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
-        let pieces = ReceiverStream::new(pieces).map(|piece| Ok(Frame::data(piece)));
         let request = self
             .request()
             .method(Method::POST)
             .uri(base.join("/v1/cluster/snapshot"))
             .header("content-type", "application/octet-stream")
-            .body(StreamBody::new(pieces.boxed()))
+            .body(ReceiverStream::new(pieces))
             .map_err(|error| Broken::Unsendable(error.to_string()))?;
-        let connector = self.inner.connector.clone();
-        let pool: Pool<_, Pieces> = Pool::builder(TokioExecutor::new()).build(connector);
-        let response = pool.request(request).await.map_err(|error| {
-            if error.is_connect() { Broken::unreachable(&error) } else { Broken::cut(&error) }
-        })?;
+        let response = self.inner.http.upload(request).await?;
         let status = response.status();
         let body = collect(response.into_body()).await?;
         if status.is_success() { Ok(body) } else { Err(problem(status, &body)) }

@@ -9,7 +9,7 @@ use std::{
 
 use hyper::{
     Method, Request,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT},
     http::request::Builder,
 };
 use kraken_engine::model::workload::resource::{items, text};
@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{config::Config, watch::Watch};
-use crate::web::{self, Answer, Stream, Web, escaped};
+use crate::web::{self, Response, Web, escaped};
 
 /// A little more than the server gives an apply with its admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -147,8 +147,8 @@ impl Api {
     }
 
     /// The answer to a GET that goes on for long, whatever its status.
-    pub(super) async fn stream(&self, path: &str, accept: &str) -> Result<Stream, String> {
-        self.web.stream(self.request(path, accept).body(<_>::default())).await
+    pub(super) async fn stream(&self, path: &str, accept: &str) -> Result<Response, String> {
+        self.web.open(self.request(path, accept).body(<_>::default())).await
     }
 
     /// An answer that is no error, of which the body is still to come.
@@ -158,22 +158,22 @@ impl Api {
         path: &str,
         (sent, accept): (&str, &str),
         body: Option<&Json>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Response, Error> {
         let mut retries = 0..RETRIES_MAX;
         loop {
             let request = self.request(path, accept).method(&method).header(CONTENT_TYPE, sent);
             let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
             let answer = Box::pin(self.web.open(request)).await?;
             let (status, headers) = (answer.head.status, &answer.head.headers);
-            let pause = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+            let pause = answer.retry_after();
             if status.is_success() {
                 return Ok(answer);
             }
             let has_id = headers.contains_key("audit-id");
             let said: Json = serde_json::from_slice(&answer.read().await?).unwrap_or_default();
             let text = match (status.as_u16(), pause.zip(retries.next())) {
-                (429 | 500.., Some((seconds, _))) => {
-                    sleep(Duration::from_secs(seconds)).await;
+                (429 | 500.., Some((pause, _))) => {
+                    sleep(pause).await;
                     continue;
                 }
                 (401, _) => format!("401; set the secret {} anew", self.secret),

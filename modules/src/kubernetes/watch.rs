@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::TryStreamExt as _;
 use kraken_actors::task;
 use kraken_engine::model::workload::resource::text;
 use serde_json::Value as Json;
@@ -22,7 +23,7 @@ use super::{
     job::Outcome,
     object::LABEL,
 };
-use crate::web::{Stream, escaped};
+use crate::web::escaped;
 
 const METADATA_ONLY: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
@@ -65,15 +66,16 @@ async fn follow(api: &Api, collection: &str, readers: &Readers) -> Option<()> {
     );
     let accept = if collection.ends_with("/jobs") { JSON } else { METADATA_ONLY };
     let answer = Box::pin(api.stream(&path, accept)).await;
-    if let Ok(Stream { status: 429 | 500.., retry_after: Some(pause), .. }) = answer {
+    if let Ok((429 | 500.., Some(pause))) =
+        answer.as_ref().map(|it| (it.head.status.as_u16(), it.retry_after()))
+    {
         sleep(pause).await;
     }
     // Also after a failure: an account that may not watch is served by reading now and then.
     tell(readers.borrow().values());
-    let mut answer = answer.ok().filter(|answer| answer.status == 200)?;
-    while let Some(line) = answer.next().await.ok()? {
-        let event =
-            serde_json::from_slice::<Json>(&line).ok().filter(|it| it["type"] != "ERROR")?;
+    let mut lines = answer.ok().filter(|answer| answer.head.status == 200)?.lines();
+    while let Some(line) = lines.try_next().await.ok()? {
+        let event = serde_json::from_str::<Json>(&line).ok().filter(|it| it["type"] != "ERROR")?;
         let (meta, readers) = (&event["object"]["metadata"], readers.borrow());
         let readers = readers.get(&escaped(text(&meta["name"])));
         if let Some(outcome) = Outcome::of(&event["object"]) {

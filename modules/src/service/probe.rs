@@ -3,11 +3,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use http_body_util::Full;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use kraken_outbound::{Client, Options, root_cause};
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{
@@ -91,15 +87,12 @@ async fn tcp(address: &str) -> Result<(), String> {
 }
 
 async fn http(uri: &hyper::Uri) -> Result<(), String> {
-    let client: Client<HttpConnector, Full<bytes::Bytes>> =
-        Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http();
-    match client.get(uri.clone()).await {
+    let mut request = hyper::Request::default();
+    *request.uri_mut() = uri.clone();
+    match Client::new(Options::direct(TRY_MAX)).send(request).await {
         Ok(response) if response.status().as_u16() < 400 => Ok(()),
         Ok(response) => Err(format!("{uri} answered {}", response.status())),
-        Err(error) => {
-            let cause = std::error::Error::source(&error).map(|c| format!(": {c}"));
-            Err(format!("{uri}: {error}{}", cause.unwrap_or_default()))
-        }
+        Err(error) => Err(format!("{uri}: {}", root_cause(&error))),
     }
 }
 

@@ -4,26 +4,16 @@
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
-    Method, Request,
-    client::conn::http1::{self, SendRequest},
+    Method, Request, Uri,
     header::{ACCEPT, CONTENT_TYPE, ETAG, HOST, HeaderName, LOCATION},
 };
-use hyper_util::rt::TokioIo;
-use kraken_actors::task;
+use kraken_outbound::{Client, ConnectError, Options, Trust, read_body, root_cause};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    time::timeout,
-};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{self, CertificateError, ClientConfig, pki_types::ServerName},
-};
+use tokio::time::timeout;
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig};
 
-use crate::{power::driver::Failure, web::root_cause};
+use crate::power::driver::Failure;
 
 /// Bytes of the longest answer that is read.
 const ANSWER_MAX: usize = 4 << 20;
@@ -61,13 +51,16 @@ impl Reply {
 pub(super) struct Line<'a> {
     place: &'a Place,
     timeout: Duration,
-    sender: Option<SendRequest<Full<Bytes>>>,
+    client: Client,
 }
 
 impl<'a> Line<'a> {
     /// None is open yet.
     pub(super) fn new(place: &'a Place, timeout: Duration) -> Self {
-        Self { place, timeout, sender: None }
+        let trust = place.tls.clone().map_or(Trust::System, |tls| Trust::Roots(tls.into()));
+        // The deadline of the request comes first, as its message names the setting.
+        let client = Client::new(Options { trust, ..Options::direct(timeout * 2) });
+        Self { place, timeout, client }
     }
 
     /// Sends a request and reads its answer.
@@ -94,13 +87,11 @@ impl<'a> Line<'a> {
         headers: &[(HeaderName, String)],
         body: Option<&Value>,
     ) -> Result<Reply, Failure> {
-        let silent = |error: hyper::Error| {
-            Failure::Silent(format!("BMC {}: {}", self.place.authority, root_cause(&error)))
-        };
+        let invalid = |error| Failure::Failed(format!("{method} {path}: {error}"));
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let mut request = Request::builder()
             .method(method)
-            .uri(path)
+            .uri(self.url(path).map_err(invalid)?)
             .header(HOST, &self.place.authority)
             .header(ACCEPT, "application/json")
             .header("OData-Version", "4.0");
@@ -110,47 +101,44 @@ impl<'a> Line<'a> {
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        let request = request
-            .body(Full::new(body))
-            .map_err(|error| Failure::Failed(format!("{method} {path}: {error}")))?;
-        let mut sender = match self.sender.take() {
-            Some(mut sender) => match sender.ready().await {
-                Ok(()) => sender,
-                Err(_) => self.open().await?,
-            },
-            None => self.open().await?,
-        };
-        let (head, body) = sender.send_request(request).await.map_err(silent)?.into_parts();
-        let body = Limited::new(body, ANSWER_MAX).collect().await;
+        let response = self.client.send(request.body(body).map_err(invalid)?).await;
+        let (head, body) = response.map_err(|error| self.failure(&error))?.into_parts();
+        let body = read_body(body, ANSWER_MAX).await;
         let body = body.map_err(|error| Failure::Silent(format!("{method} {path}: {error}")))?;
-        self.sender = Some(sender);
         let text = |name| head.headers.get(name)?.to_str().ok().map(str::to_owned);
         Ok(Reply {
             status: head.status.as_u16(),
-            body: serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
+            body: serde_json::from_slice(&body).unwrap_or_default(),
             location: text(LOCATION),
             token: text(HeaderName::from_static("x-auth-token")),
             etag: text(ETAG),
         })
     }
 
-    async fn open(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
+    /// A link from the BMC may name any host, but the credentials go to this BMC only.
+    fn url(&self, link: &str) -> hyper::http::Result<Uri> {
+        let link: Uri = link.parse()?;
+        Uri::builder()
+            .scheme(if self.place.tls.is_some() { "https" } else { "http" })
+            .authority(self.place.authority.as_str())
+            .path_and_query(link.path_and_query().map_or("/", |path| path.as_str()))
+            .build()
+    }
+
+    fn failure(&self, error: &kraken_outbound::Error) -> Failure {
         let authority = &self.place.authority;
-        let silent = |error: io::Error| Failure::Silent(format!("BMC {authority}: {error}"));
-        let stream = TcpStream::connect(authority).await.map_err(silent)?;
-        let Some(config) = &self.place.tls else { return handshake(stream, authority).await };
-        let host = authority.rsplit_once(':').map_or(authority.as_str(), |(host, _)| host);
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let host = ServerName::try_from(host)
-            .map_err(|error| Failure::Failed(format!("BMC {authority}: {error}")))?;
-        match TlsConnector::from(config.clone()).connect(host, stream).await {
-            Ok(stream) => handshake(stream, authority).await,
-            Err(error) if is_stranger(&error) => Err(Failure::Refused(format!(
-                "BMC {authority} has another certificate than when it was first seen: if that is \
+        match error.connect_error() {
+            Some(ConnectError::Handshake(error)) if is_stranger(error) => {
+                Failure::Refused(format!(
+                    "BMC {authority} has another certificate than when it was first seen: if that is \
                  right, remove its line from {}",
-                self.place.pins.display()
-            ))),
-            Err(error) => Err(Failure::Failed(format!("BMC {authority}: {error}"))),
+                    self.place.pins.display()
+                ))
+            }
+            Some(ConnectError::Handshake(error)) => {
+                Failure::Failed(format!("BMC {authority}: {error}"))
+            }
+            _ => Failure::Silent(format!("BMC {authority}: {}", root_cause(error))),
         }
     }
 }
@@ -159,19 +147,4 @@ fn is_stranger(error: &io::Error) -> bool {
     let unknown = CertificateError::ApplicationVerificationFailure;
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     cause == Some(&rustls::Error::InvalidCertificate(unknown))
-}
-
-async fn handshake(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    authority: &str,
-) -> Result<SendRequest<Full<Bytes>>, Failure> {
-    let (sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| Failure::Silent(format!("BMC {authority}: {error}")))?;
-    task::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "a connection to a BMC has ended");
-        }
-    });
-    Ok(sender)
 }
