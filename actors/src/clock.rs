@@ -5,13 +5,21 @@
 //! where that is put right, it follows. Both show the same until then.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use kraken_engine::model::{
-    span::Micros,
-    time::{Ahead, Millis, Moment, whole_ms},
+use kraken_engine::{
+    fleet::node,
+    model::{
+        dsc::{HybridClock, Stamp},
+        id::Name,
+        span::Micros,
+        time::{Ahead, Millis, Moment, whole_ms},
+    },
 };
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use tokio::time::Instant;
@@ -107,6 +115,64 @@ fn asleep() -> Duration {
 
 fn since_start(time: Timespec) -> Duration {
     Duration::try_from(time).unwrap_or_default()
+}
+
+/// The node's hybrid clock, shared by all that look.
+#[derive(Debug, Clone)]
+pub struct Stamps {
+    hybrid: Arc<Mutex<HybridClock>>,
+    pub(crate) clock: Clock,
+}
+
+impl Stamps {
+    /// The stamps of a node.
+    pub fn new(node: Name, clock: Clock) -> Self {
+        Self { hybrid: Arc::new(Mutex::new(HybridClock::new(node))), clock }
+    }
+
+    /// The next stamp; later than all before.
+    pub fn next(&self) -> Stamp {
+        let now = self.clock.latest();
+        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp(now)
+    }
+
+    /// The stamp of a look that began so long ago.
+    pub(crate) fn since(&self, age: Duration) -> Stamp {
+        let now = self.clock.latest();
+        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp_since(now, whole_ms(age))
+    }
+
+    /// Moves the clock beyond a stamp that was seen elsewhere.
+    pub fn advance_to(&self, ms: u64) {
+        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).advance_to(ms);
+    }
+
+    /// The highest time given or shown.
+    pub fn reading(&self) -> Millis {
+        Millis::new(self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).reading())
+    }
+}
+
+impl node::Clock for Stamps {
+    fn now(&self) -> Millis {
+        self.clock.steady()
+    }
+
+    fn latest(&self) -> Millis {
+        self.clock.latest()
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        self.next()
+    }
+
+    fn advance_to(&mut self, ms: u64) {
+        Self::advance_to(self, ms);
+    }
+
+    fn hybrid_ms(&self) -> u64 {
+        self.reading().get()
+    }
 }
 
 #[cfg(test)]

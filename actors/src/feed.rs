@@ -2,6 +2,8 @@
 //! the manifests it was built with while it leads, registers its own node, and keeps an uplink to
 //! every other member.
 
+mod steward;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -61,7 +63,7 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
     let peers = Peers::default();
     task::spawn_local(feed(options.clone(), commits));
     task::spawn_local(note_contact(options.clone()));
-    task::spawn_local(crate::steward::run(options.clone()));
+    task::spawn_local(steward::run(options.clone()));
     task::spawn_local(upkeep(options, peers.clone()));
     peers
 }

@@ -6,7 +6,6 @@
 //! started anew, attempts in hand end as [`Fault::ModuleLost`], and the memory of ended attempts is
 //! lost; the objects are not.
 
-pub mod attempt;
 pub mod attempts;
 mod carrying;
 pub mod handle;
@@ -30,7 +29,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
     sync::Arc,
-    time::Duration,
 };
 
 use actix::{
@@ -59,22 +57,22 @@ use self::{
 };
 pub use self::{
     handle::HostHandle,
-    messages::{Admission, AttemptEnded, AttemptError, Fault, Start},
+    messages::{Admission, AttemptEnded, Start},
     options::{HostError, HostOptions},
     snapshot::HostSnapshot,
     states::manifest,
 };
 use crate::module::{ConfigureError, Reporter, Stopping};
+pub use crate::module::{
+    attempt::{self, AttemptError, Fault},
+    factory::{CONFIGURE_TIMEOUT, SHUTDOWN_GRACE},
+};
 
 /// Requests that wait in the host's mailbox at once. More wait with who sends them, one each, up to
 /// their timeouts.
 pub const HOST_MAILBOX_MAX: usize = 1_024;
 /// Attempts that are over and of which the host has not taken note; at the bound they wait.
 pub const OVERS_MAX: usize = 1_024;
-/// How long a module may take to answer a changed configuration.
-pub const CONFIGURE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a module that is restarted may take for its last work.
-pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 /// The actor. Others hold a [`HostHandle`].
 pub struct ModuleHost {

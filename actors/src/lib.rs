@@ -22,7 +22,7 @@ pub mod registrar;
 mod registration;
 pub mod spans;
 pub mod state;
-mod steward;
+mod subject;
 pub mod task;
 pub mod uplink;
 pub mod upstream;

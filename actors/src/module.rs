@@ -4,6 +4,7 @@
 //! handed to a node as a [`Factory`]. It never decides: the engine plans, the module carries out
 //! one mutation at a time and says what it sees. See `examples/lamp.rs` for a whole one.
 
+pub mod attempt;
 pub mod authority;
 pub mod conformance;
 pub mod factory;

@@ -26,17 +26,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     above::{AboveEnd, above},
-    clock::Clock,
+    clock::{Clock, Stamps},
     downlink::{AdmissionPolicy, DownlinkHandle, DownlinkOptions, clashes::Clashes},
     feed::{self, FeedOptions, Peers},
     host::{self, AttemptEnded, HostError, HostHandle, HostOptions, programs::Programs},
     installation::installation_of,
     journal,
-    module::{
-        Factory, Home, Report,
-        reporter::{REPORTS_MAX, Stamps},
-        secrets::Secrets,
-    },
+    module::{Factory, Home, Report, reporter::REPORTS_MAX, secrets::Secrets},
     orders::{self, DriverOptions, Orders},
     quorum::Quorum,
     reconciler::{ANSWERS_MAX, ReconcilerHandle, ReconcilerOptions},

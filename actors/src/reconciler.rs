@@ -9,7 +9,6 @@ mod driver;
 mod governing;
 mod snapshot;
 mod spans;
-pub(crate) mod subject;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

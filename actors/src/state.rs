@@ -32,7 +32,10 @@ use kraken_engine::{
 use tokio::sync::watch;
 
 use self::messages::Ask;
-use crate::{clock::Clock, dirty::Dirty, module::reporter::Stamps};
+use crate::{
+    clock::{Clock, Stamps},
+    dirty::Dirty,
+};
 
 /// Messages that wait for the state actor at once. More wait with who sends them, one each:
 /// everybody waits for the answer before the next.

@@ -6,8 +6,7 @@ use std::{net::SocketAddr, sync::Arc};
 use futures_util::FutureExt;
 pub use kraken_actors::quorum::memory::{BACKUP, MemoryQuorum, proposal};
 use kraken_actors::{
-    clock::Clock,
-    module::reporter::Stamps,
+    clock::{Clock, Stamps},
     registrar::{IDENTITY_FOLDER, Registrar, RegistrarOptions},
     spans::Spans,
     state::StateHandle,

@@ -9,6 +9,7 @@ mod batch;
 mod change;
 mod check;
 mod error;
+pub(crate) mod genesis;
 mod lead;
 mod limit;
 mod propose;
@@ -57,12 +58,12 @@ use crate::{
     folder::{Folder, Identity, Phase},
     history::{History, Shelf},
     log::{Log, Site, WriterThread},
-    machine::{Machine, Notes, Shared, Snapshots},
+    machine::{Machine, Notes, Raft, Shared, Snapshots},
     options::{Bootstrap, Options},
     runtime::blocking_if,
     status::Status,
     transport::{Factory, Links, accept},
-    types::{Data, Peer, Raft, Types},
+    types::{Data, Peer, Types},
 };
 
 /// The founder's id. The first entries are the membership and the leader's first one, so that no

@@ -7,12 +7,12 @@
 
 mod background;
 mod backup;
+mod codec;
 mod core;
 mod disk;
 mod entropy;
 mod fatal;
 mod folder;
-mod genesis;
 mod handle;
 mod history;
 mod log;
@@ -33,11 +33,10 @@ pub use self::{
     backup::{BackupError, BackupHeader, Verified, verify},
     core::{
         BACKUP_BYTES_MAX, MEMBERS_MAX, MembershipError, PROPOSALS_MAX, ProposeError, READERS_MAX,
-        ReadError, StartError,
+        ReadError, StartError, genesis::REVISIONS_BEYOND,
     },
     fatal::FatalError,
     folder::FolderError,
-    genesis::REVISIONS_BEYOND,
     handle::Handle,
     history::{HISTORY_AGE, HISTORY_BYTES, HISTORY_REVISIONS, HistoryError, Reading, Retention},
     log::LogError,

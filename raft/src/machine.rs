@@ -464,6 +464,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
     }
 }
 
+pub(crate) type Raft = openraft::Raft<Types, crate::machine::Machine>;
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;

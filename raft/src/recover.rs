@@ -11,11 +11,13 @@ use kraken_engine::model::id::{ClusterId, Epoch, Revision};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::{
-    core::StartError,
+    core::{
+        StartError,
+        genesis::{self, Genesis},
+    },
     disk::Disk,
     fatal::Fatal,
     folder::{Folder, FolderError, Phase, io_error, sync_folder},
-    genesis::{self, Genesis},
     log::{Log, Site},
     machine::{Shared, Snapshots},
     options::SEGMENT_BYTES,

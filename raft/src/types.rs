@@ -11,8 +11,7 @@ use kraken_engine::{
 use openraft::{impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::runtime::QUICK_BYTES_MAX;
-use crate::transport::encode;
+use crate::{codec::encode, runtime::QUICK_BYTES_MAX};
 
 openraft::declare_raft_types!(
     /// Standard Raft: at most one leader a term, so that a term alone is a fence.
@@ -26,7 +25,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<Types, crate::machine::Machine>;
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;

@@ -21,8 +21,9 @@ macro_rules! source {
 
 /// The versions that this release is built and tested with.
 pub(crate) const LOCK: &str = source!("Cargo.lock");
-const RUST_SDK: [(&str, &str); 5] = [
+const RUST_SDK: [(&str, &str); 6] = [
     ("agent", source!("packaging/sdk/rust/agent.rs")),
+    ("error", source!("packaging/sdk/rust/error.rs")),
     ("lib", source!("packaging/sdk/rust/lib.rs")),
     ("object", source!("packaging/sdk/rust/object.rs")),
     ("server", source!("packaging/sdk/rust/server.rs")),

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, ErrorKind},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     sync::{Arc, atomic::Ordering},
 };
 
@@ -11,23 +11,15 @@ use kraken_identity::{
     ca::MEMBER_NAME,
     verdict::{self, Distrust},
 };
-use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::{
     EnrolError, Peer, Protocol, Stream, Tls, TokenSource,
     config::{self, Verifier},
     lock, now,
+    stream::connect,
 };
-
-pub(crate) async fn connect(address: &str, from: Option<IpAddr>) -> io::Result<TcpStream> {
-    let Some(from) = from else { return TcpStream::connect(address).await };
-    let fits = |address: &SocketAddr| address.is_ipv4() == from.is_ipv4();
-    let address = lookup_host(address).await?.find(fits).ok_or(ErrorKind::AddrNotAvailable)?;
-    let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.bind(SocketAddr::new(from, 0))?;
-    socket.connect(address).await
-}
 
 impl Tls {
     /// Gets a certificate from where it is about to dial, if one is due. An error says that

@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use crate::{
-    Peer, Protocol, Stream, Tls, TokenSource, config::Verifier, dial::connect, keyring::at, lock,
+    Peer, Protocol, Stream, Tls, TokenSource, config::Verifier, keyring::at, lock, stream::connect,
 };
 
 /// Largest request in bytes: that of a node with all the labels that it may have.

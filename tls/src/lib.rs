@@ -5,7 +5,6 @@
 
 mod accept;
 mod config;
-mod connections;
 mod dial;
 mod enrol;
 mod keyring;
@@ -36,7 +35,7 @@ use kraken_identity::token::JoinToken;
 pub use kraken_identity::verdict::Node;
 use tokio::sync::{Notify, watch};
 
-use self::connections::Connections;
+use self::stream::connections::Connections;
 pub use self::{
     accept::{HANDSHAKES_MAX, Port, WAITING_MAX},
     config::Protocol,

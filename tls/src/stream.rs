@@ -1,9 +1,11 @@
 //! A connection of any kind, with who is at its other end.
 
+pub(crate) mod connections;
+
 use std::{
     fmt,
     io::{self, ErrorKind, IoSlice},
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -13,11 +15,12 @@ use kraken_engine::model::security::Fingerprint;
 use kraken_identity::verdict::Node;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, UnixStream},
+    net::{TcpSocket, TcpStream, UnixStream, lookup_host},
 };
 use tokio_rustls::TlsStream;
 
-use crate::{connections::Tracked, secured::Secured};
+use self::connections::Tracked;
+use crate::secured::Secured;
 
 /// The other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,4 +150,13 @@ impl AsyncWrite for Stream {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.io()?.poll_shutdown(context)
     }
+}
+
+pub(crate) async fn connect(address: &str, from: Option<IpAddr>) -> io::Result<TcpStream> {
+    let Some(from) = from else { return TcpStream::connect(address).await };
+    let fits = |address: &SocketAddr| address.is_ipv4() == from.is_ipv4();
+    let address = lookup_host(address).await?.find(fits).ok_or(ErrorKind::AddrNotAvailable)?;
+    let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.bind(SocketAddr::new(from, 0))?;
+    socket.connect(address).await
 }

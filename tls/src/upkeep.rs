@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use kraken_engine::model::security::Mode;
 use tokio::time::{sleep, timeout};
 
-use crate::{Tls, dial::connect, lock};
+use crate::{Tls, lock, stream::connect};
 
 /// Least time between two looks at all connections.
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);

@@ -12,14 +12,19 @@ use kraken_engine::{
 
 use super::{
     ModuleHost,
-    attempt::{Conduct, carry_out, deadline_in},
     attempts::RunningAttempt,
     messages::{Admission, AttemptEnded, Start, Starts},
     run::Run,
     supervision::{Demand, ModuleState},
     switching::is_own,
 };
-use crate::{module::Mutate, task};
+use crate::{
+    module::{
+        Mutate,
+        attempt::{Conduct, carry_out, deadline_in},
+    },
+    task,
+};
 
 impl ModuleHost {
     /// Takes an attempt, or says why not; one that was refused is refused again.

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    CONFIGURE_TIMEOUT, ModuleHost,
+    ModuleHost,
     messages::{Admission, Cancel, Fence, Observe, SetConfig, Start, Starts, Stop},
     objects::Objects,
     options::{HostError, HostOptions},
@@ -23,7 +23,7 @@ use super::{
     snapshot::HostSnapshot,
 };
 use crate::{
-    module::{ConfigureError, Home, ObjectView},
+    module::{ConfigureError, Home, ObjectView, factory::CONFIGURE_TIMEOUT},
     task,
 };
 

@@ -9,13 +9,16 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CONFIGURE_TIMEOUT, ModuleHost, SHUTDOWN_GRACE,
-    attempt::{Conduct, look},
+    ModuleHost,
     messages::SetConfig,
     slot::Slot,
     supervision::{Demand, ModuleState, Then},
 };
-use crate::module::{Configure, ConfigureError, Ended, Poll, Running, Stopping};
+use crate::module::{
+    Configure, ConfigureError, Ended, Poll, Running, Stopping,
+    attempt::{Conduct, look},
+    factory::{CONFIGURE_TIMEOUT, SHUTDOWN_GRACE},
+};
 
 impl ModuleHost {
     pub(super) fn start_module(&mut self, name: &Name, context: &mut Context<Self>) {

@@ -11,10 +11,9 @@ use kraken_engine::model::{
     span::SpanContext,
     time::Millis,
 };
-use serde::{Deserialize, Serialize};
 
 use super::snapshot::HostSnapshot;
-use crate::module::{ConfigureError, ObjectView};
+use crate::module::{ConfigureError, ObjectView, attempt::AttemptError};
 
 /// Carry out a mutation.
 ///
@@ -33,7 +32,7 @@ pub struct Start {
     pub bindings: Bindings,
     /// The object as it is asked for and was last seen.
     pub object: Arc<ObjectView>,
-    /// How long it may take; at most [`TIMEOUT_MAX`](super::attempt::TIMEOUT_MAX).
+    /// How long it may take; at most [`TIMEOUT_MAX`](crate::module::attempt::TIMEOUT_MAX).
     pub timeout: Duration,
     /// Whether [`Cancel`] has an effect on it.
     pub cancellable: bool,
@@ -59,31 +58,6 @@ pub struct AttemptEnded {
     pub attempt: AttemptId,
     /// What came of it, in the words of the module or of its host.
     pub outcome: Result<(), AttemptError>,
-}
-
-/// Why an attempt failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{text}")]
-pub struct AttemptError {
-    /// What kind of failure it was.
-    pub fault: Fault,
-    /// In words.
-    pub text: String,
-    /// Whether trying again without a change of Cfg cannot help.
-    pub permanent: bool,
-}
-
-/// The kinds of failure of an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Fault {
-    /// The module says that it failed.
-    Failed,
-    /// It was cancelled before its deadline.
-    Cancelled,
-    /// It was not done by its deadline.
-    Deadline,
-    /// Its module ended meanwhile.
-    ModuleLost,
 }
 
 /// Cancel an attempt. From the reconciler; answered with whether one runs that may be cancelled.

@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 
 use super::messages::AttemptEnded;
 use crate::{
-    clock::Clock,
-    module::{ConfigureError, Factory, Home, Report, reporter::Stamps, secrets::Secrets},
+    clock::{Clock, Stamps},
+    module::{ConfigureError, Factory, Home, Report, secrets::Secrets},
     spans::Spans,
     upstream::Upstream,
 };

@@ -6,8 +6,8 @@ use kraken_engine::model::{
     span::{Span, SpanContext, SpanKind},
 };
 
-use super::{messages::AttemptError, options::HostOptions};
-use crate::{clock::Clock, spans::Spans};
+use super::options::HostOptions;
+use crate::{clock::Clock, module::attempt::AttemptError, spans::Spans};
 
 /// Work that has begun.
 pub(super) struct Run(Option<(Spans, Clock, Span)>);

@@ -9,7 +9,6 @@ use kraken_engine::model::{
 use serde_json::Value as Json;
 
 use super::{
-    attempt::Ends,
     attempts::Attempts,
     jitter::seed_of,
     objects::{Looks, looks_of},
@@ -19,7 +18,7 @@ use super::{
     supervision::Supervision,
 };
 use crate::module::{
-    Authority, ConfigureError, Factory, Home, Kit, Reporter, Running, panel::Panel,
+    Authority, ConfigureError, Factory, Home, Kit, Reporter, Running, attempt::Ends, panel::Panel,
 };
 
 /// A module with all that outlives its actor.

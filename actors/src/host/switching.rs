@@ -12,11 +12,17 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ModuleHost,
     attempts::RunningAttempt,
-    messages::{AttemptEnded, AttemptError, Fault, Start},
+    messages::{AttemptEnded, Start},
     states::HOST_MODULE,
     supervision::{ModuleState, Then},
 };
-use crate::{module::Stopping, task};
+use crate::{
+    module::{
+        Stopping,
+        attempt::{AttemptError, Fault},
+    },
+    task,
+};
 
 const STOP: &str = "Stop";
 const START: &str = "Start";

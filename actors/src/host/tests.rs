@@ -13,18 +13,20 @@ use serde_json::json;
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    Admission, AttemptEnded, AttemptError, Fault, HostError, HostHandle, HostOptions, Start,
+    Admission, AttemptEnded, HostError, HostHandle, HostOptions, Start,
     attempts::ATTEMPTS_RUNNING_MAX,
     polls::POLL_GAP,
     snapshot::ModuleSnapshot,
     supervision::{FAILURES_MAX, HUNG_MAX, ModuleState, RETRY_SLOW},
 };
 use crate::{
-    clock::Clock,
+    clock::{Clock, Stamps},
     module::{
-        ConfigureError, Factory, Home, ObjectView, Report, fake,
+        ConfigureError, Factory, Home, ObjectView, Report,
+        attempt::{AttemptError, Fault},
+        fake,
         harness::{Time, run},
-        reporter::{REPORTS_MAX, Sighted, Stamps},
+        reporter::{REPORTS_MAX, Sighted},
         wild::{SLOW, Wild},
     },
     spans::Spans,

@@ -24,9 +24,9 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     ConfigureError, Factory, ObjectView, Stopping,
+    attempt::{CANCEL_GRACE, Conduct},
     harness::{Begun, Harness, Outcome},
 };
-use crate::host::attempt::{CANCEL_GRACE, Conduct};
 
 /// One mutation of one module, and what it is tried on. It must succeed from any state in which the
 /// trial of a rule may leave the world, or the case must put that right

@@ -349,3 +349,8 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text")
 }
+
+/// How long a module may take to answer a changed configuration.
+pub const CONFIGURE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a module that is restarted may take for its last work.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);

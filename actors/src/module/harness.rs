@@ -28,15 +28,11 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Authority, Configure, ConfigureError, Ended, Factory, Home, Kit, Mutate, ObjectView, Poll,
     Report, Reporter, Running, Stopping,
-    reporter::{REPORTS_MAX, Stamps},
+    attempt::{AttemptError, Conduct, Ends, Fault, carry_out, deadline_in, look},
+    factory::{CONFIGURE_TIMEOUT, SHUTDOWN_GRACE},
+    reporter::REPORTS_MAX,
 };
-use crate::{
-    clock::Clock,
-    host::{
-        AttemptError, CONFIGURE_TIMEOUT, Fault, SHUTDOWN_GRACE,
-        attempt::{Conduct, Ends, carry_out, deadline_in, look},
-    },
-};
+use crate::clock::{Clock, Stamps};
 
 /// How long [`Harness::until_seen`] waits.
 pub const SEEN_WITHIN: Duration = Duration::from_secs(30);

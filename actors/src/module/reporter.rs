@@ -1,17 +1,12 @@
 //! Where a module reports what it sees. Reports go into a bounded queue; at the bound the reporting
 //! module waits, so that a chatty one slows itself and nobody else.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use kraken_engine::fleet::node;
 use kraken_engine::model::{
-    dsc::{HybridClock, Stamp},
+    dsc::Stamp,
     id::{AttemptId, Name, Uid},
     path::Path,
-    time::{Millis, whole_ms},
     value::Value,
 };
 use tokio::sync::mpsc;
@@ -22,7 +17,8 @@ use super::{
     reach::{Members, ReachError},
     secrets::Secrets,
 };
-use crate::{clock::Clock, upstream::Upstream};
+pub use crate::clock::Stamps;
+use crate::upstream::Upstream;
 
 /// Reports that wait to be taken by the node; at the bound the module waits.
 pub const REPORTS_MAX: usize = 1_024;
@@ -76,70 +72,12 @@ pub struct Reporter {
     pub(crate) panel: Arc<Panel>,
 }
 
-/// The node's hybrid clock, shared by all that look.
-#[derive(Debug, Clone)]
-pub struct Stamps {
-    hybrid: Arc<Mutex<HybridClock>>,
-    clock: Clock,
-}
-
 /// A look that has begun: what is reported through it carries the moment of its beginning, so that
 /// a slow look cannot undo what was seen meanwhile.
 #[derive(Debug, Clone)]
 pub struct Look {
     reporter: Reporter,
     stamp: Stamp,
-}
-
-impl Stamps {
-    /// The stamps of a node.
-    pub fn new(node: Name, clock: Clock) -> Self {
-        Self { hybrid: Arc::new(Mutex::new(HybridClock::new(node))), clock }
-    }
-
-    /// The next stamp; later than all before.
-    pub fn next(&self) -> Stamp {
-        let now = self.clock.latest();
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp(now)
-    }
-
-    /// The stamp of a look that began so long ago.
-    fn since(&self, age: Duration) -> Stamp {
-        let now = self.clock.latest();
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp_since(now, whole_ms(age))
-    }
-
-    /// Moves the clock beyond a stamp that was seen elsewhere.
-    pub fn advance_to(&self, ms: u64) {
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).advance_to(ms);
-    }
-
-    /// The highest time given or shown.
-    pub fn reading(&self) -> Millis {
-        Millis::new(self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).reading())
-    }
-}
-
-impl node::Clock for Stamps {
-    fn now(&self) -> Millis {
-        self.clock.steady()
-    }
-
-    fn latest(&self) -> Millis {
-        self.clock.latest()
-    }
-
-    fn stamp(&mut self) -> Stamp {
-        self.next()
-    }
-
-    fn advance_to(&mut self, ms: u64) {
-        Self::advance_to(self, ms);
-    }
-
-    fn hybrid_ms(&self) -> u64 {
-        self.reading().get()
-    }
 }
 
 impl Reporter {
@@ -257,6 +195,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+    use crate::clock::Clock;
 
     #[tokio::test(start_paused = true)]
     async fn a_look_with_an_age_wins_over_an_earlier_one_while_the_clock_is_a_day_ahead() {

@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 use super::{Input, Message, OrderUpdate, Orders, Up};
 use crate::{
     clock::Clock,
-    host::{AttemptEnded, Fault, HostHandle},
+    host::{AttemptEnded, HostHandle},
+    module::attempt::Fault,
     quorum::Quorum,
     state::StateHandle,
     task,

@@ -17,7 +17,7 @@ use kraken_engine::{
 use super::{Input, driver::Driver};
 use crate::{
     host::{HostHandle, Start},
-    reconciler::subject::ObjectSnapshot,
+    subject::ObjectSnapshot,
     task,
 };
 

@@ -18,8 +18,8 @@ use kraken_engine::{
     },
 };
 
-use super::{Answers, driver::Driver, subject::ObjectSnapshot};
-use crate::{host::Start, module::ObjectView, orders::Input, task};
+use super::{Answers, driver::Driver};
+use crate::{host::Start, module::ObjectView, orders::Input, subject::ObjectSnapshot, task};
 
 /// What came of a step.
 pub(super) struct Decided {

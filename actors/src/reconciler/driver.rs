@@ -36,16 +36,16 @@ use super::{
     actions::Decided,
     governing::{committed, members},
     spans::Tracing,
-    subject::{Snapshot, looks_as_parent},
 };
 use crate::{
     clock::Clock,
     dirty::Dirty,
-    host::{AttemptEnded, Fault, HostHandle},
-    module::Looker,
+    host::{AttemptEnded, HostHandle},
+    module::{Looker, attempt::Fault},
     orders::Orders,
     quorum::{Consistency, Leadership, Quorum, read},
     state::{StateHandle, Stopped},
+    subject::{Snapshot, looks_as_parent},
     task,
 };
 

@@ -12,8 +12,7 @@ use kraken_engine::{
     },
 };
 
-use super::subject::Snapshot;
-use crate::{clock::Clock, quorum::Quorum, spans::Spans};
+use crate::{clock::Clock, quorum::Quorum, spans::Spans, subject::Snapshot};
 
 /// Makes spans, and sends them away.
 pub(super) struct Tracing {

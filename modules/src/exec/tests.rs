@@ -2,14 +2,12 @@
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use kraken_actors::{
-    host::attempt::Conduct,
-    module::{
-        ObjectView,
-        conformance::{self, Case},
-        fake,
-        harness::{self, Harness, Outcome, Time},
-    },
+use kraken_actors::module::{
+    ObjectView,
+    attempt::Conduct,
+    conformance::{self, Case},
+    fake,
+    harness::{self, Harness, Outcome, Time},
 };
 use kraken_engine::{
     model::{id::Name, path::Path, predicate::On, state::State, value::Value},

@@ -9,10 +9,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::join_all};
-use kraken_actors::{
-    host::attempt::TIMEOUT_MAX,
-    module::{Mutate, MutateError},
-};
+use kraken_actors::module::{Mutate, MutateError, attempt::TIMEOUT_MAX};
 use kraken_engine::model::{
     id::{AttemptId, Name},
     path::{Bindings, Path},

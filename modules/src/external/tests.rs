@@ -3,14 +3,15 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
 
 use kraken_actors::{
-    clock::Clock,
-    host::{Fault, HostHandle, HostOptions, attempt::Conduct},
+    clock::{Clock, Stamps},
+    host::{HostHandle, HostOptions},
     module::{
         Factory, Home, Report, Stopping,
+        attempt::{Conduct, Fault},
         conformance::{self, Case},
         fake,
         harness::{self, Harness, Time},
-        reporter::{REPORTS_MAX, Stamps},
+        reporter::REPORTS_MAX,
         secrets::Secrets,
     },
 };

@@ -2,12 +2,11 @@
 
 use std::{fs, os::unix::fs::symlink};
 
-use kraken_actors::{
-    host::attempt::Conduct,
-    module::{
-        ObjectView, conformance, fake,
-        harness::{self, Harness, Time},
-    },
+use kraken_actors::module::{
+    ObjectView,
+    attempt::Conduct,
+    conformance, fake,
+    harness::{self, Harness, Time},
 };
 use kraken_engine::{model::value::Value, plan::catalog::Catalog};
 use serde_json::json;

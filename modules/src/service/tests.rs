@@ -10,8 +10,8 @@ use std::{
 };
 
 use kraken_actors::{
-    clock::Clock,
-    module::{ObjectView, Report, Reporter, fake, reporter::Stamps},
+    clock::{Clock, Stamps},
+    module::{ObjectView, Report, Reporter, fake},
 };
 use kraken_engine::{
     model::{

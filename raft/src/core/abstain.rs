@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::{Core, StartError};
 use crate::{
     entropy,
-    types::{Raft, Types, Vote},
+    machine::Raft,
+    types::{Types, Vote},
 };
 
 /// Until when a member that has started gives its vote to nobody.

@@ -16,9 +16,10 @@ use super::{
 };
 use crate::{
     backup::BackupError,
+    codec::decode,
     folder::{FolderError, Identity, Phase},
     status::Which,
-    transport::{Channel, LinkError, Reply, Request, decode, encoded, stranger},
+    transport::{Channel, LinkError, Reply, Request, encoded, stranger},
 };
 
 /// Time for one member to answer a change before another one is asked.

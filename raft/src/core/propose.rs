@@ -9,8 +9,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Core, Node, limit::Permit};
 use crate::{
+    codec::decode,
     entropy,
-    transport::{Channel, LinkError, Reply, Request, decode, encoded},
+    transport::{Channel, LinkError, Reply, Request, encoded},
     types::Data,
 };
 

@@ -16,12 +16,15 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Core, MembershipError, ReadError, propose::NO_CLUSTER};
+use super::{
+    Core, MembershipError, ReadError,
+    genesis::{self, Genesis},
+    propose::NO_CLUSTER,
+};
 use crate::{
     background,
     backup::{self, BackupError, BackupHeader},
     folder::Folder,
-    genesis::{self, Genesis},
 };
 
 /// Pieces of a backup that wait for who takes them.

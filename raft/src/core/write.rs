@@ -11,7 +11,10 @@ use super::{
     batch::{Batch, Batcher},
     propose::{FORWARD_TIMEOUT, Missed},
 };
-use crate::transport::{Channel, Connection, Link, Reply, Request, decode, encoded};
+use crate::{
+    codec::decode,
+    transport::{Channel, Connection, Link, Reply, Request, encoded},
+};
 
 impl Core {
     /// Serves the queues of a member until it ends.

@@ -20,8 +20,7 @@ use kraken_engine::{
 };
 
 use super::{Retention, Shelf};
-use crate::folder::sync_folder;
-use crate::transport::encode;
+use crate::{codec::encode, folder::sync_folder};
 
 const MAGIC: &[u8; 8] = b"KRAKPAST";
 const VERSION: u32 = 1;

@@ -85,7 +85,7 @@ fn what_is_remembered_is_there_after_a_restart_and_only_once() {
 #[test]
 fn the_revision_of_a_record_is_read_without_the_rest() {
     for revision in [1, 300, u64::MAX >> 32] {
-        let body = crate::transport::encode(&record(revision)).unwrap();
+        let body = crate::codec::encode(&record(revision)).unwrap();
         assert_eq!(super::file::revision_of(&body[..20]), Some(Revision::new(revision)));
     }
 }

@@ -26,9 +26,8 @@ use tokio_util::{
     task::AbortOnDropHandle,
 };
 
-use super::wire::{
-    self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, codec, decode, encode,
-};
+use super::wire::{self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, codec};
+use crate::codec::{decode, encode};
 
 /// Requests that may be under way on one link.
 pub(crate) const IN_FLIGHT_MAX: usize = 1024;

@@ -26,9 +26,10 @@ use openraft::{
 use super::{
     coalesce::coalesce,
     link::{Link, LinkError},
-    wire::{Channel, Hello, Reply, Request, VERSION, decode, encode},
+    wire::{Channel, Hello, Reply, Request, VERSION},
 };
 use crate::{
+    codec::{decode, encode},
     machine::Image,
     types::{LogId, Peer, Types, Vote},
 };

@@ -18,9 +18,11 @@ use tokio_util::{
 
 use super::wire::{
     self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, codec,
-    decode, encode,
 };
-use crate::runtime::{QUICK_BYTES_MAX, blocking_if};
+use crate::{
+    codec::{decode, encode},
+    runtime::{QUICK_BYTES_MAX, blocking_if},
+};
 
 /// Connections that are served at a time.
 pub(crate) const CONNECTIONS_MAX: usize = 256;

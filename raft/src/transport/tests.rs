@@ -21,12 +21,11 @@ use tokio_util::codec::Framed;
 
 use super::{
     link::{Link, LinkError},
-    wire::{
-        Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION, codec, decode, encode,
-    },
+    wire::{Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION, codec},
 };
 use crate::{
     Bootstrap, Handle, Options,
+    codec::{decode, encode},
     types::{Data, Peer, Vote},
 };
 

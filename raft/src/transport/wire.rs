@@ -8,7 +8,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use tokio_util::codec::LengthDelimitedCodec;
 
 use crate::{
@@ -170,18 +170,6 @@ pub(crate) enum Reply {
 /// The codec of a connection.
 pub(crate) fn codec(frame_bytes_max: usize) -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder().max_frame_length(frame_bytes_max).new_codec()
-}
-
-/// Encodes what has no number.
-pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Bytes, rmp_serde::encode::Error> {
-    let mut bytes = Vec::with_capacity(1_024);
-    rmp_serde::encode::write_named(&mut bytes, message)?;
-    Ok(bytes.into())
-}
-
-/// Decodes what has no number.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::decode::Error> {
-    rmp_serde::from_slice(bytes)
 }
 
 /// A frame: number and body.

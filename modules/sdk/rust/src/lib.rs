@@ -4,6 +4,7 @@
 //! program built with it runs under every later release. It follows semantic versioning.
 
 mod agent;
+mod error;
 mod object;
 mod server;
 mod task;
@@ -13,9 +14,10 @@ pub use serde_json::{Value, json};
 
 pub use self::{
     agent::{Agent, Watch},
+    error::Error,
     object::{Object, Seen},
     server::{serve, serve_on},
-    task::{Error, Task},
+    task::Task,
 };
 
 /// A module. The type is its configuration: when that changes, a new value is read.

@@ -1,53 +1,12 @@
-//! One attempt at a mutation, and why something has failed.
+//! One attempt at a mutation.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::timeout};
 
-use crate::{Agent, Object};
-
-/// Why something has failed. `?` makes a transient one of any error.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Error {
-    error: String,
-    permanent: bool,
-}
-
-impl Error {
-    /// Another try may help.
-    pub fn transient(why: impl ToString) -> Self {
-        Self { error: why.to_string(), permanent: false }
-    }
-
-    /// No try can help until something else is asked for.
-    pub fn permanent(why: impl ToString) -> Self {
-        Self { error: why.to_string(), permanent: true }
-    }
-
-    /// The attempt was cancelled, or is late.
-    pub fn cancelled() -> Self {
-        Self::transient("cancelled")
-    }
-
-    /// Whether no try can help.
-    pub fn is_permanent(&self) -> bool {
-        self.permanent
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.error)
-    }
-}
-
-impl<E: std::error::Error> From<E> for Error {
-    fn from(error: E) -> Self {
-        Self::transient(error)
-    }
-}
+use crate::{Agent, Object, error::Error};
 
 /// The end of an attempt, as the protocol has it.
 pub(crate) fn as_sent(outcome: &Result<(), Error>) -> Value {

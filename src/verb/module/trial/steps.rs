@@ -10,13 +10,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use kraken_actors::{
-    host::attempt::Conduct,
-    module::{
-        Factory, ObjectView, Stopping,
-        conformance::{self, Case},
-        harness::{Begun, Harness},
-    },
+use kraken_actors::module::{
+    Factory, ObjectView, Stopping,
+    attempt::Conduct,
+    conformance::{self, Case},
+    harness::{Begun, Harness},
 };
 use kraken_engine::model::{
     id::Name, manifest::Manifest, object::Labels, path::Path, state::State, value::Value,

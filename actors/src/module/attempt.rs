@@ -3,10 +3,10 @@
 use std::{future::Future, time::Duration};
 
 use actix::{MailboxError, Recipient};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::messages::{AttemptError, Fault};
 use crate::module::{Mutate, MutateError, Poll};
 
 /// The longest time that an attempt may be given.
@@ -121,4 +121,29 @@ fn module_lost() -> (Result<(), AttemptError>, Conduct) {
 
 fn error(fault: Fault, text: String, permanent: bool) -> AttemptError {
     AttemptError { fault, text, permanent }
+}
+
+/// Why an attempt failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{text}")]
+pub struct AttemptError {
+    /// What kind of failure it was.
+    pub fault: Fault,
+    /// In words.
+    pub text: String,
+    /// Whether trying again without a change of Cfg cannot help.
+    pub permanent: bool,
+}
+
+/// The kinds of failure of an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fault {
+    /// The module says that it failed.
+    Failed,
+    /// It was cancelled before its deadline.
+    Cancelled,
+    /// It was not done by its deadline.
+    Deadline,
+    /// Its module ended meanwhile.
+    ModuleLost,
 }
