@@ -11,7 +11,7 @@ use kraken_actors::{
 };
 use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
 use kraken_http::download::download;
-use kraken_modules::installer;
+use kraken_modules::external::installer;
 use kraken_tls::Tls;
 use sd_notify::NotifyState;
 use serde_json::Value as Json;

@@ -41,10 +41,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use kraken_actors::module::Factory;
-use kraken_modules::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
+use kraken_modules::node::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
 
-#[doc(hidden)]
-pub use self::bench::ipmi_sim::IpmiSim;
 use self::{
     args::{Cli, Verb},
     console::Console,
@@ -55,6 +53,9 @@ pub use self::{
     bench::figure::{Figure, print_beside},
     package::embed,
 };
+
+#[doc(hidden)]
+pub use self::bench::ipmi_sim::IpmiSim;
 
 /// Runs the command line of this process, with the built-in modules and these.
 pub fn run(extra: impl IntoIterator<Item = Factory>) -> ExitCode {

@@ -7,6 +7,7 @@ pub mod boot;
 pub mod command;
 pub(crate) mod dense;
 pub mod dsc;
+pub mod elf;
 pub mod event;
 pub mod footprint;
 pub mod id;

@@ -126,3 +126,8 @@ fn ipv4() -> Extension {
         .path(of("ip/ip", Type::Text, "Its address, as 10.0.0.1."))
         .path(of("ip/subnet", Type::Text, "The mask of its network, as 255.255.0.0."))
 }
+
+/// The names of all drivers.
+pub(crate) const DRIVERS: [&str; 5] = ["command", "ipmi", "powerman", "qemu", "redfish"];
+
+pub(crate) const TEMPERATURES: &str = "/bmc/temperatures/";

@@ -12,6 +12,7 @@ pub mod archive;
 mod attempts;
 pub mod baseline;
 mod connection;
+pub mod installer;
 mod log;
 mod looks;
 mod process;
@@ -53,7 +54,7 @@ pub struct Launch {
 impl Launch {
     /// The module.
     pub fn factory(self) -> Factory {
-        self.through(crate::shim::own())
+        self.through(crate::runtime::shim::own())
     }
 
     fn through(self, shim: Vec<String>) -> Factory {

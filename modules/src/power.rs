@@ -75,11 +75,10 @@ use kraken_engine::model::{
 use tokio::time::timeout;
 
 pub use self::config::{Config, SecretFile};
-pub(crate) use self::{driver::DRIVERS, measured::TEMPERATURES};
 use self::{qemu::Qemu, switch::Switch};
 use crate::{
     base::{DRIVER, PHYS, RUN},
-    thermal::Assessor,
+    node::thermal::Assessor,
 };
 
 /// How often all machines are looked at. What happens to one is looked at soon after.

@@ -331,5 +331,6 @@ fn values(machine: &Machine, object: &ObjectView) -> Vec<(StatePath, Option<Valu
         .collect()
 }
 
+pub mod ladder;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use std::{fs, path::Path};
 
 use anyhow::Context as _;
 use kraken_http::client::Client;
-use kraken_modules::ladder::{LADDER_STEPS, value};
+use kraken_modules::sim::ladder::{LADDER_STEPS, value};
 use serde_json::{Value as Json, json};
 
 use self::{hosts::Begun, run::Run};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-pub(super) use kraken_modules::elf::{interpreter, loaded};
+pub(super) use kraken_engine::model::elf::{interpreter, loaded};
 
 use crate::exit::Failure;
 
@@ -40,7 +40,11 @@ mod tests {
         assert!(libraries.contains(Path::new(loader)), "{libraries:?}");
         assert!(libraries.iter().all(|library| library.exists()), "{libraries:?}");
         for cut in [0, 5, 40, 60, 100] {
-            assert_eq!(super::loaded(&program[..cut]), &program[..cut], "{cut}");
+            assert_eq!(
+                kraken_engine::model::elf::loaded(&program[..cut]),
+                &program[..cut],
+                "{cut}"
+            );
         }
     }
 }

@@ -90,7 +90,7 @@ pub(super) fn lay_files(config: &Config) -> Result<(), Failure> {
     let data = config.node.data.join(MODULES_FOLDER).join("file");
     // Not by the module, whose folders are for root alone: services have theirs beside it.
     fs::create_dir_all(&data).context("the agent's folder")?;
-    kraken_modules::file::lay(&config.name().context("kraken.node")?, &cfg, &data)
+    kraken_modules::node::file::lay(&config.name().context("kraken.node")?, &cfg, &data)
         .context("the files of the node")?;
     Ok(fs::remove_file(FILES).context(FILES)?)
 }

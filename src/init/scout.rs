@@ -35,7 +35,7 @@ pub(super) async fn run(
         // Disks appear when their controllers have found them.
         drivers.load_all();
         let (switch, port) = switch.neighbour().unzip();
-        let found = inventory(&kraken_modules::host::inventory());
+        let found = inventory(&kraken_modules::node::host::inventory());
         if members.inventory(&Inventory { bmc: bmc.clone(), switch, port, ..found }).await?.reboot {
             busybox(&["reboot", "-f"])?;
         }

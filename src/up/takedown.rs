@@ -37,7 +37,7 @@ pub(super) async fn clear(nodes: &[Node], at_once: bool, console: &Console) -> R
         let stop = move || {
             folders
                 .iter()
-                .map(|folder| kraken_modules::service::stop_all(folder, grace))
+                .map(|folder| kraken_modules::node::service::stop_all(folder, grace))
                 .sum::<Result<usize, _>>()
         };
         match task::spawn_blocking(stop).await {

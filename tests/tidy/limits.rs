@@ -127,7 +127,11 @@ const ROWS: &[(&str, &str, &str)] = &[
         "engine/src/store/workload/checks.rs",
         "STEM_BYTES_MAX",
     ),
-    ("resources in a provider's listing", "modules/src/machines/provider.rs", "RESOURCES_MAX"),
+    (
+        "resources in a provider's listing",
+        "modules/src/providers/machines/provider.rs",
+        "RESOURCES_MAX",
+    ),
     ("age of a write in the history", "raft/src/history.rs", "HISTORY_AGE"),
     ("writes in the history", "raft/src/history.rs", "HISTORY_REVISIONS"),
     ("size of the history", "raft/src/history.rs", "HISTORY_BYTES"),

@@ -9,8 +9,7 @@ use kraken_engine::model::{
     manifest::{Extension, PathSpec, SeenBy, Type},
 };
 
-use super::DRIVER;
-use crate::power::DRIVERS;
+use super::{DRIVER, DRIVERS};
 
 const POWERED: &str = "/physState = POWER_ON";
 const REMEDY: &str = "no module boots this machine: set power/driver, or boot it yourself";

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::secrets::redact;
+use crate::runtime::secrets::redact;
 
 /// Lines in one second; more are counted and dropped.
 const LINES_PER_S_MAX: u64 = 100;

@@ -130,7 +130,9 @@ impl Session {
         }
         self.looks.has_seen.update(|has| has || sees);
         if is_news {
-            let why = || format!("its look fails{}", crate::command::after_colon(&self.log.last()));
+            let why = || {
+                format!("its look fails{}", crate::runtime::command::after_colon(&self.log.last()))
+            };
             self.kit.reporter.cannot_look((!sees).then(why));
         }
     }

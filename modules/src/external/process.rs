@@ -24,18 +24,17 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Launch, archive, connection::Peer, session::Session};
 use crate::{
-    processes,
-    service::{
+    node::service::{members::Members, process::Identity},
+    runtime::{
         cgroup::{Group, Place},
+        command::PATH_DEFAULT,
         limits::Limit,
-        members::Members,
-        process::Identity,
-        spec::PATH_DEFAULT,
-    },
-    shim::{
-        call::Call,
-        fresh::Owner,
-        program::{Setup, VARIABLE},
+        processes,
+        shim::{
+            call::Call,
+            fresh::Owner,
+            program::{Setup, VARIABLE},
+        },
     },
 };
 
@@ -217,5 +216,5 @@ async fn ended(
             .to_owned();
     }
     let status = status.map_or_else(|why| why.to_string(), |status| status.to_string());
-    format!("it ended ({status}){}", crate::command::after_colon(&session.log.last()))
+    format!("it ended ({status}){}", crate::runtime::command::after_colon(&session.log.last()))
 }

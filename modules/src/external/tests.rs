@@ -27,7 +27,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt as _, sync::mpsc, time::timeout};
 
 use super::{Launch, archive, embedded};
-use crate::{processes, shim};
+use crate::runtime::{processes, shim};
 
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../../examples/thermostat/thermostat.rs"]

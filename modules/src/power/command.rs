@@ -14,7 +14,12 @@
 //! `sysexits.h` has them), else with any other; the last line that it prints is then what people
 //! are told.
 
-use std::{collections::BTreeMap, env, fs::File, io, io::Seek, io::Write};
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::File,
+    io::{self, Seek, Write},
+};
 
 use futures_util::future::{BoxFuture, FutureExt};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -24,7 +29,10 @@ use super::{
     driver::{Driver, Failure, Machine, Order, Reading, Secret},
     measured::{Measured, Quantity},
 };
-use crate::{command, shim::call::Call, thermal::Limits};
+use crate::{
+    node::thermal::Limits,
+    runtime::{command, shim::call::Call},
+};
 
 /// What a program ends with, from `sysexits.h`.
 const NO_SUCH_ORDER: i32 = 64;

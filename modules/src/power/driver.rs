@@ -10,6 +10,7 @@ use super::{
     command::Command, config::Config, ipmi::Ipmi, measured::Measured, powerman::Powerman,
     qemu::Hypervisor, redfish::Redfish,
 };
+use crate::base::DRIVERS;
 
 /// A machine as it is reached: what its node's Cfg says below `/power`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,9 +158,6 @@ pub(super) trait Driver: Send + Sync {
 
 /// The drivers, by what `/power/driver` calls them.
 pub(super) type Drivers = BTreeMap<&'static str, Arc<dyn Driver>>;
-
-/// The names of all drivers.
-pub(crate) const DRIVERS: [&str; 5] = ["command", "ipmi", "powerman", "qemu", "redfish"];
 
 /// All drivers. What one has to keep, it keeps in a folder.
 pub(super) fn drivers(config: &Config, folder: &Path) -> Drivers {

@@ -36,7 +36,7 @@ use super::{
     driver::{Driver, Failure, Machine, Order, Reading},
     measured::Measured,
 };
-use crate::command::after_colon;
+use crate::runtime::command::after_colon;
 
 /// Where BMCs listen.
 const PORT: u16 = 623;

@@ -12,8 +12,9 @@ use super::{
     observation::{Values, values},
 };
 use crate::{
-    steps::settle,
-    thermal::{Assessor, Limits, Sensor, is_temperature},
+    base::TEMPERATURES,
+    node::thermal::{Assessor, Limits, Sensor, is_temperature},
+    runtime::steps::settle,
 };
 
 /// Sensors of a kind whose values are reported: the highest. Thermal protection uses all.
@@ -22,7 +23,6 @@ const REPORTED_MAX: usize = 256;
 const SENSORS_MAX: usize = 4_096;
 /// Where all of it is.
 const BMC: &str = "/bmc/";
-pub(crate) const TEMPERATURES: &str = "/bmc/temperatures/";
 const WATTS: &str = "/bmc/watts";
 const HEALTH: &str = "/bmc/health";
 const WATTS_STEP: i64 = 25;

@@ -13,8 +13,8 @@ mod tagged;
 
 use std::{
     collections::BTreeMap,
-    env, fs,
-    fs::File,
+    env,
+    fs::{self, File},
     io::{self, Write as _},
     os::{fd::AsRawFd, unix::fs::OpenOptionsExt as _},
     path::{Path, PathBuf},
@@ -33,7 +33,10 @@ use tokio::{
 };
 
 use super::driver::{Driver, Failure, Machine, Order, Reading};
-use crate::{command, service::OnShutdown, shim::call::Call};
+use crate::{
+    node::service::OnShutdown,
+    runtime::{command, shim::call::Call},
+};
 
 /// The emulator.
 pub const PROGRAM: &str = "qemu-system-x86_64";

@@ -38,9 +38,8 @@ use super::{
 };
 use crate::{
     base::{DRIVER, RUN},
-    command::after_colon,
-    secrets::AGE_FOR_LOOKS,
-    thermal,
+    node::thermal,
+    runtime::{command::after_colon, secrets::AGE_FOR_LOOKS},
 };
 
 /// How long one pass over the sensors of a machine may take.

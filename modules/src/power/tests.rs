@@ -12,7 +12,7 @@ use kraken_engine::model::value::Value;
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::{base, thermal::Thermal};
+use crate::{base, node::thermal::Thermal};
 
 /// Switches the file `power` beside it and writes down what it was told. A file `code` has it fail,
 /// one called `once-ORDER` one time.

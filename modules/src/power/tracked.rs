@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{driver::Machine, measured::Measured};
-use crate::thermal::Assessor;
+use crate::node::thermal::Assessor;
 
 /// Looks without an answer after which a BMC counts as silent.
 const MISSED_MAX: u32 = 3;

@@ -3,8 +3,8 @@
 
 use super::frame::Request;
 use crate::{
+    node::thermal::Limits,
     power::measured::{Health, Measured, Quantity},
-    thermal::Limits,
 };
 
 /// The groups of commands.

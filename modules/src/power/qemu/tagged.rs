@@ -5,7 +5,7 @@ use std::{fs, io};
 use kraken_engine::model::id::Name;
 
 use super::{Qemu, Reading, end, read};
-use crate::atomic_file;
+use crate::runtime::atomic_file;
 
 const TAG: &str = "tag";
 

@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
-use crate::atomic_file;
+use crate::runtime::atomic_file;
 
 /// The certificates that were seen first, by address, as a file has them: people may change it.
 #[derive(Debug)]

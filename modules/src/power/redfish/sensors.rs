@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use crate::{
+    node::thermal::{Limits, is_temperature},
     power::measured::{Health, Measured, Quantity},
-    thermal::{Limits, is_temperature},
 };
 
 /// The items of an array field.

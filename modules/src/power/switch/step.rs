@@ -19,13 +19,13 @@ use tokio::time::{Instant, sleep};
 use super::{Line, duration};
 use crate::{
     base::{DRIVER, PHYS, RUN},
+    node::thermal,
     power::{
         ADDRESS, BOOT_ERROR, ENDED_BOOT, GRACE, GRACE_MS, LIGHT, PLUG, REQUEST_TIMEOUT_MS, SECRET,
         SWITCH_TIMEOUT, SWITCH_TIMEOUT_MAX, SWITCH_TIMEOUT_MS,
         driver::{Failure, Order, Reading},
         observation::{self, values},
     },
-    thermal,
 };
 
 /// The shortest and the longest pause between two tries or readings.

@@ -1,0 +1,350 @@
+//! The files themselves and the record of what was written. Everything here blocks.
+//!
+//! `records/<name>.json` in the module's folder holds what was written last of each file.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Read},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use kraken_actors::module::MutateError;
+use kraken_engine::model::{id::Name, state::State, value::STRING_BYTES_MAX};
+use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{
+    attributes::{Access, Attributes, Extended},
+    observation::{self, Observation, State as Seen},
+    parents,
+    wanted::{self, Wanted, only_reports, place, wanted},
+    writing::{self, Ownership},
+};
+use crate::runtime::atomic_file;
+
+/// The version of the record's format.
+const RECORD_VERSION: u32 = 1;
+
+/// Where records are, below the module's folder.
+const RECORDS: &str = "records";
+
+/// What is at a place.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Found {
+    Nothing,
+    File(Contents),
+    /// Something that is no regular file, in words.
+    Other(String),
+}
+
+/// A regular file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Contents {
+    /// Its first bytes: all, unless it is longer than any that Cfg could ask for.
+    pub(super) bytes: Vec<u8>,
+    /// How long it is.
+    pub(super) length: u64,
+    /// Its owner and permissions.
+    pub(super) access: Access,
+}
+
+/// Why a file could not be written or removed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// What is asked for cannot be.
+    #[error(transparent)]
+    Wanted(#[from] wanted::Error),
+    /// The file or a folder of it.
+    #[error("cannot {what} {path:?}: {source}")]
+    Io {
+        /// What was tried.
+        what: &'static str,
+        /// The file or folder.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// Not a thing to replace by a file.
+    #[error("{path:?} is {what}; move it away")]
+    InTheWay {
+        /// The place.
+        path: PathBuf,
+        /// What is there.
+        what: String,
+    },
+    /// Drift that Cfg says to leave.
+    #[error("{path:?} has drifted and is only to be reported: {drift}")]
+    OnlyReported {
+        /// The place.
+        path: PathBuf,
+        /// How it differs.
+        drift: String,
+    },
+}
+
+/// The folder of the module, and where relative paths start.
+#[derive(Debug, Clone)]
+pub(super) struct Folder {
+    records: PathBuf,
+    root: PathBuf,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Record {
+    version: u32,
+    written: Wanted,
+    /// Whose it was when it was seen last, and who might do what with it: one that is made anew
+    /// after somebody removed it has that again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    had: Option<Access>,
+    /// Whether it is being written to where it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unfinished: bool,
+}
+
+impl From<Error> for MutateError {
+    fn from(error: Error) -> Self {
+        if error.is_permanent() { Self::permanent(error) } else { Self::transient(error) }
+    }
+}
+
+impl Error {
+    /// Whether only a change of Cfg can help: what is the matter outside may pass by itself.
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::Wanted(error) => error.is_permanent(),
+            // Whoever put something there may move it away.
+            Self::InTheWay { .. } => false,
+            Self::OnlyReported { .. } => true,
+            Self::Io { source, .. } => {
+                let kinds = [io::ErrorKind::InvalidInput, io::ErrorKind::InvalidFilename];
+                kinds.contains(&source.kind())
+            }
+        }
+    }
+}
+
+impl Folder {
+    /// Opens the folder of the module; relative paths start at `root`.
+    pub(super) fn open(data: &Path, root: PathBuf) -> io::Result<Self> {
+        let records = data.join(RECORDS);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
+        fs::create_dir_all(&root)?;
+        Ok(Self { records, root })
+    }
+
+    /// Where relative paths start.
+    pub(super) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// What a file is. One that is as Cfg asks is taken as written, whoever wrote it.
+    pub(super) fn see(&self, node: &Name, name: &Name, cfg: &State) -> Observation {
+        let wanted = match wanted(node, name, cfg, &self.root) {
+            Ok(wanted) => wanted,
+            Err(wanted::Error::Unanswered(error)) => {
+                return Observation::unknown(String::new(), error.to_string());
+            }
+            Err(error) => return Observation::drifted(String::new(), error.to_string()),
+        };
+        let found = match look(&wanted.at) {
+            Ok(found) => found,
+            Err(error) => Found::Other(format!("not to be read: {error}")),
+        };
+        let record = self.record(name).filter(|record| record.written.at == wanted.at);
+        let observation =
+            Observation::of(&found, &wanted, record.as_ref().map(|record| &record.written));
+        let Found::File(Contents { access, .. }) = found else { return observation };
+        let is_as_wanted = observation.spec.as_ref() == Some(&wanted.spec);
+        if record.as_ref().is_some_and(|record| record.unfinished) && !is_as_wanted {
+            return Observation::unfinished(observation.at);
+        }
+        if observation.state == Some(Seen::Present) {
+            let held = record.as_ref().map(|record| record.written.clone());
+            let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
+            let now = Record::new(written, Some(access));
+            if record.as_ref() != Some(&now) {
+                self.put_record(name, &now);
+            }
+        }
+        observation
+    }
+
+    /// Writes a file as Cfg asks. Tells what was written at another place before.
+    pub(super) fn write(
+        &self,
+        node: &Name,
+        name: &Name,
+        cfg: &State,
+    ) -> Result<Option<Wanted>, Error> {
+        let wanted = wanted(node, name, cfg, &self.root)?;
+        let path = wanted.at.clone();
+        let io_at = |what| {
+            let path = path.clone();
+            move |source| Error::Io { what, path, source }
+        };
+        let observation = self.see(node, name, cfg);
+        if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
+            return Err(Error::OnlyReported { path, drift });
+        }
+        if fs::symlink_metadata(&wanted.at).is_ok_and(|found| found.is_dir()) {
+            return Err(Error::InTheWay { path, what: "a folder".to_owned() });
+        }
+        if let Some(parent) = wanted.at.parent() {
+            parents::create(parent, wanted.uid).map_err(io_at("make the folder of"))?;
+        }
+        let before = self.record(name);
+        self.put(name, &wanted, before.as_ref().and_then(|before| before.had))
+            .map_err(io_at("write"))?;
+        let access = fs::symlink_metadata(&wanted.at).ok().map(|found| Access::of(&found));
+        self.put_record(name, &Record::new(wanted.clone(), access));
+        Ok(before.map(|before| before.written).filter(|before| before.at != wanted.at))
+    }
+
+    /// Puts what is wanted into its place; `had` is what the file had beside its bytes before it
+    /// was gone, or at another place.
+    fn put(&self, name: &Name, wanted: &Wanted, had: Option<Access>) -> io::Result<()> {
+        let (path, bytes) = (&wanted.at, &*wanted.bytes());
+        let replaced = attributes(wanted, had).and_then(|has| writing::replace(path, bytes, &has));
+        let Err(error) = replaced else { return Ok(()) };
+        if !writing::is_only_in_the_way(&error) {
+            return Err(error);
+        }
+        let Some(mut file) = writing::open(path) else { return Err(error) };
+        // If this does not come to its end, what is then found there is nobody's change.
+        let begun = Record { unfinished: true, ..Record::new(wanted.clone(), had) };
+        self.put_record(name, &begun);
+        let mode = wanted.mode_asked.then_some(wanted.mode);
+        let asked = Ownership { mode, owner: (wanted.uid, wanted.gid) };
+        writing::overwrite(&mut file, bytes, asked)
+    }
+
+    /// Removes a file, whatever it holds.
+    pub(super) fn remove(&self, node: &Name, name: &Name, cfg: &State) -> Result<(), Error> {
+        let path = place(node, name, cfg, &self.root)?;
+        let drift = self.see(node, name, cfg).drift;
+        if let Some(drift) =
+            drift.filter(|_| only_reports(name, cfg) && fs::symlink_metadata(&path).is_ok())
+        {
+            return Err(Error::OnlyReported { path, drift });
+        }
+        match fs::remove_file(&path) {
+            Ok(()) => {}
+            Err(error) if is_nothing(&error) => {}
+            Err(_) if fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) => {
+                return Err(Error::InTheWay { path, what: "a folder".to_owned() });
+            }
+            Err(source) => return Err(Error::Io { what: "remove", path, source }),
+        }
+        match fs::remove_file(self.record_path(name)) {
+            Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                Err(Error::Io { what: "remove", path: self.record_path(name), source })
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The digest of what a file holds; see [`digest_in_place`].
+    pub(super) fn digest_in_place(&self, name: &str) -> Option<String> {
+        digest_of_record(&self.records.join(format!("{name}.json")))
+    }
+
+    /// What is on record. A record that cannot be read is as none: then what is found and is not
+    /// as asked counts as drift, which is the careful side.
+    fn record(&self, name: &Name) -> Option<Record> {
+        let bytes = fs::read(self.record_path(name)).ok()?;
+        let record: Record = serde_json::from_slice(&bytes).ok()?;
+        (record.version == RECORD_VERSION).then_some(record)
+    }
+
+    fn put_record(&self, name: &Name, record: &Record) {
+        let bytes = serde_json::to_vec(record).unwrap_or_default();
+        let path = self.record_path(name);
+        if let Err(error) = atomic_file::replace(&path, &bytes, 0o600, |_| Ok(())) {
+            // The file itself is as asked; the next look puts that on record.
+            tracing::warn!(?path, %error, "cannot write a record");
+        }
+    }
+
+    fn record_path(&self, name: &Name) -> PathBuf {
+        self.records.join(format!("{name}.json"))
+    }
+}
+
+/// The digest of what a managed file holds, for modules beside this one; `data` is the folder of
+/// this one. Empty where there is no such file, `None` while that is not known.
+pub(crate) fn digest_in_place(data: &Path, name: &str) -> Option<String> {
+    digest_of_record(&data.join(RECORDS).join(format!("{name}.json")))
+}
+
+fn digest_of_record(path: &Path) -> Option<String> {
+    let bytes = match fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(String::new()),
+        Err(_) => return None,
+    };
+    let record: Record = serde_json::from_slice(&bytes).ok()?;
+    (!record.unfinished).then(|| format!("{:032x}", xxh3_128(record.written.content.as_bytes())))
+}
+
+impl Record {
+    fn new(written: Wanted, had: Option<Access>) -> Self {
+        Self { version: RECORD_VERSION, written: written.for_record(), had, unfinished: false }
+    }
+}
+
+/// What a new file is to have beside its bytes: what is asked, else what the file has in whose
+/// place it comes, else what the last one there had.
+fn attributes(wanted: &Wanted, had: Option<Access>) -> io::Result<Attributes> {
+    let there = fs::symlink_metadata(&wanted.at).ok().filter(fs::Metadata::is_file);
+    let extended = there.as_ref().map(|_| Extended::of(&wanted.at)).transpose()?;
+    let has = there.as_ref().map(Access::of).or(had);
+    let mode = has.map(|has| has.mode).filter(|_| !wanted.mode_asked).unwrap_or(wanted.mode);
+    // Only root gives files away; in the place of one that is gone, one of its own will do.
+    let owner = has.filter(|_| there.is_some() || Uid::effective().is_root());
+    let uid = wanted.uid.or(owner.map(|has| has.uid));
+    let gid = wanted.gid.or(owner.map(|has| has.gid));
+    Ok(Attributes { mode, uid, gid, extended })
+}
+
+/// Looks at a place, without following a link there and without waiting for a pipe.
+pub(super) fn look(path: &Path) -> io::Result<Found> {
+    let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
+    let file = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
+        Ok(file) => file,
+        Err(error) if is_nothing(&error) => return Ok(Found::Nothing),
+        Err(error) if error.raw_os_error() == Some(Errno::ELOOP as i32) => {
+            return Ok(Found::Other("a symbolic link".to_owned()));
+        }
+        Err(error) => return Err(error),
+    };
+    let metadata = file.metadata()?;
+    if metadata.is_dir() {
+        return Ok(Found::Other("a folder".to_owned()));
+    }
+    if !metadata.is_file() {
+        return Ok(Found::Other("not a regular file".to_owned()));
+    }
+    let mut bytes = Vec::new();
+    file.take(STRING_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(Found::File(Contents { bytes, length: metadata.len(), access: Access::of(&metadata) }))
+}
+
+fn is_nothing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// Removes a file from the place that it was moved from, if nobody has changed it.
+pub(super) fn remove_unchanged(written: &Wanted) {
+    let unchanged =
+        look(&written.at).is_ok_and(|found| observation::difference(&found, written).is_none());
+    if !unchanged {
+        return;
+    }
+    if let Err(error) = fs::remove_file(&written.at) {
+        tracing::warn!(path = ?written.at, %error, "cannot remove a file from its old place");
+    }
+}

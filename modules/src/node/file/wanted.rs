@@ -1,0 +1,304 @@
+//! What Cfg asks of one file.
+
+use std::{
+    borrow::Cow,
+    path::{Component, Path, PathBuf},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
+use nix::unistd::{Gid, Group, Uid, User};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::{OPENED, SPEC_INPUTS, TOP};
+use crate::runtime::{
+    mounts::{Unanswered, ask_names},
+    spec_reader::{SpecReader, UnknownVariable},
+};
+
+/// The permissions of a new file of which nothing else is said.
+const MODE_DEFAULT: u32 = 0o644;
+/// The mode of one that holds a secret.
+const MODE_OF_SECRETS: u32 = 0o600;
+
+/// What Cfg asks for cannot be.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Error {
+    /// The mode.
+    #[error("mode {0:?} is not three or four octal digits, as \"0644\"")]
+    Mode(String),
+    /// Two sources of one content.
+    #[error("it has both content and secret; unset one of them")]
+    Both,
+    /// Only the agent opens secrets.
+    #[error("its secret is not opened")]
+    Sealed,
+    /// The path would lead out of its folder.
+    #[error("path {0:?} must not hold `..`")]
+    Climbs(String),
+    /// The path begins as a shell's way to somebody's home.
+    #[error("path {0:?}: nobody's home folder is meant by ~ here; write the whole path")]
+    Home(String),
+    /// The owner.
+    #[error("user {0:?} does not exist on this machine")]
+    NoUser(String),
+    /// The group.
+    #[error("group {0:?} does not exist on this machine")]
+    NoGroup(String),
+    /// Who may own it is not known now.
+    #[error(transparent)]
+    Unanswered(#[from] Unanswered),
+    /// A variable that is not ours to give.
+    #[error(transparent)]
+    UnknownVariable(#[from] UnknownVariable),
+}
+
+impl Error {
+    /// Whether only a change of Cfg can help. Users and groups may come, with a package or a
+    /// directory service.
+    pub(super) fn is_permanent(&self) -> bool {
+        !matches!(self, Self::NoUser(_) | Self::NoGroup(_) | Self::Unanswered(_))
+    }
+}
+
+/// A file as it is to be, and as it was written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Wanted {
+    /// Where.
+    pub(super) at: PathBuf,
+    /// The content; for a secret, see [`SecretAs`].
+    pub(super) content: String,
+    /// Whether that is a secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) secret: Option<SecretAs>,
+    /// The permissions; of a new file only, where they are not looked at.
+    pub(super) mode: u32,
+    /// Whether the permissions are looked at. What was written before that could be chosen has no
+    /// word of it, and they were.
+    #[serde(default = "always", skip_serializing_if = "is_so")]
+    pub(super) mode_asked: bool,
+    /// The user id; absent: not looked at.
+    pub(super) uid: Option<u32>,
+    /// The group id; absent: not looked at.
+    pub(super) gid: Option<u32>,
+    /// The digest of the Cfg that asks for it.
+    pub(super) spec: String,
+}
+
+/// How a secret stands in the content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum SecretAs {
+    /// In memory only.
+    Base64,
+    Sha256,
+}
+
+impl Wanted {
+    /// The bytes to write.
+    pub(super) fn bytes(&self) -> Cow<'_, [u8]> {
+        match self.secret {
+            Some(SecretAs::Base64) => STANDARD.decode(&self.content).unwrap_or_default().into(),
+            Some(SecretAs::Sha256) | None => self.content.as_bytes().into(),
+        }
+    }
+
+    /// As it is kept on record: of a secret only its hash.
+    pub(super) fn for_record(self) -> Self {
+        if self.secret != Some(SecretAs::Base64) {
+            return self;
+        }
+        Self { content: self.hash(&self.bytes()), secret: Some(SecretAs::Sha256), ..self }
+    }
+
+    /// Whether these bytes are its content.
+    pub(super) fn is_content(&self, bytes: &[u8]) -> bool {
+        if self.secret == Some(SecretAs::Sha256) {
+            self.hash(bytes) == self.content
+        } else {
+            *bytes == *self.bytes()
+        }
+    }
+
+    fn hash(&self, bytes: &[u8]) -> String {
+        format!("{:x}", Sha256::new_with_prefix(&self.spec).chain_update(bytes).finalize())
+    }
+}
+
+fn always() -> bool {
+    true
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+fn is_so(asked: &bool) -> bool {
+    *asked
+}
+
+/// Reads what is asked of a file; relative paths start at `root`.
+pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<Wanted, Error> {
+    let asked = asked(name, cfg);
+    let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
+    let secret = asked.text("secret").map(|_| SecretAs::Base64);
+    let content = match (secret, asked.text("content")) {
+        (None, content) => content.unwrap_or_default(),
+        (Some(_), None) => asked.text(OPENED).ok_or(Error::Sealed)?,
+        (Some(_), Some(_)) => return Err(Error::Both),
+    };
+    Ok(Wanted {
+        at: place(node, name, cfg, root)?,
+        content: content.to_owned(),
+        secret,
+        mode: asked
+            .text("mode")
+            .map_or(Ok(secret.map_or(MODE_DEFAULT, |_| MODE_OF_SECRETS)), mode)?,
+        mode_asked: asked.text("mode").is_some() || secret.is_some(),
+        uid,
+        gid,
+        spec: spec(name, cfg),
+    })
+}
+
+/// Where a file is asked to be.
+pub(super) fn place(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<PathBuf, Error> {
+    let variables = [("node.name", node.as_str()), ("file.name", name.as_str())];
+    let path = asked(name, cfg).expanded("path", &variables)?;
+    let path = path.filter(|path| !path.is_empty()).unwrap_or_else(|| name.to_string());
+    if Path::new(&path).components().any(|part| part == Component::ParentDir) {
+        return Err(Error::Climbs(path));
+    }
+    Ok(root.join(path))
+}
+
+/// Checks what is asked of a file, but for what only its machine knows.
+pub(super) fn check(name: &Name, cfg: &State) -> Result<(), Error> {
+    let asked = asked(name, cfg);
+    asked.text("mode").map(mode).transpose()?;
+    let path = asked.text("path").unwrap_or_default();
+    let first = path.split('/').next().unwrap_or_default();
+    if first.starts_with('~') && (path.contains('/') || path == "~") {
+        return Err(Error::Home(path.to_owned()));
+    }
+    place(name, name, cfg, Path::new("/")).map(drop)
+}
+
+/// Whether drift of a file is only to be reported.
+pub(super) fn only_reports(name: &Name, cfg: &State) -> bool {
+    asked(name, cfg).text("onDrift") == Some("REPORT")
+}
+
+fn asked<'a>(name: &'a Name, cfg: &'a State) -> SpecReader<'a> {
+    SpecReader { cfg, top: TOP, name: name.as_str() }
+}
+
+fn spec(name: &Name, cfg: &State) -> String {
+    let patterns = SPEC_INPUTS.map(|key| Pattern::new(format!("{TOP}/*/{key}")));
+    let patterns: Vec<Pattern> = patterns.into_iter().flatten().collect();
+    let digest = digest_of(cfg, &patterns, &vec![name.as_str().into()]);
+    digest.as_str().unwrap_or_default().to_owned()
+}
+
+fn mode(text: &str) -> Result<u32, Error> {
+    let octal = matches!(text.len(), 3 | 4) && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
+    let mode = u32::from_str_radix(text, 8).ok().filter(|_| octal);
+    mode.ok_or_else(|| Error::Mode(text.to_owned()))
+}
+
+fn owner(text: &str) -> Result<(Option<u32>, Option<u32>), Error> {
+    let (user, group) = match text.split_once(':') {
+        Some((user, group)) => (user, Some(group)),
+        None => (text, None),
+    };
+    let uid = match user.parse::<u32>() {
+        _ if user.is_empty() => None,
+        Ok(uid) => Some(Uid::from_raw(uid)),
+        Err(_) => {
+            let found = ask_names(|| User::from_name(user))?.ok().flatten();
+            Some(found.ok_or_else(|| Error::NoUser(user.to_owned()))?.uid)
+        }
+    };
+    let gid = match group.map(|group| (group, group.parse::<u32>())) {
+        None | Some(("", _)) => None,
+        Some((_, Ok(gid))) => Some(Gid::from_raw(gid)),
+        Some((group, Err(_))) => {
+            let found = ask_names(|| Group::from_name(group))?.ok().flatten();
+            Some(found.ok_or_else(|| Error::NoGroup(group.to_owned()))?.gid)
+        }
+    };
+    Ok((uid.map(Uid::as_raw), gid.map(Gid::as_raw)))
+}
+
+#[cfg(test)]
+mod tests {
+    use kraken_engine::model::{path::Path as StatePath, value::Value};
+
+    use super::*;
+
+    fn read(pairs: &[(&str, &str)]) -> Result<Wanted, String> {
+        let mut cfg = State::new();
+        for (key, value) in pairs {
+            let path = StatePath::new(format!("/files/motd/{key}")).unwrap();
+            cfg.set(path, Value::from(*value)).unwrap();
+        }
+        let (node, name) = (Name::new("n1").unwrap(), Name::new("motd").unwrap());
+        wanted(&node, &name, &cfg, Path::new("/root")).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn paths_start_at_the_root_or_are_absolute_and_never_climb() {
+        for (path, expected) in [
+            (None, Ok("/root/motd")),
+            (Some("a/b"), Ok("/root/a/b")),
+            (Some("/etc/motd"), Ok("/etc/motd")),
+            (Some("${node.name}/${file.name}"), Ok("/root/n1/motd")),
+            (Some("../x"), Err("path \"../x\" must not hold `..`")),
+            (Some("/a/../x"), Err("path \"/a/../x\" must not hold `..`")),
+        ] {
+            let pairs: Vec<_> = path.map(|path| ("path", path)).into_iter().collect();
+            let found = read(&pairs).map(|wanted| wanted.at.display().to_string());
+            assert_eq!(found.as_deref().map_err(String::as_str), expected, "{path:?}");
+        }
+    }
+
+    #[test]
+    fn modes_are_octal() {
+        for (mode, expected) in
+            [("0644", Some(0o644)), ("755", Some(0o755)), ("4755", Some(0o4755)), ("644x", None)]
+        {
+            assert_eq!(read(&[("mode", mode)]).ok().map(|wanted| wanted.mode), expected, "{mode}");
+        }
+        for bad in ["", "8", "0888", "00644", "+644", "rw"] {
+            assert!(read(&[("mode", bad)]).unwrap_err().contains("octal"), "{bad}");
+        }
+        assert!(read(&[("mode", "0644")]).unwrap().mode_asked);
+        let unasked = read(&[]).unwrap();
+        assert_eq!((unasked.mode, unasked.mode_asked), (0o644, false));
+    }
+
+    #[test]
+    fn what_was_written_before_modes_could_be_left_is_read_as_it_was_meant() {
+        let older =
+            r#"{"at": "/x", "content": "a", "mode": 420, "uid": null, "gid": 0, "spec": "s"}"#;
+        let older: Wanted = serde_json::from_str(older).unwrap();
+        assert!(older.mode_asked);
+        // And an older release finds the mode of what is written now.
+        let now = serde_json::to_value(read(&[]).unwrap()).unwrap();
+        assert_eq!((now["mode"].as_u64(), now["modeAsked"].as_bool()), (Some(0o644), Some(false)));
+    }
+
+    #[test]
+    fn owners_are_names_or_numbers() {
+        for (owner, expected) in [
+            ("root", Ok((Some(0), None))),
+            ("root:root", Ok((Some(0), Some(0)))),
+            ("1234:5678", Ok((Some(1234), Some(5678)))),
+            (":0", Ok((None, Some(0)))),
+            ("no-such-user", Err("user \"no-such-user\" does not exist on this machine")),
+            ("0:no-such", Err("group \"no-such\" does not exist on this machine")),
+        ] {
+            let found = read(&[("owner", owner)]).map(|wanted| (wanted.uid, wanted.gid));
+            assert_eq!(found, expected.map_err(str::to_owned), "{owner}");
+        }
+    }
+}

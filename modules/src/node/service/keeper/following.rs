@@ -1,0 +1,123 @@
+//! What services follow besides their spec: restarts that are asked for, and files that change.
+
+use std::{collections::BTreeMap, path::Path, str::FromStr, sync::Arc, time::Duration};
+
+use kraken_actors::module::{Mutate, MutateError, ObjectView};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+
+use super::{Keeper, Outcome};
+use crate::{
+    node::service::{
+        probe::{self, Subject},
+        slot::{Slot, Up},
+        spec::{Launch, Reader, Reload},
+        taken::Standing,
+    },
+    runtime::{cgroup::Group, mounts::Mounts, secrets},
+};
+
+/// How long the file systems of a service may take to answer.
+const LAUNCH_MAX: Duration = Duration::from_secs(10);
+/// How long the command of a reload may take.
+const RELOAD_MAX: Duration = Duration::from_secs(10);
+
+impl Keeper {
+    /// Looks how a service stands to what it follows.
+    pub(super) fn compare(&self, slot: &Slot) {
+        let up = slot.up();
+        let nonce = up.as_ref().map(|up| up.nonce.as_str());
+        let folder = slot.folder.path();
+        slot.take_standing(Standing::of(&slot.follows(), nonce, folder, self.modules()));
+    }
+
+    /// Has a service take up what it lags behind: while it runs where it can, else by a restart.
+    pub(super) async fn refresh(self: &Arc<Self>, slot: &Arc<Slot>, ask: &Mutate) -> Outcome {
+        let desired = slot.take_desired(&ask.object.cfg);
+        self.compare(slot);
+        let Some(up) = slot.present().filter(|_| slot.is_to_reload()) else {
+            return self.start(slot, ask).await;
+        };
+        let (data, cfg) = (slot.folder.work(), &ask.object.cfg);
+        let reader = Reader { node: &self.node, service: &slot.name, data: &data, cfg };
+        // Before the process reads them: what changes meanwhile is read once more.
+        let now = desired.follows.now(self.modules());
+        match reader.reload()? {
+            Reload::Signal(signal) => {
+                let signal = Signal::from_str(&signal).unwrap_or(Signal::SIGHUP);
+                let text = format!("{signal} sent to process {}", up.identity.pid);
+                ask.reporter.progress(&ask.attempt, text).await;
+                if up.identity.is_alive() {
+                    let sent = kill(Pid::from_raw(up.identity.pid), signal);
+                    let failed = |error| MutateError::transient(format!("not reloaded: {error}"));
+                    sent.map_err(failed)?;
+                }
+            }
+            Reload::Exec(command) => {
+                let ran = self.run_beside((slot, &up), &ask.object, &command, RELOAD_MAX).await;
+                ran.map_err(|why| MutateError::transient(format!("not reloaded: {why}")))?;
+            }
+        }
+        now.reloaded(&up.nonce, slot.folder.path());
+        Ok(())
+    }
+
+    /// Runs a command with the user, folder, environment and secrets of a running service. If the
+    /// desired ones are not available, it gets those that the process was started with.
+    pub(super) async fn run_beside(
+        &self,
+        (slot, up): (&Arc<Slot>, &Up),
+        object: &Arc<ObjectView>,
+        words: &[String],
+        limit: Duration,
+    ) -> Result<(), String> {
+        let launch = self.read_launch(slot, object).await.or_else(|error| {
+            let record = slot.folder.read().ok().flatten().map(|record| record.launch);
+            // A record that was rebuilt after its loss does not know the user.
+            record.filter(|launch| !launch.name.is_empty()).ok_or(error.to_string())
+        })?;
+        let opened = self.open_secrets(slot, object, secrets::AGE_FOR_LOOKS).await;
+        let opened = opened.or_else(|error| up.secrets.get().cloned().ok_or(error.to_string()))?;
+        let initial = up.secrets.get_or_init(|| opened.clone());
+        probe::exec(words, &self.subject(up, &launch, &opened), limit).await.map_err(|mut why| {
+            if *initial != opened {
+                secrets::redact(&mut why, initial);
+            }
+            why
+        })
+    }
+
+    /// The run of a service, for commands that are to run as it does.
+    pub(super) fn subject<'a>(
+        &'a self,
+        up: &Up,
+        launch: &'a Launch,
+        secrets: &'a BTreeMap<String, String>,
+    ) -> Subject<'a> {
+        let group = up.members.group().map(Group::entry);
+        Subject { launch, secrets, run: up.run.clone(), group, shim: &self.shim }
+    }
+
+    /// How a service is started, which is found out on its file systems.
+    pub(super) async fn read_launch(
+        &self,
+        slot: &Arc<Slot>,
+        object: &Arc<ObjectView>,
+    ) -> Result<Launch, MutateError> {
+        let (node, slot, object) = (self.node.clone(), slot.clone(), object.clone());
+        let work = move || {
+            let data = slot.folder.work();
+            let (service, cfg) = (&slot.name, &object.cfg);
+            Reader { node: &node, service, data: &data, cfg }.launch()
+        };
+        let read = Mounts::of_process().run(&[], LAUNCH_MAX, work).await;
+        Ok(read.map_err(MutateError::transient)??)
+    }
+
+    /// The folder of all modules on this node.
+    pub(super) fn modules(&self) -> &Path {
+        self.data.parent().unwrap_or(&self.data)
+    }
+}

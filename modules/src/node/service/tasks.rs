@@ -1,0 +1,196 @@
+//! The module `tasks`. A task is a service that is an object of its own: it has a keeper and a
+//! folder to itself, and its paths are those of a service without `/services/NAME`.
+
+use std::{cell::OnceCell, fs, io, path::PathBuf, rc::Rc, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use kraken_actors::{
+    module::{Kit, Mutate, MutateError, ObjectView},
+    task,
+};
+use kraken_engine::model::{
+    id::Name,
+    manifest::{Manifest, PathSpec},
+    state::State,
+    workload::{CHECK, ONCE, PASS, SOLO, kinds},
+};
+
+use super::{Config, OnShutdown, SHUTDOWN_GRACE, keeper::Keeper};
+use crate::runtime::{
+    cgroup::Place,
+    tracker::{Backend, Tracked, report},
+};
+
+/// How long a health check may take.
+const HEALTH_MAX: Duration = Duration::from_secs(10);
+/// How long the commands `drain` and `once` may take.
+const COMMAND_MAX: Duration = Duration::from_mins(4);
+
+pub(crate) struct Tasks {
+    config: Config,
+    kit: Kit,
+}
+
+type Task = Tracked<OnceCell<Arc<Keeper>>>;
+
+/// A task as a node with one service, whose `ready` is what the task has below `probe`.
+fn as_service(task: &ObjectView, probe: &str) -> Arc<ObjectView> {
+    let (mut cfg, name) = (State::new(), &task.key.name);
+    for (path, value) in task.cfg.iter() {
+        let path = match path.as_str().strip_prefix(probe) {
+            Some(key) => format!("/services/{name}/ready/{key}"),
+            None if path.as_str().starts_with("/ready/") => continue,
+            None => format!("/services/{name}{path}"),
+        };
+        cfg.put(&path, Some(value.clone()));
+    }
+    Arc::new(ObjectView { cfg, ..task.clone() })
+}
+
+impl Tasks {
+    fn folder(&self, task: &ObjectView) -> PathBuf {
+        self.kit.data.join(task.uid.to_string())
+    }
+
+    fn keeper<'a>(&self, task: &'a Task) -> io::Result<&'a Arc<Keeper>> {
+        if let Some(keeper) = task.state.get() {
+            return Ok(keeper);
+        }
+        let data = self.folder(&task.view());
+        fs::create_dir_all(&data)?;
+        let keeper = Arc::new(
+            Keeper::new(Kit { data, ..self.kit.clone() }, self.config.shim.clone(), Place::find())?
+                .of_task(),
+        );
+        keeper.adopt();
+        Ok(task.state.get_or_init(|| keeper))
+    }
+
+    /// Whether the command that it runs once is still to be run.
+    fn owes_once(&self, task: &ObjectView) -> bool {
+        task.cfg(ONCE).is_some_and(|once| {
+            fs::read_to_string(self.folder(task).join(".once")).ok() != Some(format!("{once:?}"))
+        })
+    }
+
+    /// Until that has run, the digest of a task is not reported: it has not arrived.
+    fn shown(&self, task: &ObjectView) -> Arc<ObjectView> {
+        let mut shown = as_service(task, "/ready/");
+        if self.owes_once(task) {
+            Arc::make_mut(&mut shown)
+                .cfg
+                .put(&format!("/services/{}/specDigest", task.key.name), None);
+        }
+        shown
+    }
+}
+
+impl Backend for Tasks {
+    type Config = Config;
+    type State = OnceCell<Arc<Keeper>>;
+
+    fn manifest() -> Manifest {
+        let own = |spec: PathSpec| {
+            let path = spec
+                .path
+                .strip_prefix("/services/*")
+                .filter(|it| !it.starts_with("/watch") && !it.starts_with("/reload"))?;
+            Some(PathSpec { path: path.to_owned(), ..spec }.code())
+        };
+        kinds::tasks(&super::inputs().paths.into_iter().filter_map(own).collect::<Vec<_>>())
+    }
+
+    fn new(config: Config, kit: Kit) -> Self {
+        Self { config, kit }
+    }
+
+    async fn look(&self, task: &Task) {
+        let (Ok(keeper), view) = (self.keeper(task), task.view()) else { return };
+        keeper.poll(&self.shown(&view)).await;
+        let (own, look) = (keeper.clone(), self.kit.reporter.look());
+        drop(task::spawn_blocking(move || own.rotate()).await);
+        if view.cfg.below("/health/").next().is_some()
+            && let Some(checked) = keeper.probe(&as_service(&view, "/health/"), HEALTH_MAX).await
+        {
+            report(
+                &look,
+                view.uid,
+                [(CHECK, Some(checked.err().as_deref().unwrap_or(PASS).into()))],
+            )
+            .await;
+        }
+    }
+
+    async fn mutate(&self, task: &Task, ask: &Mutate) -> Result<(), MutateError> {
+        let (keeper, view) = (self.keeper(task).map_err(MutateError::transient)?, &*ask.object);
+        let step = async |name| {
+            keeper
+                .mutate(&Mutate {
+                    mutation: Name::constant(name),
+                    bindings: vec![view.key.name.as_str().into()],
+                    object: self.shown(view),
+                    ..ask.clone()
+                })
+                .await
+        };
+        keeper.poll(&self.shown(view)).await;
+        let ends = ask.mutation.as_str() == "Stop"
+            || ask.mutation.as_str() == "Update" && !keeper.is_present(&view.key.name);
+        if ends && ask.mutation.as_str() == "Update" {
+            // A task that keeps running must not be drained either.
+            keeper.check_update(&self.shown(view)).await?;
+        }
+        if ends
+            && let Some(Err(why)) = keeper.probe(&as_service(view, "/drain/"), COMMAND_MAX).await
+        {
+            ask.reporter
+                .event(view.uid, format!("it is stopped although drain has failed: {why}"))
+                .await;
+        }
+        if let name @ ("Stop" | "Look") = ask.mutation.as_str() {
+            return step(name).await;
+        }
+        // What the process before has passed says nothing of the next, also while it is stopped.
+        let uncheck = async || report(&self.kit.reporter.look(), view.uid, [(CHECK, None)]).await;
+        if ends {
+            uncheck().await;
+        }
+        step("Start").await?;
+        if ends {
+            uncheck().await;
+            task.wake.notify_one();
+        }
+        if let Some(once) = view.cfg(ONCE).filter(|_| self.owes_once(view)) {
+            let ran = keeper
+                .probe(&as_service(view, "/once/"), COMMAND_MAX)
+                .await
+                .unwrap_or(Err("its process has ended".to_owned()));
+            ran.map_err(|why| MutateError::transient(format!("once: {why}")))?;
+            fs::write(self.folder(view).join(".once"), format!("{once:?}"))
+                .map_err(MutateError::transient)?;
+        }
+        step("Limit").await
+    }
+
+    async fn forget(&self, task: &Task) {
+        let Some(keeper) = task.state.get() else { return };
+        keeper.shut_down(SHUTDOWN_GRACE).await;
+        let folder = self.folder(&task.view());
+        if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
+            tracing::warn!(%error, "the folder of a task stays");
+        }
+    }
+
+    /// Without its agent nobody would stop a solo when its lease is over.
+    async fn shut_down(&self, tasks: Vec<Rc<Task>>) {
+        let ending = tasks.iter().filter(|task| {
+            self.config.on_shutdown == OnShutdown::Stop || task.view().key.kind.as_str() == SOLO
+        });
+        join_all(
+            ending
+                .filter_map(|task| task.state.get())
+                .map(|keeper| keeper.shut_down(SHUTDOWN_GRACE)),
+        )
+        .await;
+    }
+}

@@ -1,0 +1,273 @@
+//! Observes the objects of a placement: whether they have drifted, and whether they are ready.
+//!
+//! An object has drifted if a dry run of its apply would change it: the server knows which fields
+//! are ours, and that `1000m` is `1`.
+
+use std::{
+    collections::BTreeMap,
+    rc::{Rc, Weak},
+    time::Duration,
+};
+
+use kraken_engine::model::{
+    value::Value,
+    workload::{
+        CHECK, DIGEST, PASS, PRESENCE,
+        resource::{ON_REMOVAL, UNOBSERVED_JOBS, difference, removal_line, text, title},
+    },
+};
+use serde_json::Value as Json;
+use tokio::time::Instant;
+
+use super::{
+    api::{Api, Error},
+    deploy::Deployment,
+    inventory::{Inventory, key},
+    job::{self, Outcome, Run},
+    object::{self, called, essence},
+    watch::Interest,
+};
+use crate::runtime::{tracker::list, web::escaped};
+
+/// How long the watch may take to deliver the result of a Job that is already gone.
+const RESULT_WITHIN: Duration = Duration::from_secs(3);
+
+type Seen = Vec<(&'static str, Option<Value>)>;
+
+/// What was read of a placement's objects, for one manifest and one kubeconfig.
+#[derive(Default)]
+pub(super) struct Inspections {
+    of: (Option<Value>, Weak<Api>),
+    by_path: BTreeMap<String, Inspection>,
+    last: Option<Seen>,
+}
+
+struct Inspection {
+    interest: Rc<Interest>,
+    /// Up to which news this is so.
+    read_at: Option<u64>,
+    /// The hash of the object when a dry run found no drift.
+    clean: Option<u64>,
+    missing_since: Option<Instant>,
+    finding: Finding,
+}
+
+#[derive(Clone, Default)]
+struct Finding {
+    drift: Option<String>,
+    unready: Option<String>,
+    on_removal: Option<String>,
+    is_unobserved_job: bool,
+}
+
+impl Finding {
+    fn drifted(why: &str) -> Self {
+        Self { drift: Some(why.to_owned()), ..Self::default() }
+    }
+}
+
+impl Inspections {
+    /// Starts afresh if the manifest or the kubeconfig has changed.
+    pub(super) fn follow(&mut self, deployment: &Deployment<'_>) {
+        let of = (deployment.view.cfg(DIGEST).cloned(), Rc::downgrade(deployment.api));
+        if self.of.0 != of.0 || !self.of.1.ptr_eq(&of.1) {
+            *self = Self { of, ..Self::default() };
+        }
+    }
+
+    pub(super) fn unsettle(&mut self) {
+        self.last = None;
+        self.by_path.values_mut().for_each(|inspection| inspection.read_at = None);
+    }
+
+    fn at(&mut self, deployment: &Deployment<'_>, path: &str) -> &mut Inspection {
+        self.by_path.entry(path.to_owned()).or_insert_with(|| Inspection {
+            interest: deployment.api.watch(path, deployment.wake),
+            read_at: None,
+            clean: None,
+            missing_since: None,
+            finding: Finding::default(),
+        })
+    }
+
+    /// Starts to watch an object before it is first inspected.
+    pub(super) fn watch(&mut self, deployment: &Deployment<'_>, path: &str) {
+        self.at(deployment, path);
+    }
+
+    /// Asks the server nothing while all is ready and no watch has news.
+    pub(super) async fn look(&mut self, deployment: &Deployment<'_>) -> Result<Seen, Error> {
+        let seen = match self.last.take() {
+            Some(last) if self.by_path.values().all(Inspection::is_current) => last,
+            _ => self.read(deployment).await?,
+        };
+        self.last = Some(seen.clone()).filter(|seen| seen.contains(&(CHECK, Some(PASS.into()))));
+        Ok(seen)
+    }
+
+    async fn read(&mut self, deployment: &Deployment<'_>) -> Result<Seen, Error> {
+        let (api, view, objects) = (deployment.api, deployment.view, deployment.objects()?);
+        let seen = |presence: &str, digest: Option<&str>, check: Option<&str>| {
+            vec![
+                (PRESENCE, Some(presence.into())),
+                (DIGEST, digest.map(Into::into)),
+                (CHECK, check.map(Into::into)),
+            ]
+        };
+        let mut inventory = Inventory::load(api, view).await?;
+        if inventory.digest.is_empty() {
+            let is_begun = inventory.exists() || has_any(deployment, &objects).await?;
+            return Ok(seen(if is_begun { "PARTIAL" } else { "ABSENT" }, None, None));
+        }
+        if !deployment.is_repair(&inventory) {
+            return Ok(seen("PRESENT", Some(&inventory.digest), None));
+        }
+        let (mut drift, mut unready, jobs) = (None, None, inventory.jobs.clone());
+        let (mut on_removal, mut unobserved) = (Vec::new(), Vec::new());
+        for object in &objects {
+            let found = match api.path_of(object).await? {
+                Some(path) => {
+                    let inspection = self.at(deployment, &path);
+                    inspection.inspect(deployment, &mut inventory, &path, object).await?
+                }
+                None => Finding::drifted("its kind is gone"),
+            };
+            let named = |why| format!("{}: {why}", called(object));
+            drift = drift.or(found.drift.map(named));
+            unready = unready.or(found.unready.map(named));
+            on_removal.extend(found.on_removal);
+            unobserved.extend(found.is_unobserved_job.then(|| title(object)));
+        }
+        if inventory.jobs != jobs && inventory.save(api).await.is_err() {
+            // The next poll tries again.
+            self.unsettle();
+        }
+        let mut seen = seen(
+            if drift.is_some() { "DRIFTED" } else { "PRESENT" },
+            Some(&inventory.digest),
+            drift.as_deref().or(unready.as_deref()).or(Some(PASS)),
+        );
+        seen.extend(drift.map(|drift| ("/error", Some(drift.into()))));
+        seen.extend([(ON_REMOVAL, list(on_removal)), (UNOBSERVED_JOBS, list(unobserved))]);
+        Ok(seen)
+    }
+}
+
+impl Inspection {
+    /// Pods are not watched, so what is not ready is read at each poll.
+    fn is_current(&self) -> bool {
+        self.read_at == Some(self.interest.news.get()) && self.finding.unready.is_none()
+    }
+
+    async fn inspect(
+        &mut self,
+        deployment: &Deployment<'_>,
+        inventory: &mut Inventory,
+        path: &str,
+        object: &Json,
+    ) -> Result<Finding, Error> {
+        if self.is_current() {
+            return Ok(self.finding.clone());
+        }
+        let (api, mut read_at) = (deployment.api, Some(self.interest.news.get()));
+        let Some(live) = api.get(path).await? else {
+            if !job::has_ttl(object) {
+                return Ok(Finding::drifted("it was deleted"));
+            }
+            let run = inventory.jobs.entry(key(path));
+            let run = run.or_insert_with(|| Run::new(object, &Json::Null));
+            (self.finding, self.read_at) = (self.removed_job(object, run), read_at);
+            return Ok(self.finding.clone());
+        };
+        if job::has_ttl(object) {
+            inventory.jobs.insert(key(path), Run::new(object, &live));
+        }
+        let (own, mut drift) = (essence(&live), None);
+        let hash = Some(object::hash(&own));
+        if self.clean != hash {
+            let sent = object::leaving(object, Some(&live), deployment.view.cfg.texts("/leave"));
+            let version = |it: &Json| it["metadata"]["resourceVersion"].clone();
+            match api.apply(path, &sent, true).await {
+                // It has changed in between, which is no drift yet.
+                Ok(applied) if version(&applied) != version(&live) => {
+                    read_at = None;
+                    deployment.wake.notify_one();
+                }
+                Ok(applied) => {
+                    drift = difference(&own, &essence(&applied)).map(|field| {
+                        format!(
+                            "{} was changed by {}; see leave",
+                            field.trim_start_matches('.'),
+                            object::other_writer(&live, &applied)
+                        )
+                    });
+                    self.clean = hash.filter(|_| drift.is_none());
+                }
+                Err(why) if why.is_invalid() => drift = Some(why.text),
+                Err(why) => return Err(why),
+            }
+        }
+        let is_adopted = inventory.is_adopted(path, &live);
+        self.finding = Finding {
+            drift,
+            unready: why_unready(api, &live).await,
+            on_removal: Some(removal_line(&title(object), &live, is_adopted)),
+            is_unobserved_job: false,
+        };
+        (self.read_at, self.missing_since) = (read_at, None);
+        Ok(self.finding.clone())
+    }
+
+    fn removed_job(&mut self, object: &Json, run: &mut Run) -> Finding {
+        if let Some((_, outcome)) = self.interest.job.borrow().as_ref().filter(|it| it.0 == run.uid)
+        {
+            run.outcome = Some(outcome.clone());
+        }
+        let is_recent =
+            self.missing_since.get_or_insert_with(Instant::now).elapsed() < RESULT_WITHIN;
+        let unready = match &run.outcome {
+            Some(Outcome::Failed(why)) => {
+                Some(format!("failed and was removed ({why}); change the manifest to run it again"))
+            }
+            None if is_recent && !run.uid.is_empty() => Some("waiting for its result".to_owned()),
+            _ => None,
+        };
+        let is_unobserved_job =
+            run.outcome.is_none() && unready.is_none() && object["kind"] == "Job";
+        Finding { unready, is_unobserved_job, ..Finding::default() }
+    }
+}
+
+async fn has_any(deployment: &Deployment<'_>, objects: &[Json]) -> Result<bool, Error> {
+    for object in objects {
+        if deployment.api.find(object).await?.is_some_and(|it| deployment.is_ours(&it)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// With what one of its pods says.
+async fn why_unready(api: &Api, live: &Json) -> Option<String> {
+    let why = object::unready(live)?;
+    let Some(labels) = live["spec"]["selector"]["matchLabels"].as_object() else {
+        return Some(why);
+    };
+    let selector: Vec<String> =
+        labels.iter().map(|(label, value)| format!("{label}={}", text(value))).collect();
+    let path = format!(
+        "/api/v1/namespaces/{}/pods?limit=20&labelSelector={}",
+        escaped(text(&live["metadata"]["namespace"])),
+        escaped(&selector.join(","))
+    );
+    let pods = api.get(&path).await.ok().flatten().unwrap_or_default();
+    Some(
+        pods["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find_map(object::waiting)
+            .into_iter()
+            .fold(why, |why, cause| format!("{why}: {cause:.64}")),
+    )
+}

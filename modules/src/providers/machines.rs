@@ -1,0 +1,415 @@
+//! The module `machines`: has providers make and destroy machines, each once.
+//!
+//! A resource is tagged as it is made, and nothing is made while a listing shows the tag. Before a
+//! request is sent, that is noted on disk and in Dsc. From then on the machine is `UNSURE` until a
+//! listing shows it, or one that began `settleMs` after the request was over does not.
+//!
+//! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, then `ABSENT`.
+//! Another is created only when `recreate` names it.
+
+mod history;
+mod missing;
+mod provider;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    fs::{self, File},
+    path::PathBuf,
+    rc::{Rc, Weak},
+    time::Duration,
+};
+
+use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView};
+use kraken_engine::model::{
+    manifest::Manifest,
+    value::Value,
+    workload::{ADOPTS, CHECK, DIGEST, PASS, PRESENCE, PROVIDER, kinds},
+};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use self::{
+    history::History,
+    missing::Absence,
+    provider::{Access, Failure, Listing, Provider, Resource},
+};
+use crate::{
+    power::qemu::{self, Qemu},
+    runtime::tracker::{Backend, Tracked, report},
+};
+
+/// Lists into which the resources of a provider are divided, as a list is limited.
+const SHARDS: u64 = 16;
+/// The first pause between two listings that wait for something; it doubles up to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// The table `[modules.machines]`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Config {
+    qemu: Option<Qemu>,
+}
+
+pub(crate) struct Machines {
+    config: Config,
+    kit: Kit,
+    providers: RefCell<BTreeMap<Access, Weak<Provider>>>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    provider: RefCell<Option<Rc<Provider>>>,
+    doubt: Cell<Doubt>,
+    /// It has given up a resource that never became its own.
+    has_let_go: Cell<bool>,
+    /// A request has brought nothing in time, so its resource may still turn up as a duplicate.
+    has_late_request: Cell<bool>,
+    history: RefCell<History>,
+    absence: Cell<Option<Absence>>,
+    /// The resources that were last destroyed, whose absence needs no confirmation.
+    destroyed: RefCell<Vec<String>>,
+}
+
+/// Whether a request may still bring a resource about.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    #[default]
+    NeverAsked,
+    None,
+    Asking,
+    OverSince(Instant),
+}
+
+type Machine = Tracked<State>;
+
+/// What a listing shows of one machine.
+struct Found {
+    presence: &'static str,
+    /// The one that stays comes first.
+    resources: Vec<Resource>,
+}
+
+impl Machines {
+    fn provider(&self, object: &Machine) -> Rc<Provider> {
+        let (access, mut all) = (Access::of(&object.view()), self.providers.borrow_mut());
+        let provider = all.get(&access).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let provider =
+                Rc::new(Provider::new(access.clone(), self.config.qemu.clone(), self.kit.clone()));
+            all.retain(|_, held| held.strong_count() > 0);
+            all.insert(access, Rc::downgrade(&provider));
+            provider
+        });
+        object.state.provider.replace(Some(provider.clone()));
+        provider
+    }
+
+    /// The file that holds a request to create. The script inherits a lock on it.
+    fn request_file(&self, view: &ObjectView) -> PathBuf {
+        self.kit.data.join(format!("{}.request", view.uid))
+    }
+
+    fn clear_doubt(&self, machine: &Machine) {
+        machine.state.doubt.set(Doubt::None);
+        drop(fs::remove_file(self.request_file(&machine.view())));
+    }
+
+    fn is_in_doubt(&self, machine: &Machine, listing: &Listing, settle: Duration) -> bool {
+        let (view, doubt) = (machine.view(), &machine.state.doubt);
+        if matches!(doubt.get(), Doubt::NeverAsked | Doubt::Asking) {
+            // A machine that is merely missing says so in its check.
+            let is_requested =
+                view.dsc.get(PRESENCE) == Some(&"UNSURE".into()) && !view.dsc.contains_key(CHECK);
+            doubt.set(match File::open(self.request_file(&view)) {
+                Ok(request) if request.try_lock().is_err() => Doubt::Asking,
+                Err(_) if !is_requested => Doubt::NeverAsked,
+                // Another node has asked, and its script may still run.
+                Err(_) => Doubt::OverSince(Instant::now() + provider::CHANGE_TIMEOUT),
+                Ok(_) => Doubt::OverSince(Instant::now()),
+            });
+        }
+        if matches!(doubt.get(), Doubt::OverSince(over) if listing.begun >= over + settle) {
+            self.clear_doubt(machine);
+        }
+        matches!(doubt.get(), Doubt::Asking | Doubt::OverSince(_))
+    }
+
+    /// Looks in a listing that began after a moment, and reports.
+    async fn find(&self, machine: &Machine, after: Instant) -> Result<Found, Failure> {
+        let provider = self.provider(machine);
+        let (listing, view, look) =
+            (provider.list(after).await?, machine.view(), self.kit.reporter.look());
+        let mut resources = listing
+            .by_tag
+            .get(view.cfg_text("/tag").unwrap_or_default())
+            .cloned()
+            .unwrap_or_default();
+        let is_in_doubt = self.is_in_doubt(machine, &listing, provider.access.settle);
+        self.follow(machine, &provider.access, listing.begun, &mut resources);
+        let absence = machine.state.absence.get();
+        let may_return = missing::awaited(machine).is_some()
+            && absence.is_some_and(|it| !it.is_confirmed(&provider.access));
+        let adopted = || {
+            view.cfg_text(ADOPTS)
+                .filter(|_| !machine.state.has_let_go.get())
+                .and_then(|id| listing.by_id.get(id))
+        };
+        let presence = match resources.len() {
+            0 => {
+                resources.extend(adopted().cloned());
+                if !resources.is_empty() {
+                    "UNTAGGED"
+                } else if is_in_doubt || may_return {
+                    "UNSURE"
+                } else {
+                    "ABSENT"
+                }
+            }
+            1 => "PRESENT",
+            _ => "DOUBLE",
+        };
+        let first = resources.first();
+        if first.is_some()
+            && matches!(machine.state.doubt.get(), Doubt::OverSince(over) if over > Instant::now())
+        {
+            machine.state.doubt.set(Doubt::OverSince(Instant::now()));
+        }
+        let digest = |it: &Resource| match it.drift(&view) {
+            Some(drift) => Some(drift.into()),
+            None => view.cfg(DIGEST).cloned(),
+        };
+        let check = first.map(|it| it.unwell.as_deref().unwrap_or(PASS));
+        let unlisted = (absence.is_some() && !is_in_doubt).then_some("it is no longer listed");
+        let mut values = machine.state.history.borrow().values();
+        values.extend([
+            (PRESENCE, Some(presence.into())),
+            (DIGEST, first.and_then(digest)),
+            (CHECK, check.or(unlisted).map(Into::into)),
+            ("/address", first.and_then(|it| it.address.as_deref()).map(Into::into)),
+        ]);
+        report(&look, view.uid, values).await;
+        Ok(Found { presence, resources })
+    }
+
+    /// Lists until there is something to go by.
+    async fn until(
+        &self,
+        machine: &Machine,
+        is_clear: impl Fn(&Found) -> bool,
+    ) -> Result<Found, Failure> {
+        let mut pause = PAUSES.0;
+        loop {
+            let found = self.find(machine, Instant::now()).await?;
+            if found.presence != "UNSURE" && is_clear(&found) {
+                return Ok(found);
+            }
+            sleep(pause).await;
+            pause = PAUSES.1.min(pause * 2);
+        }
+    }
+
+    async fn create(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
+        missing::check_creation(machine, &provider.access)?;
+        let (view, history) = (machine.view(), machine.state.history.borrow().clone());
+        if let Some(id) = view.cfg_text(ADOPTS) {
+            return Err(Failure::Refused(format!("its provider lists no resource {id}")));
+        }
+        let request = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(self.request_file(&view))?;
+        request.try_lock().map_err(std::io::Error::from)?;
+        File::open(&self.kit.data)?.sync_all()?;
+        machine.state.doubt.set(Doubt::Asking);
+        report(
+            &self.kit.reporter.look(),
+            view.uid,
+            [(PRESENCE, Some("UNSURE".into())), (CHECK, None)],
+        )
+        .await;
+        let answer = provider.create(&view, history.token(view.uid), request).await;
+        machine.state.doubt.set(Doubt::OverSince(Instant::now()));
+        if matches!(answer, Err(Failure::Refused(_))) {
+            self.clear_doubt(machine);
+        }
+        let presence = self.until(machine, |_| true).await?.presence;
+        if presence == "ABSENT" && !matches!(answer, Err(Failure::Refused(_))) {
+            machine.state.has_late_request.set(true);
+        }
+        match (presence, answer) {
+            ("ABSENT", Ok(())) => Err(Failure::Refused(
+                "no listing shows what was created; is settleMs too short?".to_owned(),
+            )),
+            ("ABSENT", Err(why)) => Err(why),
+            // What a refusal has left is not what was asked for. But the cause of the refusal
+            // may be an earlier resource that is listed again.
+            (_, Err(why @ Failure::Refused(_))) => {
+                self.destroy(machine, provider, |id| history.rank(id).is_none()).await.and(Err(why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Destroys duplicates that a late request explains. Any other may hold data, as a clone or
+    /// an original that a restore has forgotten does, and needs `duplicates: DELETE`.
+    async fn trim(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
+        let view = machine.view();
+        let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
+        self.destroy(machine, provider, |id| {
+            let history = machine.state.history.borrow();
+            let is_blank = machine.state.has_late_request.get() && history.rank(id).is_none();
+            history.current.as_deref() != Some(id) && (deletes_all || is_blank)
+        })
+        .await?;
+        machine.state.has_late_request.set(false);
+        match &self.find(machine, machine.since).await?.resources[..] {
+            [first, second, ..] => Err(Failure::Refused(format!(
+                "{} is in use, and its duplicate {} may hold data too; destroy one at the provider, \
+                 or run kraken set provider/{} duplicates=DELETE",
+                first.id,
+                second.id,
+                view.cfg_text("/provider").unwrap_or_default()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Destroys those of its resources whose ids are selected.
+    async fn destroy(
+        &self,
+        machine: &Machine,
+        provider: &Provider,
+        selects: impl Fn(&str) -> bool,
+    ) -> Result<(), Failure> {
+        let mut doomed = self.until(machine, |_| true).await?.resources;
+        doomed.retain(|it| selects(&it.id));
+        machine.state.destroyed.take();
+        for resource in &doomed {
+            provider.change("destroy", &machine.view(), &resource.id).await?;
+            machine.state.destroyed.borrow_mut().push(resource.id.clone());
+        }
+        self.until(machine, |now| {
+            now.resources.iter().all(|it| doomed.iter().all(|gone| gone.id != it.id))
+        })
+        .await
+        .map(drop)
+    }
+
+    async fn list(&self, provider: &Machine, after: Instant) -> Result<(), Failure> {
+        let (view, look) = (provider.view(), self.kit.reporter.look());
+        let listing = self.provider(provider).list(after).await;
+        if let Ok(listing) = &listing {
+            let mut shards: BTreeMap<u64, Vec<Value>> =
+                (0..SHARDS).map(|shard| (shard, Vec::new())).collect();
+            for Resource { tag, id, .. } in
+                listing.by_tag.values().flatten().filter(|it| !it.tag.is_empty())
+            {
+                shards
+                    .entry(xxhash_rust::xxh3::xxh3_64(id.as_bytes()) % SHARDS)
+                    .or_default()
+                    .push(format!("{tag} {id}").into());
+            }
+            report(
+                &look,
+                view.uid,
+                shards.into_iter().map(|(shard, lines)| {
+                    (
+                        format!("/resources/{shard}"),
+                        (!lines.is_empty()).then(|| lines.into_iter().collect()),
+                    )
+                }),
+            )
+            .await;
+        }
+        let check = listing.as_ref().map_or_else(ToString::to_string, |_| PASS.to_owned());
+        report(
+            &look,
+            view.uid,
+            [
+                (CHECK, Some(check.into())),
+                (DIGEST, view.cfg(DIGEST).filter(|_| listing.is_ok()).cloned()),
+            ],
+        )
+        .await;
+        listing.map(drop)
+    }
+
+    async fn change(&self, machine: &Machine, mutation: &str) -> Result<(), Failure> {
+        let (provider, view) = (self.provider(machine), machine.view());
+        machine.state.has_let_go.set(mutation == "Destroy" && !view.cfg.is_true("/destroys"));
+        match mutation {
+            "List" => return self.list(machine, Instant::now()).await,
+            "Look" => return self.find(machine, machine.since).await.map(drop),
+            "Destroy" => return self.destroy(machine, &provider, |_| true).await,
+            "Trim" => return self.trim(machine, &provider).await,
+            "Create" => missing::check_creation(machine, &provider.access)?,
+            _ => {}
+        }
+        let is_done = |found: &Found| match mutation {
+            "Adopt" => found.presence != "UNTAGGED",
+            _ => found.resources.first().is_none_or(|it| it.drift(&view).is_none()),
+        };
+        let found = self.until(machine, |_| true).await?;
+        match (mutation, found.resources.first()) {
+            ("Create", None) => self.create(machine, &provider).await,
+            ("Adopt" | "Update", Some(resource)) if !is_done(&found) => {
+                provider
+                    .change(if mutation == "Adopt" { "tag" } else { "update" }, &view, &resource.id)
+                    .await?;
+                let late = Instant::now() + provider.access.settle;
+                let found =
+                    self.until(machine, |found| is_done(found) || Instant::now() > late).await?;
+                is_done(&found)
+                    .then_some(())
+                    .ok_or_else(|| Failure::Refused("no listing shows the change".to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Backend for Machines {
+    type Config = Config;
+    type State = State;
+
+    fn manifest() -> Manifest {
+        kinds::machines()
+    }
+
+    fn new(config: Config, kit: Kit) -> Self {
+        Self { config, kit, providers: RefCell::default() }
+    }
+
+    async fn look(&self, object: &Machine) {
+        let after = Instant::now()
+            .checked_sub(self.provider(object).access.every)
+            .unwrap_or(object.since)
+            .max(object.since);
+        // A provider that is away says so itself. Its machines stay as they were seen.
+        if object.view().key.kind.as_str() == PROVIDER {
+            drop(self.list(object, after).await);
+        } else {
+            drop(self.find(object, after).await);
+        }
+    }
+
+    async fn mutate(&self, object: &Machine, ask: &Mutate) -> Result<(), MutateError> {
+        self.change(object, ask.mutation.as_str()).await.map_err(MutateError::transient)
+    }
+
+    async fn forget(&self, object: &Machine) {
+        drop(fs::remove_file(self.history_file(&object.view())));
+    }
+
+    async fn shut_down(&self, _: Vec<Rc<Machine>>) {
+        if let Some(folder) = self.config.qemu.as_ref().and_then(Qemu::ends)
+            && let Err(error) = qemu::end_all(&folder).await
+        {
+            tracing::error!(%error, "virtual machines are left running");
+        }
+    }
+}

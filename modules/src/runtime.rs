@@ -1,0 +1,14 @@
+//! What the built-in modules share: processes, files, secrets, HTTP and the tracker actor.
+
+pub(crate) mod atomic_file;
+pub(crate) mod cgroup;
+pub(crate) mod command;
+pub(crate) mod limits;
+pub(crate) mod mounts;
+pub(crate) mod processes;
+pub(crate) mod secrets;
+pub(crate) mod shim;
+pub(crate) mod spec_reader;
+pub(crate) mod steps;
+pub(crate) mod tracker;
+pub(crate) mod web;
