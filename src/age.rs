@@ -55,7 +55,7 @@ pub(crate) fn read_some(text: &str) -> Result<Duration, String> {
 }
 
 fn parse(time: &str) -> Option<SystemTime> {
-    Some(UNIX_EPOCH + Duration::from_millis(kraken_http::time::parse(time)?.get()))
+    Some(UNIX_EPOCH + Duration::from_millis(kraken_types::time::parse(time)?.get()))
 }
 
 #[cfg(test)]

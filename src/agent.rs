@@ -10,8 +10,8 @@ use kraken_actors::{
     spans::Spans,
 };
 use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
-use kraken_http::download::download;
 use kraken_modules::external::installer;
+use kraken_outbound::download::download;
 use kraken_tls::Tls;
 use sd_notify::NotifyState;
 use serde_json::Value as Json;

@@ -12,7 +12,10 @@ use clap::{
 };
 use kraken_engine::model::nearest::nearest;
 
-use crate::{agent, bench, fleet, image, paths, server, up, verb};
+use crate::{
+    agent, bench, fleet, paths, server, up,
+    verb::{self, image},
+};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("KRAKEN_COMMIT"), ")");
 

@@ -10,9 +10,9 @@ use anyhow::Context as _;
 use kraken_actors::{state::StateHandle, task};
 use kraken_http::{
     Api,
-    blobs::Blobs,
-    boot::{self, Boot, Dhcp, Discovery, Network, Relay, Sockets, protocol::Mirrors},
+    boot::{self, Boot, Dhcp, Discovery, Network, Relay, Sockets},
 };
+use kraken_provision::{image::blobs::Blobs, protocol::Mirrors};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -18,7 +18,8 @@ use kraken_engine::{
     fleet::sync::parents::Parent,
     model::{id::Name, object::Labels, span::Share},
 };
-use kraken_http::{Origin, boot::Pool};
+use kraken_http::Origin;
+use kraken_provision::net::pool::Pool;
 use serde::{Deserialize, Serialize};
 
 use self::values::{addresses, listener, path, socket_address, some_address, some_path};

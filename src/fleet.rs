@@ -3,9 +3,9 @@
 
 use std::{env::VarError, time::Duration};
 
+use kraken_client::{self as client, Client, ListQuery, Settings, TargetsQuery, Trouble};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, span::SpanContext};
-use kraken_http::{
-    client::{self, Client, ListQuery, Settings, TargetsQuery, Trouble},
+use kraken_types::{
     problem::REPEAT,
     view::{List, ObjectView},
 };
@@ -352,7 +352,8 @@ pub(crate) fn is_converged(object: &ObjectView) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kraken_http::problem::{Problem, ProblemBody};
+    use kraken_http::problem::Problem;
+    use kraken_types::problem::ProblemBody;
 
     use super::*;
     use crate::contexts::{Context, Contexts};

@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::Context as _;
+use kraken_client::{Client, Credentials, Settings};
 use kraken_engine::model::security::Class;
-use kraken_http::client::{Client, Credentials, Settings};
 use kraken_tls::{Options, Tls, TokenSource, web::Roots, write_private};
 
 use crate::{

@@ -3,13 +3,11 @@
 
 use std::{collections::BTreeSet, fmt, path::Path, str::FromStr};
 
+use kraken_client::{Client, Error, ListQuery};
 use kraken_engine::model::{
     id::Name, manifest::NODE_KIND, nearest::nearest, nodeset, selector::Selector,
 };
-use kraken_http::{
-    client::{Client, Error, ListQuery},
-    view::{List, ObjectView},
-};
+use kraken_types::view::{List, ObjectView};
 
 use crate::{
     exit::Failure,

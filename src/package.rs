@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_actors::module::{ConfigureError, Factory};
+use kraken_client::Client;
 use kraken_engine::{
     model::{
         manifest::Manifest,
@@ -19,9 +20,10 @@ use kraken_engine::{
     },
     plan::check::Source,
 };
-use kraken_http::{client::Client, declaration, problem::Fault};
+use kraken_manifest::declaration;
 use kraken_module::Simple;
 use kraken_modules::external::{self, Launch, archive};
+use kraken_types::problem::Fault;
 
 use crate::{exit::Failure, paths};
 

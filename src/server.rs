@@ -19,7 +19,8 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{id::Name, security::Class};
-use kraken_http::{Api, Limits, Server, blobs::Blobs, images::Images};
+use kraken_http::{Api, Limits, Server, images::Images};
+use kraken_provision::image::blobs::Blobs;
 use kraken_raft::{Handle, MembershipError};
 use kraken_tls::Tls;
 use sd_notify::NotifyState;

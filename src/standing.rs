@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 
 use kraken_engine::model::nodeset;
-use kraken_http::view::ObjectView;
+use kraken_types::view::ObjectView;
 
 use crate::{age, fleet::is_attached, output::quoted};
 

@@ -20,6 +20,7 @@ mod freeze;
 mod get;
 mod graph;
 mod history;
+pub(crate) mod image;
 mod label;
 pub(crate) mod man;
 mod module;
@@ -37,7 +38,7 @@ mod wait;
 mod why;
 
 use clap::Subcommand;
-use kraken_http::client::Client;
+use kraken_client::Client;
 
 use crate::{console::Console, exit::Failure};
 

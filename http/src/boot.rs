@@ -14,25 +14,17 @@
 //!
 //! All members answer the same, so that a machine goes on with the next where one is lost.
 
-mod archive;
 mod dhcp;
 mod discovery;
 mod enrolment;
 mod files;
 mod listener;
-mod loaders;
-mod mac;
 mod machines;
 mod network;
-mod pool;
-pub mod protocol;
-mod record;
 mod relay;
 mod router;
 mod routes;
-mod script;
 mod servers;
-mod tftp;
 
 use std::{path::Path as FilePath, sync::Arc};
 
@@ -48,22 +40,22 @@ use kraken_engine::{
     },
     store::Store,
 };
+use kraken_provision::net::loaders::Loaders;
+pub use kraken_provision::{
+    image::cpio::Archive,
+    net::pool::{Pool, Subnet},
+    protocol,
+};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use self::machines::Machines;
 pub use self::{
-    archive::Archive,
     dhcp::Dhcp,
     discovery::Discovery,
     network::{Network, NetworkError, Sockets},
-    pool::{Pool, Subnet},
     relay::Relay,
     servers::advertise,
-};
-use self::{loaders::Loaders, machines::Machines};
-pub(crate) use self::{
-    mac::Mac,
-    pool::{check_host, is_mask},
 };
 use crate::{api::Api, problem::Problem};
 

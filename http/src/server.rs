@@ -4,10 +4,9 @@
 //! its time.
 
 mod unix;
+mod write_timeout;
 
-use std::{
-    convert::Infallible, io, net::SocketAddr, path::PathBuf, pin::pin, sync::Arc, time::Duration,
-};
+use std::{convert::Infallible, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use hyper::{
     Method, Request,
@@ -21,7 +20,8 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use kraken_actors::task;
-use kraken_tls::{Places, Port, Protocol, Stream, web::Certificate};
+use kraken_tls::{Places, Port, Protocol, Stream};
+use kraken_types::problem::{PROBLEM_JSON, RETRY_AFTER_S};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Semaphore,
@@ -31,42 +31,31 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use warp::filters::BoxedFilter;
 
+use self::write_timeout::Guarded;
 use crate::{
-    access::{Access, Audited, Connection},
-    api::{Api, Shared},
-    front::{self, Front},
-    guard::Guarded,
-    hub::Hub,
-    memory::Budget,
-    metrics::{self, Alive},
-    old::{self, Old, Place},
-    origin::Origin,
-    problem::{PROBLEM_JSON, Problem, RETRY_AFTER_S},
-    routes::{self, Found, Route},
+    api::Api,
+    compat::old,
+    problem::Problem,
+    request::{
+        Shared,
+        access::{Access, Audited, Connection},
+        legacy::{self, Old, Place},
+        limits::Limits,
+        memory::Budget,
+        metrics::{self, Alive},
+        watch_buffer::Hub,
+    },
+    v1::{
+        front::{self, Front},
+        openapi::{problems, table},
+        routes::{self, Found, Route},
+    },
 };
 
-/// Largest body of a request in bytes.
-pub const BODY_BYTES_MAX: usize = 8 << 20;
-/// Largest body of a request that only plans, in bytes.
-pub(crate) const PLAN_BYTES_MAX: usize = 64 << 20;
-/// Most connections at a time.
-const CONNECTIONS_MAX: usize = 4_096;
-/// Most streams at a time.
-const STREAMS_MAX: usize = 1_024;
 /// Largest head of a request (its first line and its headers) in bytes.
 pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Most headers of a request.
 pub(crate) const HEADERS_MAX: usize = 64;
-/// How long the head of a request may take; also how long a connection may idle.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the body of a request may take.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a write to a client may be stuck.
-const WRITE_STALL_MAX: Duration = Duration::from_secs(15);
-/// How long the quorum may take to answer one request.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
-/// How often a stream says that it is alive.
-const HEARTBEAT: Duration = Duration::from_secs(5);
 /// How long requests may go on after the server was told to stop.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -79,61 +68,6 @@ pub struct Options {
     pub api: Api,
     /// Cancelled when it is to stop.
     pub shutdown: CancellationToken,
-}
-
-/// The limits of a server; the defaults are the named constants of this module.
-#[derive(Debug, Clone)]
-pub struct Limits {
-    /// Largest body of a request in bytes.
-    pub body_bytes_max: usize,
-    /// Largest body of a request that only plans, in bytes.
-    pub plan_bytes_max: usize,
-    /// Most connections at a time.
-    pub connections_max: usize,
-    /// Most streams at a time.
-    pub streams_max: usize,
-    /// How long the head of a request may take.
-    pub head_timeout: Duration,
-    /// How long the body of a request may take.
-    pub body_timeout: Duration,
-    /// How long a write to a client may be stuck.
-    pub write_stall_max: Duration,
-    /// How long the quorum may take to answer one request.
-    pub quorum_timeout: Duration,
-    /// How often a stream says that it is alive.
-    pub heartbeat: Duration,
-    /// Most commits that are kept for watchers that come back.
-    pub watch_history_max: usize,
-    /// Pages of these origins may ask as those do that this server serves; at most
-    /// [`ORIGINS_MAX`](crate::ORIGINS_MAX), none by default.
-    pub origins: Vec<Origin>,
-    /// Whether any page may use the old surface, and its port takes plain HTTP from anywhere.
-    pub old_insecure: bool,
-    /// What clients are shown in the place of the member's own certificate.
-    pub certificate: Option<Certificate>,
-    /// A Unix socket to listen at too.
-    pub socket: Option<PathBuf>,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            body_bytes_max: BODY_BYTES_MAX,
-            plan_bytes_max: PLAN_BYTES_MAX,
-            connections_max: CONNECTIONS_MAX,
-            streams_max: STREAMS_MAX,
-            head_timeout: HEAD_TIMEOUT,
-            body_timeout: BODY_TIMEOUT,
-            write_stall_max: WRITE_STALL_MAX,
-            quorum_timeout: QUORUM_TIMEOUT,
-            heartbeat: HEARTBEAT,
-            watch_history_max: crate::hub::WATCH_HISTORY_MAX,
-            origins: Vec::new(),
-            old_insecure: false,
-            certificate: None,
-            socket: None,
-        }
-    }
 }
 
 /// A server that runs.
@@ -208,9 +142,15 @@ pub fn serve_with_old(
         limits,
         shutdown,
         old: told.map(Old::at),
+        route_template: |method, path| Some(table::find(method, path)?.at(path)?.1),
+        translate_legacy_list: |call, list| Box::pin(old::applied(call, list)),
     });
+    let statuses =
+        table::all().flat_map(|route| route.statuses().into_iter().map(|it| (route.name, it)));
+    metrics::initialize(&problems::every(), statuses);
     let permits = Arc::new(Semaphore::new(shared.limits.connections_max));
-    let main = Acceptor::new((routes::all(&shared), false), &permits, &shared);
+    let main =
+        Acceptor::new((routes::all(&shared, old::routes(&shared)), false), &permits, &shared);
     let beside = Acceptor::new((old::socket_routes(&shared), true), &permits, &shared);
     let local = shared.limits.socket.as_deref().and_then(unix::Socket::bind);
     let task = task::spawn(async move {
@@ -361,23 +301,23 @@ where
         Err(problem) => Some(routes::named("none", Err(problem))),
     };
     let (mut head, body) = request.into_parts();
-    let route = head.extensions.get().map_or("none", |Found(operation)| operation.name);
+    let route = head.extensions.get().map(|Found(operation)| operation.name);
     let at_once = match at_once {
         None => by
-            .admit(&mut head, &shared)
+            .admit(&mut head, route, &shared)
             .await
             .err()
-            .map(|problem| routes::named(route, Err(problem))),
+            .map(|problem| routes::named(route.unwrap_or("none"), Err(problem))),
         answered => answered,
     };
-    let (audited, mut request) = (Audited::of(&head), Request::from_parts(head, body));
+    let (audited, mut request) = (Audited::of(&head, route), Request::from_parts(head, body));
     let response = if let Some(mut response) = at_once {
         if !front::let_go(request.into_body(), &shared).await {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
     } else {
-        if request.method() == Method::HEAD && !old::acts(request.uri().path()) {
+        if request.method() == Method::HEAD && !legacy::acts(request.uri().path()) {
             *request.method_mut() = Method::GET;
         }
         routes.call(request).await?

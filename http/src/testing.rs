@@ -20,6 +20,7 @@ use kraken_engine::{
     },
     plan::catalog::Catalog,
 };
+use kraken_provision::image::blobs::Blobs;
 use kraken_tls::Tls;
 use serde_json::json;
 use tempfile::TempDir;
@@ -27,10 +28,9 @@ use tokio::{net::TcpListener, sync::oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    api::Api,
-    blobs::Blobs,
-    images::Images,
-    server::{Limits, ServeError, Server, serve_with_old},
+    api::{Api, images::Images},
+    request::limits::Limits,
+    server::{ServeError, Server, serve_with_old},
 };
 
 /// A server over a member in memory.

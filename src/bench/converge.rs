@@ -8,7 +8,7 @@ mod run;
 use std::{fs, path::Path};
 
 use anyhow::Context as _;
-use kraken_http::client::Client;
+use kraken_client::Client;
 use kraken_modules::sim::ladder::{LADDER_STEPS, value};
 use serde_json::{Value as Json, json};
 

@@ -6,7 +6,8 @@ use std::{fs, net::SocketAddr, path::Path, process::Stdio, time::Duration};
 
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
-use kraken_http::client::{Client, TargetsQuery, WriteQuery};
+use kraken_client::{Client, TargetsQuery, WriteQuery};
+use kraken_provision::image::IPMITOOL;
 use nix::sys::{
     resource::{UsageWho, getrusage},
     time::TimeValLike as _,
@@ -24,7 +25,7 @@ use super::{
     ipmi_sim::IpmiSim,
     members::Members,
 };
-use crate::{console::Console, exit::Failure, image::IPMITOOL};
+use crate::{console::Console, exit::Failure};
 
 /// BMCs of one process of the simulator.
 const BMCS_OF_A_PROCESS: usize = 25;

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::Context as _;
-use kraken_http::client::{Client, Settings};
+use kraken_client::{Client, Settings};
 use nix::{
     sys::signal::{Signal, kill},
     time::ClockId,

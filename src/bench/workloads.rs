@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use kraken_http::client::{Client, ListQuery, WriteQuery};
+use kraken_client::{Client, ListQuery, WriteQuery};
 use kraken_sim::groups::Fleet;
 use nix::{
     sys::signal::{Signal, kill},

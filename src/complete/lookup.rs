@@ -3,11 +3,9 @@
 
 use std::{cell::OnceCell, collections::BTreeSet, time::Duration};
 
+use kraken_client::{Client, encode};
 use kraken_engine::model::manifest::{Manifest, PathSpec, SetBy};
-use kraken_http::{
-    client::{Client, encode},
-    view::{List, ObjectView},
-};
+use kraken_types::view::{List, ObjectView};
 use serde_json::Value as Json;
 
 use super::words::Words;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kraken_engine::model::manifest::{PathSpec, Type};
-use kraken_http::view::ObjectView;
+use kraken_types::view::ObjectView;
 
 use crate::fleet::called;
 

@@ -8,24 +8,20 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_actors::task;
+use kraken_client::{Client, WriteQuery};
 use kraken_engine::model::id::Name;
-use kraken_http::{
-    boot::Pool,
-    client::{Client, WriteQuery},
-};
 use kraken_modules::power::qemu::{self, Qemu};
+use kraken_provision::{
+    image::{Cards, Parts, missing_here},
+    net::pool::Pool,
+};
 
 use super::{
     bridge::{self, BRIDGE, MASK},
     layout::{Layout, MEMBERS},
     stage::State,
 };
-use crate::{
-    config,
-    console::Console,
-    exit::Failure,
-    image::{Cards, Parts, add::publish, missing_here},
-};
+use crate::{config, console::Console, exit::Failure, verb::image::publish};
 
 /// Most machines of one host.
 pub(super) const MACHINES_MAX: u64 = 200;
@@ -146,7 +142,8 @@ fn parts(kernel: &Path, uefi: bool) -> Result<Parts, Failure> {
     let missing: Vec<&str> = missing.chain(parts.as_ref().err().copied()).collect();
     let parts = parts.ok().filter(|_| missing.is_empty());
     parts.ok_or_else(|| {
-        missing_here(&missing).also_hint("a kernel may be elsewhere: --kernel FOLDER")
+        Failure::from(missing_here(&missing))
+            .also_hint("a kernel may be elsewhere: --kernel FOLDER")
     })
 }
 
@@ -195,7 +192,7 @@ pub(super) async fn end(home: &Path) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use kraken_http::state_file;
+    use kraken_manifest::state_file;
 
     use super::{super::layout::Wanted, *};
 

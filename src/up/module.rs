@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_http::client::{Client, ListQuery};
+use kraken_client::{Client, ListQuery};
 use tokio::time::sleep;
 
 use crate::{

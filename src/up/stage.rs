@@ -3,11 +3,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use kraken_client::{Client, ListQuery, Settings, WriteQuery};
 use kraken_engine::model::nodeset;
-use kraken_http::{
-    client::{Client, ListQuery, Settings, WriteQuery},
-    view::ObjectView,
-};
+use kraken_types::view::ObjectView;
 use tokio::time::{Instant, sleep};
 
 use super::{machines::Machines, module::Draft};

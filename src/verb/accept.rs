@@ -2,15 +2,17 @@
 
 use std::net::Ipv4Addr;
 
-use kraken_engine::model::{boot::DISCOVERY_KIND, id::Name, manifest::NODE_KIND, nodeset};
-use kraken_http::{boot::Subnet, client::Client, images::IMAGE_KIND};
+use kraken_client::Client;
+use kraken_engine::model::{
+    boot::DISCOVERY_KIND, glob::matches, id::Name, manifest::NODE_KIND, nodeset,
+};
+use kraken_provision::{image::object::IMAGE_KIND, net::pool::Subnet};
 use serde_json::{Value as Json, json};
 
 use super::discoveries::{Discovered, Order};
 use crate::{
     console::Console,
     exit::Failure,
-    glob::matches,
     objects,
     table::{table, text},
 };

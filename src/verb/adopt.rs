@@ -3,8 +3,9 @@
 use std::io::IsTerminal as _;
 
 use anyhow::Context as _;
+use kraken_client::Client;
 use kraken_engine::model::workload::{GROUP, MACHINE};
-use kraken_http::{DryRun, client::Client};
+use kraken_types::view::plan::DryRun;
 use serde_json::{Value as Json, json};
 
 use super::set::report;

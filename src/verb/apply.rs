@@ -2,11 +2,9 @@
 
 use std::path::PathBuf;
 
-use kraken_http::{
-    Written,
-    client::{Client, Error, WriteQuery},
-    state_file,
-};
+use kraken_client::{Client, Error, WriteQuery};
+use kraken_manifest::state_file;
+use kraken_types::view::write::Written;
 
 use super::{plan, set::report};
 use crate::{console::Console, exit::Failure, output::Output, package::Package, paths};

@@ -7,7 +7,8 @@ mod unprotect;
 use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
-use kraken_http::client::{Client, ClusterView, Error, MemberView, Settings};
+use kraken_client::{Client, Error, Settings};
+use kraken_types::view::cluster::{ClusterView, MemberView};
 
 use crate::{
     age, complete,

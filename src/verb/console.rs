@@ -1,7 +1,8 @@
 //! `kraken console`: what a virtual machine has written to its serial port.
 
+use kraken_client::Client;
 use kraken_engine::model::id::Name;
-use kraken_http::{ConsoleView, client::Client};
+use kraken_types::view::machines::ConsoleView;
 
 use crate::{complete, console::Console, exit::Failure};
 

@@ -1,8 +1,8 @@
 //! `kraken context`: names for fleets, so that nobody types their addresses.
 
 use clap::Subcommand;
+use kraken_client::Client;
 use kraken_engine::model::id::Name;
-use kraken_http::client::Client;
 use serde::Serialize;
 
 use crate::{

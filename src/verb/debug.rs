@@ -4,7 +4,7 @@
 mod bundle;
 
 use clap::Subcommand;
-use kraken_http::client::{Client, encode};
+use kraken_client::{Client, encode};
 use serde_json::Value as Json;
 
 use crate::{console::Console, exit::Failure, output::json};

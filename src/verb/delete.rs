@@ -1,11 +1,12 @@
 //! `kraken delete`: takes objects out of the fleet, all or nothing.
 
+use kraken_client::Client;
 use kraken_engine::model::{
     id::Name,
     manifest::NODE_KIND,
     workload::{APPLICATION, GROUP},
 };
-use kraken_http::{Kind, client::Client};
+use kraken_types::view::plan::Kind;
 use serde_json::{Value as Json, json};
 
 use super::set::report;

@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use kraken_http::{
-    client::Client,
-    view::{ObjectView, StatusView},
-};
+use kraken_client::Client;
+use kraken_types::view::{ObjectView, StatusView};
 use serde_json::Value as Json;
 
 use crate::{

@@ -1,10 +1,8 @@
 //! `kraken diff`: what differs between two revisions of Cfg.
 
+use kraken_client::{Client, TargetsQuery};
 use kraken_engine::model::object::OnDelete;
-use kraken_http::{
-    client::{Client, TargetsQuery},
-    view::{AlterationView, DeedView, DiffView, TurnView},
-};
+use kraken_types::view::{AlterationView, DeedView, DiffView, TurnView};
 use serde_json::Value as Json;
 
 use crate::{

@@ -1,18 +1,15 @@
 //! `kraken discoveries`: machines that have asked to boot and that no node describes.
 
-use kraken_engine::model::boot::DISCOVERY_KIND;
-use kraken_http::{
-    boot::protocol::Inventory,
-    client::{Client, ListQuery},
-    view::ObjectView,
-};
+use kraken_client::{Client, ListQuery};
+use kraken_engine::model::{boot::DISCOVERY_KIND, natural::natural};
+use kraken_provision::protocol::Inventory;
+use kraken_types::view::ObjectView;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value as Json;
 
 use crate::{
     console::Console,
     exit::Failure,
-    natural::natural,
     output::{Format, Output, json, lines, yaml},
     table::{table, text},
 };

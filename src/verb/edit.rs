@@ -4,15 +4,12 @@
 mod editor;
 mod text;
 
+use kraken_client::{Client, Error, WriteQuery};
 use kraken_engine::model::{
     manifest::{Manifest, SetBy},
     path::Pattern,
 };
-use kraken_http::{
-    client::{Client, Error, WriteQuery},
-    json,
-    view::ObjectView,
-};
+use kraken_types::{json, view::ObjectView};
 use serde_json::Value as Json;
 
 use self::{

@@ -3,18 +3,15 @@
 use std::collections::BTreeSet;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use kraken_engine::model::{event::EventKind, manifest::NODE_KIND};
-use kraken_http::{
-    client::{Client, EventsQuery},
-    view::EventView,
-};
+use kraken_client::{Client, EventsQuery};
+use kraken_engine::model::{event::EventKind, manifest::NODE_KIND, natural::natural};
+use kraken_types::view::EventView;
 
 use crate::{
     complete,
     console::Console,
     exit::Failure,
     fleet::{self, patient, reference},
-    natural::natural,
     nodes::Nodes,
     objects,
     output::{Format, Output, json_line, yaml},

@@ -3,12 +3,9 @@
 use std::time::SystemTime;
 
 use clap::ArgGroup;
+use kraken_client::{Client, TargetsQuery};
 use kraken_engine::model::manifest::NODE_KIND;
-use kraken_http::{
-    Written,
-    client::{Client, TargetsQuery},
-    view::{FreezeView, List},
-};
+use kraken_types::view::{FreezeView, List, write::Written};
 
 use super::set::report;
 use crate::{

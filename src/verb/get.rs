@@ -4,11 +4,9 @@ mod board;
 
 use std::{collections::BTreeMap, time::SystemTime};
 
+use kraken_client::{Client, WatchKind, WatchQuery};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND};
-use kraken_http::{
-    client::{Client, WatchKind, WatchQuery},
-    view::{List, ObjectView},
-};
+use kraken_types::view::{List, ObjectView};
 
 use self::board::Board;
 use crate::{

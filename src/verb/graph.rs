@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
+use kraken_client::Client;
 use kraken_engine::plan::check::{Finding, Severity, Source, check};
-use kraken_http::client::Client;
 
 use crate::{
     complete,

@@ -1,9 +1,7 @@
 //! `kraken history`: what was written, of one node or of the whole fleet, and who set what stands.
 
-use kraken_http::{
-    client::Client,
-    view::{HistoryView, RevisionItem, RevisionList},
-};
+use kraken_client::Client;
+use kraken_types::view::{HistoryView, RevisionItem, RevisionList};
 
 use super::diff::{altered, counted, word};
 use crate::{

@@ -1,7 +1,7 @@
 //! `kraken label`: sets and removes labels on many nodes at once, all or nothing.
 
+use kraken_client::Client;
 use kraken_engine::model::id::Name;
-use kraken_http::client::Client;
 use serde_json::{Map, Value as Json, json};
 
 use super::set::{Which, report};

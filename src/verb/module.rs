@@ -10,8 +10,8 @@ mod trial;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use kraken_client::Client;
 use kraken_engine::model::program::kind_manifest;
-use kraken_http::client::Client;
 use serde_json::Value as Json;
 
 use super::{apply::Source, graph::Check};

@@ -3,11 +3,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use kraken_client::{Client, Error, PlanPart, Plans};
 use kraken_engine::model::{command::OPS_MAX, manifest::NODE_KIND, nodeset, workload::resource};
-use kraken_http::{
-    Declares, DryRun, Kind, ObjectPlan, Outlook, Planned,
-    client::{Client, Error, PlanPart, Plans},
-    view::{PlanView, StepView},
+use kraken_types::view::{
+    PlanView, StepView,
+    plan::{Declares, DryRun, Kind, ObjectPlan, Outlook, Planned},
 };
 
 use super::{apply::Source, diff};

@@ -1,11 +1,9 @@
 //! `kraken reboot`: has machines boot again. It is a write of Cfg, as a restart is, so that
 //! policies and freezes hold for it.
 
+use kraken_client::{Client, ListQuery};
 use kraken_engine::model::{manifest::NODE_KIND, nodeset};
-use kraken_http::{
-    client::{Client, ListQuery},
-    view::ObjectView,
-};
+use kraken_types::view::ObjectView;
 use serde_json::json;
 
 use super::restart::Request;

@@ -4,11 +4,9 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
+use kraken_client::{Client, ListQuery, WriteQuery};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, nearest::nearest, nodeset};
-use kraken_http::{
-    client::{Client, ListQuery, WriteQuery},
-    view::ObjectView,
-};
+use kraken_types::view::ObjectView;
 use serde_json::{Value as Json, json};
 
 use super::{plan, set::report};

@@ -1,6 +1,6 @@
 //! `kraken retry`: asks for another try now, of what backs off or is in quarantine.
 
-use kraken_http::client::Client;
+use kraken_client::Client;
 
 use super::{freeze::Targets, set::report};
 use crate::{console::Console, exit::Failure, objects};

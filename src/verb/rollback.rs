@@ -1,6 +1,6 @@
 //! `kraken rollback`: brings back what was asked at an older revision, in one write.
 
-use kraken_http::client::{Client, WriteQuery};
+use kraken_client::{Client, WriteQuery};
 
 use super::{freeze::Targets, plan, set::report};
 use crate::{console::Console, exit::Failure, output::Output};

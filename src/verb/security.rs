@@ -14,11 +14,9 @@ mod token;
 
 use clap::Subcommand;
 use hyper::Method;
+use kraken_client::{Answer, Call, Client};
 use kraken_engine::model::id::Name;
-use kraken_http::{
-    client::{Answer, Call, Client},
-    view::List,
-};
+use kraken_types::view::List;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 

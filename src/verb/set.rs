@@ -1,11 +1,9 @@
 //! `kraken set`: changes paths of Cfg on many nodes at once, all or nothing; or on one object of
 //! another kind.
 
+use kraken_client::{Client, WriteQuery};
 use kraken_engine::model::{id::Name, path::Path, value::Value};
-use kraken_http::{
-    Written,
-    client::{Client, WriteQuery},
-};
+use kraken_types::view::write::Written;
 use serde_json::{Map, Value as Json};
 
 use super::plan;
@@ -99,7 +97,7 @@ impl std::str::FromStr for Change {
 fn read_value(text: &str) -> Value {
     let is_json = text.starts_with(['[', '"']);
     let json = is_json.then(|| serde_json::from_str::<Json>(text).ok()).flatten();
-    let value = json.and_then(|json| kraken_http::json::from_json(&json).ok());
+    let value = json.and_then(|json| kraken_types::json::from_json(&json).ok());
     value.unwrap_or_else(|| text.into())
 }
 
@@ -172,7 +170,7 @@ fn merge_patch(changes: &[Change]) -> Result<Json, Failure> {
             })?;
         }
         let name = path.segments().last().unwrap_or_default().to_owned();
-        let json = value.as_ref().map_or(Json::Null, kraken_http::json::to_json);
+        let json = value.as_ref().map_or(Json::Null, kraken_types::json::to_json);
         if here.insert(name, json).is_some() {
             return Err(Failure::usage(format!("{path} is given twice")));
         }

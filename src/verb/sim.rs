@@ -18,7 +18,7 @@ use kraken_engine::{
     },
     plan::catalog::Catalog,
 };
-use kraken_http::state_file::{self, StateFile};
+use kraken_manifest::state_file::{self, StateFile};
 use kraken_modules::sim::Sim;
 use kraken_sim::crowd::{Crowd, Error, Faults, OBJECTS_MAX, Options, Report};
 

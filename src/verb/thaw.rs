@@ -1,6 +1,6 @@
 //! `kraken thaw`: takes back a freeze, in the words in which it was made.
 
-use kraken_http::client::Client;
+use kraken_client::Client;
 
 use super::{freeze::Targets, set::report};
 use crate::{console::Console, exit::Failure};

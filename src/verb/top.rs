@@ -13,7 +13,7 @@ mod tests;
 use std::{io::IsTerminal as _, time::SystemTime};
 
 use anyhow::Context as _;
-use kraken_http::client::Client;
+use kraken_client::Client;
 use ratatui::{
     DefaultTerminal,
     crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers},

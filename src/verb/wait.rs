@@ -3,8 +3,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use kraken_client::Client;
 use kraken_engine::model::manifest::NODE_KIND;
-use kraken_http::{client::Client, view::ObjectView};
+use kraken_types::view::ObjectView;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{

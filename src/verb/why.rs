@@ -2,10 +2,8 @@
 
 use std::time::SystemTime;
 
-use kraken_http::{
-    client::Client,
-    view::{OtherDeclarationsView, WhyView},
-};
+use kraken_client::Client;
+use kraken_types::view::{OtherDeclarationsView, WhyView};
 
 use super::{describe::status_lines, plan};
 use crate::{

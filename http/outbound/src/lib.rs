@@ -6,6 +6,7 @@
 
 mod client;
 mod connector;
+pub mod download;
 mod error;
 mod options;
 mod proxy;

@@ -5,22 +5,18 @@
 //! Besides, or beside another server alone (`proxy`, as PXE 2.1 has it), each is told what to load:
 //! a network card iPXE, and iPXE the script of its machine.
 
-mod message;
-mod reply;
-mod request;
 #[cfg(test)]
 mod tests;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use kraken_engine::model::object::Object;
-
-pub(super) use self::message::SERVER_PORT;
-use self::{
+use kraken_provision::net::dhcp::{
     message::MessageType,
     reply::{Answer, Server},
     request::{Client, Request},
 };
+
 use super::{Boot, machines::Owner};
 
 /// Who gives machines their addresses.

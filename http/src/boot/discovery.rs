@@ -16,17 +16,19 @@ use kraken_engine::{
     },
     store::Store,
 };
+use kraken_provision::{
+    net::{
+        pool::Pool,
+        record::{number, with},
+    },
+    protocol::{Inventory, ScoutOrder},
+};
+use kraken_types::{address::Mac, json::flatten};
 use serde_json::json;
 use tokio::sync::{Mutex, mpsc};
 
-use super::{
-    Boot, Pool,
-    mac::Mac,
-    machines::Owner,
-    protocol::{Inventory, ScoutOrder},
-    record::{number, with},
-};
-use crate::{json::flatten, problem::Problem};
+use super::{Boot, machines::Owner};
+use crate::problem::Problem;
 
 /// Most discoveries; further machines get no answer.
 pub(super) const DISCOVERIES_MAX: usize = 10_000;

@@ -10,10 +10,11 @@ use kraken_engine::model::{
     security::{By, Class, Fingerprint, Mode, Operation, Purpose, Token},
 };
 use kraken_identity::fingerprint;
+use kraken_provision::protocol::Claim;
+use kraken_types::address::Mac;
 use serde_json::json;
 use tokio::{io::AsyncWriteExt as _, process::Command, time::timeout};
 
-use super::{mac::Mac, protocol::Claim};
 use crate::{api::Api, problem::Problem};
 
 /// How long a machine has from its claim until its agent enrols.

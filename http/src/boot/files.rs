@@ -19,6 +19,8 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{Method, body::Frame, header::CONTENT_LENGTH};
 use kraken_actors::task;
+use kraken_provision::image::blobs::CHUNK_BYTES;
+use kraken_types::blob::{Blob, Digest};
 use tokio::io::AsyncReadExt as _;
 use tokio_util::io::ReaderStream;
 
@@ -26,10 +28,7 @@ use super::{
     Boot,
     listener::{Answer, Response, json, whole},
 };
-use crate::{
-    blobs::{Blob, CHUNK_BYTES, Digest},
-    problem::Problem,
-};
+use crate::problem::Problem;
 
 /// Bytes that are read of a file at a time.
 const READ_BYTES: usize = 128 << 10;

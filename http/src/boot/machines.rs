@@ -17,10 +17,12 @@ use kraken_engine::{
         object::Object,
     },
 };
+use kraken_provision::net::{dhcp::Lease, pool::Pool};
+use kraken_types::address::{Mac, check_host, is_mask};
 use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Pool, check_host, discovery::DISCOVERIES_MAX, is_mask, mac::Mac};
+use super::discovery::DISCOVERIES_MAX;
 
 /// Where the network cards of a node are described, and the address of each.
 const CARDS: &str = "/ipv4/ifaces/";
@@ -84,7 +86,7 @@ impl Machines {
 
     /// The address of a node's card, unless an older node has the same.
     pub(super) async fn lease(&self, node: &Object, mac: Mac) -> Result<Lease, String> {
-        let (lease, own) = (Lease::of(node, mac)?, node.uid);
+        let (lease, own) = (lease_of(node, mac)?, node.uid);
         let older = move |fleet: &Fleet, index: &Index| {
             let mut older = holders(&index.addresses, lease.ip).filter(|uid| *uid < own);
             Some(
@@ -100,7 +102,7 @@ impl Machines {
     /// The address of a discovery. Two members may have lent it at once, or a node have it by now:
     /// then it is the node's, or else that of the older discovery.
     pub(super) async fn lent(&self, found: &Object) -> Option<Lease> {
-        let (lease, uid) = (Lease::at(found, "").ok()?, found.uid);
+        let (lease, uid) = (lease_at(found, "").ok()?, found.uid);
         let is_its = self.ask(move |_, index| index.lends(lease.ip, uid)).await?;
         is_its.then_some(lease)
     }
@@ -217,42 +219,32 @@ fn cards(node: &Object) -> impl Iterator<Item = (&str, Mac)> {
     })
 }
 
-/// The address that a card is to have, and the mask of its network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lease {
-    pub(super) ip: Ipv4Addr,
-    pub(super) mask: Ipv4Addr,
-    pub(super) gateway: Option<Ipv4Addr>,
+/// What Cfg asks for; else what is missing or wrong there.
+pub(super) fn lease_of(node: &Object, mac: Mac) -> Result<Lease, String> {
+    let name = &node.key.name;
+    let (card, _) = cards(node)
+        .find(|(_, of)| *of == mac)
+        .ok_or_else(|| format!("{name} has no card {mac}"))?;
+    lease_at(node, card)
 }
 
-impl Lease {
-    /// What Cfg asks for; else what is missing or wrong there.
-    pub(super) fn of(node: &Object, mac: Mac) -> Result<Self, String> {
-        let name = &node.key.name;
-        let (card, _) = cards(node)
-            .find(|(_, of)| *of == mac)
-            .ok_or_else(|| format!("{name} has no card {mac}"))?;
-        Self::at(node, card)
+/// That below a path.
+fn lease_at(node: &Object, card: &str) -> Result<Lease, String> {
+    let name = &node.key.name;
+    let read = |field: &str, example: &str| {
+        let path = format!("{card}/ip/{field}");
+        let value = node.cfg.get(&path).and_then(|value| value.as_str());
+        let value = value.ok_or_else(|| format!("{name} has no {path}, such as {example}"))?;
+        let address = value.parse::<Ipv4Addr>();
+        address.map_err(|_| format!("{path} of {name} is {value:?}; write {example}"))
+    };
+    let (ip, mask) = (read("ip", "10.1.0.17")?, read("subnet", "255.255.0.0")?);
+    if !is_mask(mask) {
+        return Err(format!("{card}/ip/subnet of {name} is {mask}, which is no mask"));
     }
-
-    /// That below a path.
-    fn at(node: &Object, card: &str) -> Result<Self, String> {
-        let name = &node.key.name;
-        let read = |field: &str, example: &str| {
-            let path = format!("{card}/ip/{field}");
-            let value = node.cfg.get(&path).and_then(|value| value.as_str());
-            let value = value.ok_or_else(|| format!("{name} has no {path}, such as {example}"))?;
-            let address = value.parse::<Ipv4Addr>();
-            address.map_err(|_| format!("{path} of {name} is {value:?}; write {example}"))
-        };
-        let (ip, mask) = (read("ip", "10.1.0.17")?, read("subnet", "255.255.0.0")?);
-        if !is_mask(mask) {
-            return Err(format!("{card}/ip/subnet of {name} is {mask}, which is no mask"));
-        }
-        check_host(ip, mask)?;
-        let gateway = node.cfg.get(GATEWAY).and_then(|gateway| gateway.as_str()?.parse().ok());
-        Ok(Self { ip, mask, gateway })
-    }
+    check_host(ip, mask)?;
+    let gateway = node.cfg.get(GATEWAY).and_then(|gateway| gateway.as_str()?.parse().ok());
+    Ok(Lease { ip, mask, gateway })
 }
 
 #[cfg(test)]
@@ -266,7 +258,7 @@ pub(super) mod tests {
     };
 
     use super::*;
-    use crate::{server::Limits, testing::Fixture};
+    use crate::{request::limits::Limits, testing::Fixture};
 
     /// A node with these paths, as it was written at a revision.
     pub(in crate::boot) fn node(name: &str, revision: u64, paths: &[(&str, &str)]) -> Arc<Object> {
@@ -390,7 +382,7 @@ pub(super) mod tests {
         let of = |paths: &[(&str, &str)]| {
             let card = ("/ipv4/ifaces/eth0/eth/mac", "52-54-00-00-00-01");
             let paths = [paths, &[card]].concat();
-            let lease = Lease::of(&node("c1", 1, &paths), mac("52:54:00:00:00:01"));
+            let lease = lease_of(&node("c1", 1, &paths), mac("52:54:00:00:00:01"));
             lease.map(|lease| format!("{} {}", lease.ip, lease.mask))
         };
         let (ip, mask) = ("/ipv4/ifaces/eth0/ip/ip", "/ipv4/ifaces/eth0/ip/subnet");

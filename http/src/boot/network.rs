@@ -11,13 +11,14 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use kraken_provision::net::{dhcp::message::SERVER_PORT, tftp};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
 use super::{
     Boot,
-    dhcp::{Dhcp, SERVER_PORT, Service},
-    router, tftp,
+    dhcp::{Dhcp, Service},
+    router,
 };
 
 /// Where proxies of DHCP are asked (PXE 2.1, 2.2.5).

@@ -10,18 +10,16 @@ use std::{
 };
 
 use kraken_actors::task;
+use kraken_provision::{image::blobs::Blobs, protocol::Mirrors};
+use kraken_types::blob::{Blob, Digest};
 use tokio::{net::TcpListener, sync::Mutex};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     files::{self, Source},
     listener::{self, Answer, Request},
-    protocol::Mirrors,
 };
-use crate::{
-    blobs::{Blob, Blobs, Digest},
-    problem::Problem,
-};
+use crate::problem::Problem;
 
 /// Chunks that are fetched at a time.
 const FETCHES_MAX: usize = 16;

@@ -7,10 +7,11 @@ use std::{
     net::{Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket as StdSocket},
 };
 
+use kraken_types::address::Mac;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
-use super::{Boot, mac::Mac, machines::Owner, network::AGAIN_AFTER};
+use super::{Boot, machines::Owner, network::AGAIN_AFTER};
 
 /// All routers, who are asked, and all nodes.
 const ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);

@@ -15,20 +15,26 @@ use kraken_engine::{
     },
     store::Store,
 };
+use kraken_manifest::parse;
+use kraken_provision::{
+    image::cpio::Archive,
+    net::{
+        record::{self, System},
+        script::{self, Script},
+    },
+    protocol::{CA_FIELD, Claim, Progress, TOKEN_FILE},
+};
+use kraken_types::{address::Mac, blob::Digest, json::nest};
 
 use super::{
-    Archive, Boot,
+    Boot,
     enrolment::{attest, invite},
     files,
     listener::{self, Answer, Request, json, whole},
-    mac::Mac,
     machines::Owner,
-    protocol::{CA_FIELD, Claim, Progress, TOKEN_FILE},
-    record::{self, System},
-    script::{self, Script},
-    servers::{Servers, is_address},
+    servers::{is_address, servers_for},
 };
-use crate::{blobs::Digest, document, images, json::nest, problem::Problem};
+use crate::{api::images, problem::Problem};
 
 /// Most characters that are kept of what a machine says has gone wrong.
 const PROBLEM_CHARS_MAX: usize = 400;
@@ -54,14 +60,14 @@ impl Boot {
             }
             (&Method::GET, ["token"], Owner::Node(node)) => self.token(node, mac).await,
             (&Method::POST, ["claim"], Owner::Node(node)) => {
-                self.claim(node, mac, &document::json(body)?).await
+                self.claim(node, mac, &parse::json(body)?).await
             }
             (&Method::POST, ["progress"], Owner::Node(node)) => {
-                self.progress(node, document::json(body)?).await;
+                self.progress(node, parse::json(body)?).await;
                 Ok(whole(""))
             }
             (&Method::POST, ["inventory"], _) => {
-                Ok(json(&self.inventory(&owner, &document::json(body)?).await?))
+                Ok(json(&self.inventory(&owner, &parse::json(body)?).await?))
             }
             _ => Err(missing()),
         }
@@ -77,7 +83,7 @@ impl Boot {
             _ => None,
         };
         let (members, host) = (self.api.quorum.status().members, host.to_owned());
-        let servers = move |fleet: &Fleet| Servers::of(fleet, &members, relay.as_ref(), &host);
+        let servers = move |fleet: &Fleet| servers_for(fleet, &members, relay.as_ref(), &host);
         let script = Script { mac, servers: &self.api.state.read(servers).await? };
         let rendered = match (owner, &self.discovery) {
             (Owner::Node(node), _) => {

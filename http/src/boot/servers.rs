@@ -8,6 +8,7 @@ use kraken_engine::{
     fleet::Fleet,
     model::{boot::SERVER, id::Name, path::Path},
 };
+use kraken_provision::net::script::Servers;
 
 /// How often the address is published: the node's object may come later, or be made anew.
 const ADVERTISE_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,32 +24,24 @@ pub async fn advertise(state: StateHandle, address: String) {
     }
 }
 
-/// Addresses as one machine reaches them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Servers {
-    /// Where members serve machines, the one that was asked first.
-    pub(super) members: Vec<String>,
-    /// Where its relay serves files.
-    pub(super) relay: Option<String>,
-    /// Where agents attach.
-    pub(super) parents: Vec<String>,
-}
-
-impl Servers {
-    /// For a machine that reached this member as `host`.
-    pub(super) fn of(fleet: &Fleet, members: &[Member], relay: Option<&Name>, host: &str) -> Self {
-        let server = |name: &Name| {
-            let node = fleet.node(name).filter(|node| fleet.is_up(node.uid))?;
-            let address = fleet.seen(node.uid)?.get(SERVER)?.value.as_ref()?.as_str()?;
-            is_address(address).then(|| reached(address, host))
-        };
-        let others = members.iter().filter(|member| member.name != *fleet.me());
-        let others = others.filter_map(|member| server(&member.name));
-        Self {
-            members: std::iter::once(host.to_owned()).chain(others).collect(),
-            relay: relay.and_then(server),
-            parents: members.iter().map(|member| reached(&member.sync, host)).collect(),
-        }
+/// For a machine that reached this member as `host`.
+pub(super) fn servers_for(
+    fleet: &Fleet,
+    members: &[Member],
+    relay: Option<&Name>,
+    host: &str,
+) -> Servers {
+    let server = |name: &Name| {
+        let node = fleet.node(name).filter(|node| fleet.is_up(node.uid))?;
+        let address = fleet.seen(node.uid)?.get(SERVER)?.value.as_ref()?.as_str()?;
+        is_address(address).then(|| reached(address, host))
+    };
+    let others = members.iter().filter(|member| member.name != *fleet.me());
+    let others = others.filter_map(|member| server(&member.name));
+    Servers {
+        members: std::iter::once(host.to_owned()).chain(others).collect(),
+        relay: relay.and_then(server),
+        parents: members.iter().map(|member| reached(&member.sync, host)).collect(),
     }
 }
 

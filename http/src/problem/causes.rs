@@ -2,8 +2,10 @@
 
 use kraken_actors::{quorum::QuorumError, registrar::RegistrarError, state::Stopped};
 use kraken_engine::model::command::{Misfit, Refusal};
+use kraken_manifest::error::ReadError;
+use kraken_types::problem::Fault;
 
-use super::{Fault, Problem};
+use super::Problem;
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
@@ -81,5 +83,17 @@ impl From<RegistrarError> for Problem {
 impl From<kraken_identity::Error> for Problem {
     fn from(error: kraken_identity::Error) -> Self {
         Self::Internal(error.to_string())
+    }
+}
+
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::BadBody(faults) => Self::BadBody(faults),
+            ReadError::TooManyDocuments { limit } => {
+                Self::TooMany { what: "documents".to_owned(), limit }
+            }
+            ReadError::BodyTooLarge { limit } => Self::BodyTooLarge { limit },
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use kraken_actors::quorum::QuorumError;
+use kraken_client::{Client, EventsQuery, ListQuery, Settings, WriteQuery};
 use serde_json::json;
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
@@ -11,10 +12,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::kit::{BOUND, fleet, manifests};
-use crate::{
-    client::{Client, EventsQuery, ListQuery, Settings, WriteQuery},
-    testing::Fixture,
-};
+use crate::testing::Fixture;
 
 /// An address where nobody listens, as long as the socket is held.
 fn nobody() -> (TcpSocket, String) {
@@ -138,7 +136,7 @@ async fn request_ids_are_all_different() {
     let client = Client::new(&["localhost"]).unwrap();
     let ids: std::collections::BTreeSet<String> = (0..100).map(|_| client.request_id()).collect();
     assert_eq!(ids.len(), 100);
-    assert!(ids.iter().all(|id| id.len() <= crate::call::REQUEST_BYTES_MAX));
+    assert!(ids.iter().all(|id| id.len() <= crate::request::call::REQUEST_BYTES_MAX));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,11 +19,13 @@ use tokio::{
 
 use super::kit::{BOUND, Said, exchange, fleet, member_with, see};
 use crate::{
-    openapi::{self, problems, table},
     problem::Problem,
-    routes,
-    server::Limits,
+    request::limits::Limits,
     testing::{BACKUP, Fixture, proposal},
+    v1::{
+        openapi::{self, problems, table},
+        routes,
+    },
 };
 
 /// The document as those have it who have no server at hand.

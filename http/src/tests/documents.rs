@@ -2,11 +2,12 @@
 //! nothing, and all that would change is told.
 
 use hyper::Method;
+use kraken_client::Call;
 use kraken_engine::store::Store;
 use serde_json::{Value as Json, json};
 
 use super::kit::{ask, call, fleet};
-use crate::{client::Call, testing::Fixture};
+use crate::testing::Fixture;
 
 fn sent(method: &str, path: &str, text: &str) -> Call {
     let method: Method = method.parse().unwrap();

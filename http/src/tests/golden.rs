@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::kit::{FLEET, ask, call, fleet, member, raw, say, see, status, steady};
 
-async fn get(client: &crate::client::Client, path: &str) -> String {
+async fn get(client: &kraken_client::Client, path: &str) -> String {
     let (status, body) = ask(client, call("GET", path, &Json::Null)).await;
     assert_eq!(status, 200, "{path}: {body}");
     steady(body)

@@ -1,11 +1,11 @@
 //! The past over HTTP: history, blame, revisions, diff, reads at a revision, and the way back.
 
 use hyper::Method;
+use kraken_client::{Call, Client, TargetsQuery, WriteQuery};
 use kraken_engine::model::id::Revision;
 use serde_json::{Value as Json, json};
 
 use super::kit::{ask, call, fleet};
-use crate::client::{Call, Client, TargetsQuery, WriteQuery};
 
 async fn get(client: &Client, path: &str) -> (u16, Json) {
     ask(client, Call::new(Method::GET, path.to_owned())).await
@@ -106,7 +106,7 @@ async fn objects_are_read_as_they_were() {
 async fn a_diff_tells_what_differs() {
     let (_fixture, client) = fleet().await;
     let [begun, first, second, _] = changed(&client).await;
-    let objects = |diff: crate::view::DiffView| -> Vec<String> {
+    let objects = |diff: kraken_types::view::DiffView| -> Vec<String> {
         diff.objects.into_iter().map(|object| object.object).collect()
     };
     let all = client.diff(begun, None, &TargetsQuery::All).await.unwrap();

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Method, Request};
 use hyper_util::{client::legacy::Client as Pool, rt::TokioExecutor};
+use kraken_client::{Answer, Call, Client, WriteQuery};
 use kraken_engine::model::{
     id::{Name, Revision, Uid},
     manifest::{Context, Extension, Manifest, MutationSpec, PathSpec, Type},
@@ -16,6 +17,7 @@ use kraken_engine::model::{
     time::Millis,
     value::Value,
 };
+use kraken_types::time;
 use serde_json::Value as Json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -23,12 +25,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{
-    client::{Answer, Call, Client, WriteQuery},
-    server::Limits,
-    testing::Fixture,
-    time,
-};
+use crate::{request::limits::Limits, testing::Fixture};
 
 /// How long a test waits for what must happen.
 pub(super) const BOUND: Duration = Duration::from_secs(20);

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use kraken_client::{Call, WriteQuery};
 use serde_json::{Value as Json, json};
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
 use super::kit::{BOUND, FLEET, ask, call, fleet, member, member_with, raw, read_to_end};
 use crate::{
-    client::{Call, WriteQuery},
-    routes::{EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX, LIST_ITEMS_MAX, NOTE_BYTES_MAX, VIA_MAX},
-    server::{HEAD_BYTES_MAX, HEADERS_MAX, Limits},
+    request::limits::Limits,
+    server::{HEAD_BYTES_MAX, HEADERS_MAX},
+    v1::routes::{EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX, LIST_ITEMS_MAX, NOTE_BYTES_MAX, VIA_MAX},
 };
 
 /// A manifest of exactly so many bytes.

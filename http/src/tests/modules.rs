@@ -1,9 +1,9 @@
 //! Modules come and go at run time, and kinds with them.
 
+use kraken_client::WriteQuery;
 use serde_json::{Value as Json, json};
 
 use super::kit::{ask, call, member, see_object};
-use crate::client::WriteQuery;
 
 /// Racks, which are no nodes: a door, and a bay in each.
 const RACKS: &str = "\
@@ -121,7 +121,7 @@ async fn what_is_typed_is_read_as_its_path_is_declared() {
     assert_eq!((&shown["cfg"]["label"], &shown["cfg"]["bays"]), (&json!("1"), &json!(4)));
     let refused = client.patch("rack", "lab/r1", &json!({ "bays": "many" }), &how).await;
     assert_eq!(refused.unwrap_err().code(), Some("invalid"));
-    let nodes = crate::client::TargetsQuery::Names("a".to_owned());
+    let nodes = kraken_client::TargetsQuery::Names("a".to_owned());
     client.patch_nodes(&nodes, &json!({ "slots": "4" }), &how).await.unwrap();
     let (_, shown) = ask(&client, call("GET", "/v1/nodes/a", &Json::Null)).await;
     assert_eq!(shown["cfg"]["slots"], json!(4));
@@ -137,7 +137,7 @@ async fn declarations_are_refused_with_the_line_at_fault() {
     let checked = client.check(trap.clone()).await.unwrap();
     assert_eq!(checked.findings[0].line, Some(14), "{checked:?}");
     for path in ["/v1/modules", "/v1/apply"] {
-        let request = crate::client::Call::new(hyper::Method::POST, path);
+        let request = kraken_client::Call::new(hyper::Method::POST, path);
         let (status, body) = ask(&client, request.body("application/yaml", trap.clone())).await;
         assert_eq!((status, &body["code"]), (422, &json!("invalid")), "{path}: {body}");
         let fault = &body["faults"][0];

@@ -12,7 +12,9 @@ use tokio::{
 };
 
 use super::kit::{BOUND, exchange, fleet, manifests, member, member_with, see};
-use crate::{gzip::GZIP_BYTES_MIN, openapi::table, server::Limits, testing::Fixture};
+use crate::{
+    request::limits::Limits, testing::Fixture, v1::openapi::table, wire::gzip::GZIP_BYTES_MIN,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_method_that_a_path_does_not_take_is_told_which_it_does() {
@@ -132,7 +134,7 @@ async fn what_may_be_repeated_is_told_when() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whole_answers_are_in_gzip_for_who_asks() {
     let (fixture, client) = fleet().await;
-    let how = crate::client::WriteQuery::default();
+    let how = kraken_client::WriteQuery::default();
     client.apply("kind: node\nname: n[5-9]\n", &how).await.unwrap();
     let path = "GET /v1/nodes?view=cfg";
     let plain = exchange(&fixture, path, &[], "").await;
@@ -162,7 +164,7 @@ async fn an_answer_is_in_gzip_from_the_limit_on() {
     let (fixture, client) = member().await;
     let limit = usize::try_from(GZIP_BYTES_MIN).unwrap();
     let empty = json!({ "services": { "web": { "args": [""] } } });
-    let how = crate::client::WriteQuery::default();
+    let how = kraken_client::WriteQuery::default();
     client.put("node", "n1", &json!({ "cfg": empty }), &how).await.unwrap();
     let path = "GET /v1/nodes/n1?view=cfg&fields=cfg";
     let base = exchange(&fixture, path, &[], "").await.body.len();
@@ -202,7 +204,7 @@ const CONSOLE: &str = "https://console.example";
 async fn with_origins(origins: &[&str]) -> Fixture {
     let origins = origins.iter().map(|origin| origin.parse().unwrap()).collect();
     let (fixture, client) = member_with(Limits { origins, ..Limits::default() }).await;
-    let how = crate::client::WriteQuery::default();
+    let how = kraken_client::WriteQuery::default();
     client.apply("kind: node\nname: n1\n", &how).await.unwrap();
     fixture.declare(manifests()).await;
     fixture

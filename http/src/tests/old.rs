@@ -13,7 +13,7 @@ use kraken_engine::model::{
 use serde_json::{Value as Json, json};
 
 use super::kit::{raw, say, see, status, uid};
-use crate::{old::tests::manifests, server::Limits, testing::Fixture};
+use crate::{compat::old::tests::manifests, request::limits::Limits, testing::Fixture};
 
 const N1: &str = "123e4567-e89b-12d3-a456-426655440001";
 const N2: &str = "123e4567-e89b-12d3-a456-426655440002";

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use hyper::Method;
+use kraken_client::{Call, Client, EventsQuery, ListQuery, TargetsQuery, WriteQuery};
 use kraken_engine::model::{mutation::Lane, status::PhaseName};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
 use super::kit::{FLEET, ask, call, fleet, member, say, see, status, uid};
-use crate::{
-    client::{Call, Client, EventsQuery, ListQuery, TargetsQuery, WriteQuery},
-    testing::{BACKUP, Fixture},
-};
+use crate::testing::{BACKUP, Fixture};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_choose_by_selector_names_and_page() {
@@ -310,7 +308,7 @@ async fn events_are_filtered_and_go_on_after_a_cursor() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_founded_once() {
     let fixture = crate::testing::Fixture::start_with(<_>::default()).await.unwrap();
-    let client = crate::client::Client::new(&[fixture.url()]).unwrap();
+    let client = kraken_client::Client::new(&[fixture.url()]).unwrap();
     let (status, body) = ask(&client, call("GET", "/readyz", &Json::Null)).await;
     assert_eq!((status, &body["code"]), (503, &json!("unavailable")), "{body}");
     assert_eq!(client.cluster().await.unwrap().role, "UNINITIALISED");

@@ -1,10 +1,10 @@
 //! The JSON Schema of manifests: it takes what the edge takes, and refuses what it would refuse.
 
 use boon::{Compiler, Schemas};
+use kraken_client::{Client, WriteQuery};
 use serde_json::{Value as Json, json};
 
 use super::kit::{FLEET, ask, call, exchange, fleet};
-use crate::client::{Client, WriteQuery};
 
 const AT: &str = "http://localhost/v1/schema";
 

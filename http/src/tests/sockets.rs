@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
+use kraken_client::WriteQuery;
 use serde_json::{Value as Json, json};
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 use tokio_tungstenite::{
@@ -11,7 +12,7 @@ use tokio_tungstenite::{
 };
 
 use super::kit::{BOUND, exchange, fleet, member, member_with, read_to_end, see};
-use crate::{client::WriteQuery, server::Limits, socket::MESSAGE_BYTES_MAX, testing::Fixture};
+use crate::{request::limits::Limits, testing::Fixture, wire::socket::MESSAGE_BYTES_MAX};
 
 type Socket = WebSocketStream<TcpStream>;
 
@@ -47,7 +48,7 @@ async fn next_line(socket: &mut Socket) -> Json {
     }
 }
 
-async fn set_slots(client: &crate::client::Client, slots: u64) -> u64 {
+async fn set_slots(client: &kraken_client::Client, slots: u64) -> u64 {
     let patch = json!({ "slots": slots });
     client.patch("node", "n1", &patch, &WriteQuery::default()).await.unwrap().revision
 }

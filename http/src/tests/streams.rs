@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use hyper::Method;
+use kraken_client::{
+    Call, Client, Error, EventsQuery, Watch, WatchKind, WatchLine, WatchQuery, WriteQuery,
+};
 use kraken_engine::model::{
     event::{EventKind, Happening},
     id::Revision,
 };
+use kraken_types::view::plan::DryRun;
 use serde_json::{Value as Json, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
@@ -15,14 +19,7 @@ use tokio::{
 };
 
 use super::kit::{BOUND, exchange, fleet, member_with, see, uid};
-use crate::{
-    DryRun,
-    client::{
-        Call, Client, Error, EventsQuery, Watch, WatchKind, WatchLine, WatchQuery, WriteQuery,
-    },
-    server::Limits,
-    testing::Fixture,
-};
+use crate::{request::limits::Limits, testing::Fixture};
 
 async fn next(watch: &mut Watch) -> WatchLine {
     timeout(BOUND, watch.next()).await.expect("a line in time").unwrap()

@@ -61,7 +61,7 @@ pub(super) fn nodes() -> Extension {
         .path(PathSpec::fact(SERVER, Type::Text).doc("Where a member or relay serves machines."))
 }
 
-/// What machines boot, as objects. `kraken_http::images` reads them.
+/// What machines boot, as objects. `kraken_http::api::images` reads them.
 pub(super) fn images() -> Extension {
     let files = [
         ("kernel", "the kernel"),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kraken_http::client::ListQuery;
+use kraken_client::ListQuery;
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 

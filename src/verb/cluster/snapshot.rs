@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Subcommand;
 use kraken_actors::task;
-use kraken_http::client::Client;
+use kraken_client::Client;
 use kraken_raft::{BackupError, Verified, verify};
 use tokio::sync::mpsc::{self, Receiver};
 

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use kraken_client::{Client, WriteQuery};
 use kraken_engine::{
     decide::quorum_guard::UNPROTECTED_UNTIL,
     model::{nodeset, time::Millis},
 };
-use kraken_http::client::{Client, WriteQuery};
 use serde_json::json;
 
 use crate::{age, complete, console::Console, exit::Failure, nodes::Nodes};

@@ -10,10 +10,8 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_http::{
-    client::{Client, Error, ListQuery},
-    view::{List, ObjectView},
-};
+use kraken_client::{Client, Error, ListQuery};
+use kraken_types::view::{List, ObjectView};
 use serde_json::{Value as Json, json};
 
 use crate::{console::Console, exit::Failure, output};
@@ -134,7 +132,7 @@ fn leave_out(document: &mut Json) {
 fn stamp() -> String {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let millis = u64::try_from(since.as_millis()).unwrap_or_default();
-    let time = kraken_http::time::format(kraken_engine::model::time::Millis::new(millis));
+    let time = kraken_types::time::format(kraken_engine::model::time::Millis::new(millis));
     let second = time.get(..19).unwrap_or(&time);
     second.chars().filter(char::is_ascii_alphanumeric).chain(['Z']).collect()
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::model::object::OnDelete;
-use kraken_http::view::ObjectView;
+use kraken_types::view::ObjectView;
 use serde::Serialize;
 use serde_json::Value as Json;
 

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use kraken_http::{
-    client::{Client, ListQuery, WatchKind, WatchQuery},
-    view::{List, ObjectView},
-};
+use kraken_client::{Client, ListQuery, WatchKind, WatchQuery};
+use kraken_types::view::{List, ObjectView};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use kraken_http::declaration::convert::{Converted, convert};
+use kraken_manifest::declaration::convert::{Converted, convert};
 use serde_json::json;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kraken_http::client::{Client, ListQuery};
+use kraken_client::{Client, ListQuery};
 use serde_json::Value as Json;
 use tokio::time::sleep;
 

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kraken_client::{Client, ListQuery};
 use kraken_engine::model::program::{NO_RELEASE, PROGRAM_KIND, version_of};
-use kraken_http::{
-    client::{Client, ListQuery},
-    view::ObjectView,
-};
+use kraken_types::view::ObjectView;
 use serde_json::Value as Json;
 
 use crate::{

@@ -8,7 +8,7 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use kraken_actors::module::{reporter::LOG_TARGET, secrets::Secrets};
 use kraken_engine::plan::check::sound;
-use kraken_http::declaration::read_data;
+use kraken_manifest::declaration::read_data;
 use tokio::task::LocalSet;
 use tracing_subscriber::fmt::format::debug_fn;
 

@@ -1,6 +1,7 @@
 //! `kraken audit`: who did what, and who was refused.
 
-use kraken_http::{client::encode, view::security::AuditList};
+use kraken_client::encode;
+use kraken_types::view::security::AuditList;
 use serde_json::json;
 
 use super::Session;

@@ -1,7 +1,7 @@
 //! `kraken ca`: shows, rotates and recovers the certificate authority.
 
 use hyper::Method;
-use kraken_http::view::security::{CaView, RecoveryKey};
+use kraken_types::view::security::{CaView, RecoveryKey};
 use serde_json::json;
 
 use super::{Session, call};

@@ -1,12 +1,11 @@
 //! `kraken node` and `kraken user`: lists keys, ends them, and decides between two.
 
-use kraken_engine::model::{id::Name, nodeset::expand};
+use kraken_engine::model::{id::Name, natural::natural, nodeset::expand};
 use serde_json::{Value as Json, json};
 
 use super::{Session, cell};
 use crate::{
     exit::Failure,
-    natural::natural,
     output::{Format, Output},
 };
 

@@ -8,17 +8,14 @@ use std::{
 
 use anyhow::Context as _;
 use hyper::Method;
+use kraken_client::{Call, Client, Credentials, oidc::device_login};
 use kraken_engine::model::id::Name;
-use kraken_http::{
-    client::{Call, Client, Credentials},
-    provider::device_login,
-    view::{
-        List,
-        security::{LinkView, WayView, WhoView},
-    },
-};
 use kraken_identity::request::{decode, encode};
 use kraken_tls::{EnrolError, Tls, TokenSource};
+use kraken_types::view::{
+    List,
+    security::{LinkView, WayView, WhoView},
+};
 use serde_json::json;
 
 use super::Session;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use kraken_engine::model::security::Mode;
-use kraken_http::view::security::{MemberSecurity, SecurityView};
+use kraken_types::view::security::{MemberSecurity, SecurityView};
 use serde_json::json;
 
 use super::{Session, call};

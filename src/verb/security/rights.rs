@@ -1,10 +1,8 @@
 //! `kraken whoami` and `kraken can`.
 
+use kraken_client::encode;
 use kraken_engine::model::security::Verb;
-use kraken_http::{
-    client::encode,
-    view::security::{CanView, WhoView},
-};
+use kraken_types::view::security::{CanView, WhoView};
 
 use super::Session;
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kraken_engine::model::{id::Name, time::whole_ms};
-use kraken_http::view::security::{NewToken, TokenView};
+use kraken_types::view::security::{NewToken, TokenView};
 
 use super::{Named, Session};
 use crate::{age, exit::Failure, output::Output};

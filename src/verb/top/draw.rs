@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use kraken_http::{client::ClusterView, view::ObjectView};
+use kraken_types::view::{ObjectView, cluster::ClusterView};
 use ratatui::{
     Frame,
     layout::{Constraint, Layout, Rect},

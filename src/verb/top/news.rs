@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use kraken_actors::task;
-use kraken_http::{
-    client::{Client, Error, ListQuery, WatchKind, WatchQuery},
-    view::{List, ObjectView},
-};
+use kraken_client::{Client, Error, ListQuery, WatchKind, WatchQuery};
+use kraken_types::view::{List, ObjectView};
 use tokio::{
     sync::{Mutex, mpsc},
     task::JoinHandle,

@@ -2,10 +2,10 @@
 
 use std::{cmp::Ordering, collections::BTreeSet};
 
-use kraken_engine::model::{id::Name, object::Labels, selector::Selector};
-use kraken_http::view::{ObjectView, StatusView};
+use kraken_engine::model::{id::Name, natural::natural, object::Labels, selector::Selector};
+use kraken_types::view::{ObjectView, StatusView};
 
-use crate::{natural::natural, nodes::Nodes};
+use crate::nodes::Nodes;
 
 /// By what nodes are ordered.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,10 +1,7 @@
 //! What `kraken top` shows, and what keys and news make of it. Plain data: it knows neither a
 //! terminal nor a server.
 
-use kraken_http::{
-    client::ClusterView,
-    view::{List, ObjectView, WhyView},
-};
+use kraken_types::view::{List, ObjectView, WhyView, cluster::ClusterView};
 
 use super::order::{Search, Sort, phase};
 use crate::look::Look;

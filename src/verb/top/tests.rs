@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use kraken_http::view::{List, ObjectView};
+use kraken_types::view::{List, ObjectView};
 use ratatui::{Terminal, backend::TestBackend};
 use serde_json::{Value as Json, json};
 

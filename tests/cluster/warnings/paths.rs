@@ -62,7 +62,7 @@ const INCOMPLETE: [(&str, &str); 21] = [
 async fn every_settable_path_has_a_test_of_its_effect_or_a_warning() -> Result<()> {
     let (cluster, shell) = start(0).await?;
     let find =
-        "cd \"$ROOT\"; grep -rhoE --include='*.rs' 'fn \\w+' {engine,http,modules}/src tests";
+        "cd \"$ROOT\"; grep -rhoE --include='*.rs' 'fn \\w+' engine http modules provision tests";
     let functions = shell.with("ROOT", env!("CARGO_MANIFEST_DIR")).run(find).await?;
     let mut classified = BTreeSet::from(IGNORED.map(|(path, _)| format!("node {path}")));
     for line in EFFECTS.lines().filter(|line| !line.starts_with('#')) {

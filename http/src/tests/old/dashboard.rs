@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::{N1, get, member_with, post, put};
 use crate::{
-    server::Limits,
+    request::limits::Limits,
     testing::Fixture,
     tests::kit::{exchange, see, uid},
 };

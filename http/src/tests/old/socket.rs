@@ -13,7 +13,7 @@ use tokio_tungstenite::{
 
 use super::{N1, N2, fleet, member_with, post, put, send};
 use crate::{
-    server::Limits,
+    request::limits::Limits,
     testing::Fixture,
     tests::kit::{BOUND, raw, see, uid},
 };

@@ -1,0 +1,97 @@
+//! Documents within documents: templates, and the objects of Kubernetes.
+
+use kraken_engine::{
+    model::{
+        id::Name,
+        manifest::Type,
+        path::Path,
+        schema::Schema,
+        state::State,
+        value::Value,
+        workload::{APPLICATION, GROUP, TASK},
+    },
+    plan::catalog::Catalog,
+};
+use kraken_types::json::to_json;
+use serde_json::Value as Json;
+
+use crate::parse::{
+    tree::{Node, Tree},
+    yaml,
+};
+
+/// The schema that a path is to be held against, and what the path is there.
+pub fn resolve<'a>(
+    catalog: &'a Catalog,
+    kind: &Name,
+    cfg: &State,
+    path: &Path,
+) -> Option<(&'a Schema, Path)> {
+    let (mut kind, mut inner) = (kind.clone(), path.clone());
+    loop {
+        let schema = &catalog.kind(&kind)?.schema;
+        let Some(next) = schema.nested(&inner).filter(|_| schema.rule_at(&inner).is_none()) else {
+            return Some((schema, inner));
+        };
+        let above = path.as_str().strip_suffix(inner.as_str())?;
+        kind = match kind.as_str() {
+            APPLICATION => Name::constant(TASK),
+            GROUP => Name::new(cfg.text(&format!("{above}/template/kind"))?).ok()?,
+            // A flavour is for whichever kind has its paths.
+            _ => catalog
+                .kinds()
+                .filter(|(_, it)| it.namespaced && it.schema.rule_at(&next).is_some())
+                .last()?
+                .0
+                .clone(),
+        };
+        inner = next;
+    }
+}
+
+/// A text of the command line as the value at a path. A list is `[a, b]`; in a group also `a,b`.
+pub fn read(schema: &Schema, path: &Path, text: &str) -> Option<Value> {
+    let of = &schema.rule_at(path)?.value_type;
+    let list = || {
+        let is_words = schema.is_workload()
+            && ["/suspend", "/spread", "/flavours"].contains(&path.as_str())
+            && !text.starts_with('[');
+        let Node::List(items) = yaml::read(&if is_words {
+            format!("[{text}]")
+        } else {
+            text.starts_with('[').then(|| text.to_owned())?
+        })
+        .ok()?
+        .pop()?
+        .node
+        else {
+            return None;
+        };
+        items.iter().map(|item| item.text().map(Value::from)).collect()
+    };
+    Some((*of == Type::Texts).then(list).flatten().unwrap_or_else(|| of.read(text)))
+}
+
+/// Turns each mapping of a list into a text of JSON.
+pub(super) fn encode_mappings(list: &mut Node) {
+    let Node::List(items) = list else { return };
+    for item in items.iter_mut().filter(|it| matches!(it.node, Node::Map(_))) {
+        *item = Tree::of_text(&json(item).to_string(), item.place);
+    }
+}
+
+fn json(tree: &Tree) -> Json {
+    match &tree.node {
+        Node::Empty | Node::Null => Json::Null,
+        // To kubectl, `defaultMode: 0644` is octal.
+        Node::Scalar(scalar) => scalar
+            .typed
+            .as_deref()
+            .and_then(|it| u64::from_str_radix(it.strip_prefix('0')?, 8).ok())
+            .map_or_else(|| to_json(&scalar.value), Json::from),
+        Node::List(items) => items.iter().map(json).collect(),
+        Node::Map(entries) => {
+            entries.iter().map(|(key, tree)| (key.text.clone(), json(tree))).collect()
+        }
+    }
+}

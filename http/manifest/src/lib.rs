@@ -1,0 +1,10 @@
+//! The manifest language: reads objects and module declarations from YAML or JSON, validates
+//! them, and reports each mistake with its position. It needs no server.
+
+pub mod declaration;
+pub mod document;
+pub mod error;
+pub mod parse;
+pub mod schema;
+pub mod state_file;
+pub mod validation;

@@ -1,0 +1,417 @@
+//! Reads YAML, of which JSON is one form, as trees. What would be lost on the way is a fault: a key
+//! that stands twice, a tag that nobody here knows.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag, options};
+use kraken_engine::model::{
+    footprint::{EXPANDED_BYTES_MAX, Footprint as _},
+    value::STRING_BYTES_MAX,
+};
+use kraken_types::problem::{FAULTS_MAX, Fault};
+use serde::de::IgnoredAny;
+
+use super::{
+    Place,
+    syntax::{self, Kind},
+    tree::{Key, Node, Scalar, Tree},
+};
+
+/// Most nodes of the trees of one body: keys, values, lists and mappings, each as often as aliases
+/// repeat it.
+pub(crate) const NODES_MAX: usize = 2_000_000;
+/// Deepest nesting of one body.
+pub(crate) const DEPTH_MAX: usize = 64;
+/// Takes over what it stands before, in YAML 1.1.
+const MERGE: &str = "<<";
+
+/// Reads a body of any number of documents.
+pub(crate) fn read(text: &str) -> Result<Vec<Tree>, Vec<Fault>> {
+    let mut reader = Reader::default();
+    for (start, piece) in pieces(text) {
+        if let Err(fault) = reader.read(start, &piece) {
+            reader.faults.push(*fault);
+        }
+        if reader.faults.len() >= FAULTS_MAX || reader.is_broken {
+            break;
+        }
+    }
+    reader.faults.truncate(FAULTS_MAX);
+    if reader.faults.is_empty() { Ok(reader.documents) } else { Err(reader.faults) }
+}
+
+/// The parts of a body that are read one by one, with where they begin. Programs write documents of
+/// JSON one after another, with nothing between them.
+fn pieces(text: &str) -> Vec<(Place, Cow<'_, str>)> {
+    let mut start = Place { line: 1, column: 1 };
+    let mut pieces = Vec::new();
+    if text.trim_start().starts_with(['{', '[']) {
+        let mut documents = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+        let mut from = 0;
+        while let Some(Ok(IgnoredAny)) = documents.next() {
+            let piece = &text[from..documents.byte_offset()];
+            pieces.push((start, syntax::printable(piece)));
+            from += piece.len();
+            start = start.after(piece);
+        }
+        if !text[from..].trim().is_empty() {
+            pieces.clear();
+        }
+    }
+    if pieces.is_empty() {
+        pieces.push((Place { line: 1, column: 1 }, text.into()));
+    }
+    pieces
+}
+
+/// Puts trees together, and gathers what is wrong.
+#[derive(Default)]
+struct Reader {
+    documents: Vec<Tree>,
+    /// How many manifests the documents before hold.
+    before: usize,
+    /// The lists and mappings in which reading is, outermost first.
+    open: Vec<Open>,
+    /// What aliases of the document stand for.
+    anchors: BTreeMap<usize, Anchored>,
+    nodes: usize,
+    /// The bytes that anchors and aliases have copied.
+    copied: usize,
+    faults: Vec<Fault>,
+    /// Whether what follows cannot be told.
+    is_broken: bool,
+}
+
+/// A list or a mapping that has begun.
+struct Open {
+    place: Place,
+    anchor: usize,
+    /// How many nodes there were before it.
+    before: usize,
+    holds: Holds,
+}
+
+enum Holds {
+    List(Vec<Tree>),
+    Map(Entries),
+}
+
+#[derive(Default)]
+struct Entries {
+    entries: Vec<(Key, Tree)>,
+    /// What `<<` takes over.
+    merged: Vec<Tree>,
+    /// The key whose value comes next; nothing where a key comes next.
+    key: Option<Waiting>,
+}
+
+enum Waiting {
+    Key(Key),
+    Merge,
+}
+
+/// What an alias stands for.
+struct Anchored {
+    node: Node,
+    nodes: usize,
+    depth: usize,
+}
+
+type Step<T> = Result<T, Box<Fault>>;
+
+impl Reader {
+    fn read(&mut self, start: Place, text: &str) -> Step<()> {
+        let options = options! { emit_comments: false };
+        for next in Parser::new_from_str_with_options(text, options) {
+            let (event, span) = next.map_err(|error| {
+                self.is_broken = true;
+                let place = start.then(error.marker());
+                let mut lines = text.lines().take(error.marker().line()).zip(start.line..);
+                let found = lines.find_map(|(text, line)| Some((line, syntax::foreign(text)?)));
+                let found = found.map(|(line, what)| format!("; look at line {line}: {what}"));
+                let cause = syntax::cause(error.kind());
+                Box::new(self.fault(place, cause + &found.unwrap_or_default()))
+            })?;
+            let place = start.then(&span.start);
+            match event {
+                Event::Scalar(text, style, anchor, tag) => {
+                    let is_empty = span.is_empty() && style == ScalarStyle::Plain;
+                    let text = if is_empty { "" } else { &*text };
+                    self.scalar(text, (style, tag.as_deref()), anchor, place)?;
+                }
+                Event::SequenceStart(_, anchor, tag) => {
+                    self.check_tag(tag.as_deref(), Kind::List, place);
+                    self.begin(Holds::List(Vec::new()), anchor, place)?;
+                }
+                Event::MappingStart(_, anchor, tag) => {
+                    self.check_tag(tag.as_deref(), Kind::Map, place);
+                    self.begin(Holds::Map(Entries::default()), anchor, place)?;
+                }
+                Event::SequenceEnd | Event::MappingEnd => self.end()?,
+                Event::Alias(anchor) => self.alias(anchor, place)?,
+                Event::DocumentEnd => self.end_document(),
+                // What else there is holds nothing.
+                _ => {}
+            }
+            if self.faults.len() >= FAULTS_MAX {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The number of the manifest in which reading is.
+    fn document(&self) -> usize {
+        let inside = match self.open.first().map(|open| &open.holds) {
+            Some(Holds::List(items)) => items.len(),
+            Some(Holds::Map(_)) | None => 0,
+        };
+        self.before + inside + 1
+    }
+
+    fn fault(&self, place: Place, why: impl ToString) -> Fault {
+        Fault {
+            document: Some(self.document()),
+            line: Some(place.line),
+            column: Some(place.column),
+            ..Fault::new(why)
+        }
+    }
+
+    /// Ends reading: there is too much.
+    fn too_much(&mut self, place: Place, why: impl ToString) -> Step<()> {
+        self.is_broken = true;
+        Err(Box::new(self.fault(place, why)))
+    }
+
+    /// Where reading is, in keys.
+    fn path(&self) -> Vec<String> {
+        let outer = self.open.iter().enumerate().filter_map(|(depth, open)| match &open.holds {
+            Holds::Map(Entries { key: Some(Waiting::Key(key)), .. }) => Some(key.text.clone()),
+            Holds::List(items) if depth > 0 => Some(items.len().to_string()),
+            Holds::List(_) | Holds::Map(_) => None,
+        });
+        outer.collect()
+    }
+
+    fn fault_at_key(&self, place: Place, key: Option<&str>, why: impl ToString) -> Fault {
+        let keys: Vec<String> = self.path().into_iter().chain(key.map(str::to_owned)).collect();
+        let key = Fault::at(keys.join("."), "").key.filter(|_| !keys.is_empty());
+        Fault { key, ..self.fault(place, why) }
+    }
+
+    fn count(&mut self, nodes: usize, place: Place) -> Step<()> {
+        self.nodes += nodes;
+        if self.nodes > NODES_MAX {
+            let why = format!("there is too much: the limit is {NODES_MAX} keys and values");
+            return self.too_much(place, why);
+        }
+        Ok(())
+    }
+
+    fn count_copy(&mut self, bytes: usize, place: Place) -> Step<()> {
+        self.copied += bytes;
+        if self.copied > EXPANDED_BYTES_MAX {
+            let why = format!("aliases expand beyond {EXPANDED_BYTES_MAX} bytes; split the file");
+            return self.too_much(place, why);
+        }
+        Ok(())
+    }
+
+    fn check_depth(&mut self, more: usize, place: Place) -> Step<()> {
+        if self.open.len() + more > DEPTH_MAX {
+            let why = format!("it is nested deeper than {DEPTH_MAX} levels");
+            return self.too_much(place, why);
+        }
+        Ok(())
+    }
+
+    fn check_tag(&mut self, tag: Option<&Tag>, kind: Kind, place: Place) {
+        if let Some(why) = tag.and_then(|tag| syntax::check_tag(tag, kind)) {
+            self.faults.push(self.fault_at_key(place, None, why));
+        }
+    }
+
+    fn scalar(
+        &mut self,
+        text: &str,
+        (style, tag): (ScalarStyle, Option<&Tag>),
+        anchor: usize,
+        place: Place,
+    ) -> Step<()> {
+        self.count(1, place)?;
+        let is_plain = style == ScalarStyle::Plain;
+        if let Some(Holds::Map(map @ Entries { key: None, .. })) =
+            self.open.last_mut().map(|open| &mut open.holds)
+            && is_plain
+            && text == MERGE
+        {
+            map.key = Some(Waiting::Merge);
+            return Ok(());
+        }
+        let read = match tag {
+            Some(tag) => syntax::tagged(tag, text),
+            None if !is_plain => Ok(Node::Scalar(Scalar::text(text))),
+            None => Ok(syntax::plain(text)),
+        };
+        let node = read.unwrap_or_else(|why| {
+            self.faults.push(self.fault_at_key(place, None, why));
+            Node::Null
+        });
+        if text.len() > STRING_BYTES_MAX {
+            let why = format!("a text is limited to {STRING_BYTES_MAX} bytes");
+            self.faults.push(self.fault_at_key(place, None, why));
+        }
+        self.put(Tree { node, place }, anchor, 1)
+    }
+
+    fn begin(&mut self, holds: Holds, anchor: usize, place: Place) -> Step<()> {
+        self.check_depth(1, place)?;
+        let before = self.nodes;
+        self.count(1, place)?;
+        self.open.push(Open { place, anchor, before, holds });
+        Ok(())
+    }
+
+    fn end(&mut self) -> Step<()> {
+        let Some(Open { place, anchor, before, holds }) = self.open.pop() else { return Ok(()) };
+        let node = match holds {
+            Holds::List(items) => Node::List(items),
+            Holds::Map(map) => Node::Map(self.entries(map)),
+        };
+        self.put(Tree { node, place }, anchor, self.nodes - before)
+    }
+
+    /// Holds the keys of a mapping against each other, and takes over what it merges: what stands
+    /// in the mapping itself goes first.
+    fn entries(&mut self, map: Entries) -> Vec<(Key, Tree)> {
+        let Entries { mut entries, merged, .. } = map;
+        let mut keys: Vec<&Key> = entries.iter().map(|(key, _)| key).collect();
+        keys.sort_by(|one, other| one.text.cmp(&other.text));
+        for pair in keys.windows(2) {
+            if let [first, second] = pair
+                && first.text == second.text
+                && self.faults.len() < FAULTS_MAX
+            {
+                let why = format!("this key stands here twice, first in line {}", first.place.line);
+                self.faults.push(self.fault_at_key(second.place, Some(&second.text), why));
+            }
+        }
+        for tree in merged {
+            let (place, sources) = match tree.node {
+                Node::List(items) => (tree.place, items),
+                node => (tree.place, vec![Tree { node, place: tree.place }]),
+            };
+            for source in sources {
+                let Node::Map(taken) = source.node else {
+                    let why = "`<<` takes a mapping, or a list of them";
+                    self.faults.push(self.fault_at_key(place, None, why));
+                    return entries;
+                };
+                let held: BTreeSet<String> =
+                    entries.iter().map(|(key, _)| key.text.clone()).collect();
+                entries.extend(taken.into_iter().filter(|(key, _)| !held.contains(&key.text)));
+            }
+        }
+        entries
+    }
+
+    fn alias(&mut self, anchor: usize, place: Place) -> Step<()> {
+        let Some(Anchored { node, nodes, depth }) = self.anchors.get(&anchor) else {
+            return self.too_much(place, "this alias stands within what it stands for");
+        };
+        let (bytes, nodes, depth) = (node.footprint(), *nodes, *depth);
+        // Counted before it is copied.
+        self.count(nodes, place)?;
+        self.count_copy(bytes, place)?;
+        self.check_depth(depth, place)?;
+        if let Some(Anchored { node, .. }) = self.anchors.get(&anchor) {
+            let node = node.clone();
+            self.put(Tree { node, place }, 0, nodes)?;
+        }
+        Ok(())
+    }
+
+    /// Puts a node where it belongs, and keeps a copy if it has an anchor.
+    fn put(&mut self, tree: Tree, anchor: usize, nodes: usize) -> Step<()> {
+        if anchor != 0 {
+            self.count_copy(tree.node.footprint(), tree.place)?;
+            let (node, depth) = (tree.node.clone(), depth(&tree));
+            self.anchors.insert(anchor, Anchored { node, nodes, depth });
+        }
+        self.attach(tree);
+        Ok(())
+    }
+
+    fn attach(&mut self, tree: Tree) {
+        let Some(open) = self.open.last_mut() else { return self.documents.push(tree) };
+        match &mut open.holds {
+            Holds::List(items) => items.push(tree),
+            Holds::Map(map) => match map.key.take() {
+                Some(Waiting::Key(key)) => map.entries.push((key, tree)),
+                Some(Waiting::Merge) => map.merged.push(tree),
+                None => {
+                    let key = self.key(&tree);
+                    if let Some(Open { holds: Holds::Map(map), .. }) = self.open.last_mut() {
+                        map.key = Some(Waiting::Key(key));
+                    }
+                }
+            },
+        }
+    }
+
+    fn key(&mut self, tree: &Tree) -> Key {
+        let why = match &tree.node {
+            Node::Scalar(_) | Node::Null => None,
+            Node::Empty => Some("a key is missing before the colon"),
+            Node::List(_) | Node::Map(_) => {
+                Some("a key is a text; what begins with { or [ and is a text goes in quotes")
+            }
+        };
+        if let Some(why) = why {
+            self.faults.push(self.fault_at_key(tree.place, None, why));
+        }
+        let text = tree.text().unwrap_or(if why.is_none() { "null" } else { "" }).to_owned();
+        Key { text, place: tree.place }
+    }
+
+    fn end_document(&mut self) {
+        self.anchors.clear();
+        self.before += match self.documents.last().map(|tree| &tree.node) {
+            Some(Node::List(items)) => items.len(),
+            Some(Node::Empty | Node::Null | Node::Scalar(_) | Node::Map(_)) | None => 1,
+        };
+    }
+}
+
+fn depth(tree: &Tree) -> usize {
+    match &tree.node {
+        Node::Empty | Node::Null | Node::Scalar(_) => 0,
+        Node::List(items) => 1 + items.iter().map(depth).max().unwrap_or_default(),
+        Node::Map(entries) => {
+            1 + entries.iter().map(|(_, tree)| depth(tree)).max().unwrap_or_default()
+        }
+    }
+}
+
+impl Place {
+    /// A place in a text that begins here.
+    fn then(self, mark: &Marker) -> Self {
+        let (line, column) = (mark.line() as u64, mark.col() as u64);
+        let column = if line == 1 { self.column + column } else { column + 1 };
+        Self { line: self.line + line.saturating_sub(1), column }
+    }
+
+    /// Where a text ends that begins here.
+    fn after(self, text: &str) -> Self {
+        let last = text.rsplit('\n').next().unwrap_or_default();
+        let column = last.chars().count() as u64;
+        match text.matches('\n').count() as u64 {
+            0 => Self { column: self.column + column, ..self },
+            lines => Self { line: self.line + lines, column: column + 1 },
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What can be meant, of all that the types of paths let through. The store takes more: it has to
+//! decide alike in every release, and this may grow.
+
+pub mod values;
+
+use kraken_engine::{
+    model::{
+        command::{Op, Target, Txn},
+        id::Name,
+        object::{Labels, Object, ObjectRef},
+        path::Path,
+        schema::Schema,
+        state::State,
+        value::Value,
+        workload::APPLICATION,
+    },
+    plan::catalog::Catalog,
+    store::{
+        Store,
+        policy::{self, POLICY_KIND},
+    },
+};
+use kraken_types::problem::{FAULTS_MAX, Fault};
+
+/// What is asked beside the types of paths.
+#[derive(Clone, Copy)]
+pub struct Sense<'a> {
+    /// The declared kinds and paths.
+    pub catalog: &'a Catalog,
+    /// The checks of the built-in modules.
+    pub meaning: Meaning,
+    /// Values that are stored here may be written back, so that their objects stay editable.
+    pub store: Option<&'a Store>,
+}
+
+impl Sense<'_> {
+    /// Checks a value that its type takes.
+    pub(crate) fn check(&self, kind: &Name, path: &Path, value: &Value) -> Result<(), String> {
+        if let (POLICY_KIND, "/kind", Some(named)) = (kind.as_str(), path.as_str(), value.as_str())
+        {
+            policy::check_kind(named, self.catalog)?;
+        }
+        let is_workload = self.catalog.kind(kind).is_some_and(|it| it.schema.is_workload());
+        // A user's kind of that name means something else.
+        if kind.as_str() == APPLICATION && !is_workload {
+            return Ok(());
+        }
+        (self.meaning)(kind, path, value)?;
+        values::check(self.catalog, kind, path, value)
+    }
+
+    /// Whether an object already has a value.
+    pub(crate) fn has_value(&self, key: &ObjectRef, path: &Path, value: &Value) -> bool {
+        self.stored(key).is_some_and(|object| object.cfg.get(path.as_str()) == Some(value))
+    }
+
+    fn stored(&self, key: &ObjectRef) -> Option<&Object> {
+        self.store?.find(key).map(AsRef::as_ref)
+    }
+
+    /// The first invalid label that the object does not already have.
+    pub(crate) fn label_fault(&self, key: Option<&ObjectRef>, labels: &Labels) -> Option<Fault> {
+        labels.iter().find_map(|(name, value)| {
+            let why = values::check_label(value).err()?;
+            let stored = key.and_then(|key| self.stored(key)?.labels.get(name));
+            let (object, fault) =
+                (key.map(ToString::to_string), Fault::at(format!("labels.{name}"), why));
+            (stored != Some(value)).then_some(Fault { object, ..fault })
+        })
+    }
+
+    /// What cannot be meant of all that a transaction sets.
+    pub fn faults(&self, txn: &Txn) -> Vec<Fault> {
+        txn.ops.iter().flat_map(|op| self.faults_of(op)).take(FAULTS_MAX).collect()
+    }
+
+    fn faults_of(&self, op: &Op) -> Vec<Fault> {
+        let (target, set, labels) = match op {
+            Op::Put { object, cfg, labels, .. } => {
+                (&Target::One(object.clone()), Some(cfg), labels.as_ref())
+            }
+            Op::Merge { target, set, .. } => (target, Some(set), None),
+            Op::Label { target, set, .. } => (target, None, Some(set)),
+            Op::Delete { .. } | Op::Remove { .. } | Op::Release { .. } | Op::Own { .. } => {
+                return Vec::new();
+            }
+        };
+        let (kind, key) = match target {
+            Target::One(key) => (&key.kind, Some(key)),
+            Target::Matching { kind, selector } => match selector.check_separators() {
+                Ok(()) => (kind, None),
+                Err(why) => return vec![Fault::at("selector", why)],
+            },
+        };
+        let values = set.into_iter().flat_map(State::iter).filter_map(|(path, value)| {
+            let why = self.check(kind, path, value).err()?;
+            let is_new = key.is_none_or(|key| !self.has_value(key, path, value));
+            is_new.then(|| Fault { object: key.map(ToString::to_string), ..Fault::at(path, why) })
+        });
+        values.chain(labels.and_then(|labels| self.label_fault(key, labels))).collect()
+    }
+}
+
+/// Checks a key without a value: it must be a declared path, or lie above one.
+pub fn check_key(schema: &Schema, path: &Path) -> Result<(), String> {
+    let is_declared = schema.rules().any(|rule| {
+        let mut pattern = rule.pattern.as_str().split('/').skip(1);
+        path.segments().all(|segment| pattern.next().is_some_and(|it| it == "*" || it == segment))
+    });
+    // The paths of a template begin up to two levels further down.
+    let is_template =
+        || Path::new(format!("{path}/cfg/cfg")).is_ok_and(|it| schema.nested(&it).is_some());
+    if is_declared || is_template() {
+        return Ok(());
+    }
+    check_stray_digits(path)?;
+    schema.check_set(path, &Value::Bool(false))
+}
+
+/// Refuses the key that a thousands separator leaves behind.
+pub(crate) fn check_stray_digits(path: &Path) -> Result<(), String> {
+    if path.segments().last().is_some_and(|key| key.starts_with(|c: char| c.is_ascii_digit())) {
+        let why = "unknown key without a value; within { } a comma starts a new key, so write \
+                   numbers without commas and put strings in quotes";
+        return Err(why.to_owned());
+    }
+    Ok(())
+}
+
+/// Checks a value of a kind's path that its type takes: a text may have to be more than a text, as
+/// the mode of a file. The error says what would be right.
+pub type Meaning = fn(&Name, &Path, &Value) -> Result<(), String>;

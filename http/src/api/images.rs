@@ -1,0 +1,209 @@
+//! Images as objects: each names its files, which all members are to hold. What a member lacks it
+//! fetches from the others, piece by piece; what neither Cfg nor the history names it removes. So
+//! whoever goes back to an older revision finds the image that it names.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use kraken_actors::quorum::{Consistency, Quorum, QuorumError, Records, read};
+use kraken_engine::{
+    model::{
+        id::{Name, Revision},
+        object::{Object, ObjectRef},
+    },
+    store::Store,
+};
+use kraken_provision::image::blobs::Blobs;
+pub use kraken_provision::image::object::{IMAGE_KIND, Image};
+use kraken_types::blob::{Blob, Digest};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::{api::Api, wire::offload::offload};
+
+/// How often is looked whether there are other images.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long after a failure files are asked for again.
+const AGAIN_AFTER: Duration = Duration::from_secs(3);
+/// How often the history is read for images that are still named.
+const COLLECT_INTERVAL: Duration = Duration::from_hours(1);
+/// How long another member may take for a piece.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The images that a member knows, also removed ones as long as the history has them. Cheap to
+/// clone; all clones are one.
+#[derive(Debug, Clone)]
+pub struct Images {
+    /// Their files.
+    pub(crate) blobs: Blobs,
+    known: Arc<Mutex<BTreeMap<Name, Image>>>,
+    /// A file was found damaged since the last look.
+    is_damaged: Arc<AtomicBool>,
+}
+
+impl Images {
+    /// None yet; with files in that folder.
+    pub fn new(blobs: Blobs) -> Self {
+        Self { blobs, known: Arc::default(), is_damaged: Arc::default() }
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<Name, Image>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A damaged file was removed, and is to be fetched from the other members.
+    pub(crate) fn repair(&self) {
+        self.is_damaged.store(true, Ordering::Release);
+    }
+
+    /// An image by its name: one of Cfg, or else one of the history.
+    pub(crate) fn find(&self, store: &Store, name: &Name) -> Option<Image> {
+        let object = store.find(&ObjectRef::of_fleet(IMAGE_KIND, name.clone()));
+        let image = object.and_then(|object| Image::of(&object.cfg));
+        image.or_else(|| self.known().get(name).cloned())
+    }
+
+    /// Has this member hold what images name, until the token is cancelled.
+    pub async fn keep(self, api: Api, shutdown: CancellationToken) {
+        shutdown.run_until_cancelled(self.keep_on(&api)).await;
+    }
+
+    async fn keep_on(&self, api: &Api) {
+        let (mut seen, mut collect_at) = (None, Instant::now());
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            if Instant::now() >= collect_at {
+                let collected = self.collect(&*api.quorum).await;
+                // Without a quorum nobody knows what is named.
+                let after = if collected.is_ok() { COLLECT_INTERVAL } else { AGAIN_AFTER };
+                collect_at = Instant::now() + after;
+            }
+            let revision = api.quorum.status().revision;
+            if self.is_damaged.swap(false, Ordering::AcqRel) {
+                seen = None;
+            }
+            if seen == Some(revision) {
+                continue;
+            }
+            let Ok(images) = named(&*api.quorum, Consistency::Stale).await else { continue };
+            self.known().extend(images);
+            // Also those that only the history names: a rollback needs them.
+            let images = self.known().clone();
+            if self.fetch_all(images.values(), api).await {
+                seen = Some(revision);
+            } else {
+                sleep(AGAIN_AFTER).await;
+            }
+        }
+    }
+
+    /// Learns which images are named by anything that is remembered, and removes all other files.
+    async fn collect(&self, quorum: &dyn Quorum) -> Result<(), QuorumError> {
+        // The objects first: what is removed meanwhile is then in the history.
+        let now = named(quorum, Consistency::Linearizable).await?;
+        let (history, images) = (history(quorum).await?, self.clone());
+        let collected = offload(move || {
+            let mut known = BTreeMap::new();
+            history.each(&mut |record| {
+                let before = record.changes.iter().filter_map(|change| change.before.as_ref());
+                known.extend(before.filter_map(image_of));
+                ControlFlow::Continue(())
+            })?;
+            known.extend(now);
+            let files = known.values().flat_map(Image::files);
+            let files: BTreeSet<Digest> = files.map(|blob| blob.digest.clone()).collect();
+            *images.known() = known;
+            match images.blobs.collect(&files) {
+                Ok(0) => {}
+                Ok(gone) => tracing::info!(gone, "removed files that no image names"),
+                Err(error) => tracing::warn!(%error, "files of images cannot be removed"),
+            }
+            Ok::<_, QuorumError>(())
+        });
+        collected.await.map_err(|problem| QuorumError::Unavailable(problem.to_string()))?
+    }
+
+    /// Fetches what this member lacks; tells whether it then holds everything.
+    async fn fetch_all(&self, images: impl Iterator<Item = &Image>, api: &Api) -> bool {
+        let mut has_all = true;
+        for blob in images.flat_map(Image::files) {
+            if self.blobs.holds(blob) {
+                continue;
+            }
+            let members = api.quorum.status().members;
+            let others = members.into_iter().filter(|member| member.name != api.node);
+            let mut is_held = false;
+            for other in others {
+                match self.fetch(blob, &other.http, api).await {
+                    Ok(()) => {
+                        tracing::info!(file = %blob.digest, from = %other.name, "fetched");
+                        is_held = true;
+                        break;
+                    }
+                    Err(why) => {
+                        tracing::debug!(file = %blob.digest, from = %other.name, %why, "not here");
+                    }
+                }
+            }
+            has_all &= is_held;
+        }
+        has_all
+    }
+
+    /// Fetches the rest of a file from another member. Each piece is added where the last one has
+    /// ended, whoever had it.
+    async fn fetch(&self, blob: &Blob, member: &str, api: &Api) -> Result<(), String> {
+        let client = api.client_of(member, PIECE_TIMEOUT).map_err(|error| error.to_string())?;
+        let mut held = self.add(blob, 0, Vec::new()).await?;
+        while held < blob.bytes {
+            let path = format!("/v1/blobs/{}?from={held}", blob.digest);
+            let piece = client.raw_get(&path).await.map_err(|error| error.to_string())?.body;
+            if piece.is_empty() {
+                return Err(format!("{member} has {held} of {} bytes", blob.bytes));
+            }
+            held = self.add(blob, held, piece.into()).await?;
+        }
+        Ok(())
+    }
+
+    async fn add(&self, blob: &Blob, at: u64, piece: Vec<u8>) -> Result<u64, String> {
+        let (blobs, blob) = (self.blobs.clone(), blob.clone());
+        let added = offload(move || blobs.add(&blob, at, &piece)).await;
+        added.map_err(|problem| problem.to_string())?.map_err(|refused| refused.to_string())
+    }
+}
+
+/// An object as an image, with its name.
+fn image_of(object: &Arc<Object>) -> Option<(Name, Image)> {
+    let is_image = object.key.kind.as_str() == IMAGE_KIND && object.key.namespace.is_none();
+    Some((object.key.name.clone(), Image::of(&object.cfg).filter(|_| is_image)?))
+}
+
+/// The image that was added last.
+pub(crate) fn newest(store: &Store) -> Option<(Name, Image)> {
+    store.of_kind(IMAGE_KIND).max_by_key(|image| image.uid).and_then(image_of)
+}
+
+/// The images that Cfg has.
+async fn named(
+    quorum: &dyn Quorum,
+    consistency: Consistency,
+) -> Result<BTreeMap<Name, Image>, QuorumError> {
+    read(quorum, consistency, |store| store.of_kind(IMAGE_KIND).filter_map(image_of).collect())
+        .await
+}
+
+/// All that is remembered.
+async fn history(quorum: &dyn Quorum) -> Result<Box<dyn Records>, QuorumError> {
+    match quorum.history(Revision::default()).await {
+        Err(QuorumError::Gone { horizon }) => quorum.history(horizon).await,
+        records => records,
+    }
+}

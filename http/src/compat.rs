@@ -1,0 +1,3 @@
+//! The APIs of the systems that Kraken succeeds, one module each.
+
+pub mod old;

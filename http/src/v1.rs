@@ -1,0 +1,8 @@
+//! The API below `/v1`, its OpenAPI document and the web page.
+
+mod dry_run;
+mod fields;
+pub(crate) mod front;
+pub(crate) mod openapi;
+pub(crate) mod routes;
+mod warnings;

@@ -1,0 +1,152 @@
+//! Apply: manifests of any kinds, many documents, created or updated in one transaction or not at
+//! all. Declarations of modules among them are committed first, once everything is known to fit.
+
+use bytes::Bytes;
+use kraken_actors::quorum::Consistency;
+use kraken_engine::{
+    explain::change::CHANGE_OPS_MAX,
+    model::{
+        command::{OPS_MAX, Txn},
+        footprint::EXPANDED_BYTES_MAX,
+    },
+    store::Store,
+};
+use kraken_manifest::{
+    declaration::declarations,
+    document::{self, Defaults, Document, Whole},
+    parse,
+    validation::Sense,
+};
+use kraken_types::{
+    problem::{FAULTS_MAX, Fault},
+    view::plan::Declares,
+};
+use warp::{http::StatusCode, reply::Response};
+
+use super::{
+    handlers::Handlers,
+    modules::{declare, vet},
+    objects::puts_within,
+    write::WriteOptions,
+};
+use crate::{
+    problem::Problem,
+    request::{call::Call, memory::BODY_BYTES_SMALL},
+    wire::offload::offload,
+};
+
+pub(super) fn routes(handlers: &mut Handlers) {
+    handlers.write("apply", apply);
+}
+
+async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
+    let mut options = WriteOptions::of_many(&mut call).await?;
+    std::mem::take(&mut call.query).done()?;
+    let trees = offload(move || parse::trees(&body)).await??;
+    if let [tree] = trees.as_slice()
+        && document::is_old_list(tree)
+    {
+        let txn = (call.shared.translate_legacy_list)(&call, tree.clone()).await?;
+        judge(&call, |sense| sense.faults(&txn)).await?;
+        return options.write(&call, txn, StatusCode::OK).await;
+    }
+    let Whole { sources, mut documents } =
+        offload(move || document::read_all(trees, EXPANDED_BYTES_MAX)).await??;
+    if sources.is_empty() {
+        check(&call, &documents).await?;
+        let catalog = call.read(Consistency::Stale, |store| store.catalog().clone()).await?;
+        for document in &mut documents {
+            document.default_namespace(&catalog);
+        }
+        let txn = txn(documents, options.is_dry()).await?;
+        return options.write(&call, txn, StatusCode::OK).await;
+    }
+    let catalog = vet(&call, &sources).await?;
+    let store = Box::new(call.read(Consistency::Stale, Store::clone).await?);
+    let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning, store: Some(&store) };
+    for document in &mut documents {
+        document.default_namespace(&catalog);
+    }
+    let faults = faults(sense, &documents);
+    if !faults.is_empty() {
+        return Err(Problem::Invalid(faults));
+    }
+    let mut txn = txn(documents, options.is_dry()).await?;
+    let modules = declarations(sources)?;
+    let manifests = &modules.manifests;
+    if options.is_dry() {
+        return options.plan(&call, modules, txn).await;
+    }
+    // Of a request that comes again nobody knows what was new the first time.
+    options.declared = manifests.iter().map(|manifest| manifest.module.clone()).collect();
+    call.part = OBJECTS;
+    if let Some(done) = call.earlier().await? {
+        return options.written(done, StatusCode::OK);
+    }
+    call.part = "";
+    options.pin(&call, &mut txn).await?;
+    if call.earlier().await?.is_none() {
+        let news = |store: &Store| Declares::of(store, manifests);
+        let news = call.read(Consistency::Linearizable, news).await?;
+        options.declared = news.into_iter().map(|news| news.module).collect();
+    }
+    let (declared, warnings) = declare(&call, modules).await?;
+    options.warnings = warnings;
+    if txn.ops.is_empty() {
+        return options.written(declared, StatusCode::OK);
+    }
+    call.part = OBJECTS;
+    options.write(&call, txn, StatusCode::OK).await
+}
+
+/// The part of a request that writes objects, after declarations.
+const OBJECTS: &str = " objects";
+
+/// What writes the objects of documents. More can be planned than can be written at once.
+async fn txn(documents: Vec<Document>, is_dry: bool) -> Result<Txn, Problem> {
+    let limit = if is_dry { CHANGE_OPS_MAX } else { OPS_MAX };
+    let ops = offload(move || puts_within(&documents, limit)).await??;
+    Ok(Txn { preconditions: Vec::new(), ops, note: None })
+}
+
+/// Reads manifests; large ones where that holds up nobody.
+pub(super) async fn read(body: &Bytes, defaults: &Defaults) -> Result<Vec<Document>, Problem> {
+    if body.len() <= BODY_BYTES_SMALL {
+        return Ok(document::read(body, defaults)?);
+    }
+    let (body, defaults) = (body.clone(), defaults.clone());
+    Ok(offload(move || document::read(&body, &defaults)).await??)
+}
+
+/// Checks documents against what is declared, and says all that is wrong with the places where it
+/// stands. The store checks again; this is for people.
+pub(super) async fn check(call: &Call, documents: &[Document]) -> Result<(), Problem> {
+    judge(call, |sense| faults(sense, documents)).await
+}
+
+/// Refuses what is found wrong with what is declared now.
+pub(crate) async fn judge(
+    call: &Call,
+    faults: impl Fn(Sense<'_>) -> Vec<Fault>,
+) -> Result<(), Problem> {
+    let meaning = call.shared.api.meaning;
+    let of = |store: &Store| store.catalog().clone();
+    let held = call.read(Consistency::Stale, of).await?;
+    if faults(Sense { catalog: &held, meaning, store: None }).is_empty() {
+        return Ok(());
+    }
+    // What this member holds may be older than what is declared: nobody is told a fault by it.
+    let store = call.read(Consistency::Linearizable, |store| Box::new(store.clone())).await?;
+    let catalog = store.catalog();
+    if catalog.kinds().next().is_none() {
+        let why = "the members have not declared their modules yet";
+        return Err(Problem::Unavailable(why.to_owned()));
+    }
+    let faults = faults(Sense { catalog, meaning, store: Some(&store) });
+    if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults)) }
+}
+
+fn faults(sense: Sense<'_>, documents: &[Document]) -> Vec<Fault> {
+    let of = |document: &Document| document.misfits(sense);
+    documents.iter().flat_map(of).take(FAULTS_MAX).collect()
+}

@@ -1,0 +1,147 @@
+//! The quorum: how it is, founding and joining, who leads, who leaves.
+
+mod show;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kraken_actors::quorum::{QuorumError, QuorumStatus};
+use kraken_engine::model::id::MemberId;
+use kraken_manifest::parse;
+use kraken_types::view::{LeaderView, MembershipView};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use warp::{http::StatusCode, reply::Response};
+
+use self::show::show;
+use super::handlers::Handlers;
+use crate::{
+    problem::Problem,
+    request::call::Call,
+    wire::reply::{self, with_status},
+};
+
+/// Most addresses through which a member may be asked to join.
+pub(crate) const VIA_MAX: usize = 16;
+
+pub(super) fn routes(handlers: &mut Handlers) {
+    handlers.read("cluster.show", show);
+    handlers.write("cluster.init", |call, _| init(call));
+    handlers.write("cluster.join", join);
+    handlers.write("cluster.remove", |call, _| remove(call.name(), call));
+    handlers.write("cluster.promote", promote);
+    handlers.write("cluster.leader", leader);
+}
+
+/// Which cluster to join.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "Join")]
+pub(crate) struct JoinBody {
+    /// Raft addresses of members, `host:port`.
+    #[schemars(length(min = 1, max = VIA_MAX))]
+    via: Vec<String>,
+    /// Not to vote until it is promoted.
+    #[serde(default)]
+    learner: bool,
+}
+
+/// Who is to vote.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "Promote")]
+pub(crate) struct PromoteBody {
+    /// The id or name of a learner.
+    member: IdOrName,
+}
+
+/// Who is to lead.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "NewLeader")]
+pub(crate) struct LeaderBody {
+    /// The id or name of a member.
+    to: IdOrName,
+}
+
+/// The id or name of a member.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "name a member by its id or its name")]
+enum IdOrName {
+    Id(u64),
+    Name(String),
+}
+
+/// Waits for a change of membership no longer than a client will.
+async fn within<T>(
+    call: &Call,
+    change: BoxFuture<'_, Result<T, QuorumError>>,
+) -> Result<T, Problem> {
+    match tokio::time::timeout(MEMBERSHIP_WAITS * call.shared.limits.quorum_timeout, change).await {
+        Ok(changed) => Ok(changed?),
+        Err(_) => Err(Problem::Timeout("the change of membership goes on".to_owned())),
+    }
+}
+
+/// A change of membership waits until the new member has caught up: this many times as long as any
+/// other request.
+const MEMBERSHIP_WAITS: u32 = 4;
+
+async fn init(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let member = within(&call, call.shared.api.quorum.init()).await?;
+    Ok(with_status(reply::json(&membership(member))?, StatusCode::CREATED))
+}
+
+async fn join(mut call: Call, body: Bytes) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let JoinBody { via, learner } = parse::json(&body)?;
+    if via.is_empty() || via.len() > VIA_MAX {
+        let why = format!("`via` holds from 1 to {VIA_MAX} addresses of members");
+        return Err(Problem::body(why));
+    }
+    let member = within(&call, call.shared.api.quorum.join(via, learner)).await?;
+    reply::json(&membership(member))
+}
+
+/// Word of a member.
+fn membership(member: MemberId) -> MembershipView {
+    MembershipView { member: member.get() }
+}
+
+/// A member by id, else by name.
+fn member(status: &QuorumStatus, asked: &IdOrName) -> Result<MemberId, Problem> {
+    let (id, text) = match asked {
+        IdOrName::Id(id) => (Some(*id), id.to_string()),
+        IdOrName::Name(name) => (name.parse().ok(), name.clone()),
+    };
+    let by_name = status.members.iter().find(|member| member.name.as_str() == text);
+    let by_id = || status.members.iter().find(|member| Some(member.id.get()) == id);
+    let found = by_name.or_else(by_id).map(|member| member.id);
+    found.ok_or_else(|| Problem::NoSuchThing(format!("member {text}")))
+}
+
+async fn remove(name: String, mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let quorum = &call.shared.api.quorum;
+    let id = member(&quorum.status(), &IdOrName::Name(name))?;
+    within(&call, quorum.remove(id)).await?;
+    reply::json(&membership(id))
+}
+
+async fn promote(mut call: Call, body: Bytes) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let PromoteBody { member: asked } = parse::json(&body)?;
+    let quorum = &call.shared.api.quorum;
+    let id = member(&quorum.status(), &asked)?;
+    within(&call, quorum.promote(id)).await?;
+    reply::json(&membership(id))
+}
+
+async fn leader(mut call: Call, body: Bytes) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let LeaderBody { to } = parse::json(&body)?;
+    let quorum = &call.shared.api.quorum;
+    let id = member(&quorum.status(), &to)?;
+    within(&call, quorum.transfer(id)).await?;
+    reply::json(&LeaderView { leader: id.get() })
+}

@@ -1,0 +1,86 @@
+//! `GET /v1/cluster`: how the quorum is, and whether the next member may be restarted, whichever
+//! member is asked.
+
+use kraken_actors::quorum::{Member, QuorumStatus, Standings};
+use kraken_engine::{
+    fleet::Fleet,
+    model::{
+        id::Name,
+        link::{LINK_PATH, Link},
+        members::{self, Condition, advise},
+        time::Millis,
+    },
+};
+use kraken_types::time;
+use serde_json::{Value as Json, json};
+use warp::reply::Response;
+
+use crate::{
+    problem::Problem,
+    request::call::Call,
+    wire::reply::{self, with_revision},
+};
+
+pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let api = &call.shared.api;
+    let status = api.quorum.status();
+    let standings = api.quorum.standings().await;
+    let conditions = conditions(&call, &status, standings.as_ref()).await?;
+    let named = |member: &&Member| Some(member.id) == status.leader;
+    let leader_name = status.members.iter().find(named).map(|member| member.name.clone());
+    let mut body = json!(status);
+    body["node"] = json!(api.node);
+    body["version"] = json!(api.version);
+    body["leaderName"] = json!(leader_name);
+    body["epoch"] = json!(api.quorum.epoch());
+    if status.cluster.is_some() {
+        let advice = advise(&conditions, standings.is_some());
+        body["mayRestart"] = json!(advice.may_restart);
+        body["restartAdvice"] = json!(advice.text);
+    }
+    let shown = status.members.iter().zip(&conditions).map(|(member, known)| {
+        let mut shown = json!(member);
+        shown["state"] = json!(known.condition.as_str());
+        if let Condition::Away(ms) = known.condition {
+            let since = api.clock.wall().get().saturating_sub(ms);
+            shown["awaySince"] = json!(time::format(Millis::new(since)));
+        }
+        if let Some(standing) = standings.as_ref().and_then(|all| all.of(member.id)) {
+            shown["matched"] = json!(standing.matched);
+        }
+        shown
+    });
+    body["members"] = Json::Array(shown.collect());
+    Ok(with_revision(reply::json(&body)?, status.revision))
+}
+
+/// How the members are: as the leader says; where none does, as the links of their nodes tell.
+async fn conditions(
+    call: &Call,
+    status: &QuorumStatus,
+    standings: Option<&Standings>,
+) -> Result<Vec<members::Member>, Problem> {
+    let api = &call.shared.api;
+    let now = api.clock.steady();
+    let names: Vec<Name> = status.members.iter().map(|member| member.name.clone()).collect();
+    let lost = move |fleet: &Fleet| {
+        let lost = |name: &Name| {
+            let link = fleet.seen(fleet.node(name)?.uid)?.get(LINK_PATH)?;
+            let is_down = link.value == Some(Link::Down.as_str().into());
+            is_down.then(|| now.since_ms(link.seen_at))
+        };
+        names.iter().map(lost).collect::<Vec<_>>()
+    };
+    let lost = api.state.read(lost).await?;
+    let known = |(member, lost): (&Member, Option<u64>)| {
+        let condition = match (standings.and_then(|all| all.condition(member.id)), lost) {
+            (Some(condition), _) => condition,
+            (None, _) if Some(member.id) == status.member => Condition::Up,
+            (None, Some(ms)) => Condition::Away(ms),
+            (None, None) => Condition::Unknown,
+        };
+        members::Member { name: member.name.clone(), votes: member.voter, condition }
+    };
+    Ok(status.members.iter().zip(lost).map(known).collect())
+}

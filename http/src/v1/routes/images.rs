@@ -1,0 +1,198 @@
+//! Images of machines: which there are and who has them, and their files, which clients bring and
+//! members fetch from each other, piece by piece.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use kraken_actors::quorum::{Consistency, Member};
+use kraken_engine::{
+    model::{
+        command::{Condition, Op, Precondition, Target, Txn},
+        object::{Object, ObjectRef},
+        state::State,
+    },
+    store::Store,
+};
+use kraken_provision::image::{
+    blobs::Refused,
+    object::{IMAGE_KIND, Image},
+};
+use kraken_types::{
+    blob::{Blob, Digest},
+    problem::Fault,
+    view::{
+        List,
+        machines::{BlobsView, HeldView, ImageView},
+    },
+};
+use warp::reply::Response;
+
+use super::handlers::Handlers;
+use crate::{
+    problem::Problem,
+    request::call::Call,
+    wire::{
+        offload::offload,
+        reply::{json, typed, with_revision},
+    },
+};
+
+pub(super) fn routes(handlers: &mut Handlers) {
+    handlers.read("images.list", list);
+    handlers.read("blobs.list", held);
+    handlers.read("blobs.read", |call| read(call.name(), call));
+    handlers.write("blobs.add", |call, body| add(call.name(), call, body));
+}
+
+async fn list(mut call: Call) -> Result<Response, Problem> {
+    let consistency = call.consistency()?;
+    std::mem::take(&mut call.query).done()?;
+    let read = |store: &Store| {
+        let images = store.of_kind(IMAGE_KIND);
+        let images = images.filter_map(|of| Some((of.key.name.clone(), Image::of(&of.cfg)?)));
+        (store.revision(), images.collect::<Vec<_>>())
+    };
+    let (revision, images) = call.read(consistency, read).await?;
+    let members = call.shared.api.quorum.status().members;
+    let held = join_all(members.iter().map(|member| held_by(member, &call))).await;
+    let items = images.into_iter().map(|(name, image)| {
+        let digests = || image.files().map(|blob| blob.digest.as_str());
+        let (mut held_by, mut lacked_by) = (Vec::new(), Vec::new());
+        for (member, held) in members.iter().zip(&held) {
+            let has_all = digests().all(|digest| held.contains(digest));
+            let list = if has_all { &mut held_by } else { &mut lacked_by };
+            list.push(member.name.to_string());
+        }
+        ImageView {
+            name: name.to_string(),
+            bytes: image.files().map(|blob| blob.bytes).sum(),
+            root_bytes: image.root.as_ref().map(|root| root.bytes),
+            held_by,
+            lacked_by,
+        }
+    });
+    let list = List { revision: revision.get(), items: items.collect(), r#continue: None };
+    Ok(with_revision(json(&list)?, revision))
+}
+
+/// What a member holds; nothing where it does not answer.
+async fn held_by(member: &Member, call: &Call) -> BTreeSet<String> {
+    if member.name == call.shared.api.node {
+        return ours(call).await.unwrap_or_default().into_iter().collect();
+    }
+    call.shared
+        .api
+        .ask_member::<BlobsView>(member, "/v1/blobs")
+        .await
+        .map(|held| held.items.into_iter().collect())
+        .unwrap_or_default()
+}
+
+async fn ours(call: &Call) -> Result<Vec<String>, Problem> {
+    let blobs = call.shared.api.images.blobs.clone();
+    let all = offload(move || blobs.all()).await?;
+    Ok(all.iter().map(ToString::to_string).collect())
+}
+
+async fn held(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    json(&BlobsView { items: ours(&call).await? })
+}
+
+fn missing(digest: &str) -> Problem {
+    let shown: String = digest.chars().take(128).collect();
+    Problem::NoSuchThing(format!("file {shown} of an image on this member"))
+}
+
+async fn read(name: String, mut call: Call) -> Result<Response, Problem> {
+    let from = call.query.number::<u64>("from")?.unwrap_or_default();
+    std::mem::take(&mut call.query).done()?;
+    let digest = Digest::new(&name).ok_or_else(|| missing(&name))?;
+    let blobs = call.shared.api.images.blobs.clone();
+    let piece = offload(move || blobs.read(&digest, from)).await?;
+    let piece = piece.map_err(|error| Problem::Unavailable(format!("it cannot be read: {error}")));
+    Ok(typed(piece?.ok_or_else(|| missing(&name))?, "application/octet-stream"))
+}
+
+async fn add(name: String, mut call: Call, body: Bytes) -> Result<Response, Problem> {
+    let bytes = call.query.number::<u64>("bytes")?;
+    let bytes = bytes.ok_or_else(|| Problem::query("bytes", "say how large the file is"))?;
+    let at = call.query.number::<u64>("at")?.unwrap_or_default();
+    std::mem::take(&mut call.query).done()?;
+    let digest = Digest::new(&name).ok_or_else(|| missing(&name))?;
+    let blobs = call.shared.api.images.blobs.clone();
+    let held = offload(move || blobs.add(&Blob { digest, bytes }, at, &body)).await?;
+    let held = held.map_err(|refused| match refused {
+        Refused::Size { .. } => Problem::query("bytes", refused),
+        Refused::Wrong(_) => Problem::body(refused),
+        Refused::Full { .. } | Refused::Disk(_) => Problem::Unavailable(format!(
+            "{} cannot take the file: {refused}",
+            call.shared.api.node
+        )),
+    })?;
+    json(&HeldView { held })
+}
+
+/// Refuses a write that would change an image: what a node names must stay what it was. One that is
+/// to be created must still be absent when it is.
+pub(super) async fn guard(call: &Call, txn: &mut Txn) -> Result<(), Problem> {
+    let is_of_images = |op: &Op| match op {
+        Op::Put { object, .. } | Op::Merge { target: Target::One(object), .. } => {
+            object.kind.as_str() == IMAGE_KIND
+        }
+        Op::Merge { target: Target::Matching { kind, .. }, .. } => kind.as_str() == IMAGE_KIND,
+        _ => false,
+    };
+    let ops: Vec<&Op> = txn.ops.iter().filter(|op| is_of_images(op)).collect();
+    if ops.is_empty() {
+        return Ok(());
+    }
+    let look = |store: &Store| {
+        let changed = ops.iter().find_map(|op| changed_by(op, store));
+        let absent = ops.iter().filter_map(|op| match op {
+            Op::Put { object, .. } if store.find(object).is_none() => Some(object.clone()),
+            _ => None,
+        });
+        changed.map_or_else(|| Ok(absent.collect::<Vec<_>>()), Err)
+    };
+    let created = call.read(Consistency::Linearizable, look).await?.map_err(|image| {
+        let why = "an image never changes; `kraken image add` makes the next one";
+        Problem::Invalid(vec![Fault { object: Some(image.to_string()), ..Fault::new(why) }])
+    })?;
+    let absent = |object| Precondition { object, is: Condition::Absent };
+    txn.preconditions.extend(created.into_iter().map(absent));
+    Ok(())
+}
+
+/// An image that an operation would make another one.
+fn changed_by(op: &Op, store: &Store) -> Option<ObjectRef> {
+    let differs = |object: &Object, cfg: &State| {
+        let image = Image::of(&object.cfg);
+        image.is_some() && image != Image::of(cfg)
+    };
+    let changed = match op {
+        Op::Put { object, cfg, .. } => store.find(object).filter(|found| differs(found, cfg)),
+        Op::Merge { target, set, unset } => {
+            let merged = |object: &&Arc<Object>| {
+                let mut cfg = object.cfg.clone();
+                for path in unset {
+                    cfg.unset(path);
+                }
+                for (path, value) in set.iter() {
+                    // What cannot be set is refused by the store.
+                    drop(cfg.set(path.clone(), value.clone()));
+                }
+                differs(object, &cfg)
+            };
+            match target {
+                Target::One(object) => store.find(object).filter(merged),
+                Target::Matching { kind, selector } => {
+                    store.matching(kind.as_str(), selector).find(merged)
+                }
+            }
+        }
+        _ => None,
+    };
+    changed.map(|object| object.key.clone())
+}

@@ -1,0 +1,156 @@
+//! Metrics in Prometheus's text form. What is a state and not a count is read when it is asked for.
+
+use std::collections::BTreeMap;
+
+use kraken_actors::state::{StateHandle, Stopped};
+use kraken_engine::{
+    fleet::Fleet,
+    model::{
+        dsc::Dsc,
+        id::{Name, Uid},
+        link::{LINK_PATH, Link},
+        manifest::NODE_KIND,
+        program::module_at,
+        status::{PhaseName, Status},
+    },
+};
+use prometheus::{Gauge, GaugeVec, Opts, Registry, TextEncoder};
+use warp::reply::Response;
+
+use super::handlers::Handlers;
+use crate::{
+    api::Api,
+    problem::Problem,
+    request::{
+        call::Call,
+        metrics::{self, register},
+    },
+    wire::reply::typed,
+};
+
+/// Stands for the phase of an object of which no decider has spoken.
+const NO_PHASE: &str = "None";
+/// Objects that are counted at a time.
+const PAGE: usize = 4_096;
+/// The media type of the answer.
+const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const OF_MODULES: &str =
+    "# HELP kraken_module_metric What a module measures\n# TYPE kraken_module_metric gauge\n";
+
+pub(super) fn routes(handlers: &mut Handlers) {
+    handlers.read("metrics", render);
+}
+
+async fn render(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let api = &call.shared.api;
+    let fleet = Counts::all(&api.state).await?;
+    let text = gauges(api, &fleet).and_then(|gauges| {
+        let mut families = metrics::counted();
+        families.extend(gauges.gather());
+        TextEncoder.encode_to_string(&families)
+    });
+    let text = text.map_err(|error| Problem::Internal(error.to_string()))?;
+    let head = if fleet.of_modules.is_empty() { "" } else { OF_MODULES };
+    Ok(typed((text + head + &fleet.of_modules).into_bytes(), TEXT))
+}
+
+/// How quorum and fleet stand now.
+fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
+    let (status, leadership) = (api.quorum.status(), *api.quorum.leadership().borrow());
+    let left = api.registrar.tls().keyring().seconds_left();
+    let left = left.map(|left| {
+        ("kraken_certificate_seconds_left", "Until this member's certificate expires", left)
+    });
+    let plain = [
+        (
+            "kraken_revision",
+            "Revision of the last write that is applied here",
+            status.revision.get(),
+        ),
+        ("kraken_raft_applied_index", "Last log index that is applied here", status.applied),
+        ("kraken_raft_log_index", "Last log index that is held here", status.last_log),
+        ("kraken_raft_term", "Term of the quorum", status.term.get()),
+        ("kraken_raft_is_leader", "1 where this member leads", leadership.is_me.into()),
+        ("kraken_raft_has_leader", "1 where a leader is known", leadership.leader.is_some().into()),
+        ("kraken_raft_members", "Members of the quorum", status.members.len() as u64),
+        ("kraken_objects", "Objects in Cfg", fleet.objects),
+        ("kraken_nodes_attached", "Nodes whose link is up", fleet.attached),
+        ("kraken_events_arrived", "Events that have arrived here", *api.state.arrivals().borrow()),
+    ];
+    let all = Registry::new();
+    for (name, help, value) in plain.into_iter().chain(left) {
+        register(&all, Gauge::new(name, help)?)?.set(float(value));
+    }
+    let phases = Opts::new("kraken_objects_in_phase", "Objects by phase");
+    let phases = register(&all, GaugeVec::new(phases, &["phase"])?)?;
+    // Also those that nothing is in any more.
+    for phase in PhaseName::all().map(PhaseName::as_str).chain([NO_PHASE]) {
+        let count = fleet.phases.get(phase).copied().unwrap_or_default();
+        phases.with_label_values(&[phase]).set(float(count));
+    }
+    Ok(all)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a gauge is a float by its format")]
+fn float(count: u64) -> f64 {
+    count as f64
+}
+
+/// What there is in the fleet, counted.
+#[derive(Default)]
+struct Counts {
+    objects: u64,
+    attached: u64,
+    phases: BTreeMap<&'static str, u64>,
+    last: Option<Uid>,
+    /// The metrics of modules, as lines. They are written out at once, as there may be many.
+    of_modules: String,
+}
+
+impl Counts {
+    /// Counts page by page, where everything stands: what is held apart would be copied by whoever
+    /// writes meanwhile.
+    async fn all(state: &StateHandle) -> Result<Self, Stopped> {
+        let mut counts = Self::default();
+        loop {
+            let before = counts.last;
+            counts = state.read(|fleet| counts.and_page(fleet)).await?;
+            if counts.last == before {
+                return Ok(counts);
+            }
+        }
+    }
+
+    fn and_page(mut self, fleet: &Fleet) -> Self {
+        for object in fleet.objects_after(self.last).take(PAGE) {
+            let dsc = fleet.seen(object.uid);
+            let is_node = object.key.kind.as_str() == NODE_KIND;
+            let link = dsc.filter(|_| is_node).and_then(|dsc| dsc.value(LINK_PATH)?.as_str());
+            let phase = dsc.and_then(Status::phase_of).map_or(NO_PHASE, PhaseName::as_str);
+            self.objects += 1;
+            if let Some(dsc) = dsc.filter(|_| link != Some(Link::Down.as_str()) && is_node) {
+                self.of_modules.extend(of_modules(&object.key.name, dsc));
+            }
+            self.attached += u64::from(link == Some(Link::Up.as_str()));
+            *self.phases.entry(phase).or_default() += 1;
+            self.last = Some(object.uid);
+        }
+        self
+    }
+}
+
+/// Names and segments of paths have nothing that a label would have to escape.
+fn of_modules(node: &Name, dsc: &Dsc) -> impl Iterator<Item = String> {
+    let fresh = dsc.iter().filter(|(_, seen)| !seen.is_remembered());
+    let lists = fresh.filter_map(|(path, seen)| {
+        Some((module_at(path, "metrics")?, seen.value.as_ref()?.as_list()?))
+    });
+    let lines = lists.flat_map(|(module, lines)| lines.iter().map(move |line| (module, line)));
+    lines.filter_map(move |(module, line)| {
+        let (name, value) = line.as_str()?.split_once(' ')?;
+        let (name, value) = (Name::new(name).ok()?, value.parse::<f64>().ok()?);
+        let labels = format!(r#"node="{node}",module="{module}",name="{name}""#);
+        Some(format!("kraken_module_metric{{{labels}}} {value}\n"))
+    })
+}

@@ -1,0 +1,116 @@
+//! Warnings about network, boot and legacy settings that are stored but not applied.
+
+use std::net::Ipv4Addr;
+
+use kraken_engine::{
+    model::{
+        boot::{GATEWAY, IMAGE, RELAY},
+        id::Name,
+        object::Object,
+    },
+    store::Store,
+};
+use kraken_types::address::check_host;
+
+use super::{
+    Edit, Finding, Report, Write,
+    report::list,
+    settings::{Section, names},
+};
+
+const INTERFACES: &str = "/ipv4/ifaces/";
+const STORED_ONLY: &str = "it is stored, but no built-in module applies it";
+/// What DHCP needs of an interface.
+const LEASE_KEYS: [&str; 3] = ["eth/mac", "ip/ip", "ip/subnet"];
+
+/// Reports the settings of interfaces that do not reach the machine.
+pub(super) fn interfaces(_: &Store, object: &Object, found: &mut Vec<Finding>) {
+    if !object.key.is_node() {
+        return;
+    }
+    let (cfg, mut served) = (&object.cfg, Vec::new());
+    for name in names(cfg, INTERFACES) {
+        let mut section = Section { cfg, prefix: format!("{INTERFACES}{name}/"), found };
+        for key in ["eth/iface", "eth/mtu", "eth/control"] {
+            section.ignores(key, STORED_ONLY);
+        }
+        let missing = list(LEASE_KEYS.into_iter().filter(|key| !section.has(key)));
+        for key in ["ip/ip", "ip/subnet"].into_iter().filter(|_| !missing.is_empty()) {
+            section.ignores(key, &format!("addresses are assigned by DHCP, which needs {missing}"));
+        }
+        let address = |key| section.text(key)?.parse::<Ipv4Addr>().ok();
+        let (Some(ip), Some(mask)) = (address("ip/ip"), address("ip/subnet")) else { continue };
+        match check_host(ip, mask) {
+            Err(why) => section.ignores("ip/ip", &why),
+            Ok(()) if missing.is_empty() => served.push((name, ip, mask)),
+            Ok(()) => {}
+        }
+    }
+    if served.len() > 1 {
+        let text = format!(
+            "of the interfaces {}, only the one that the machine boots from is configured; the \
+             others need their own DHCP client or an exec",
+            list(served.iter().map(|(name, ..)| name))
+        );
+        found.push(Finding::new(INTERFACES, text));
+    }
+    if let Some(gateway) = cfg.text(GATEWAY).and_then(|text| text.parse::<Ipv4Addr>().ok())
+        && !served.iter().any(|&(_, ip, mask)| ip & mask == gateway & mask)
+    {
+        let text = format!("{GATEWAY} has no effect: no interface gets an address in its network");
+        found.push(Finding::new(GATEWAY, text));
+    }
+}
+
+/// Reports boot settings that no boot uses, and the fields that are kept for the legacy API.
+pub(super) fn boot(store: &Store, object: &Object, found: &mut Vec<Finding>) {
+    if !object.key.is_node() {
+        return;
+    }
+    let cfg = &object.cfg;
+    let mut warn = |prefix: &str, text: &str| {
+        let schema = store.catalog().kind(&object.key.kind).map(|kind| &kind.schema);
+        let path = cfg.iter().map(|(path, _)| path).find(|path| path.as_str().starts_with(prefix));
+        // A site's own module may have taken these paths over.
+        let rule = path.and_then(|path| schema?.rule_at(path));
+        if rule.is_some_and(|rule| rule.module.as_str() == "node") {
+            found.push(Finding::new(prefix, format!("{prefix} {text}")));
+        }
+    };
+    if cfg.get(IMAGE).is_none() {
+        for prefix in ["/boot/args", "/boot/rebootedAt", RELAY] {
+            warn(prefix, "has no effect without /image");
+        }
+    } else if cfg.get("/physState").is_none() {
+        warn("/boot/args", "applies only at the next boot, unless /physState is POWER_ON");
+        warn("/boot/rebootedAt", "has no effect unless /physState is POWER_ON");
+    }
+    let relay = cfg.text(RELAY).and_then(|name| Name::new(name).ok());
+    if let Some(relay) = relay.filter(|relay| store.shows_all() && store.node(relay).is_none()) {
+        warn(RELAY, &format!("has no effect: there is no node {relay}"));
+    }
+    let legacy = cfg.below("/old/").filter(|(rest, _)| *rest != "id");
+    let legacy = list(legacy.map(|(rest, _)| format!("/old/{rest}")));
+    if !legacy.is_empty() {
+        let text = format!("stored for the legacy API, with no effect on the node: {legacy}");
+        found.push(Finding::new("/old/", text));
+    }
+}
+
+/// Reports that a changed address does not reach a running machine.
+pub(super) fn readdressed(write: &Write<'_>, report: &mut Report) {
+    for edit in write.edits {
+        let Edit { before: Some(before), after: Some(after), .. } = edit else { continue };
+        let mut addresses = after.cfg.iter().filter(|(path, _)| {
+            let path = path.as_str();
+            path == GATEWAY || path.starts_with(INTERFACES) && path.contains("/ip/")
+        });
+        if after.key.is_node()
+            && addresses
+                .any(|(path, new)| before.cfg.get(path.as_str()).is_some_and(|old| old != new))
+        {
+            let text = "a running machine keeps its old network settings until it boots again";
+            report.object(&after.key, text.to_owned());
+        }
+    }
+}

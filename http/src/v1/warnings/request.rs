@@ -1,0 +1,125 @@
+//! Commits a command and collects its warnings by comparing the store before and after it.
+//!
+//! That takes up to two more reads of the quorum. A write of one plain object is therefore
+//! previewed against this member's own state instead, and needs one only to confirm a warning.
+
+use std::time::Duration;
+
+use kraken_actors::quorum::Consistency;
+use kraken_engine::{
+    model::{
+        command::{Command, Op, Target},
+        id::{Revision, Uid},
+        object::{Labels, Object, ObjectRef, OnDelete, Tenure},
+        state::State,
+        time::Millis,
+    },
+    store::{Store, concerns_others},
+};
+use tokio::time::timeout;
+
+use super::{Edit, Scope, Write, of_write};
+use crate::{
+    problem::Problem,
+    request::call::{Call, Done},
+    wire::offload::offload,
+};
+
+/// How long a write waits for a read that only serves its warnings.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long it waits to confirm the warnings that this member found in its own state.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
+/// Most paths of an object that is previewed, which happens under the store's lock.
+const PREVIEW_PATHS_MAX: usize = 256;
+
+/// Commits a command and returns its warnings too.
+pub(crate) async fn propose(call: &Call, command: Command) -> Result<(Done, Vec<String>), Problem> {
+    let scope = Scope::of_command(call, &command);
+    let read = |consistency| call.read(consistency, |store| preview(store, &command, &scope));
+    // `apply` reports what it removes even if this member lags behind.
+    if call.path() != "/v1/apply"
+        && let Ok(Some(mut warnings)) = read(Consistency::Stale).await
+    {
+        if !warnings.is_empty()
+            && let Ok(Ok(Some(current))) =
+                timeout(CONFIRM_TIMEOUT, read(Consistency::Linearizable)).await
+        {
+            warnings = current;
+        }
+        return Ok((call.propose(command).await?, warnings));
+    }
+    // Boxed, or the future of every write would have room for copies of the store.
+    Box::pin(propose_and_compare(call, command, scope)).await
+}
+
+async fn propose_and_compare(
+    call: &Call,
+    command: Command,
+    scope: Scope,
+) -> Result<(Done, Vec<String>), Problem> {
+    let read = |consistency| async move {
+        timeout(READ_TIMEOUT, call.read(consistency, Store::clone)).await.ok()?.ok()
+    };
+    let before = match read(Consistency::Linearizable).await {
+        None => read(Consistency::Stale).await,
+        current => current,
+    };
+    let done = call.propose(command).await?;
+    let after = match read(Consistency::Stale).await {
+        Some(store) if store.revision() >= done.revision => Some(store),
+        _ => read(Consistency::Linearizable).await,
+    };
+    let warnings = offload(move || Some(of_write(&scope, &before?, &after?))).await;
+    let unchecked = "the write succeeded, but this member could not check it for warnings; see \
+                     `kraken history` and `kraken why`";
+    Ok((done, warnings.ok().flatten().unwrap_or_else(|| vec![unchecked.to_owned()])))
+}
+
+/// The warnings of a put or merge of one plain object; `None` for every other command.
+fn preview(store: &Store, command: &Command, scope: &Scope) -> Option<Vec<String>> {
+    let Command::Txn(txn) = command else { return None };
+    let (key, labels, set, unset) = match txn.ops.as_slice() {
+        [Op::Put { object, labels, cfg, .. }] => (object, labels.as_ref(), cfg, None),
+        [Op::Merge { target: Target::One(object), set, unset }] => (object, None, set, Some(unset)),
+        _ => return None,
+    };
+    let before: Option<&Object> = store.find(key).map(AsRef::as_ref);
+    let paths = set.len() + unset.map_or(0, Vec::len) + before.map_or(0, |it| it.cfg.len());
+    if paths > PREVIEW_PATHS_MAX || concerns_others(&key.kind) || store.workload_kind(key).is_some()
+    {
+        return None;
+    }
+    let mut after = before.cloned().unwrap_or_else(|| empty_object(key));
+    if let Some(labels) = labels {
+        after.labels.clone_from(labels);
+    }
+    if let Some(unset) = unset {
+        for path in unset {
+            after.cfg.unset(path);
+        }
+        for (path, value) in set.iter() {
+            after.cfg.set(path.clone(), value.clone()).ok()?;
+        }
+    } else {
+        after.cfg.clone_from(set);
+    }
+    let edits = &[Edit { before, after: Some(&after), replaces: unset.is_none() }];
+    Some(Write { scope, before: store, after: store, edits }.warnings())
+}
+
+fn empty_object(key: &ObjectRef) -> Object {
+    Object {
+        uid: Uid::from_bytes([0; 16]),
+        key: key.clone(),
+        labels: Labels::new(),
+        owner: None,
+        created: Millis::ZERO,
+        revision: Revision::default(),
+        generation: 0,
+        deleting: false,
+        frozen: None,
+        cfg: State::new(),
+        on_delete: OnDelete::default(),
+        tenure: Tenure::default(),
+    }
+}

@@ -1,0 +1,220 @@
+//! The kernel's drivers that an image has, and which of them a machine needs: as modinfo(8) and
+//! modprobe(8) know them, from what each driver says of itself.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context as _, Error, Result};
+use kraken_engine::model::glob::matches;
+
+use super::Cards;
+use crate::hint::Hint as _;
+
+/// The list of an image's drivers, in the image.
+pub(crate) const TABLE: &str = "lib/drivers/table";
+/// What an image has besides network cards: how virtual machines reach theirs, the source of chance
+/// that they are given, the button by which a machine is asked to end, and what a root file system
+/// takes.
+const ALWAYS: [&str; 8] =
+    ["virtio_pci", "virtio_net", "virtio-rng", "button", "evdev", "loop", "squashfs", "overlay"];
+/// What a server needs for its disks, its BMC, its heat and the keyboard of its console.
+const OF_SERVERS: [&str; 15] = [
+    "ahci",
+    "nvme",
+    "sd_mod",
+    "virtio_blk",
+    "megaraid_sas",
+    "mpt3sas",
+    "smartpqi",
+    "ipmi_si",
+    "ipmi_devintf",
+    "coretemp",
+    "k10temp",
+    "acpi-cpufreq",
+    "xhci-pci",
+    "usbhid",
+    "hid-generic",
+];
+/// What the kernel would ask modprobe for, and no device names: loaded on every server.
+const UNASKED: [&str; 2] = ["mlx4_en", "cpufreq_powersave"];
+/// Where the drivers of network cards are, below the kernel's own folder.
+const CARDS: &str = "kernel/drivers/net/ethernet";
+/// How compressed drivers end, and what unpacks them.
+const PACKED: [(&str, &str); 3] = [("ko.xz", "xz"), ("ko.zst", "zstd"), ("ko.gz", "gzip")];
+
+/// One driver.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Driver {
+    /// Its name.
+    pub(crate) name: String,
+    /// Where it is on this host; empty in a machine.
+    pub(super) from: PathBuf,
+    /// The drivers that must be there before it.
+    pub(crate) needs: Vec<String>,
+    /// The devices that it drives, as patterns.
+    drives: Vec<String>,
+}
+
+impl Driver {
+    /// Where it is in an image.
+    pub(crate) fn file(&self) -> String {
+        format!("lib/drivers/{}.ko", self.name)
+    }
+
+    /// Whether it drives a device, by the device's `modalias`.
+    pub(crate) fn drives(&self, device: &str) -> bool {
+        self.drives.iter().any(|pattern| matches(pattern.as_bytes(), device.as_bytes()))
+    }
+
+    /// The list of drivers as an image has it: a line each, words between spaces.
+    pub(super) fn table(drivers: &[Self]) -> String {
+        let line = |driver: &Self| {
+            let needs = driver.needs.join(",");
+            format!("{} {needs} {}\n", driver.name, driver.drives.join(" "))
+        };
+        drivers.iter().map(line).collect()
+    }
+
+    /// Reads such a list.
+    pub(crate) fn read_table(text: &str) -> Vec<Self> {
+        let driver = |line: &str| {
+            let mut words = line.split(' ').map(str::to_owned);
+            let (name, needs) = (words.next()?, words.next()?);
+            let needs = needs.split(',').filter(|need| !need.is_empty()).map(str::to_owned);
+            Some(Self {
+                name,
+                from: PathBuf::new(),
+                needs: needs.collect(),
+                drives: words.collect(),
+            })
+        };
+        text.lines().filter_map(driver).collect()
+    }
+
+    /// What a driver says of itself: texts that end with a zero byte.
+    fn of(name: String, from: PathBuf, content: &[u8]) -> Self {
+        let mut driver = Self { name, from, ..Self::default() };
+        for said in
+            content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok())
+        {
+            if let Some(needs) = said.strip_prefix("depends=") {
+                let needs = needs.split(',').filter(|need| !need.is_empty());
+                driver.needs.extend(needs.map(plain));
+            } else if let Some(needs) = said.strip_prefix("softdep=pre: ") {
+                let needs = needs.split(' ').take_while(|need| *need != "post:");
+                // An algorithm is named, whose driver for any processor is called so.
+                driver
+                    .needs
+                    .extend(needs.map(plain).flat_map(|need| [format!("{need}_generic"), need]));
+            } else if let Some(pattern) = said.strip_prefix("alias=") {
+                driver.drives.push(pattern.replace(' ', "?"));
+            }
+        }
+        driver
+    }
+}
+
+/// The name of a driver: hyphens in its file's name are the same as underscores.
+fn plain(name: &str) -> String {
+    name.replace('-', "_")
+}
+
+/// The content of a driver's file, unpacked.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
+    let text = path.to_string_lossy();
+    let Some((_, program)) = PACKED.iter().find(|(end, _)| text.ends_with(end)) else {
+        return fs::read(path).with_context(|| format!("cannot read {text}"));
+    };
+    let unpacked = Command::new(program).arg("-dc").arg(path).output();
+    let unpacked = unpacked.with_context(|| format!("cannot run {program}, to unpack {text}"))?;
+    if unpacked.status.success() {
+        return Ok(unpacked.stdout);
+    }
+    Err(Error::msg(format!("{program} cannot unpack {text}")))
+}
+
+/// The drivers of an image, with all that they need, from a kernel's folder of modules. `more`:
+/// those that every machine is to load.
+pub(super) fn chosen(modules: &Path, cards: Cards, more: &[String]) -> Result<Vec<Driver>> {
+    let mut files = BTreeMap::new();
+    find(&modules.join("kernel"), &mut files)
+        .with_context(|| format!("cannot read {}", modules.display()))?;
+    let mut wanted: Vec<String> = ALWAYS.iter().copied().map(plain).collect();
+    let mut everywhere: Vec<String> = more.iter().map(|name| plain(name)).collect();
+    if let Some(missing) = everywhere.iter().find(|name| !files.contains_key(*name)) {
+        let words = format!("there is no driver {missing} in {}", modules.display());
+        return Err(Error::msg(words).hint("one that is built into the kernel needs no --driver"));
+    }
+    if cards == Cards::All {
+        everywhere.extend(UNASKED.map(plain));
+        wanted.extend(OF_SERVERS.map(plain));
+        let folder = modules.join(CARDS);
+        let of_cards = files.iter().filter(|(_, file)| file.starts_with(&folder));
+        wanted.extend(of_cards.map(|(name, _)| name.clone()));
+    }
+    wanted.extend(everywhere.iter().cloned());
+    let (mut drivers, mut met) = (Vec::new(), BTreeSet::new());
+    while let Some(name) = wanted.pop() {
+        // One that is no file is part of the kernel.
+        let Some(file) = files.get(&name).filter(|_| met.insert(name.clone())) else { continue };
+        let mut driver = Driver::of(name, file.clone(), &read(file)?);
+        if everywhere.contains(&driver.name) {
+            driver.drives = vec!["*".to_owned()];
+        }
+        wanted.extend(driver.needs.iter().cloned());
+        drivers.push(driver);
+    }
+    Ok(drivers)
+}
+
+/// All drivers below a folder, by name.
+fn find(folder: &Path, files: &mut BTreeMap<String, PathBuf>) -> std::io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (path, name) = (entry.path(), entry.file_name());
+        if entry.file_type()?.is_dir() {
+            find(&path, files)?;
+        } else if let Some((name, end)) = name.to_str().and_then(|name| name.split_once('.'))
+            && end.starts_with("ko")
+        {
+            files.insert(plain(name), path);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_driver_is_known_by_what_it_says_of_itself() {
+        let said = b"\x7fELF\0license=GPL\0alias=virtio:d00000001v*\0depends=virtio-ring,virtio\0";
+        let driver = Driver::of("virtio_net".to_owned(), PathBuf::new(), said);
+        assert_eq!(driver.needs, ["virtio_ring", "virtio"]);
+        let other = Driver { name: "evdev".to_owned(), ..Driver::default() };
+        let drivers = [driver, other];
+        assert_eq!(Driver::read_table(&Driver::table(&drivers))[0], drivers[0]);
+        assert!(drivers[0].drives("virtio:d00000001v00001AF4"));
+        assert!(!drivers[0].drives("virtio:d00000002v00001AF4"));
+        assert!(!drivers[1].drives("virtio:d00000001v00001AF4"));
+    }
+
+    #[test]
+    fn patterns_match_as_the_kernel_means_them() {
+        for (pattern, text, expected) in [
+            ("pci:v00008086d*sv*sd*bc*sc*i*", "pci:v00008086d00001000sv0sd0bc02sc00i00", true),
+            ("pci:v00008086d*sv*sd*bc*sc*i*", "pci:v00001AF4d00001000sv0sd0bc02sc00i00", false),
+            ("acpi*:PNP0C0C:*", "acpi:PNP0C0C:", true),
+            ("a?c", "abc", true),
+            ("a?c", "ac", false),
+            ("", "", true),
+        ] {
+            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! What is answered to a client of DHCP: a function of what it asked and of Cfg, which any member
+//! answers alike.
+//!
+//! | it sends | `serve` | `proxy` |
+//! |---|---|---|
+//! | DISCOVER | OFFER: its address, and what it loads | OFFER: what it loads, no address |
+//! | REQUEST, of our offer or of none | ACK if it is its address, else NAK | nothing |
+//! | REQUEST, of another's offer | nothing; told if it is another address | nothing |
+//! | INFORM | ACK: what it loads | nothing |
+//! | DECLINE | nothing; told: somebody else has its address | nothing |
+//! | REQUEST at port 4011 | | ACK: what it loads |
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
+};
+
+use super::{
+    Lease,
+    message::{CLIENT_PORT, Message, MessageType, option},
+    request::{BY_HTTP, BY_TFTP, Client, Request},
+};
+
+/// How long a system keeps its address without asking again, in seconds: a day.
+const LEASE_SECONDS: u32 = 86_400;
+/// Of iPXE's own options: that no proxy is to be waited for.
+const NO_PROXY: [u8; 3] = [176, 1, 1];
+/// Of the options of PXE (2.1, table 2-1): the file that is named is to be loaded, without a menu.
+const NO_MENU: [u8; 4] = [6, 1, 8, 255];
+
+/// Who answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Server {
+    /// The server's own address.
+    pub ip: Ipv4Addr,
+    /// Where it serves scripts and loaders by HTTP.
+    pub http: SocketAddr,
+}
+
+/// What becomes of a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// Nothing is said.
+    Silence,
+    /// This is sent.
+    Reply(Message, SocketAddrV4),
+    /// The machine takes another address, from this server.
+    Elsewhere(Ipv4Addr),
+    /// The machine says that somebody else has its address.
+    Taken,
+}
+
+impl Server {
+    /// Answers where no other server does.
+    pub fn serve(&self, request: &Request, lease: Lease) -> Answer {
+        match (request.kind, request.server.filter(|server| *server != self.ip)) {
+            (MessageType::Discover, _) => self.give(request, lease, MessageType::Offer),
+            (MessageType::Request, Some(_)) if request.wants == Some(lease.ip) => Answer::Silence,
+            (MessageType::Request, Some(server)) => Answer::Elsewhere(server),
+            (MessageType::Request, None) if request.wants.or(request.has) == Some(lease.ip) => {
+                self.give(request, lease, MessageType::Ack)
+            }
+            (MessageType::Request, None) => {
+                let message = self.message(request, MessageType::Nak);
+                Answer::Reply(message, client(Ipv4Addr::BROADCAST))
+            }
+            (MessageType::Inform, _) => {
+                let mut message = self.message(request, MessageType::Ack);
+                message.set(option::SUBNET_MASK, &lease.mask.octets());
+                self.name_file(request, &mut message);
+                Answer::Reply(message, client(request.has.unwrap_or(Ipv4Addr::BROADCAST)))
+            }
+            (MessageType::Decline, None) => Answer::Taken,
+            _ => Answer::Silence,
+        }
+    }
+
+    /// Answers beside another server, which gives the addresses. `from`: who asks at the port of
+    /// proxies.
+    pub fn stand_by(&self, request: &Request, from: Option<SocketAddrV4>) -> Answer {
+        let (kind, to) = match (request.kind, from) {
+            (MessageType::Discover, None) => (MessageType::Offer, client(Ipv4Addr::BROADCAST)),
+            (MessageType::Request | MessageType::Inform, Some(from)) => (MessageType::Ack, from),
+            _ => return Answer::Silence,
+        };
+        let class = match request.client {
+            Client::Other => return Answer::Silence,
+            Client::Url(_) => BY_HTTP,
+            Client::Ipxe | Client::Card(_) => BY_TFTP,
+        };
+        let mut message = self.message(request, kind);
+        self.name_file(request, &mut message);
+        message.set(option::CLASS, class);
+        if class == BY_TFTP {
+            message.set(option::VENDOR, &NO_MENU);
+        }
+        if let Some(machine) = &request.machine {
+            message.set(option::MACHINE, machine);
+        }
+        Answer::Reply(message, to)
+    }
+
+    /// The address of Cfg, and what is loaded with it.
+    fn give(&self, request: &Request, lease: Lease, kind: MessageType) -> Answer {
+        let mut message = self.message(request, kind);
+        message.yiaddr = lease.ip;
+        message.set(option::SUBNET_MASK, &lease.mask.octets());
+        if let Some(gateway) = lease.gateway {
+            message.set(option::ROUTER, &gateway.octets());
+        }
+        message.set(option::LEASE_TIME, &LEASE_SECONDS.to_be_bytes());
+        if request.client == Client::Ipxe {
+            message.set(option::IPXE, &NO_PROXY);
+        }
+        self.name_file(request, &mut message);
+        // Who has an address hears what is sent there; who has none hears what all do.
+        Answer::Reply(message, client(request.has.unwrap_or(Ipv4Addr::BROADCAST)))
+    }
+
+    fn message(&self, request: &Request, kind: MessageType) -> Message {
+        Message {
+            is_reply: true,
+            xid: request.number,
+            flags: request.flags,
+            ciaddr: Ipv4Addr::UNSPECIFIED,
+            yiaddr: Ipv4Addr::UNSPECIFIED,
+            siaddr: Ipv4Addr::UNSPECIFIED,
+            chaddr: request.mac,
+            file: Vec::new(),
+            options: BTreeMap::from([
+                (option::MESSAGE_TYPE, vec![kind as u8]),
+                (option::SERVER, self.ip.octets().to_vec()),
+            ]),
+        }
+    }
+
+    /// Names the file that the client loads, and the server that has it.
+    fn name_file(&self, request: &Request, message: &mut Message) {
+        let Self { ip, http } = self;
+        let file = match request.client {
+            Client::Other => return,
+            Client::Ipxe => format!("http://{http}/boot/{}", request.mac),
+            Client::Card(loader) => loader.to_owned(),
+            Client::Url(loader) => {
+                message.set(option::CLASS, BY_HTTP);
+                format!("http://{http}/boot/loader/{loader}")
+            }
+        };
+        (message.siaddr, message.file) = (*ip, file.into_bytes());
+    }
+}
+
+/// Where a client hears what is sent to an address.
+fn client(ip: Ipv4Addr) -> SocketAddrV4 {
+    SocketAddrV4::new(ip, CLIENT_PORT)
+}

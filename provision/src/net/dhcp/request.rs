@@ -1,0 +1,88 @@
+//! What a client of DHCP says, as far as it matters here: RFC 2131 and 2132, for network cards
+//! RFC 4578. What is no request of a machine with Ethernet is nothing.
+
+use std::net::Ipv4Addr;
+
+use kraken_types::address::Mac;
+
+use super::message::{Message, MessageType, option};
+use crate::net::loaders::{BIOS, UEFI_ARM64, UEFI_X64};
+
+/// How clients that load something call themselves.
+pub(super) const BY_TFTP: &[u8] = b"PXEClient";
+pub(super) const BY_HTTP: &[u8] = b"HTTPClient";
+
+/// What the client is to be told of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Client {
+    /// iPXE: the script of its machine.
+    Ipxe,
+    /// A network card: this loader, by TFTP.
+    Card(&'static str),
+    /// UEFI that boots from URLs: this loader.
+    Url(&'static str),
+    /// A system that runs, or hardware for which there is no loader: nothing.
+    Other,
+}
+
+impl Client {
+    /// `class`: option 60. `system`: option 93, the first of the numbers of IANA's registry
+    /// "Processor Architecture Types"; cards of old leave it out.
+    fn of(class: &[u8], system: Option<u16>) -> Self {
+        match system {
+            None | Some(0) if class.starts_with(BY_TFTP) => Self::Card(BIOS),
+            Some(7 | 9) if class.starts_with(BY_TFTP) => Self::Card(UEFI_X64),
+            Some(11) if class.starts_with(BY_TFTP) => Self::Card(UEFI_ARM64),
+            Some(16) if class.starts_with(BY_HTTP) => Self::Url(UEFI_X64),
+            Some(19) if class.starts_with(BY_HTTP) => Self::Url(UEFI_ARM64),
+            _ => Self::Other,
+        }
+    }
+}
+
+/// A request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Request {
+    /// The message type.
+    pub kind: MessageType,
+    /// By which the client knows the answer again.
+    pub(super) number: u32,
+    pub(super) flags: u16,
+    /// The client's MAC address.
+    pub mac: Mac,
+    /// The address that it has.
+    pub(super) has: Option<Ipv4Addr>,
+    /// The address that it wants.
+    pub(super) wants: Option<Ipv4Addr>,
+    /// The server whose offer it takes.
+    pub(super) server: Option<Ipv4Addr>,
+    /// The kind of software that sent it.
+    pub client: Client,
+    /// What the machine calls itself, which a proxy says again (RFC 4578, 2.3).
+    pub(super) machine: Option<Vec<u8>>,
+}
+
+impl Request {
+    /// Reads a packet. One that came by way of a relay agent is passed over: it is of another
+    /// network, from which nothing else here is reached.
+    pub fn read(packet: &[u8]) -> Option<Self> {
+        let message = Message::read(packet).filter(|message| !message.is_reply)?;
+        let address = |code| <[u8; 4]>::try_from(message.get(code)?).ok().map(Ipv4Addr::from);
+        let is_ipxe = message.get(option::IPXE).is_some()
+            || message.get(option::USER_CLASS).is_some_and(|class| class.ends_with(b"iPXE"));
+        let class = message.get(option::CLASS).unwrap_or_default();
+        let system = message.get(option::ARCHITECTURE).and_then(<[u8]>::first_chunk);
+        let system = system.copied().map(u16::from_be_bytes);
+        Some(Self {
+            kind: MessageType::of(*message.get(option::MESSAGE_TYPE)?.first()?)?,
+            number: message.xid,
+            flags: message.flags,
+            mac: message.chaddr,
+            has: Some(message.ciaddr).filter(|has| !has.is_unspecified()),
+            wants: address(option::REQUESTED_ADDRESS),
+            server: address(option::SERVER),
+            client: if is_ipxe { Client::Ipxe } else { Client::of(class, system) },
+            machine: message.get(option::MACHINE).map(<[u8]>::to_vec),
+        })
+    }
+}
