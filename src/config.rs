@@ -9,6 +9,7 @@ mod environment;
 pub(crate) mod level;
 mod load;
 mod place;
+pub(crate) mod targets;
 mod values;
 pub(crate) mod words;
 

@@ -1,6 +1,16 @@
 //! What `server` and `agent` have in common: arguments, configuration, the lock of the data folder,
 //! the log, the actor system, and the ways in which a process is told to end.
 
+pub(crate) mod agent;
+mod boot;
+mod identity;
+pub(crate) mod init;
+mod quorum;
+pub(crate) mod reaper;
+mod reload;
+pub(crate) mod server;
+mod traces;
+
 use std::{
     fs::{self, File, TryLockError},
     future::Future,
@@ -23,10 +33,12 @@ use tokio::{
 use tracing_subscriber::EnvFilter;
 
 use crate::{
-    config::{Config, ConfigError, Environment, LogFormat, Overrides, level, load},
-    console::Console,
+    config::{
+        Config, ConfigError, Environment, LogFormat, Overrides, level, load,
+        targets::with_moved_targets,
+    },
     exit::{Exit, Failure},
-    printable::guarded,
+    terminal::{console::Console, printable::guarded},
 };
 
 /// Other people's crates whose ordinary news are no news, unless `log.level` names them.
@@ -183,7 +195,8 @@ pub(crate) fn holder(data: &Path) -> Option<i32> {
 /// Sends the log to standard error.
 fn start_log(config: &Config) -> Result<(), Failure> {
     let level = level::filter(&config.log.level).map_err(Failure::usage)?;
-    let level = EnvFilter::try_new(format!("{QUIET},{level}")).context("log.level")?;
+    let level =
+        EnvFilter::try_new(with_moved_targets(&format!("{QUIET},{level}"))).context("log.level")?;
     let is_terminal = io::stderr().is_terminal();
     let log = tracing_subscriber::fmt()
         .with_env_filter(level)

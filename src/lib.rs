@@ -1,134 +1,22 @@
 //! The whole of the `kraken` program as a function, so that an author's binary can be it with
 //! modules of its own beside the built-in ones.
 
-mod age;
-mod agent;
-mod args;
-mod bench;
-mod boot;
-mod complete;
+mod cli;
 mod config;
-mod console;
-mod contexts;
 mod daemon;
+mod dev;
 mod exit;
-mod first;
-mod fleet;
-mod identity;
-mod init;
-mod logins;
-mod look;
-mod nodes;
-mod objects;
-mod output;
 mod package;
 mod paths;
-mod printable;
-mod quorum;
-mod reload;
-mod server;
-mod standing;
-mod table;
-mod traces;
-mod up;
-mod verb;
+mod remote;
+mod runtime;
+mod terminal;
 
-use std::process::ExitCode;
-
-use anyhow::Context as _;
-use futures_util::FutureExt as _;
-use kraken_actors::module::Factory;
-use kraken_modules::node::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
-
-use self::{
-    args::{Cli, Verb},
-    console::Console,
-    exit::{Exit, Failure},
-    printable::message,
-};
 pub use self::{
-    bench::figure::{Figure, print_beside},
+    cli::run,
+    dev::bench::figure::{Figure, print_beside},
     package::embed,
 };
 
 #[doc(hidden)]
-pub use self::bench::ipmi_sim::IpmiSim;
-
-/// Runs the command line of this process, with the built-in modules and these.
-pub fn run(extra: impl IntoIterator<Item = Factory>) -> ExitCode {
-    // Before anything else: the process is about to become a service.
-    if std::env::args_os().nth(1).is_some_and(|first| first == SHIM_ARGUMENT) {
-        return exec_shim();
-    }
-    offer_shim();
-    let arguments = || std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
-    if arguments().next().is_some_and(|first| first == complete::ARGUMENT) {
-        return complete::answer(arguments().skip(1));
-    }
-    let console = Console::of_process();
-    let cli = match Cli::read(std::env::args_os()) {
-        Ok(cli) => cli,
-        Err(error) => return answer_usage(args::suggesting(error, arguments()), &console),
-    };
-    if matches!(cli.verb, Verb::Up(_) | Verb::Server(_) | Verb::Agent(_))
-        && let Some(code) = first::run_below()
-    {
-        return code;
-    }
-    match dispatch(cli, extra.into_iter().collect(), &console) {
-        Ok(()) => Exit::Done.into(),
-        Err(failure) => {
-            if let Some(words) = failure.words() {
-                console.note(format!("kraken: {words}"));
-            }
-            failure.exit().into()
-        }
-    }
-}
-
-/// Shows help or a mistake on the command line, whichever it is.
-fn answer_usage(error: clap::Error, console: &Console) -> ExitCode {
-    if !error.use_stderr() {
-        // Nobody to show it to is no mistake.
-        drop(error.print());
-        return Exit::Done.into();
-    }
-    let plain = error.render().to_string();
-    let told = args::in_own_words(&plain);
-    if message(&told) == plain {
-        drop(error.print());
-    } else {
-        console.note(told.trim_end());
-    }
-    Exit::Usage.into()
-}
-
-fn dispatch(cli: Cli, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
-    match cli.verb {
-        Verb::Up(args) => on_tokio(args.run(console)),
-        Verb::Server(args) => args.run(factories, console),
-        Verb::Agent(args) => args.run(factories, console),
-        Verb::Init => init::run(console),
-        Verb::Image(args) => args.run(&cli.servers, console),
-        Verb::Bench(args) => on_tokio(args.run(console)),
-        Verb::Sim(args) => args.run(console),
-        Verb::Context(args) => args.run(console),
-        Verb::Completions(args) => args.run(console),
-        Verb::Man(args) => args.run(console),
-        Verb::Client(verb) => on_tokio(async {
-            let client = cli.servers.connect()?.on_warning(console.warning_printer());
-            verb.run(&client, console).await
-        }),
-    }
-}
-
-/// Runs what needs no actors on a runtime of one thread.
-fn on_tokio<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
-    // Boxed, as tasks are: the runtime is not compiled anew for each verb.
-    let done = runtime.block_on(work.boxed_local());
-    // What is left may wait for an answer that nobody needs any more.
-    runtime.shutdown_background();
-    done
-}
+pub use self::dev::bench::ipmi_sim::IpmiSim;

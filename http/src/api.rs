@@ -12,7 +12,7 @@ use kraken_actors::{
     spans::Spans,
     state::StateHandle,
 };
-use kraken_client::{self as client, Client, Credentials, Settings};
+use kraken_client::{Client, Credentials, Settings};
 use kraken_engine::model::id::Name;
 use kraken_manifest::validation::Meaning;
 use serde::de::DeserializeOwned;
@@ -56,10 +56,10 @@ impl Api {
         &self,
         member: &str,
         timeout: Duration,
-    ) -> Result<Client, client::Error> {
+    ) -> Result<Client, kraken_client::Error> {
         let settings = Settings { timeout, patience: Duration::ZERO, ..Settings::default() };
         let key = Some(self.registrar.tls().clone()).filter(|tls| tls.keyring().is_certified());
-        let url = if key.is_some() { client::with_tls(member) } else { member.to_owned() };
+        let url = if key.is_some() { kraken_client::with_tls(member) } else { member.to_owned() };
         let mut credentials = Credentials::default();
         credentials.key = key;
         Client::with_credentials(&[url], settings, credentials)

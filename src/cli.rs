@@ -1,0 +1,86 @@
+//! The command line: parses arguments, runs a command and reports its result.
+
+pub(crate) mod args;
+mod commands;
+mod complete;
+
+use std::process::ExitCode;
+
+use kraken_actors::module::Factory;
+use kraken_modules::node::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
+
+use self::args::{Cli, Verb};
+use crate::{
+    daemon::{init, reaper},
+    exit::{Exit, Failure},
+    runtime::on_tokio,
+    terminal::{console::Console, printable::message},
+};
+
+/// Runs the command line of this process, with the built-in modules and these.
+pub fn run(extra: impl IntoIterator<Item = Factory>) -> ExitCode {
+    // Before anything else: the process is about to become a service.
+    if std::env::args_os().nth(1).is_some_and(|first| first == SHIM_ARGUMENT) {
+        return exec_shim();
+    }
+    offer_shim();
+    let arguments = || std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
+    if arguments().next().is_some_and(|first| first == complete::ARGUMENT) {
+        return complete::answer(arguments().skip(1));
+    }
+    let console = Console::of_process();
+    let cli = match Cli::read(std::env::args_os()) {
+        Ok(cli) => cli,
+        Err(error) => return answer_usage(args::suggesting(error, arguments()), &console),
+    };
+    if matches!(cli.verb, Verb::Up(_) | Verb::Server(_) | Verb::Agent(_))
+        && let Some(code) = reaper::run_below()
+    {
+        return code;
+    }
+    match dispatch(cli, extra.into_iter().collect(), &console) {
+        Ok(()) => Exit::Done.into(),
+        Err(failure) => {
+            if let Some(words) = failure.words() {
+                console.note(format!("kraken: {words}"));
+            }
+            failure.exit().into()
+        }
+    }
+}
+
+/// Shows help or a mistake on the command line, whichever it is.
+fn answer_usage(error: clap::Error, console: &Console) -> ExitCode {
+    if !error.use_stderr() {
+        // Nobody to show it to is no mistake.
+        drop(error.print());
+        return Exit::Done.into();
+    }
+    let plain = error.render().to_string();
+    let told = args::in_own_words(&plain);
+    if message(&told) == plain {
+        drop(error.print());
+    } else {
+        console.note(told.trim_end());
+    }
+    Exit::Usage.into()
+}
+
+fn dispatch(cli: Cli, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
+    match cli.verb {
+        Verb::Up(args) => on_tokio(args.run(console)),
+        Verb::Server(args) => args.run(factories, console),
+        Verb::Agent(args) => args.run(factories, console),
+        Verb::Init => init::run(console),
+        Verb::Image(args) => args.run(&cli.servers, console),
+        Verb::Bench(args) => on_tokio(args.run(console)),
+        Verb::Sim(args) => args.run(console),
+        Verb::Context(args) => args.run(console),
+        Verb::Completions(args) => args.run(console),
+        Verb::Man(args) => args.run(console),
+        Verb::Client(verb) => on_tokio(async {
+            let client = cli.servers.connect()?.on_warning(console.warning_printer());
+            verb.run(&client, console).await
+        }),
+    }
+}

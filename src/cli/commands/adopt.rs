@@ -1,0 +1,90 @@
+//! `kraken adopt`.
+
+use std::io::IsTerminal as _;
+
+use anyhow::Context as _;
+use kraken_client::Client;
+use kraken_engine::model::workload::{GROUP, MACHINE};
+use kraken_types::view::plan::DryRun;
+use serde_json::{Value as Json, json};
+
+use super::set::report;
+use crate::{
+    exit::Failure,
+    remote::{fleet, objects},
+    terminal::console::Console,
+};
+
+/// Makes a machine that exists a member of a group, which grows by one; nothing is restarted
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The group, as NAMESPACE/NAME
+    #[arg(value_parser = fleet::object_name)]
+    group: String,
+    /// What the provider of the group calls the machine
+    #[arg(long, value_name = "ID")]
+    resource: String,
+    /// Does not ask after it has shown the plan
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// What a transaction would do.
+pub(super) async fn plan(client: &Client, txn: &Json) -> Result<DryRun, Failure> {
+    let answer = client.raw_post("/v1/txn?dryRun=plan", txn).await?;
+    Ok(serde_json::from_slice(&answer.body).context("cannot read the plan")?)
+}
+
+/// Fails unless a person agrees. A script is not asked.
+pub(super) fn agree(question: &str, console: &Console) -> Result<(), Failure> {
+    let agrees = !std::io::stdin().is_terminal()
+        || console.ask(&format!("{question} [y/N]")).is_some_and(|it| it.starts_with(['y', 'Y']));
+    agrees.then_some(()).ok_or_else(|| Failure::failed("nothing was changed"))
+}
+
+impl Args {
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let called = fleet::own_name(GROUP, &self.group);
+        let group = objects::about(client, (GROUP, called), client.get(GROUP, called)).await?;
+        let (namespace, cfg) = (&group.namespace, json!(group.cfg));
+        let name = format!(
+            "{}-{:.64}",
+            group.name,
+            self.resource.replace(|it: char| !it.is_ascii_alphanumeric(), "-")
+        );
+        let size = cfg["size"].as_u64().max(cfg["sizeMin"].as_u64()).unwrap_or_default() + 1;
+        let txn = json!({
+            "preconditions": [
+                { "kind": MACHINE, "namespace": namespace, "name": name, "is": "absent" },
+            ],
+            "ops": [
+                { "op": "put", "kind": MACHINE, "namespace": namespace, "name": name,
+                  "owner": fleet::reference(&group), "cfg": { "adopts": self.resource } },
+                { "op": "merge", "kind": GROUP, "namespace": namespace, "name": group.name,
+                  "cfg": { "size": size } },
+            ],
+        });
+        let is_it = |it: &Json| {
+            it["cfg"]["provider"] == cfg["template"]["cfg"]["provider"]
+                && [&it["cfg"]["adopts"], &it["dsc"]["resourceId"]].contains(&&json!(self.resource))
+        };
+        let machines = objects::Objects::find(client, MACHINE, None).await?.items;
+        if let Some(holder) = machines.iter().find(|it| is_it(&json!(it))) {
+            return Err(Failure::failed(format!(
+                "{} is {} already",
+                self.resource,
+                fleet::reference(holder)
+            )));
+        }
+        plan(client, &txn).await?;
+        console.print(format!(
+            "{} is tagged and becomes the machine {name}; the size becomes {size}",
+            self.resource
+        ))?;
+        console.note("the group may destroy it when it is outdated or one too many");
+        if !self.yes {
+            agree("Adopt it?", console)?;
+        }
+        console.print(report(&client.txn(&txn).await?))
+    }
+}

@@ -1,0 +1,123 @@
+//! `kraken delete`: takes objects out of the fleet, all or nothing.
+
+use kraken_client::Client;
+use kraken_engine::model::{
+    id::Name,
+    manifest::NODE_KIND,
+    workload::{APPLICATION, GROUP},
+};
+use kraken_types::view::plan::Kind;
+use serde_json::{Value as Json, json};
+
+use super::set::report;
+use crate::{
+    cli::complete,
+    exit::Failure,
+    remote::{fleet, objects::Objects},
+    terminal::{console::Console, output::quoted},
+};
+
+/// Deletes nodes: they are brought to their absent state and then removed
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Which: n1, 'n[1-64,70]', @rack=r1 or NAMESPACE/NAME
+    #[arg(required = true, add = complete::nodes())]
+    names: Vec<Objects>,
+    /// The kind
+    #[arg(short, long, default_value = "node", add = complete::kinds())]
+    kind: String,
+    /// Removes them at once, whatever is left of them
+    #[arg(long)]
+    force: bool,
+    /// Does not ask before the members of a group or an application go
+    #[arg(short, long)]
+    yes: bool,
+    /// Shows what would be deleted and what would be kept, and deletes nothing
+    #[arg(long)]
+    plan: bool,
+}
+
+impl Args {
+    /// Deletes.
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let kind = fleet::kind(&self.kind);
+        let Some(which) = Objects::together(kind, &self.names)? else { return Ok(()) };
+        let operation = |namespace: Option<&str>, name: &str| {
+            let (op, force) = ("delete", self.force);
+            json!({ "op": op, "kind": kind, "namespace": namespace, "name": name, "force": force })
+        };
+        let operations: Vec<Json> = if let Some(names) = which.names() {
+            let namespace = which.namespace().map(Name::as_str);
+            names.iter().map(|name| operation(namespace, name.as_str())).collect()
+        } else {
+            let found = Objects::find(client, kind, Some(&which)).await?.items;
+            which.require_any(kind, &found)?;
+            found.iter().map(|of| operation(of.namespace.as_deref(), &of.name)).collect()
+        };
+        if self.plan {
+            let planned = super::adopt::plan(client, &json!({ "ops": operations })).await?;
+            return console.print(super::plan::told(&planned));
+        }
+        if [GROUP, APPLICATION].contains(&kind) && !self.yes {
+            confirm(&operations, client, console).await?;
+        }
+        match client.txn(&json!({ "ops": operations })).await {
+            Ok(written) => {
+                console.print(report(&written))?;
+                if !self.force {
+                    console.note(next(kind, &quoted(&which)));
+                }
+                Ok(())
+            }
+            Err(error) => {
+                if error.code() == Some("no_such_object") {
+                    let found = Objects::find(client, kind, Some(&which)).await?;
+                    which.require(client, kind, &found).await?;
+                }
+                Err(error.into())
+            }
+        }
+    }
+}
+
+/// What comes of it, and what to do where it does not.
+fn next(kind: &str, names: &str) -> String {
+    if kind == NODE_KIND {
+        return format!(
+            "a node goes when its absent state is seen; to wait for that: kraken wait {names} \
+             --for deleted\n\
+             where nothing is seen, of one that never attached or does not answer: kraken \
+             delete {names} --force removes it now, whatever still runs there"
+        );
+    }
+    format!(
+        "it goes when its absent state is seen; see what is left: kraken get {kind} {names}\n\
+         to remove it now, whatever is left of it: kraken delete -k {kind} {names} --force"
+    )
+}
+
+/// Lists what goes along, and asks if there is somebody to ask.
+async fn confirm(operations: &[Json], client: &Client, console: &Console) -> Result<(), Failure> {
+    // What is wrong is told by the write itself.
+    let Ok(planned) = super::adopt::plan(client, &json!({ "ops": operations })).await else {
+        return Ok(());
+    };
+    let going: Vec<_> = planned
+        .objects
+        .iter()
+        .filter(|it| it.change == Kind::Delete)
+        .map(|it| it.object.as_str())
+        .collect();
+    if going.len() <= operations.len() {
+        return Ok(());
+    }
+    console.note(format!(
+        "{} objects go: {}{}",
+        going.len(),
+        going[..going.len().min(20)].join(", "),
+        if going.len() > 20 { ", .." } else { "" }
+    ));
+    let placements = planned.objects.iter().filter(|it| it.object.starts_with("placement/"));
+    placements.flat_map(|it| &it.plan.moves).for_each(|line| console.note(line));
+    super::adopt::agree("Delete them?", console)
+}

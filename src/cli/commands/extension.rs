@@ -1,0 +1,43 @@
+//! `kraken extension`: declarations of paths alone.
+
+use std::path::Path;
+
+use super::module::new::read_name;
+use crate::{exit::Failure, package::template, terminal::console::Console};
+
+const TEMPLATE: &str = "\
+# Paths that people set on nodes, and that modules can require. No code is needed for them.
+kind: extension
+name: NAME
+paths:
+  - { path: /NAME/tier, type: [GOLD, SILVER], seenBy: nobody, doc: How much the node matters. }
+  - { path: /NAME/slots, type: count, seenBy: nobody }
+";
+
+/// Makes declarations of paths
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// Writes NAME.yaml, which adds paths to nodes
+    New {
+        /// Its name: lower case letters, digits and `-`
+        #[arg(value_parser = read_name)]
+        name: String,
+    },
+}
+
+impl Args {
+    pub(crate) fn run(self, console: &Console) -> Result<(), Failure> {
+        let Verb::New { name } = self.verb;
+        let file = format!("{name}.yaml");
+        template::write(Path::new("."), &vec![(file.clone(), TEMPLATE.replace("NAME", &name))])?;
+        console.print(&file)?;
+        console.note(format!("now: kraken module check {file} && kraken apply -f {file}"));
+        Ok(())
+    }
+}

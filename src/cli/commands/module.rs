@@ -1,0 +1,152 @@
+//! `kraken module`: what modules declare: what there is, and what operators add and remove at run
+//! time.
+
+mod convert;
+mod logs;
+pub(super) mod new;
+mod programs;
+mod trial;
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use kraken_client::Client;
+use kraken_engine::model::program::kind_manifest;
+use serde_json::Value as Json;
+
+use super::{apply::Source, graph::Check};
+use crate::{
+    cli::complete,
+    exit::Failure,
+    package::file_of,
+    terminal::{
+        console::Console,
+        look::Look,
+        output::{Format, Output, json, lines, yaml},
+        table::{self, text},
+    },
+};
+
+/// Makes, tests, adds, shows and removes modules
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+/// What to do with modules.
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Shows what is declared, and which versions of programs run
+    List {
+        #[command(flatten)]
+        output: Output,
+    },
+    New(new::Args),
+    /// Proves what a module declares; needs no fleet
+    Check {
+        /// Its folder, or a file with declarations
+        #[arg(default_value = ".")]
+        folder: PathBuf,
+    },
+    Test(trial::Args),
+    /// Adds a module to the fleet, or replaces it by this version
+    Add {
+        /// Its folder, with module.yaml and the program
+        #[arg(required_unless_present = "file", conflicts_with = "file")]
+        folder: Option<PathBuf>,
+        /// A file with declarations, YAML or JSON; - is standard input
+        #[arg(short, long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    Logs(logs::Args),
+    Convert(convert::Args),
+    /// Ends the program of a module, and withdraws what it declares
+    Remove {
+        /// Its name
+        #[arg(add = complete::modules())]
+        name: String,
+        /// Also a module of an earlier release that this one no longer has
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+impl Args {
+    /// Shows or changes.
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        match self.verb {
+            Verb::New(args) => args.run(console),
+            Verb::List { output } => {
+                let modules = client.get_modules().await?.items;
+                console.print(render(&modules, output.output, console.look())?)?;
+                let has_programs =
+                    modules.iter().any(|module| module["name"] == kind_manifest().module);
+                if has_programs && matches!(output.output, Format::Table | Format::Wide) {
+                    console
+                        .print(format!("\n{}", programs::table(client, console.look()).await?))?;
+                }
+                Ok(())
+            }
+            Verb::Check { folder } => Check::of(folder).run(client, console).await,
+            Verb::Test(args) => args.run(console).await,
+            Verb::Logs(args) => args.run(client, console).await,
+            Verb::Convert(args) => args.run(console),
+            Verb::Add { folder, file } => {
+                let source =
+                    Source { file: file_of(&folder.or(file).unwrap_or_default()), expect: None };
+                let package = source.package()?;
+                package.build().await?;
+                let (body, versions) = (package.body(None)?, package.versions(client).await);
+                let written =
+                    client.add_modules(body).await.map_err(|error| source.named(error))?;
+                versions.iter().try_for_each(|line| console.print(line))?;
+                console.print(format!("declared at revision {}", written.revision))
+            }
+            Verb::Remove { name, force } => {
+                let written = client.withdraw_module(&name, force).await?;
+                if client
+                    .get_modules()
+                    .await?
+                    .items
+                    .iter()
+                    .any(|it| it["name"] == name && it["added"] == true)
+                {
+                    console.print(format!(
+                        "its program is removed at revision {}",
+                        written.revision
+                    ))?;
+                    console.note(format!(
+                        "what it declares stays while objects have its paths. Unset them, as by \
+                         kraken set NODES PATH- modules/{name}-, and remove it again"
+                    ));
+                    return Ok(());
+                }
+                console.print(format!("withdrawn at revision {}", written.revision))
+            }
+        }
+    }
+}
+
+fn render(modules: &[Json], format: Format, look: Look) -> Result<String, Failure> {
+    let word = |module: &Json, key: &str| module[key].as_str().unwrap_or_default().to_owned();
+    let count = |module: &Json, key: &str| module[key].as_array().map_or(0, Vec::len);
+    match format {
+        Format::Json => return json(&modules),
+        Format::Yaml => return yaml(&modules),
+        Format::Name => return Ok(lines(modules.iter().map(|module| word(module, "name")))),
+        Format::Table | Format::Wide => {}
+    }
+    let mut rows = table::table(["NAME", "FROM", "PATHS", "MUTATIONS", "DOC"]);
+    for module in modules {
+        let from = if module["added"] == true { "operator" } else { "release" };
+        rows.row([
+            text(word(module, "name")),
+            text(from),
+            text(count(module, "paths")),
+            text(count(module, "mutations")),
+            text(word(module, "doc")),
+        ]);
+    }
+    Ok(rows.render(look))
+}

@@ -1,0 +1,86 @@
+//! `kraken module test`: runs a program alone, on a node that is not there.
+
+mod quorum;
+mod steps;
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::Context as _;
+use kraken_actors::module::{reporter::LOG_TARGET, secrets::Secrets};
+use kraken_engine::plan::check::sound;
+use kraken_manifest::declaration::read_data;
+use tokio::task::LocalSet;
+use tracing_subscriber::fmt::format::debug_fn;
+
+use self::steps::{Run, Script};
+use crate::{
+    daemon::Endings,
+    exit::Failure,
+    package::{Package, TEST, built_in, faulty},
+    paths,
+    terminal::{age, console::Console, output::lines},
+};
+
+/// Runs a module alone: the steps of its test.yaml, and the rules that every module must keep
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Its folder
+    #[arg(default_value = ".")]
+    folder: PathBuf,
+    /// How long a step may take
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = age::read_some)]
+    timeout: Duration,
+}
+
+/// Shows what the program prints between the steps.
+fn show_log() {
+    let line = debug_fn(|out, field, value| match field.name() {
+        "message" => write!(out, "     | {value:?}"),
+        _ => Ok(()),
+    });
+    let log = tracing_subscriber::fmt()
+        .with_env_filter(format!("{LOG_TARGET}=info"))
+        .with_writer(std::io::stderr);
+    drop(log.without_time().with_level(false).with_target(false).fmt_fields(line).try_init());
+}
+
+impl Args {
+    pub(super) async fn run(self, console: &Console) -> Result<(), Failure> {
+        let package = Package::open(&self.folder)?;
+        let mut manifests = built_in();
+        manifests.extend(package.sources.iter().map(|source| source.manifest.clone()));
+        sound(&manifests).map_err(|found| {
+            Failure::failed(lines(found.iter().map(ToString::to_string)).trim_end())
+                .hint("see kraken module check")
+        })?;
+        let file = package.folder().join(TEST);
+        let script: Script = if file.exists() {
+            read_data(&paths::text(&file)?).map_err(|faults| faulty(&faults, &file))?
+        } else {
+            console.note(format!("there is no {TEST}, so no mutation is tried"));
+            Script::default()
+        };
+        let place = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let mut endings = Endings::listen(false)?;
+        show_log();
+        let trial = async {
+            let launch = package.launch(place.path()).await?;
+            let (folder, factory) =
+                (launch.program.spec.workdir.clone().unwrap_or_default(), launch.factory());
+            let (upstream, object) =
+                quorum::holding(&script, manifests.clone(), factory.reach().clone())
+                    .map_err(|why| Failure::failed(why).within(TEST))?;
+            manifests.retain(|manifest| manifest.module != factory.manifest().module);
+            let factory = factory.connected(Secrets::fixed(&script.secrets), upstream);
+            let (folder, config) = (folder.into(), script.config);
+            Run { factory, beside: manifests, object, config, folder, patience: self.timeout }
+                .play(&script.steps, console)
+                .await
+        };
+        let tasks = LocalSet::new();
+        tokio::select! {
+            done = tasks.run_until(Box::pin(trial)) => done,
+            why = endings.next() => Err(Failure::failed(format!("{why}: the test is not over"))),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! `kraken reboot`: has machines boot again. It is a write of Cfg, as a restart is, so that
+//! policies and freezes hold for it.
+
+use kraken_client::{Client, ListQuery};
+use kraken_engine::model::{manifest::NODE_KIND, nodeset};
+use kraken_types::view::ObjectView;
+use serde_json::json;
+
+use super::restart::Request;
+use crate::{
+    cli::complete,
+    exit::Failure,
+    remote::{nodes::Nodes, objects::somebody},
+    terminal::console::Console,
+};
+
+/// Shuts machines down and boots their images again, as many at a time as policies allow
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Which: n1, 'n[1-64,70]' or @rack=r1
+    #[arg(add = complete::nodes())]
+    nodes: Nodes,
+    #[command(flatten)]
+    request: Request,
+}
+
+impl Args {
+    /// Reboots.
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let wanted = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(&self.nodes)) };
+        let found = client.get_nodes(&wanted).await?;
+        self.nodes.require(NODE_KIND, &found)?;
+        somebody(client, &self.nodes).await?;
+        let others = found.items.iter().filter(|node| !is_booted(node));
+        let others = nodeset::fold(others.map(|node| node.name.as_str()));
+        if !others.is_empty() {
+            let hint = "a reboot needs power/driver, image and physState=POWER_ON";
+            return Err(Failure::failed(format!("Kraken does not boot {others}")).hint(hint));
+        }
+        let patch = |at| json!({ "boot": { "rebootedAt": at } });
+        self.request.write(&self.nodes, patch, client, console).await
+    }
+}
+
+fn is_booted(node: &ObjectView) -> bool {
+    node.cfg.as_ref().is_some_and(|cfg| {
+        cfg["power"]["driver"].is_string()
+            && cfg["image"].is_string()
+            && cfg["physState"] == "POWER_ON"
+    })
+}

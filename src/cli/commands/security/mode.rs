@@ -1,0 +1,92 @@
+//! `kraken security`: from open to enabled to required.
+
+use std::time::Duration;
+
+use hyper::Method;
+use kraken_engine::model::security::Mode;
+use kraken_types::view::security::{MemberSecurity, SecurityView};
+use serde_json::json;
+
+use super::{Session, call};
+use crate::{
+    exit::Failure,
+    terminal::{
+        age,
+        output::{Output, named},
+    },
+};
+
+/// The status recommends a new CA when the present one expires within this time.
+const ROTATE_WITHIN: Duration = Duration::from_hours(90 * 24);
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Verb {
+    /// Tells who has no key, who talks without TLS, and what roles would refuse
+    Status(Output),
+    /// Makes the CA and has nodes get keys and move over to TLS; nobody is shut out
+    Enable,
+    /// Takes only TLS from the network, and holds roles against everybody; there is no way back
+    Require {
+        /// Although the status lists somebody who would be shut out
+        #[arg(long)]
+        force: bool,
+    },
+    /// Goes back from enabled: nodes may do without keys and TLS again
+    Disable,
+}
+
+impl Verb {
+    pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
+        let (mode, force) = match self {
+            Self::Status(output) => {
+                let status = at.client.raw_get("/v1/security").await?.json()?;
+                return at.show(&status, output, || told(&status));
+            }
+            Self::Enable => (Mode::Enabled, false),
+            Self::Require { force } => (Mode::Required, force),
+            Self::Disable => (Mode::Open, false),
+        };
+        at.client
+            .send(call(Method::PUT, "mode").json(&json!({ "mode": mode, "force": force })))
+            .await?;
+        at.say(format!("security is {mode}"))
+    }
+}
+
+fn told(status: &SecurityView) -> String {
+    let nodes = status.nodes.iter().map(|(state, count)| format!("{count} {state:?}"));
+    let member = |member: &MemberSecurity| match member.certificate_seconds_left {
+        Some(left) => format!(
+            "{}: its certificate lasts {}",
+            member.name,
+            age::span(Duration::from_secs(left))
+        ),
+        None if member.answers => format!("{}: it has no certificate", member.name),
+        None => format!("{}: it does not answer", member.name),
+    };
+    let plain: usize = status.members.iter().map(|member| member.plain.len()).sum();
+    let ca_left = status.ca_seconds_left.map(Duration::from_secs);
+    let ca = match ca_left {
+        None => String::new(),
+        Some(Duration::ZERO) => "expired; browsers and curl reject the members".to_owned(),
+        Some(left) => format!("its certificate lasts {}", age::span(left)),
+    };
+    let next = match status.mode.as_str() {
+        "open" => "kraken security enable",
+        _ if status.members.iter().all(|it| !it.has_root_key) => "kraken ca recover",
+        _ if ca_left.is_some_and(|left| left < ROTATE_WITHIN) => "kraken ca rotate",
+        _ if !status.is_recovery_key_shown => "kraken ca recovery-key, and keep it in a safe",
+        "enabled" if status.obstacles.is_empty() => "kraken security require",
+        _ => "",
+    };
+    let plain = if plain == 0 { "none".to_owned() } else { plain.to_string() };
+    named(vec![
+        ("mode", status.mode.clone()),
+        ("nodes", nodes.collect::<Vec<_>>().join(", ")),
+        ("plain", status.ca.as_ref().map_or("all".to_owned(), |_| plain)),
+        ("CA", ca),
+        ("members", status.members.iter().map(member).collect::<Vec<_>>().join("\n")),
+        ("to do", status.obstacles.join("\n")),
+        ("next", next.to_owned()),
+    ])
+}

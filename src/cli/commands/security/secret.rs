@@ -1,0 +1,65 @@
+//! `kraken secret`: seals what only the nodes that need it are to open.
+
+use std::io::{IsTerminal as _, Read as _, stdin};
+
+use anyhow::Context as _;
+use hyper::Method;
+use kraken_engine::model::security::SECRET_BYTES_MAX;
+
+use super::{Named, Session, call, cell};
+use crate::{
+    exit::Failure,
+    terminal::output::{Format, Output},
+};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Verb {
+    /// Seals standard input as the next version of a secret
+    Set(Named),
+    /// Lists names and versions; nothing shows a secret
+    List(Output),
+    /// Deletes a secret
+    Delete(Named),
+}
+
+impl Verb {
+    pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Set(Named { name }) if stdin().is_terminal() => Err(Failure::usage(
+                "a secret comes from a file or a pipe, so that no screen shows it",
+            )
+            .hint(format!("kraken secret set {name} < FILE"))),
+            Self::Set(Named { name }) => {
+                let (mut input, mut bytes) =
+                    (stdin().take(SECRET_BYTES_MAX as u64 + 1), Vec::new());
+                input.read_to_end(&mut bytes).context("cannot read standard input")?;
+                let put = call(Method::PUT, &format!("secrets/{name}"));
+                at.client.send(put.body("application/octet-stream", bytes)).await?;
+                at.say(format!("secret {name} is set"))
+            }
+            Self::List(output) => {
+                let (name, version) = (("NAME", "name"), ("VERSION", "version"));
+                let verbs = ["audit", "seal"];
+                if output.output == Format::Wide {
+                    let columns = [name, version, ("USED BY", "usedBy")];
+                    at.list_visible("secret", &verbs, output, columns).await
+                } else {
+                    at.list_visible("secret", &verbs, output, [name, version]).await
+                }
+            }
+            Self::Delete(Named { name }) => {
+                let secrets = at.items("secret").await?;
+                at.delete("secret", Named { name: name.clone() }).await?;
+                let secret = secrets.iter().find(|secret| secret["name"] == name.as_str());
+                if let Some(users) = secret.and_then(|secret| secret["usedBy"].as_array()) {
+                    let users = users.iter().map(cell).collect::<Vec<_>>().join("\n  ");
+                    at.console.note(format!(
+                        "warning: secret {name} is still used by\n  {users}\nWhat needs it fails \
+                         until you set it again: kraken secret set {name} < FILE"
+                    ));
+                }
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! `kraken agent`: a leaf. Runs the modules that act on this machine, and attaches to whichever
+//! member or relay answers; goes on healing while none does. May be a relay itself.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use kraken_actors::{
+    module::Factory,
+    node::{Node, NodeOptions, Role},
+    spans::Spans,
+};
+use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
+use kraken_modules::external::installer;
+use kraken_outbound::download::download;
+use kraken_tls::Tls;
+use sd_notify::NotifyState;
+use serde_json::Value as Json;
+use tokio::net::TcpListener;
+
+use super::{boot, identity, reload, server, traces::Traces};
+use crate::{
+    config::words,
+    daemon::{self, Daemon, keep_watchdog, tell_systemd},
+    exit::Failure,
+    terminal::console::Console,
+};
+
+/// The module that keeps processes, and the folder of a node's modules.
+const SERVICE: &str = "service";
+pub(crate) const MODULES_FOLDER: &str = "modules";
+
+/// Runs a leaf: the modules that act on this machine
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    daemon: daemon::Args,
+}
+
+impl Args {
+    /// Serves until told to end.
+    pub(crate) fn run(self, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
+        let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
+        if daemon.config.agent.parents.is_empty() {
+            return Err(Failure::usage("agent.parents is empty: a leaf attaches to a member")
+                .hint("name sync addresses of members: agent.parents = [\"m1:3144\"]"));
+        }
+        daemon::run(serve(&daemon, factories))
+    }
+}
+
+async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> {
+    let mut endings = daemon.endings()?;
+    let parents = daemon.config.agent.parents.clone();
+    let role = if daemon.config.agent.relay {
+        Role::Relay { parents, sync: listen(daemon)? }
+    } else {
+        Role::Leaf { parents }
+    };
+    let images = boot::open_relay(&daemon.config)?;
+    let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
+    let tls =
+        identity::open(daemon, if daemon.config.agent.relay { Class::Relay } else { Class::Leaf })?;
+    let node = start_node(daemon, factories, role, &traces.spans(), tls).await?;
+    if let Some(port) = images {
+        boot::relay(&daemon.config, node.state(), port)?;
+    }
+    keep_watchdog(&node);
+    reload::on_hangup(daemon, &node)?;
+    tell_systemd(NotifyState::Ready);
+    let (sync, parents) = (node.sync_addr(), daemon.config.agent.parents.iter());
+    let parents: Vec<String> = parents.map(Parent::to_string).collect();
+    tracing::info!(node = %daemon.name, ?parents, relay = ?sync, "serving");
+    let why = endings.next().await;
+    tracing::info!(why, "ending");
+    tell_systemd(NotifyState::Stopping);
+    let stop = async {
+        node.stop().await;
+        traces.stop().await;
+    };
+    endings.within(stop).await
+}
+
+/// Where leaves attach to a relay.
+fn listen(daemon: &Daemon) -> Result<TcpListener, Failure> {
+    let listener = server::bind(&daemon.config.sync, "sync")?;
+    Ok(TcpListener::from_std(listener).context("sync.listen")?)
+}
+
+/// Starts the node of a process, with the built-in modules and these of an author.
+pub(crate) async fn start_node(
+    daemon: &Daemon,
+    factories: Vec<Factory>,
+    role: Role,
+    spans: &Spans,
+    tls: Tls,
+) -> Result<Node, Failure> {
+    let mut ours = kraken_modules::builtin();
+    ours.extend(kraken_modules::on_request().into_iter().filter(|factory| {
+        let module = factory.manifest().module.as_str();
+        daemon.config.modules.keys().any(|configured| configured.as_str() == module)
+    }));
+    let (base, mut factories) = kraken_modules::beside(ours, factories);
+    let (workloads, groups) = kraken_modules::workloads(&factories);
+    factories.extend(workloads);
+    let mut module_configs = daemon.config.modules().context("modules")?;
+    for factory in &factories {
+        if let Some(config) = module_configs.get_mut(&factory.manifest().module) {
+            *config = fitting(factory, config)?;
+        }
+    }
+    let options = NodeOptions {
+        installer: Some(|node| installer::factory(node, |url, file| Box::pin(download(url, file)))),
+        name: daemon.name.clone(),
+        role,
+        data: daemon.config.node.data.clone(),
+        labels: daemon.config.node.labels.clone(),
+        factories,
+        module_configs,
+        base: [base, kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]
+            .into_iter()
+            .chain(groups)
+            .collect(),
+        clock: daemon.clock,
+        spans: spans.clone(),
+        tls,
+    };
+    Ok(Node::start(options).await.context("cannot start the node")?)
+}
+
+/// The configuration of a module as that reads it. Only the module knows the types of its keys:
+/// what a flag gives as a text may be a number.
+fn fitting(factory: &Factory, config: &Json) -> Result<Json, Failure> {
+    let Err(error) = factory.check(config) else { return Ok(config.clone()) };
+    let narrow = narrowed(config);
+    if factory.check(&narrow).is_ok() {
+        return Ok(narrow);
+    }
+    let (module, why) = (&factory.manifest().module, words::meaning(&error.to_string()));
+    Err(Failure::usage(format!("modules.{module}: {why}")))
+}
+
+/// A table with numbers and truths in the place of texts that write them.
+pub(crate) fn narrowed(value: &Json) -> Json {
+    match value {
+        Json::Object(table) => {
+            table.iter().map(|(key, value)| (key.clone(), narrowed(value))).collect()
+        }
+        Json::String(text) => match serde_json::from_str(text) {
+            Ok(read @ (Json::Number(_) | Json::Bool(_))) => read,
+            Ok(_) | Err(_) => value.clone(),
+        },
+        value => value.clone(),
+    }
+}
+
+/// Where the module `service` of a node keeps its records, below the node's data folder.
+pub(crate) fn service_folder(data: &Path) -> PathBuf {
+    data.join(MODULES_FOLDER).join(SERVICE)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_module_gets_its_configuration_in_its_types_or_says_what_is_wrong() {
+        let all = kraken_modules::builtin().into_iter().chain(kraken_modules::on_request());
+        let sim = all.into_iter().find(|factory| factory.manifest().module == "sim").unwrap();
+        let right = json!({ "seed": 7, "in_memory": true, "every": { "fail": 0.5 } });
+        let typed = json!({ "seed": "7", "in_memory": "true", "every": { "fail": "0.5" } });
+        assert_eq!(fitting(&sim, &typed).unwrap(), right);
+        let world = json!({ "world": "7" });
+        assert_eq!(fitting(&sim, &world).unwrap(), world);
+        for (wrong, expected) in [
+            (json!({ "seed": "x" }), "modules.sim: \"x\" is not a whole number from 0"),
+            (json!({ "sed": 7 }), "modules.sim: there is no key sed (did you mean seed?)"),
+        ] {
+            let words = fitting(&sim, &wrong).unwrap_err().words().unwrap();
+            assert!(words.starts_with(expected), "{words}");
+        }
+    }
+}

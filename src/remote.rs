@@ -1,0 +1,9 @@
+//! What commands need to work with a running fleet: servers, credentials and object selection.
+
+pub(crate) mod contexts;
+pub(crate) mod fleet;
+pub(crate) mod images;
+pub(crate) mod logins;
+pub(crate) mod nodes;
+pub(crate) mod objects;
+pub(crate) mod standing;
