@@ -7,7 +7,7 @@ pub mod external;
 pub mod node;
 mod platforms;
 pub mod power;
-mod providers;
+pub mod providers;
 mod runtime;
 pub mod sim;
 #[cfg(test)]

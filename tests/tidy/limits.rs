@@ -137,7 +137,7 @@ const ROWS: &[(&str, &str, &str)] = &[
     ),
     (
         "resources in a provider's listing",
-        "modules/src/providers/machines/provider.rs",
+        "modules/src/providers/machines/session.rs",
         "RESOURCES_MAX",
     ),
     ("age of a write in the history", "raft/src/history.rs", "HISTORY_AGE"),

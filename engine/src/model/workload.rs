@@ -3,6 +3,7 @@
 
 pub mod constraint;
 pub mod kinds;
+pub mod provider;
 pub mod resource;
 
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@
 
 mod history;
 mod missing;
-mod provider;
+mod session;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +19,7 @@ use std::{
     fs::{self, File},
     path::PathBuf,
     rc::{Rc, Weak},
+    sync::Arc,
     time::Duration,
 };
 
@@ -34,7 +35,11 @@ use tokio::time::{Instant, sleep};
 use self::{
     history::History,
     missing::Absence,
-    provider::{Access, Failure, Listing, Provider, Resource},
+    session::{Access, Listing, Session},
+};
+use super::{
+    CHANGE_TIMEOUT, Change, Creation, Failure, Providers, Resource, command::Command,
+    qemu::Hypervisor,
 };
 use crate::{
     power::qemu::{self, Qemu},
@@ -56,12 +61,13 @@ pub(crate) struct Config {
 pub(crate) struct Machines {
     config: Config,
     kit: Kit,
-    providers: RefCell<BTreeMap<Access, Weak<Provider>>>,
+    providers: Providers,
+    sessions: RefCell<BTreeMap<Access, Weak<Session>>>,
 }
 
 #[derive(Default)]
 pub(crate) struct State {
-    provider: RefCell<Option<Rc<Provider>>>,
+    provider: RefCell<Option<Rc<Session>>>,
     doubt: Cell<Doubt>,
     /// It has given up a resource that never became its own.
     has_let_go: Cell<bool>,
@@ -93,11 +99,17 @@ struct Found {
 }
 
 impl Machines {
-    fn provider(&self, object: &Machine) -> Rc<Provider> {
-        let (access, mut all) = (Access::of(&object.view()), self.providers.borrow_mut());
+    /// The module with the built-in providers and `providers`.
+    pub(crate) fn with_providers(config: Config, kit: Kit, mut providers: Providers) -> Self {
+        providers.insert("command", Arc::new(Command));
+        providers.insert("qemu", Arc::new(Hypervisor(config.qemu.clone())));
+        Self { config, kit, providers, sessions: RefCell::default() }
+    }
+
+    fn provider(&self, object: &Machine) -> Rc<Session> {
+        let (access, mut all) = (Access::of(&object.view()), self.sessions.borrow_mut());
         let provider = all.get(&access).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let provider =
-                Rc::new(Provider::new(access.clone(), self.config.qemu.clone(), self.kit.clone()));
+            let provider = Rc::new(Session::new(access.clone(), &self.providers, self.kit.clone()));
             all.retain(|_, held| held.strong_count() > 0);
             all.insert(access, Rc::downgrade(&provider));
             provider
@@ -126,7 +138,7 @@ impl Machines {
                 Ok(request) if request.try_lock().is_err() => Doubt::Asking,
                 Err(_) if !is_requested => Doubt::NeverAsked,
                 // Another node has asked, and its script may still run.
-                Err(_) => Doubt::OverSince(Instant::now() + provider::CHANGE_TIMEOUT),
+                Err(_) => Doubt::OverSince(Instant::now() + CHANGE_TIMEOUT),
                 Ok(_) => Doubt::OverSince(Instant::now()),
             });
         }
@@ -180,7 +192,7 @@ impl Machines {
             Some(drift) => Some(drift.into()),
             None => view.cfg(DIGEST).cloned(),
         };
-        let check = first.map(|it| it.unwell.as_deref().unwrap_or(PASS));
+        let check = first.map(|it| it.unhealthy.as_deref().unwrap_or(PASS));
         let unlisted = (absence.is_some() && !is_in_doubt).then_some("it is no longer listed");
         let mut values = machine.state.history.borrow().values();
         values.extend([
@@ -210,7 +222,7 @@ impl Machines {
         }
     }
 
-    async fn create(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
+    async fn create(&self, machine: &Machine, provider: &Session) -> Result<(), Failure> {
         missing::check_creation(machine, &provider.access)?;
         let (view, history) = (machine.view(), machine.state.history.borrow().clone());
         if let Some(id) = view.cfg_text(ADOPTS) {
@@ -231,7 +243,9 @@ impl Machines {
             [(PRESENCE, Some("UNSURE".into())), (CHECK, None)],
         )
         .await;
-        let answer = provider.create(&view, history.token(view.uid), request).await;
+        let answer = provider
+            .create(&view, Creation { token: history.token(view.uid), lock: request })
+            .await;
         machine.state.doubt.set(Doubt::OverSince(Instant::now()));
         if matches!(answer, Err(Failure::Refused(_))) {
             self.clear_doubt(machine);
@@ -256,7 +270,7 @@ impl Machines {
 
     /// Destroys duplicates that a late request explains. Any other may hold data, as a clone or
     /// an original that a restore has forgotten does, and needs `duplicates: DELETE`.
-    async fn trim(&self, machine: &Machine, provider: &Provider) -> Result<(), Failure> {
+    async fn trim(&self, machine: &Machine, provider: &Session) -> Result<(), Failure> {
         let view = machine.view();
         let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
         self.destroy(machine, provider, |id| {
@@ -282,14 +296,14 @@ impl Machines {
     async fn destroy(
         &self,
         machine: &Machine,
-        provider: &Provider,
+        provider: &Session,
         selects: impl Fn(&str) -> bool,
     ) -> Result<(), Failure> {
         let mut doomed = self.until(machine, |_| true).await?.resources;
         doomed.retain(|it| selects(&it.id));
         machine.state.destroyed.take();
         for resource in &doomed {
-            provider.change("destroy", &machine.view(), &resource.id).await?;
+            provider.change(Change::Destroy, &machine.view(), &resource.id).await?;
             machine.state.destroyed.borrow_mut().push(resource.id.clone());
         }
         self.until(machine, |now| {
@@ -358,7 +372,11 @@ impl Machines {
             ("Create", None) => self.create(machine, &provider).await,
             ("Adopt" | "Update", Some(resource)) if !is_done(&found) => {
                 provider
-                    .change(if mutation == "Adopt" { "tag" } else { "update" }, &view, &resource.id)
+                    .change(
+                        if mutation == "Adopt" { Change::Tag } else { Change::Update },
+                        &view,
+                        &resource.id,
+                    )
                     .await?;
                 let late = Instant::now() + provider.access.settle;
                 let found =
@@ -381,7 +399,7 @@ impl Backend for Machines {
     }
 
     fn new(config: Config, kit: Kit) -> Self {
-        Self { config, kit, providers: RefCell::default() }
+        Self::with_providers(config, kit, Providers::new())
     }
 
     async fn look(&self, object: &Machine) {

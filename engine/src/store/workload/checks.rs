@@ -14,7 +14,7 @@ use crate::{
         state::State,
         workload::{
             ADOPTS, APPLICATION, CLUSTER, GROUP, MACHINE, METRIC, METRICS_PROVIDER, PLACEMENT,
-            PROVIDER, QUOTA, SOLO, TASK, site_of,
+            PROVIDER, QUOTA, SOLO, TASK, provider::Properties, site_of,
         },
     },
     store::{policy::check_kind, txn::Staged},
@@ -84,7 +84,9 @@ impl Staged<'_> {
                 require(cfg, "/command")
             }
             MACHINE => self.check_machine(object, depth),
-            PROVIDER if cfg.text("/module") == Some("qemu") => require(cfg, "/via"),
+            PROVIDER if Properties::of(cfg.text("/module")).is_bound_to_host => {
+                require(cfg, "/via")
+            }
             PROVIDER => require(cfg, "/module").and(require(cfg, "/command")),
             CLUSTER => Wishes::read(cfg).and(require(cfg, "/secret")),
             METRICS_PROVIDER => ensure(
@@ -131,7 +133,8 @@ impl Staged<'_> {
             .source_of(machine)
             .ok_or_else(|| fault("/provider", "name one that there is; see kraken get provider"))?
             .cfg;
-        if provider.text("/module") == Some("qemu") {
+        let properties = Properties::of(provider.text("/module"));
+        if properties.is_bound_to_host {
             ensure(
                 cfg.text("/size").is_none_or(|it| {
                     it.strip_suffix('M').is_some_and(|it| it.parse::<u32>().is_ok())
@@ -139,8 +142,12 @@ impl Staged<'_> {
                 "/size",
                 "write its memory, as 512M",
             )?;
-            ensure(cfg.below("/params/").next().is_none(), "/params", "QEMU takes none")?;
         }
+        ensure(
+            properties.takes_params || cfg.below("/params/").next().is_none(),
+            "/params",
+            format_args!("{} takes none", properties.title),
+        )?;
         ensure(
             matches!(cfg.text("/presence"), None | Some("PRESENT" | "ABSENT")),
             "/presence",
@@ -157,10 +164,12 @@ impl Staged<'_> {
         // Its resource would be out of sight, and be made again.
         let is_same = |path| before.cfg.get(path) == cfg.get(path);
         ensure(
-            is_same("/access/module")
-                && (is_same("/via") || provider.text("/module") != Some("qemu")),
+            is_same("/access/module") && (is_same("/via") || !properties.is_bound_to_host),
             "/provider",
-            "its module, and the via of QEMU, stay while it has machines",
+            format_args!(
+                "its module, and the via of {}, stay while it has machines",
+                Properties::bound_titles()
+            ),
         )?;
         FIXED.iter().try_for_each(|path| {
             ensure(

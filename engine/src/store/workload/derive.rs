@@ -19,7 +19,7 @@ use crate::{
         workload::{
             ADOPTS, APPLICATION, CLUSTER, DIGEST, DIGEST_REVISION, FLAVOUR, GROUP, MACHINE, MARKS,
             METRIC, METRICS_PROVIDER, PART_LABEL, PLACEMENT, PRESENCE, PROVIDER, QUOTA, SOLO, TASK,
-            called, key_of, mac_of, site_of,
+            called, key_of, mac_of, provider::Properties, site_of,
         },
     },
     store::{access::forbidden, txn::Staged},
@@ -286,7 +286,7 @@ pub(crate) fn parts_of(owner: &Object) -> Option<Vec<(ObjectRef, Labels, State)>
     let Object { key, cfg, .. } = owner;
     let mark = (Name::constant(PART_LABEL), key.name.to_string());
     if key.kind.as_str() == MACHINE
-        && cfg.text("/access/module") == Some("qemu")
+        && Properties::of(cfg.text("/access/module")).boots_nodes
         && cfg.get(ADOPTS).is_none()
     {
         let mut node = State::new();

@@ -3,14 +3,11 @@
 use std::path::PathBuf;
 
 use kraken_actors::module::ObjectView;
-use kraken_engine::model::workload::{PRESENCE, RECREATE, called};
+use kraken_engine::model::workload::{PRESENCE, RECREATE, called, provider::Properties};
 use tokio::time::Instant;
 
-use super::{
-    Failure, Machine, Machines,
-    history::History,
-    provider::{Access, Resource},
-};
+use super::{Machine, Machines, history::History, session::Access};
+use crate::providers::{Failure, Resource};
 
 /// Listings in a row that must omit a resource, however far apart they are.
 const OMISSIONS_MIN: u32 = 3;
@@ -81,8 +78,7 @@ impl Machines {
             history.add(id);
             history.current = Some(id.clone());
         } else if let Some(id) = &history.current {
-            // The listing of QEMU is read from this node's processes, and is never stale.
-            let is_gone = access.is_qemu
+            let is_gone = Properties::of(Some(&access.module)).is_bound_to_host
                 || state.destroyed.take().contains(id)
                 || view.cfg_text(PRESENCE) == Some("ABSENT") && absence.is_confirmed(access);
             history.current.take_if(|_| is_gone);

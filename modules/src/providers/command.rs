@@ -1,0 +1,133 @@
+//! The provider `command`: a program that reads and prints JSON.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Seek as _, Write as _},
+};
+
+use kraken_actors::module::ObjectView;
+use rustix::fs::{MemfdFlags, memfd_create};
+use serde_json::{Value as Json, json};
+
+use super::{
+    Account, CHANGE_TIMEOUT, Change, Creation, Failure, LIST_TIMEOUT, Provider, Reply, Resource,
+    refused,
+};
+use crate::runtime::{
+    command::{self, PATH_DEFAULT},
+    secrets,
+    shim::call::Call,
+};
+
+/// `EX_TEMPFAIL`: with this a script says that it does not know what came of its request.
+const ANSWER_LOST: i32 = 75;
+
+pub(super) struct Command;
+
+impl Provider for Command {
+    fn list<'a>(&'a self, account: &'a Account) -> Reply<'a, Vec<Resource>> {
+        Box::pin(async move {
+            let printed = run(account, "list", &json!({}), scratch()?).await?;
+            let wrong = |why: serde_json::Error| {
+                refused(format!(
+                    r#"list is to print [{{"id": "..", "tag": ".."}}]: see line {}, column {}"#,
+                    why.line(),
+                    why.column()
+                ))
+            };
+            serde_json::from_slice(&printed).map_err(wrong)
+        })
+    }
+
+    fn create<'a>(
+        &'a self,
+        account: &'a Account,
+        machine: &'a ObjectView,
+        creation: Creation,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let mut request = request(machine, None);
+            request["uid"] = json!(creation.token);
+            run(account, "create", &request, creation.lock).await.map(drop)
+        })
+    }
+
+    fn change<'a>(
+        &'a self,
+        account: &'a Account,
+        machine: &'a ObjectView,
+        id: &'a str,
+        change: Change,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let verb = match change {
+                Change::Tag => "tag",
+                Change::Update => "update",
+                Change::Destroy => "destroy",
+            };
+            run(account, verb, &request(machine, Some(id)), scratch()?).await.map(drop)
+        })
+    }
+}
+
+fn request(machine: &ObjectView, id: Option<&str>) -> Json {
+    let (text, params) =
+        (|path| machine.cfg_text(path), machine.cfg.below("/params/").collect::<BTreeMap<_, _>>());
+    json!({
+        "id": id, "uid": machine.uid, "name": machine.key.name, "tag": text("/tag"),
+        "image": text("/image"), "size": text("/size"), "zone": text("/zone"), "params": params,
+    })
+}
+
+fn scratch() -> io::Result<File> {
+    Ok(memfd_create("kraken-request", MemfdFlags::CLOEXEC)?.into())
+}
+
+async fn run(
+    account: &Account,
+    verb: &str,
+    request: &Json,
+    mut input: File,
+) -> Result<Vec<u8>, Failure> {
+    input.write_all(format!("{request}\n").as_bytes()).and_then(|()| input.rewind())?;
+    let named =
+        account.secret.iter().map(|name| ("KRAKEN_SECRET".to_owned(), name.clone())).collect();
+    let opened = secrets::variables(&named, account.kit.reporter.secrets(), secrets::AGE_FOR_LOOKS)
+        .await
+        .map_err(refused)?;
+    let mut call = Call {
+        env: opened.clone(),
+        folder: account.kit.data.clone(),
+        ..Call::new(&account.command)
+    };
+    call.args.push(verb.to_owned());
+    let home = std::env::var("HOME").unwrap_or_default();
+    call.env.extend(
+        [("PATH", PATH_DEFAULT), ("HOME", &home), ("KRAKEN_PROVIDER", &account.name)]
+            .map(|(name, text)| (name.to_owned(), text.to_owned())),
+    );
+    let (mut why, is_sure) = match command::capture(
+        &call,
+        input,
+        if verb == "list" { LIST_TIMEOUT } else { CHANGE_TIMEOUT },
+    )
+    .await
+    {
+        Ok((finished, printed)) if finished.status.success() => return Ok(printed),
+        Ok((finished, _)) => (
+            format!(
+                "{verb}: {}",
+                if finished.output.is_empty() {
+                    finished.status.to_string()
+                } else {
+                    finished.output
+                }
+            ),
+            finished.status.code().is_some_and(|code| code != ANSWER_LOST && code < 124),
+        ),
+        Err(error) => (error.to_string(), false),
+    };
+    secrets::redact(&mut why, &opened);
+    Err(if is_sure { Failure::Refused(why) } else { Failure::Unsure(why) })
+}
