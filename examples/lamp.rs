@@ -1,11 +1,10 @@
 //! A whole `kraken` with a module in under 60 lines: a lamp that the parent of a node switches.
 use std::{fs, process::ExitCode, sync::Arc};
 
-use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Poll};
-use kraken_engine::model::{
+use kraken::module::{
+    ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Path, Poll,
+    actix::{Actor, Context, Handler, ResponseFuture},
     manifest::{Context::Parent, Extension, Manifest, MutationSpec, PathSpec, SeenBy, Type},
-    path::Path,
 };
 struct Lamp(Kit);
 

@@ -1,24 +1,23 @@
-//! A whole `kraken` with the module `skeleton`, as `kraken module new` copies it: of each node it
-//! keeps a switch, which is a file of the node's name. Put what is yours in the place of the file;
-//! the tests at the end hold it to what every module must do.
+//! A `kraken` with the module `skeleton`, which controls a switch on each node. A file stands in
+//! for the switch: replace it with your hardware or service. `cargo doc --open -p kraken` shows the
+//! reference.
 
 use std::{fs, process::ExitCode, sync::Arc};
 
-use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Poll};
-use kraken_engine::model::{
+use kraken::module::{
+    ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Path, Poll,
+    actix::{Actor, Context, Handler, ResponseFuture},
     manifest::{Extension, Manifest, MutationSpec, PathSpec, Type},
-    path::Path,
 };
 
-/// The module. It lives as long as its node runs, and is made again after a failure.
+/// The module actor. Kraken restarts it after a failure.
 struct Skeleton(Kit);
 
 impl Module for Skeleton {
-    /// What operators may configure; serde reads it, and `()` is nothing.
+    /// The table `[modules.skeleton]` of the configuration; `()` if there are no settings.
     type Config = ();
 
-    /// What it can see and change: everything else the engine finds out.
+    /// The paths and mutations from which the engine plans.
     fn manifest() -> Manifest {
         let switch = PathSpec::new("/skeleton", Type::enum_of(["OFF", "ON"]));
         Manifest::new("skeleton")
@@ -33,10 +32,10 @@ impl Module for Skeleton {
     }
 }
 
-/// Looks at the switches of these nodes, and reports what it sees.
+/// Reads the switches of these nodes and reports their state.
 async fn look(kit: Kit, nodes: Vec<Arc<ObjectView>>) {
     for node in nodes {
-        // The look begins before the world is read, so that a change in between counts as newer.
+        // Take the timestamp before reading, so that a concurrent change counts as newer.
         let look = kit.reporter.look();
         let seen = fs::read_to_string(kit.data.join(node.key.name.as_str()));
         let seen = seen.unwrap_or_else(|_| "OFF".to_owned());
@@ -51,7 +50,7 @@ impl Actor for Skeleton {
 impl Handler<Mutate> for Skeleton {
     type Result = ResponseFuture<Result<(), MutateError>>;
 
-    /// Carries out one mutation; asked twice, it changes nothing more and succeeds.
+    /// Executes one mutation. Repeating it must be harmless.
     fn handle(&mut self, ask: Mutate, _: &mut Context<Self>) -> Self::Result {
         let switch = self.0.data.join(ask.object.key.name.as_str());
         let done = match ask.mutation.as_str() {
@@ -81,7 +80,7 @@ fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use kraken_actors::module::{
+    use kraken::module::testing::{
         conformance::{self, Case},
         fake,
         harness::{self, Harness, Time},

@@ -7,7 +7,10 @@ mod complete;
 use std::process::ExitCode;
 
 use kraken_actors::module::Factory;
-use kraken_modules::node::service::{SHIM_ARGUMENT, exec_shim, offer_shim};
+use kraken_modules::{
+    Plugins,
+    node::service::{SHIM_ARGUMENT, exec_shim, offer_shim},
+};
 
 use self::args::{Cli, Verb};
 use crate::{
@@ -17,8 +20,13 @@ use crate::{
     terminal::{console::Console, printable::message},
 };
 
-/// Runs the command line of this process, with the built-in modules and these.
+/// Runs the `kraken` command line with the built-in modules and `extra`. Call it first in `main`.
 pub fn run(extra: impl IntoIterator<Item = Factory>) -> ExitCode {
+    run_with(extra.into_iter().fold(Plugins::default(), Plugins::module))
+}
+
+/// Like [`run`], for a binary that also adds power drivers or providers.
+pub fn run_with(plugins: Plugins) -> ExitCode {
     // Before anything else: the process is about to become a service.
     if std::env::args_os().nth(1).is_some_and(|first| first == SHIM_ARGUMENT) {
         return exec_shim();
@@ -38,7 +46,7 @@ pub fn run(extra: impl IntoIterator<Item = Factory>) -> ExitCode {
     {
         return code;
     }
-    match dispatch(cli, extra.into_iter().collect(), &console) {
+    match dispatch(cli, plugins, &console) {
         Ok(()) => Exit::Done.into(),
         Err(failure) => {
             if let Some(words) = failure.words() {
@@ -66,11 +74,11 @@ fn answer_usage(error: clap::Error, console: &Console) -> ExitCode {
     Exit::Usage.into()
 }
 
-fn dispatch(cli: Cli, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
+fn dispatch(cli: Cli, plugins: Plugins, console: &Console) -> Result<(), Failure> {
     match cli.verb {
         Verb::Up(args) => on_tokio(args.run(console)),
-        Verb::Server(args) => args.run(factories, console),
-        Verb::Agent(args) => args.run(factories, console),
+        Verb::Server(args) => args.run(plugins, console),
+        Verb::Agent(args) => args.run(plugins, console),
         Verb::Init => init::run(console),
         Verb::Image(args) => args.run(&cli.servers, console),
         Verb::Bench(args) => on_tokio(args.run(console)),

@@ -1,11 +1,12 @@
-//! The whole of the `kraken` program as a function, so that an author's binary can be it with
-//! modules of its own beside the built-in ones.
+//! The `kraken` program as a library. To build it with your own modules, power drivers or
+//! providers, start at [`module`].
 
 mod cli;
 mod config;
 mod daemon;
 mod dev;
 mod exit;
+pub mod module;
 mod package;
 mod paths;
 mod remote;
@@ -13,7 +14,7 @@ mod runtime;
 mod terminal;
 
 pub use self::{
-    cli::run,
+    cli::{run, run_with},
     dev::bench::figure::{Figure, print_beside},
     package::embed,
 };

@@ -1,8 +1,4 @@
-//! The SDK of module authors: what a module is, what it is asked, and what it may report.
-//!
-//! A module is an actix actor that implements [`Module`], handles [`Mutate`] and [`Poll`], and is
-//! handed to a node as a [`Factory`]. It never decides: the engine plans, the module carries out
-//! one mutation at a time and says what it sees. See `examples/lamp.rs` for a whole one.
+//! The interface between a node and its module actors. Module authors use it as `kraken::module`.
 
 pub mod attempt;
 pub mod authority;
@@ -34,59 +30,52 @@ pub use self::{
 /// Requests that wait in a module's mailbox; at the bound the sender is answered BUSY.
 pub const MODULE_MAILBOX_MAX: usize = 256;
 
-/// A module actor.
+/// A module actor: it reports actual state and executes mutations.
 ///
-/// Restarted by the node's module host when it panics or stops, with backoff; what it kept in
-/// memory is then lost, so it must find again what it started (see `adopt` in the module
-/// `service`).
-///
-/// It runs on a thread of its own, on which it is also built. An answer to [`Mutate`] that is
-/// dropped, as by a panic in its future, counts as a panic of the module. Before it is ended in
-/// good order it is asked for its [`shutdown`](Module::shutdown); after a panic, or when it hangs,
-/// it is not.
+/// It is built and runs on its own thread. If it panics, stops or drops the response to a
+/// [`Mutate`], the node restarts it with backoff. Its memory is then lost, so it must be able to
+/// rediscover what it started.
 pub trait Module: Actor<Context = Context<Self>> + Handler<Mutate> + Handler<Poll> {
     /// The module's own configuration, from the table `[modules.<name>]` of the node's file.
     type Config: DeserializeOwned + Default + Send + 'static;
 
-    /// What the module can discover and change.
+    /// The paths that the module observes and the mutations that it executes.
     fn manifest() -> Manifest;
 
-    /// What it may do besides, through [`Reporter::reach`]: nothing unless it says so.
+    /// The permissions for [`Reporter::reach`]. There are none by default.
     fn reach() -> reach::Reach {
         reach::Reach::default()
     }
 
-    /// Makes the actor. An error is shown as the module's state and tried again with backoff.
+    /// Creates the actor. An error is shown in the module's state, and the start is retried.
     fn build(config: Self::Config, kit: Kit) -> Result<Self, ConfigureError>;
 
-    /// The last work of this actor before it is ended, waited for within a bound (a few seconds);
-    /// the cancel tokens of its attempts have fired already. What it starts is stopped here if the
-    /// node stops and its configuration asks for that; when only the module ends, another one
-    /// follows that must find things as they are.
+    /// Cleans up before an orderly stop, within five seconds. Running attempts are already
+    /// cancelled. On [`Stopping::Module`], leave managed resources in place for the next instance.
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
         tracing::debug!(?why, "the module ends");
         Box::pin(async {})
     }
 
-    /// The factory that a node is given. With this one a changed configuration restarts the module;
-    /// one that handles [`Configure`] may return [`Factory::live`] instead.
+    /// The factory to pass to `kraken::run`. By default a configuration change restarts the module.
+    /// Return [`Factory::live`] to handle [`Configure`] instead.
     fn factory() -> Factory {
         Factory::of::<Self>()
     }
 }
 
-/// What a module is given when it is made.
+/// The resources that a node gives to a module.
 #[derive(Clone)]
 pub struct Kit {
     /// The node on which it runs.
     pub node: Name,
-    /// A folder of its own, that survives restarts. Exists.
+    /// The module's data directory. It exists and survives restarts.
     pub data: PathBuf,
-    /// Where it reports what it sees.
+    /// Reports actual state, events and metrics.
     pub reporter: Reporter,
 }
 
-/// Why a module is asked to end.
+/// Why a module is shut down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stopping {
     /// The node stops.

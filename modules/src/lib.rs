@@ -6,8 +6,10 @@ mod base;
 pub mod external;
 pub mod node;
 mod platforms;
+mod plugins;
 pub mod power;
 pub mod providers;
+mod registry;
 mod runtime;
 pub mod sim;
 #[cfg(test)]
@@ -15,95 +17,22 @@ mod tests;
 
 use std::net::Ipv4Addr;
 
-use kraken_actors::module::{Factory, Module};
 pub use kraken_engine::model::elf;
-use kraken_engine::{
-    model::{
-        boot,
-        id::Name,
-        manifest::{Manifest, NODE_KIND},
-        path::Path,
-        state::State,
-        value::Value,
-        workload::{APPLICATION, kinds},
-    },
-    plan::catalog::yielding::{displaces, displaces_workloads, without_machines},
+use kraken_engine::model::{
+    boot, id::Name, manifest::NODE_KIND, path::Path, state::State, value::Value,
+    workload::APPLICATION,
 };
 
+use self::platforms::kubernetes;
 pub use self::{
     base::base,
     external::installer,
     node::{exec, file, host, service, thermal},
+    plugins::Plugins,
+    registry::{beside, builtin, on_request, workloads},
+    runtime::tracker,
     sim::ladder,
 };
-use self::{
-    platforms::{kubernetes, metrics},
-    providers::machines,
-    runtime::tracker::Tracker,
-};
-
-/// All built-in modules. The same on every node: what each may do there follows from the objects
-/// that the node looks at.
-pub fn builtin() -> Vec<Factory> {
-    vec![
-        exec::Exec::factory(),
-        host::Host::factory(),
-        power::Power::factory(),
-        service::Service::factory(),
-        file::Files::factory(),
-        thermal::Thermal::factory(),
-    ]
-}
-
-/// The modules of groups and applications, and the manifest of those that has no actor. Nothing,
-/// where another module has one of their names.
-pub fn workloads(others: &[Factory]) -> (Vec<Factory>, Option<Manifest>) {
-    let ours = vec![
-        Tracker::<service::tasks::Tasks>::factory(),
-        Tracker::<machines::Machines>::factory(),
-        Tracker::<kubernetes::Kubernetes>::factory(),
-        Tracker::<metrics::Metrics>::factory(),
-    ];
-    let mut declared: Vec<Manifest> =
-        ours.iter().map(|it| it.manifest().clone()).chain([kinds::groups()]).collect();
-    if let Some(theirs) =
-        others.iter().map(Factory::manifest).find(|it| displaces_workloads(it, &declared))
-    {
-        tracing::warn!(
-            "groups and applications are left out: module {} has one of their names",
-            theirs.module
-        );
-        return (Vec::new(), None);
-    }
-    (ours, declared.pop())
-}
-
-/// Modules that run only where the configuration has a table for them.
-pub fn on_request() -> Vec<Factory> {
-    vec![sim::Sim::factory(), ladder::Ladder::factory()]
-}
-
-/// The base and the modules of a node that runs built-in modules and an author's. Support for
-/// machines is left out where one of those has a name that it needs.
-pub fn beside(ours: Vec<Factory>, theirs: Vec<Factory>) -> (Manifest, Vec<Factory>) {
-    let manifests = ours.iter().map(|factory| factory.manifest().clone());
-    let mut manifests: Vec<Manifest> = manifests.chain([base()]).collect();
-    if let Some(their) =
-        theirs.iter().map(Factory::manifest).find(|their| displaces(their, &manifests))
-    {
-        tracing::warn!(
-            "power, boot and thermal are left out: module {} has one of their names",
-            their.module
-        );
-        manifests = without_machines(&manifests);
-    }
-    let base = manifests.pop().unwrap_or_default();
-    let ours = ours.into_iter().filter_map(|factory| {
-        let manifest = manifests.iter().find(|kept| kept.module == factory.manifest().module)?;
-        Some(factory.declaring(manifest.clone()))
-    });
-    (base, ours.chain(theirs).collect())
-}
 
 /// Checks a value that is asked at a path and that its type takes, as the module will that carries
 /// it out: so that a mistake is told to whoever makes it. The error says what would be right.

@@ -74,7 +74,12 @@ use kraken_engine::model::{
 };
 use tokio::time::timeout;
 
-pub use self::config::{Config, SecretFile};
+pub(crate) use self::driver::Drivers;
+pub use self::{
+    config::{Config, SecretFile},
+    driver::{Driver, Failure, Machine, Order, Reading, Secret},
+    measured::{Measured, Quantity},
+};
 use self::{qemu::Qemu, switch::Switch};
 use crate::{
     base::{DRIVER, PHYS, RUN},
@@ -126,6 +131,15 @@ pub struct Power {
     ends: Option<PathBuf>,
 }
 
+impl Power {
+    /// The module with the built-in drivers and `drivers`.
+    pub(crate) fn with_drivers(config: Config, kit: Kit, mut drivers: Drivers) -> Self {
+        drivers.extend(driver::drivers(&config, &kit.data));
+        let ends = config.qemu.as_ref().and_then(Qemu::ends);
+        Self { switch: Arc::new(Switch::new(config, kit.reporter, drivers)), ends }
+    }
+}
+
 impl Module for Power {
     type Config = Config;
 
@@ -144,9 +158,7 @@ impl Module for Power {
     }
 
     fn build(config: Config, kit: Kit) -> Result<Self, ConfigureError> {
-        let ends = config.qemu.as_ref().and_then(Qemu::ends);
-        let switch = Arc::new(Switch::new(config, kit.reporter, &kit.data));
-        Ok(Self { switch, ends })
+        Ok(Self::with_drivers(config, kit, Drivers::new()))
     }
 
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {

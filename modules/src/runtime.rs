@@ -10,5 +10,5 @@ pub(crate) mod secrets;
 pub(crate) mod shim;
 pub(crate) mod spec_reader;
 pub(crate) mod steps;
-pub(crate) mod tracker;
+pub mod tracker;
 pub(crate) mod web;

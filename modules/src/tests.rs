@@ -4,6 +4,7 @@ mod page;
 mod plans;
 mod upgrade;
 
+use kraken_actors::module::Factory;
 use kraken_engine::{
     model::manifest::Manifest,
     plan::{

@@ -10,7 +10,7 @@ use kraken_actors::{
     spans::Spans,
 };
 use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
-use kraken_modules::external::installer;
+use kraken_modules::{Plugins, external::installer};
 use kraken_outbound::download::download;
 use kraken_tls::Tls;
 use sd_notify::NotifyState;
@@ -38,17 +38,17 @@ pub(crate) struct Args {
 
 impl Args {
     /// Serves until told to end.
-    pub(crate) fn run(self, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
+    pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
         if daemon.config.agent.parents.is_empty() {
             return Err(Failure::usage("agent.parents is empty: a leaf attaches to a member")
                 .hint("name sync addresses of members: agent.parents = [\"m1:3144\"]"));
         }
-        daemon::run(serve(&daemon, factories))
+        daemon::run(serve(&daemon, plugins))
     }
 }
 
-async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> {
+async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     let mut endings = daemon.endings()?;
     let parents = daemon.config.agent.parents.clone();
     let role = if daemon.config.agent.relay {
@@ -60,7 +60,7 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
     let tls =
         identity::open(daemon, if daemon.config.agent.relay { Class::Relay } else { Class::Leaf })?;
-    let node = start_node(daemon, factories, role, &traces.spans(), tls).await?;
+    let node = start_node(daemon, plugins, role, &traces.spans(), tls).await?;
     if let Some(port) = images {
         boot::relay(&daemon.config, node.state(), port)?;
     }
@@ -89,19 +89,14 @@ fn listen(daemon: &Daemon) -> Result<TcpListener, Failure> {
 /// Starts the node of a process, with the built-in modules and these of an author.
 pub(crate) async fn start_node(
     daemon: &Daemon,
-    factories: Vec<Factory>,
+    plugins: Plugins,
     role: Role,
     spans: &Spans,
     tls: Tls,
 ) -> Result<Node, Failure> {
-    let mut ours = kraken_modules::builtin();
-    ours.extend(kraken_modules::on_request().into_iter().filter(|factory| {
-        let module = factory.manifest().module.as_str();
-        daemon.config.modules.keys().any(|configured| configured.as_str() == module)
-    }));
-    let (base, mut factories) = kraken_modules::beside(ours, factories);
-    let (workloads, groups) = kraken_modules::workloads(&factories);
-    factories.extend(workloads);
+    let is_configured = |module: &str| daemon.config.modules.keys().any(|it| it.as_str() == module);
+    let (factories, mut base) = plugins.assemble(is_configured).map_err(Failure::failed)?;
+    base.extend([kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]);
     let mut module_configs = daemon.config.modules().context("modules")?;
     for factory in &factories {
         if let Some(config) = module_configs.get_mut(&factory.manifest().module) {
@@ -116,10 +111,7 @@ pub(crate) async fn start_node(
         labels: daemon.config.node.labels.clone(),
         factories,
         module_configs,
-        base: [base, kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]
-            .into_iter()
-            .chain(groups)
-            .collect(),
+        base,
         clock: daemon.clock,
         spans: spans.clone(),
         tls,

@@ -12,7 +12,6 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_actors::{
-    module::Factory,
     node::{Node, Role},
     registrar::{self, Registrar, RegistrarOptions},
     spans::Spans,
@@ -20,6 +19,7 @@ use kraken_actors::{
 };
 use kraken_engine::model::{id::Name, security::Class};
 use kraken_http::{Api, Limits, Server, images::Images};
+use kraken_modules::Plugins;
 use kraken_provision::image::blobs::Blobs;
 use kraken_raft::{Handle, MembershipError};
 use kraken_tls::Tls;
@@ -53,9 +53,9 @@ pub(crate) struct Args {
 
 impl Args {
     /// Serves until told to end.
-    pub(crate) fn run(self, factories: Vec<Factory>, console: &Console) -> Result<(), Failure> {
+    pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
-        daemon::run(serve(&daemon, factories))
+        daemon::run(serve(&daemon, plugins))
     }
 }
 
@@ -110,7 +110,7 @@ fn address(listener: &TcpListener) -> Result<SocketAddr, Failure> {
     Ok(listener.local_addr().context("a listener has no address")?)
 }
 
-async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> {
+async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     let mut endings = daemon.endings()?;
     let listeners = Listeners::bind(&daemon.config)?;
     let http_address = address(&listeners.http)?;
@@ -121,7 +121,7 @@ async fn serve(daemon: &Daemon, factories: Vec<Factory>) -> Result<(), Failure> 
     let sync = tokio::net::TcpListener::from_std(listeners.sync).context("sync.listen")?;
     let traces = Traces::start(&daemon.config.traces, &daemon.name)?;
     let (role, spans) = (Role::Member { quorum: quorum.clone(), sync }, traces.spans());
-    let node = start_node(daemon, factories, role, &spans, tls.clone()).await?;
+    let node = start_node(daemon, plugins, role, &spans, tls.clone()).await?;
     let api = api(daemon, &node, quorum.clone(), spans, tls);
     task::spawn(api.registrar.clone().keep());
     let shutdown = CancellationToken::new();

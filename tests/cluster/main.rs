@@ -38,6 +38,7 @@ mod orders;
 mod oversize;
 mod page;
 mod partition;
+mod plugins;
 mod policies;
 mod preflight;
 mod programs;

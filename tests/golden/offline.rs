@@ -198,13 +198,16 @@ async fn a_module_of_ones_own() -> Result<()> {
     for (line, code) in [
         (format!("module new door-lock --sdk {source}"), 0),
         (format!("module new door-lock --sdk {source}"), 1),
-        ("module new lamp".to_owned(), 2),
+        ("module new fan --git https://example.org/kraken --rev v1".to_owned(), 0),
+        ("module new lamp --git example.org:kraken".to_owned(), 2),
         ("module new lamp --sdk .".to_owned(), 2),
         ("module new service".to_owned(), 2),
         ("module new Lamp".to_owned(), 2),
     ] {
         book.ends(&cli, "module_new", &line, code).await?;
     }
+    let manifest = fs::read_to_string(folder.path().join("fan/Cargo.toml"))?;
+    assert!(manifest.contains(r#"kraken = { git = "https://example.org/kraken", rev = "v1" }"#));
     let lock = |of: &Path| fs::read_to_string(of.join("Cargo.lock"));
     assert_eq!(lock(&folder.path().join("door-lock"))?, lock(Path::new(source))?);
     for file in ["Cargo.toml", "src/main.rs"] {

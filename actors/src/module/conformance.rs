@@ -1,4 +1,4 @@
-//! What every module must do, tried on one of its mutations:
+//! Checks the rules that every module must follow, using one of its mutations:
 //!
 //! ```text
 //! harness::run(Time::Paused, async {
@@ -7,7 +7,7 @@
 //! });
 //! ```
 //!
-//! Each rule is tried on a module freshly started in an empty folder.
+//! Each rule is checked on a new instance with an empty data directory.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -28,9 +28,8 @@ use super::{
     harness::{Begun, Harness, Outcome},
 };
 
-/// One mutation of one module, and what it is tried on. It must succeed from any state in which the
-/// trial of a rule may leave the world, or the case must put that right
-/// [before each](Case::before_each).
+/// A module, one of its mutations and an object. The mutation must succeed repeatedly, or
+/// [`Case::before_each`] must restore its preconditions.
 #[derive(Clone)]
 pub struct Case {
     factory: Factory,
@@ -43,7 +42,7 @@ pub struct Case {
     before_each: Arc<dyn Fn()>,
 }
 
-/// What a module must do.
+/// A rule that every module must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// Its manifest compiles.
@@ -52,11 +51,11 @@ pub enum Rule {
     Starts,
     /// It carries out the mutation and answers in time.
     Answers,
-    /// It answers when it is asked to look, also while it carries something out.
+    /// It responds to polls, also during a mutation.
     Looks,
-    /// What the mutation changed is seen at the latest with the next look.
+    /// It reports the effect of the mutation by the next poll.
     ShowsChanges,
-    /// An attempt asked for twice, and another after it, change nothing more and succeed.
+    /// A repeated attempt succeeds and changes nothing more.
     Repeatable,
     /// It answers soon once its cancel token fires, and goes on working.
     HonoursCancel,
@@ -66,11 +65,11 @@ pub enum Rule {
     DeclaresPaths,
     /// A mutation that it does not have is a permanent error.
     RefusesUnknown,
-    /// It works on with a changed configuration.
+    /// It keeps working after a configuration change.
     SurvivesConfigChange,
-    /// It ends in time when asked to, and when started again finds what it did before.
+    /// It shuts down in time, and rediscovers its state after a restart.
     RestartsClean,
-    /// Started again after a crash, it finds what it did before.
+    /// It rediscovers its state after a crash.
     SurvivesCrash,
 }
 
@@ -90,7 +89,7 @@ impl fmt::Display for Violation {
 }
 
 impl Case {
-    /// Tries a mutation without stars, under the default configuration.
+    /// A case for a mutation without wildcards, with the default configuration.
     pub fn new(factory: Factory, object: Arc<ObjectView>, mutation: &str) -> Self {
         Self {
             factory,
@@ -104,12 +103,12 @@ impl Case {
         }
     }
 
-    /// Tries a module that only discovers: by the rules that ask for no mutation.
+    /// A case for a module without mutations.
     pub fn looking(factory: Factory, object: Arc<ObjectView>) -> Self {
         Self::new(factory, object, "")
     }
 
-    /// Says what the stars of the mutation stand for.
+    /// Sets the names that the mutation's wildcards match.
     pub fn bindings(mut self, bindings: &[&str]) -> Self {
         self.bindings = bindings.iter().map(|binding| (*binding).to_owned()).collect();
         self
@@ -121,7 +120,7 @@ impl Case {
         self
     }
 
-    /// Changes to this configuration, under which the mutation still succeeds; else to the same.
+    /// Sets the second configuration for [`Rule::SurvivesConfigChange`].
     pub fn changed_config(mut self, config: Json) -> Self {
         self.changed_config = Some(config);
         self
@@ -133,7 +132,7 @@ impl Case {
         self
     }
 
-    /// Does something before each rule is tried, such as to undo what the last trial did.
+    /// Runs `undo` before each rule is checked.
     pub fn before_each(mut self, undo: impl Fn() + 'static) -> Self {
         self.before_each = Arc::new(undo);
         self

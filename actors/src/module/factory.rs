@@ -40,7 +40,7 @@ pub enum Home {
     Current,
 }
 
-/// Makes and remakes one module.
+/// Starts and restarts one module.
 #[derive(Clone)]
 pub struct Factory {
     manifest: Arc<Manifest>,
@@ -109,7 +109,7 @@ impl Factory {
         Self::with::<M>(|_| None)
     }
 
-    /// A module that takes a changed configuration while it runs.
+    /// A module that handles configuration changes without a restart.
     pub fn live<M: Module + Handler<Configure>>() -> Self {
         Self::with::<M>(|address| Some(address.recipient()))
     }
@@ -124,7 +124,18 @@ impl Factory {
         Self { manifest: Arc::new(M::manifest()), reach: Arc::new(M::reach()), check, start }
     }
 
-    /// A module of which the manifest is known only at run time, and whose start takes a while.
+    /// A module that `build` creates in place of [`Module::build`], so that it can be given values
+    /// that are not in its configuration.
+    pub fn built_by<M: Module>(
+        build: impl Fn(M::Config, Kit) -> M + Send + Sync + 'static,
+    ) -> Self {
+        let build = move |config, kit| {
+            std::future::ready(read_config::<M>(config).map(|config| build(config, kit)))
+        };
+        Self { start: starter(build, |_| None, M::shutdown), ..Self::of::<M>() }
+    }
+
+    /// A module whose manifest is known only at run time, and whose constructor is async.
     pub fn dynamic<A, F>(
         (manifest, reach): (Manifest, Reach),
         build: impl Fn(Json, Kit) -> F + Send + Sync + 'static,
@@ -151,28 +162,27 @@ impl Factory {
         Self { start: Arc::new(start), ..self }
     }
 
-    /// What the module may do besides looking and changing.
+    /// The module's permissions to watch and write objects.
     pub fn reach(&self) -> &Reach {
         &self.reach
     }
 
-    /// The same module, which declares this in the place of its own manifest.
+    /// Replaces the module's manifest.
     pub fn declaring(self, manifest: Manifest) -> Self {
         Self { manifest: Arc::new(manifest), ..self }
     }
 
-    /// What the module declares.
+    /// The module's manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Checks that a configuration can be read; whether the module can work with it shows when it
-    /// starts.
+    /// Checks that a configuration can be deserialized.
     pub fn check(&self, config: &Json) -> Result<(), ConfigureError> {
         (self.check)(config)
     }
 
-    /// Builds and starts the module. A panic while it is built is an error like another.
+    /// Builds and starts the module. A panic in its constructor is returned as an error.
     pub async fn start(
         &self,
         config: Json,

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Looker, ObjectView};
 
-/// A node of which nothing is asked and nothing known; its uid follows from its name.
+/// A node with empty desired and actual state. Its uid is derived from its name.
 pub fn node(name: &str) -> Arc<ObjectView> {
     object("node", name)
 }
@@ -32,7 +32,7 @@ pub fn object(kind: &str, name: &str) -> Arc<ObjectView> {
     Arc::new(ObjectView { uid, key, labels, lookers, cfg, dsc })
 }
 
-/// The same object, with a value asked for.
+/// A copy of the object with one more value in its desired state.
 #[expect(clippy::expect_used, reason = "a test that gives a bad path should fail")]
 pub fn asked(object: &ObjectView, path: &str, value: impl Into<Value>) -> Arc<ObjectView> {
     let mut object = object.clone();
@@ -41,7 +41,7 @@ pub fn asked(object: &ObjectView, path: &str, value: impl Into<Value>) -> Arc<Ob
     Arc::new(object)
 }
 
-/// The same object, with a value seen.
+/// A copy of the object with one more value in its actual state.
 #[expect(clippy::expect_used, reason = "a test that gives a bad path should fail")]
 pub fn seen(object: &ObjectView, path: &str, value: impl Into<Value>) -> Arc<ObjectView> {
     let mut object = object.clone();

@@ -1,15 +1,7 @@
-//! Runs one module against a fake node, for the tests of modules:
+//! Runs one module against a fake node, for tests. `kraken::module` has an example.
 //!
-//! ```text
-//! harness::run(Time::Paused, async {
-//!     let mut lamp = Harness::start(Lamp::factory(), Value::Null).await.unwrap();
-//!     lamp.mutate("SwitchOn", &[], &fake::node("n1")).await.unwrap();
-//!     assert_eq!(lamp.seen(&fake::node("n1"), "/lamp"), Some(&"ON".into()));
-//! });
-//! ```
-//!
-//! The module lives on the thread of the test, so that paused time holds it too; what it blocks, it
-//! blocks the test with. Requests are held to their deadlines as the module host does it.
+//! The module runs on the test's thread, so a paused clock applies to it. Deadlines are enforced as
+//! on a real node.
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
@@ -40,14 +32,14 @@ pub const SEEN_WITHIN: Duration = Duration::from_secs(30);
 /// How time passes in a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Time {
-    /// It jumps to the next timer whenever nothing else is to be done: not for modules that wait
-    /// for processes, sockets or threads.
+    /// The clock jumps to the next timer when all tasks are idle. Do not use this for modules that
+    /// wait for processes, sockets or threads.
     Paused,
-    /// As outside.
+    /// The clock runs normally.
     Real,
 }
 
-/// Runs a test on one thread, as a module has it.
+/// Runs an async test on a single thread.
 #[cfg(any(test, feature = "testing"))]
 #[expect(clippy::expect_used, reason = "a test without a runtime should fail")]
 pub fn run<T>(time: Time, test: impl Future<Output = T>) -> T {
@@ -56,7 +48,7 @@ pub fn run<T>(time: Time, test: impl Future<Output = T>) -> T {
     tokio::task::LocalSet::new().block_on(&builder.build().expect("a runtime"), test)
 }
 
-/// A module and the fake node round it.
+/// A running module and a fake node that records its reports.
 pub struct Harness {
     factory: Factory,
     config: Json,
@@ -72,13 +64,13 @@ pub struct Harness {
     _folder: tempfile::TempDir,
 }
 
-/// An attempt that runs.
+/// A running attempt.
 pub struct Begun {
     cancel: CancellationToken,
     end: JoinHandle<(Outcome, Conduct)>,
 }
 
-/// What came of an attempt.
+/// The result of an attempt.
 pub type Outcome = Result<(), AttemptError>;
 
 impl Begun {
@@ -117,8 +109,8 @@ impl Harness {
         })
     }
 
-    /// Has the module carry out a mutation on an object, within the time that its manifest gives.
-    /// The module is shown the object with all that was seen of it so far.
+    /// Executes a mutation within its declared timeout. The module receives the object with all
+    /// state reported so far.
     pub async fn mutate(
         &mut self,
         mutation: &str,
@@ -138,7 +130,7 @@ impl Harness {
         self.begin_again(mutation, bindings, object, within)
     }
 
-    /// As [`begin`](Self::begin), with the attempt id of the last one and a time of its own.
+    /// Like [`begin`](Self::begin), but reuses the last attempt id and sets the timeout.
     pub fn begin_again(
         &mut self,
         mutation: &str,
@@ -163,13 +155,13 @@ impl Harness {
         Begun { cancel, end: tokio::task::spawn_local(work) }
     }
 
-    /// Waits for an attempt; also tells how the module behaved.
+    /// Waits for an attempt. Also returns whether the module responded, hung or crashed.
     pub async fn end(&mut self, begun: Begun) -> (Outcome, Conduct) {
         let ended = self.listen_during(begun.end).await;
         ended.unwrap_or_else(|error| lost(error.to_string()))
     }
 
-    /// Has the module look at objects.
+    /// Polls objects and waits for the module's response.
     pub async fn poll(&mut self, objects: &[Arc<ObjectView>]) -> Conduct {
         let Some(running) = &self.running else { return Conduct::Lost };
         let objects = objects.iter().map(|object| Arc::new(self.shown(object))).collect();
@@ -177,7 +169,7 @@ impl Harness {
         self.listen_during(looking).await
     }
 
-    /// Gives the module another configuration, live where it takes it so, else by a restart.
+    /// Changes the configuration, restarting the module if it needs that.
     pub async fn configure(&mut self, config: Json) -> Result<(), ConfigureError> {
         self.factory.check(&config)?;
         let live = self.running.as_ref().and_then(|running| running.configure.clone());
@@ -198,7 +190,7 @@ impl Harness {
         self.restart().await
     }
 
-    /// Ends the module in good order and starts it again on the same data.
+    /// Shuts the module down and starts it again with the same data directory.
     pub async fn restart(&mut self) -> Result<(), ConfigureError> {
         if !self.stop(Stopping::Module).await {
             return Err(ConfigureError::Start("it did not end in time".to_owned()));
@@ -214,27 +206,26 @@ impl Harness {
         self.start_again().await
     }
 
-    /// Ends the module in good order; tells whether it did so in time.
+    /// Shuts the module down. Returns whether it stopped in time.
     pub async fn stop(&mut self, why: Stopping) -> bool {
         let Some(running) = self.running.take() else { return true };
         let ended = running.shut_down(why, SHUTDOWN_GRACE);
         self.listen_during(ended).await == Ended::InTime
     }
 
-    /// What the module has last reported at a path; `None`: nothing, or that it is not known.
+    /// The last value reported at a path, if it is known.
     pub fn seen(&mut self, object: &ObjectView, path: &str) -> Option<&Value> {
         self.listen();
         self.seen.get(&object.uid)?.value(path)
     }
 
-    /// All that was seen of an object.
+    /// All reported values of an object.
     pub fn seen_of(&mut self, object: &ObjectView) -> BTreeMap<Path, Value> {
         self.listen();
         self.shown(object).dsc
     }
 
-    /// Waits until the module reports a value of its own accord; tells whether it did so within
-    /// [`SEEN_WITHIN`].
+    /// Waits up to [`SEEN_WITHIN`] for a value, without polling. Returns whether it was reported.
     pub async fn until_seen(
         &mut self,
         object: &ObjectView,
@@ -252,24 +243,24 @@ impl Harness {
         timeout(SEEN_WITHIN, wait).await.is_ok()
     }
 
-    /// Lets time pass, and hears what the module reports meanwhile.
+    /// Waits for `time` while recording reports.
     pub async fn pass(&mut self, time: Duration) {
         self.listen_during(tokio::time::sleep(time)).await;
     }
 
-    /// Forgets all that was seen.
+    /// Clears all reported values.
     pub fn forget(&mut self) {
         self.listen();
         self.seen.clear();
     }
 
-    /// What the module put on the record of objects.
+    /// The events that the module has recorded.
     pub fn events(&mut self) -> &[(Uid, String)] {
         self.listen();
         &self.events
     }
 
-    /// How far attempts were said to be.
+    /// The progress messages that the module has reported.
     pub fn progress(&mut self) -> &[(AttemptId, String)] {
         self.listen();
         &self.progress
@@ -295,7 +286,7 @@ impl Harness {
         self.running.as_ref().is_some_and(|running| running.configure.is_some())
     }
 
-    /// Whether the module's actor lives.
+    /// Whether the module's actor is running.
     pub fn is_running(&self) -> bool {
         self.running.as_ref().is_some_and(Running::is_connected)
     }

@@ -15,74 +15,71 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Module, read_config, reporter::Reporter};
 
-/// Carry out one mutation on one object.
+/// A request to execute one mutation on one object.
 ///
-/// From the module host; answered when the work is done or has failed. What the module answers is
-/// not believed: the step is done when what it reports says so. May come twice with the same
-/// attempt. A handler should be an async one, so that its actor can take other messages meanwhile.
+/// Respond when the work has succeeded or failed. The step is complete only once the reported state
+/// shows the change. The same attempt may arrive twice. Use an async handler, so that the actor can
+/// handle other messages meanwhile.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(), MutateError>")]
 pub struct Mutate {
-    /// This try.
+    /// The id of this attempt.
     pub attempt: AttemptId,
     /// The mutation's name in the manifest.
     pub mutation: Name,
-    /// What the stars of its patterns stand for.
+    /// The names that the wildcards in the mutation's paths match.
     pub bindings: Bindings,
-    /// The object as it is asked for and was last seen.
+    /// The object, with its desired and actual state.
     pub object: Arc<ObjectView>,
-    /// When the attempt is given up.
+    /// When the attempt times out.
     pub deadline: Instant,
     /// Cancelled when the attempt is no longer wanted, at the latest at the deadline.
     pub cancel: CancellationToken,
-    /// Where progress and observations go.
+    /// Reports progress and actual state.
     pub reporter: Reporter,
 }
 
-/// Look at these objects and report what is seen.
+/// A request to observe objects and report their actual state.
 ///
-/// From the module host: all of them on the manifest's interval; those whose Cfg has changed, those
-/// on which a mutation has ended, and nodes whose agent has come, gone or booted, soon after. The
-/// answer says only that looking is done.
+/// All objects are polled at the manifest's interval. An object is also polled soon after its Cfg
+/// changes, a mutation on it ends, or its agent connects, disconnects or reboots.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct Poll {
-    /// Objects here that the module discovers paths of.
+    /// The objects to observe.
     pub objects: Vec<Arc<ObjectView>>,
 }
 
-/// Take a changed configuration: the module's table as JSON, null where there is none. Read it with
-/// [`read`](Self::read).
+/// A changed configuration: the module's table as JSON, or null if there is none.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(), ConfigureError>")]
 pub struct Configure(pub serde_json::Value);
 
 impl Configure {
-    /// The configuration as the module has it; an absent table is the default one.
+    /// Deserializes the configuration. Null gives the default.
     pub fn read<M: Module>(self) -> Result<M::Config, ConfigureError> {
         read_config::<M>(self.0)
     }
 }
 
-/// One object as a module sees it.
+/// An object with its desired and actual state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectView {
-    /// Its identity.
+    /// Its unique id, which is never reused.
     pub uid: Uid,
     /// Kind, namespace and name.
     pub key: ObjectRef,
     /// Its labels.
     pub labels: Labels,
-    /// For whom this node looks at it.
+    /// The roles in which this node observes it.
     pub lookers: &'static [Looker],
-    /// What is asked of it.
+    /// Its desired state.
     pub cfg: State,
-    /// What was last seen of it; unknown paths are absent.
+    /// Its last reported actual state. Unknown paths are absent.
     pub dsc: BTreeMap<Path, Value>,
 }
 
-/// For whom a node looks at an object. A module is asked to look only where its paths are to be
-/// seen.
+/// A role in which a node observes an object. It decides which paths the node may report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Looker {
     /// The node hosts the object: paths that the host sees.
@@ -99,7 +96,7 @@ impl ObjectView {
         self.cfg.get(path)
     }
 
-    /// The Cfg text at a path.
+    /// The Cfg value at a path, if it is a string.
     pub fn cfg_text(&self, path: &str) -> Option<&str> {
         self.cfg(path)?.as_str()
     }
@@ -120,24 +117,24 @@ pub enum MutateError {
 }
 
 impl MutateError {
-    /// A failure that may pass.
+    /// An error after which the mutation is retried.
     pub fn transient(error: impl ToString) -> Self {
         Self::Transient(error.to_string())
     }
 
-    /// A failure that will stay.
+    /// An error after which the mutation is not retried until Cfg changes.
     pub fn permanent(error: impl ToString) -> Self {
         Self::Permanent(error.to_string())
     }
 }
 
-/// Why a configuration was not taken.
+/// Why a configuration was rejected, or a module did not start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigureError {
     /// A key or a value is wrong.
     #[error("{0}")]
     Invalid(String),
-    /// It can be taken only by starting anew; the module host does so.
+    /// The change needs a restart of the module, which the node then performs.
     #[error("the module must be restarted to take this configuration")]
     NeedsRestart,
     /// The module could not start; tried again with backoff.

@@ -1,5 +1,5 @@
-//! What a module may do besides looking and changing: watch objects, make its own, and decide.
-//! Members hold each request against the [`Reach`] that the module declares.
+//! Watches and writes from a module. Members check each request against the permissions that the
+//! module declares as its [`Reach`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::upstream::Upstream;
 /// How often a watch asks for changes.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
 
-/// The quorum, as one module reaches it.
+/// A module's client of the quorum.
 #[derive(Debug, Clone)]
 pub struct Members {
     pub(super) module: Name,

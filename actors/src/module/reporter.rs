@@ -60,7 +60,7 @@ pub struct Sighted {
     pub values: Vec<(Path, Option<Value>)>,
 }
 
-/// A module's way to the node. Cheap to clone; survives the module's restart.
+/// Sends a module's reports to its node. It is cheap to clone and survives a module restart.
 #[derive(Debug, Clone)]
 pub struct Reporter {
     module: Name,
@@ -72,8 +72,8 @@ pub struct Reporter {
     pub(crate) panel: Arc<Panel>,
 }
 
-/// A look that has begun: what is reported through it carries the moment of its beginning, so that
-/// a slow look cannot undo what was seen meanwhile.
+/// An observation in progress. Its values carry the time at which it began, so that a slow
+/// observation cannot overwrite a newer one.
 #[derive(Debug, Clone)]
 pub struct Look {
     reporter: Reporter,
@@ -81,7 +81,7 @@ pub struct Look {
 }
 
 impl Reporter {
-    /// A reporter of `module` into `queue`.
+    /// Creates a reporter that sends to `queue`. Modules get theirs from `Kit`.
     pub fn new(module: Name, stamps: Stamps, queue: mpsc::Sender<Report>) -> Self {
         Self {
             module,
@@ -94,12 +94,12 @@ impl Reporter {
         }
     }
 
-    /// The same, with where it gets secrets and where its calls go.
+    /// Sets the source of secrets and the connection to the quorum.
     pub fn connected(self, secrets: Secrets, upstream: Upstream) -> Self {
         Self { secrets, upstream, ..self }
     }
 
-    /// Watches, writes and decides, within the reach that the module declares.
+    /// A client for watching and writing objects, within the module's declared permissions.
     pub fn reach(&self) -> Members {
         Members { module: self.module.clone(), upstream: self.upstream.clone() }
     }
@@ -117,19 +117,18 @@ impl Reporter {
         self.panel.log(&format!("{hours:02}:{minutes:02}:{seconds:02}.{:03} {line}", ms % 1_000));
     }
 
-    /// Says why the module is about to stop by itself; shown at `/modules/NAME/error`.
+    /// Records why the module is about to stop. It is shown at `/modules/NAME/error`.
     pub fn fail(&self, why: &str) {
         self.log(why);
         self.panel.swap_failure(Some(why.to_owned()));
     }
 
-    /// Says why the module cannot look at anything, or that it can again; shown at
-    /// `/modules/NAME/error`.
+    /// Sets or clears an error that prevents all observation, shown at `/modules/NAME/error`.
     pub fn cannot_look(&self, why: Option<String>) {
         self.panel.set_blindness(why);
     }
 
-    /// A look that has begun so long ago.
+    /// Begins an observation of data that was read `age` ago.
     pub fn look_since(&self, age: Duration) -> Look {
         Look { reporter: self.clone(), stamp: self.stamps.since(age) }
     }
@@ -139,22 +138,22 @@ impl Reporter {
         &self.secrets
     }
 
-    /// The same, for the paths of an authority only.
+    /// Restricts the paths that may be reported.
     pub fn within(self, authority: Arc<Authority>) -> Self {
         Self { authority: Some(authority), ..self }
     }
 
-    /// Begins a look.
+    /// Begins an observation. Call it before reading the actual state.
     pub fn look(&self) -> Look {
         Look { reporter: self.clone(), stamp: self.stamps.next() }
     }
 
-    /// Says how far an attempt is.
+    /// Reports the progress of an attempt.
     pub async fn progress(&self, attempt: &AttemptId, text: impl Into<String>) {
         self.send(Report::Progress { attempt: attempt.clone(), text: text.into() }).await;
     }
 
-    /// Puts something on the record of an object.
+    /// Records an event for an object, which `kraken events` shows.
     pub async fn event(&self, uid: Uid, text: impl Into<String>) {
         self.send(Report::Event { uid, text: text.into() }).await;
     }
@@ -177,8 +176,8 @@ impl Reporter {
 }
 
 impl Look {
-    /// Reports paths of one object; `None`: it is not known any more. Paths that the module has not
-    /// declared to discover are refused, with a warning.
+    /// Reports values of one object. `None` marks a path as unknown. Paths that the manifest does
+    /// not list in `discovers` are dropped with a warning.
     pub async fn saw(&self, uid: Uid, values: impl IntoIterator<Item = (Path, Option<Value>)>) {
         let values = self.reporter.admit(values.into_iter().collect());
         if values.is_empty() {

@@ -18,7 +18,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Arc<[u8]>);
 
-/// Why a secret cannot be had now.
+/// Why a secret is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot open the secret {name}: {why}")]
 pub struct SecretError {
@@ -42,7 +42,7 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// What was set.
+    /// The secret's value.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
@@ -96,7 +96,7 @@ impl Secrets {
         answer.map_err(failed)
     }
 
-    /// Likewise, of one that is text.
+    /// Like [`open`](Self::open), for a secret that is a UTF-8 string.
     pub async fn text(&self, name: &str, age: Duration) -> Result<String, SecretError> {
         let text = String::from_utf8(self.open(name, age).await?.bytes().to_vec());
         text.ok().filter(|text| !text.contains('\0')).ok_or_else(|| SecretError {

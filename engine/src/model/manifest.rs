@@ -11,22 +11,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::value::Value;
 
-/// What the doc of a path ends with that says what runs: see [`PathSpec::code`].
+/// The suffix that [`PathSpec::code`] adds to the description of a path.
 pub const CODE: &str = "Writing it needs the verb run.";
 /// The kind of the machines that run agents.
 pub const NODE_KIND: &str = "node";
-/// What an attempt may take unless its mutation says otherwise, in milliseconds.
+/// The default timeout of an attempt, in milliseconds.
 pub const TIMEOUT_MS_DEFAULT: u64 = 30_000;
-/// What a mutation is expected to take unless it says otherwise, in milliseconds.
+/// The default expected duration of a mutation, in milliseconds.
 pub const COST_MS_DEFAULT: u64 = 1_000;
 
-/// What one module declares.
+/// The paths, kinds and mutations that a module declares.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
     /// The module's name, unique in the fleet.
     pub module: String,
-    /// One sentence for people.
+    /// A one-sentence description.
     #[serde(default)]
     pub doc: String,
     /// The paths that it adds to kinds.
@@ -35,20 +35,20 @@ pub struct Manifest {
     /// Patterns of the paths that it discovers.
     #[serde(default)]
     pub discovers: Vec<String>,
-    /// What it can change.
+    /// The mutations that it executes.
     #[serde(default)]
     pub mutations: Vec<MutationSpec>,
-    /// How often it looks, in milliseconds; 0: only when asked.
+    /// The poll interval in milliseconds. With 0, objects are polled only after changes.
     #[serde(default)]
     pub poll_ms: u64,
-    /// What is special about kinds.
+    /// The properties of its kinds.
     #[serde(default)]
     pub kinds: Vec<KindSpec>,
     /// Expected durations in milliseconds by `module/Mutation`, such as measured medians. They take
     /// the place of what the mutations declare, whichever module declares them.
     #[serde(default)]
     pub costs: BTreeMap<String, u64>,
-    /// What objects of its kinds are meant for, each to be proved reachable as a whole.
+    /// Combinations of values that the engine must prove reachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub goals: Vec<GoalSpec>,
 }
@@ -63,14 +63,14 @@ pub struct GoalSpec {
     /// The kind of object; `node` where absent.
     #[serde(default = "node_kind")]
     pub kind: String,
-    /// One sentence for people.
+    /// A one-sentence description.
     #[serde(default)]
     pub doc: String,
-    /// What is asked for, by path.
+    /// The desired values, by path.
     pub values: BTreeMap<String, Value>,
 }
 
-/// What is special about a kind of objects. A kind that no manifest describes is one of the fleet.
+/// The properties of a kind. By default a kind has no namespaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KindSpec {
@@ -79,8 +79,8 @@ pub struct KindSpec {
     /// Whether names of its objects live in namespaces.
     #[serde(default)]
     pub namespaced: bool,
-    /// How long a host may run such an object without word of the quorum, in milliseconds, where it
-    /// must never run twice; `plan::singleton` has the limits. Absent: it may run twice awhile.
+    /// For objects that must never run twice: how long a host may run one without contact to the
+    /// quorum, in milliseconds.
     #[serde(default)]
     pub singleton_lease_ms: Option<u64>,
 }
@@ -114,7 +114,7 @@ pub struct PathSpec {
     /// The unit of its numbers, for people.
     #[serde(default)]
     pub unit: Option<String>,
-    /// One sentence for people, and perhaps a remedy: see [`PathSpec::remedy`].
+    /// A one-sentence description, and perhaps a remedy: see [`PathSpec::remedy`].
     #[serde(default)]
     pub doc: String,
     /// Who sets it in Cfg.
@@ -136,8 +136,8 @@ pub struct PathSpec {
     /// them all at once discovers here the digest of what it has applied.
     #[serde(default)]
     pub digest_of: Vec<String>,
-    /// How often it may come back to a value within ten minutes before it is quarantined; 6 where
-    /// absent. [`u32::MAX`]: for ever, as it may end by itself and nobody else takes it back.
+    /// How often the path may return to a value within ten minutes before it is quarantined; 6 by
+    /// default. Use [`u32::MAX`] for something that ends by itself, such as a process.
     #[serde(default)]
     pub flaps_max: Option<u32>,
 }
@@ -150,20 +150,20 @@ pub enum Type {
     Bool,
     /// A whole number within bounds, both included.
     Int {
-        /// The least.
+        /// The minimum.
         min: i64,
-        /// The greatest.
+        /// The maximum.
         max: i64,
     },
     /// A number.
     Float,
-    /// Any text.
+    /// Any string.
     Text,
-    /// One of these texts.
+    /// One of these strings.
     Enum(Vec<String>),
-    /// A list of texts.
+    /// A list of strings.
     Texts,
-    /// A count such as 2, or a share of a hundred such as `10%`.
+    /// A count such as 2, or a percentage such as `10%`.
     Share,
 }
 
@@ -192,7 +192,7 @@ pub enum SetBy {
     Nobody,
 }
 
-/// Who sees a path in Dsc.
+/// Which node observes a path and reports it in Dsc.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SeenBy {
@@ -203,11 +203,11 @@ pub enum SeenBy {
     Parent,
     /// The leader of the quorum.
     Control,
-    /// Nobody: it is only asked for.
+    /// No node: the path is only an input.
     Nobody,
 }
 
-/// Where a mutation runs; who decides it follows from it.
+/// Where a mutation runs, and which node decides to start it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Context {
@@ -223,7 +223,7 @@ pub enum Context {
 }
 
 impl Context {
-    /// As people and JSON say it.
+    /// The name in declarations and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Itself => "self",
@@ -234,7 +234,7 @@ impl Context {
     }
 }
 
-/// One thing that a module can change.
+/// A change of state that a module can execute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MutationSpec {
@@ -257,13 +257,13 @@ pub struct MutationSpec {
     /// How long an attempt may take, in milliseconds.
     #[serde(default = "timeout_default")]
     pub timeout_ms: u64,
-    /// What is presumed of paths when it fails, until they are seen to differ.
+    /// The values that are assumed after a failure, until others are reported.
     #[serde(default)]
     pub fail_to: BTreeMap<String, Value>,
     /// Expected duration in milliseconds: the planner's weight.
     #[serde(default = "cost_default")]
     pub cost_ms: u64,
-    /// Whether it interrupts what runs on the object. Goes out only under a committed intent.
+    /// Whether it interrupts the object's workload. Policies apply to such mutations.
     #[serde(default)]
     pub disruptive: bool,
     /// Whether an attempt may be cancelled.
@@ -272,7 +272,7 @@ pub struct MutationSpec {
     /// Values that changed paths may show on the way.
     #[serde(default)]
     pub via: BTreeMap<String, Vec<Value>>,
-    /// How failures are repeated.
+    /// The retry policy.
     #[serde(default)]
     pub retry: Retry,
 }

@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::module::{Kit, Mutate, MutateError};
+use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView};
 use kraken_engine::model::{
     manifest::Manifest,
     workload::{CHECK, CLUSTER, DIGEST, PASS, kinds, resource::KEPT},
@@ -41,7 +41,7 @@ use self::{
     deploy::Deployment,
     inspect::Inspections,
 };
-use crate::runtime::tracker::{Backend, Tracked, list, report};
+use crate::runtime::tracker::{Backend, Tracked, is_workload, list, report};
 
 /// How soon a new kubeconfig is taken up.
 const SECRET_AGE: Duration = Duration::from_secs(10);
@@ -186,6 +186,10 @@ impl Backend for Kubernetes {
     }
 
     /// A cluster that is away says so itself. Its placements stay as they were seen.
+    fn selects(object: &ObjectView) -> bool {
+        is_workload(object)
+    }
+
     async fn look(&self, object: &Tracked<State>) {
         let key = object.view().key.clone();
         if key.kind.as_str() == CLUSTER {

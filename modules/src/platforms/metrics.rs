@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::runtime::{
     secrets::AGE_FOR_LOOKS,
-    tracker::{Backend, Tracked, list, report},
+    tracker::{Backend, Tracked, is_workload, list, report},
     web::{self, Trust, Web},
 };
 
@@ -166,6 +166,10 @@ impl Backend for Metrics {
 
     fn new((): (), kit: Kit) -> Self {
         Self { kit, web: OnceCell::new() }
+    }
+
+    fn selects(object: &ObjectView) -> bool {
+        is_workload(object)
     }
 
     async fn look(&self, metric: &Metric) {

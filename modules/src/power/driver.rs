@@ -12,30 +12,31 @@ use super::{
 };
 use crate::base::DRIVERS;
 
-/// A machine as it is reached: what its node's Cfg says below `/power`.
+/// How a machine is reached: the values below `/power` in its node's Cfg.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Machine {
-    /// The node that it is.
-    pub(super) node: Name,
-    /// Where whoever switches it is reached, as `host:port`; empty where that needs no address.
-    pub(super) address: String,
-    /// What it is called there; the node's name unless said otherwise.
-    pub(super) plug: String,
-    /// What proves that we may.
-    pub(super) secret: Option<Secret>,
+#[non_exhaustive]
+pub struct Machine {
+    /// The node's name.
+    pub node: Name,
+    /// `power/address`, usually the `host:port` of its BMC; empty if it is not set.
+    pub address: String,
+    /// `power/plug`, its name at that address; the node's name by default.
+    pub plug: String,
+    /// The credentials that `power/secret` names.
+    pub secret: Option<Secret>,
     /// How long to wait for one answer; `None`: the default of the driver.
-    pub(super) timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
 }
 
-/// A user and a password, under the name by which Cfg speaks of them.
+/// The credentials for a BMC or power switch.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Secret {
-    /// The name, which may be told.
-    pub(super) name: String,
-    /// The user there.
-    pub(super) user: String,
-    /// The password, which is told to nobody else.
-    pub(super) password: String,
+pub struct Secret {
+    /// The name of the secret, which may appear in messages.
+    pub name: String,
+    /// The user name.
+    pub user: String,
+    /// The password. Keep it out of errors and logs.
+    pub password: String,
 }
 
 impl fmt::Debug for Secret {
@@ -47,12 +48,12 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The power of a machine, as it was read.
+/// The power state of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub enum Reading {
     /// It has power.
     On,
-    /// It has none.
+    /// It has no power.
     Off,
     /// It is being switched on.
     PoweringOn,
@@ -60,23 +61,22 @@ pub(super) enum Reading {
     PoweringOff,
 }
 
-/// What a machine can be told. Whether it was obeyed is read afterwards.
+/// A power command. Kraken reads the power state afterwards to confirm its effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// Give it power.
+pub enum Order {
+    /// Power on.
     On,
-    /// Take its power away at once.
+    /// Cut the power immediately.
     Off,
-    /// Ask its system to end and to switch itself off.
+    /// Ask the operating system to shut down.
     Shutdown,
-    /// Take its power away and give it again.
+    /// Cut the power and restore it.
     Cycle,
-    /// Start it anew without taking its power away.
+    /// Restart without cutting the power.
     Reset,
-    /// Boot from the network the next time, and only then. What always does, or cannot be told, has
-    /// nothing to do and says so by success.
+    /// Boot from the network once. Return `Ok` if the hardware has no such setting.
     BootFromNetwork,
-    /// Switch the light by which people find it.
+    /// Turn the identify LED on or off.
     Light(bool),
 }
 
@@ -87,19 +87,19 @@ impl Order {
     }
 }
 
-/// Why nothing was read, or an order was not taken.
+/// Why a request failed. The variant decides whether Kraken retries it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Failure {
+pub enum Failure {
     /// There is no conclusive answer. An order may have been carried out.
     #[error("{0}")]
     Silent(String),
     /// The request was not carried out, and may succeed later.
     #[error("{0}")]
     Busy(String),
-    /// Who answers does not let us in.
+    /// The credentials were rejected. This is not retried.
     #[error("{0}")]
     Refused(String),
-    /// Who answers cannot do it, or does not speak as expected.
+    /// The hardware returned an error or an unexpected response.
     #[error("{0}")]
     Failed(String),
     /// Repeating the request cannot help, usually because the hardware has no such order.
@@ -122,9 +122,11 @@ impl Failure {
     }
 }
 
-/// One way to switch machines. It limits each request by [`Machine::timeout`]. A machine has one
-/// reading or order at a time; a future that is dropped leaves nothing behind.
-pub(super) trait Driver: Send + Sync {
+/// Controls the power of one kind of hardware.
+///
+/// Kraken sends one request at a time for a machine, and handles retries. The driver must limit
+/// each request by [`Machine::timeout`], and its futures must be safe to drop.
+pub trait Driver: Send + Sync {
     /// Reads whether a machine has power.
     fn read<'a>(&'a self, machine: &'a Machine) -> BoxFuture<'a, Result<Reading, Failure>>;
 
@@ -142,22 +144,21 @@ pub(super) trait Driver: Send + Sync {
         true
     }
 
-    /// Gives a machine an order. Success says that the order was taken.
+    /// Sends a command. `Ok` means that it was accepted, not that it has taken effect.
     fn order<'a>(
         &'a self,
         machine: &'a Machine,
         order: Order,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
-    /// Whether machines at one address wait for each other. One that speaks of many at a time sees
-    /// to that itself.
+    /// Whether requests for machines at the same address are sent one at a time.
     fn takes_turns(&self) -> bool {
         true
     }
 }
 
 /// The drivers, by what `/power/driver` calls them.
-pub(super) type Drivers = BTreeMap<&'static str, Arc<dyn Driver>>;
+pub(crate) type Drivers = BTreeMap<&'static str, Arc<dyn Driver>>;
 
 /// All drivers. What one has to keep, it keeps in a folder.
 pub(super) fn drivers(config: &Config, folder: &Path) -> Drivers {

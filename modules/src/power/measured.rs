@@ -29,7 +29,7 @@ const WATTS_STEP: i64 = 25;
 
 /// What a sensor measures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Quantity {
+pub enum Quantity {
     /// A temperature, in °C.
     Celsius,
     /// The speed of a fan, in turns a minute.
@@ -60,20 +60,20 @@ pub(super) enum Health {
     Critical,
 }
 
-/// All that was measured at one look.
+/// The sensor readings of one machine.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Measured {
+pub struct Measured {
     sensors: BTreeMap<(Quantity, String), (f64, Limits)>,
     health: Option<Health>,
     /// How much power the machine draws.
-    pub(super) watts: Option<f64>,
+    pub watts: Option<f64>,
     /// Why some or all sensors could not be read.
     pub(super) error: Option<String>,
 }
 
 impl Measured {
-    /// A sensor's value, which is known by its name.
-    pub(super) fn add(&mut self, quantity: Quantity, name: &str, value: f64) {
+    /// Adds the reading of the sensor `name`.
+    pub fn add(&mut self, quantity: Quantity, name: &str, value: f64) {
         self.add_with_limits(quantity, name, value, Limits::default());
     }
 

@@ -5,7 +5,6 @@ mod step;
 
 use std::{
     collections::BTreeMap,
-    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -30,7 +29,7 @@ use super::{
     ADDRESS, BMC, BOOT_ERROR, BOOT_TIMEOUT, BOOT_TIMEOUT_MS, ERROR, PLUG, REQUEST_TIMEOUT_MS,
     SECRET,
     config::Config,
-    driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret, drivers},
+    driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret},
     measured::Measured,
     observation::{self, Values, values},
     queues::Queues,
@@ -78,9 +77,9 @@ fn duration(object: &ObjectView, path: &str) -> Option<Duration> {
 
 impl Switch {
     /// What one has to keep, it keeps in `folder`.
-    pub(super) fn new(config: Config, reporter: Reporter, folder: &Path) -> Self {
+    pub(super) fn new(config: Config, reporter: Reporter, drivers: Drivers) -> Self {
         Self {
-            drivers: drivers(&config, folder),
+            drivers,
             config,
             reporter,
             control: Queues::new(),

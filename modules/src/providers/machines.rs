@@ -43,7 +43,7 @@ use super::{
 };
 use crate::{
     power::qemu::{self, Qemu},
-    runtime::tracker::{Backend, Tracked, report},
+    runtime::tracker::{Backend, Tracked, is_workload, report},
 };
 
 /// Lists into which the resources of a provider are divided, as a list is limited.
@@ -400,6 +400,10 @@ impl Backend for Machines {
 
     fn new(config: Config, kit: Kit) -> Self {
         Self::with_providers(config, kit, Providers::new())
+    }
+
+    fn selects(object: &ObjectView) -> bool {
+        is_workload(object)
     }
 
     async fn look(&self, object: &Machine) {

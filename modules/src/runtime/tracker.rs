@@ -23,29 +23,58 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// time alone passes also while the agent is stopped.
 const GONE_AFTER: (Duration, u64) = (Duration::from_secs(15), 3);
 
-/// What such a module does.
-pub(crate) trait Backend: Sized + 'static {
+/// The logic of a module whose actor is a [`Tracker`].
+///
+/// All methods run on the module's thread, so they may use `RefCell` and must not block. `look` and
+/// `mutate` may run concurrently for one object.
+pub trait Backend: Sized + 'static {
+    /// The table `[modules.NAME]` of the node's configuration.
     type Config: DeserializeOwned + Default + Send + 'static;
-    /// What it keeps of each object.
+    /// The state that is kept in memory for each object.
     type State: Default + 'static;
 
+    /// The module's paths and mutations. Set a [poll interval](Manifest::poll): the tracker learns
+    /// from polls which objects still exist.
     fn manifest() -> Manifest;
+
+    /// Creates the backend.
     fn new(config: Self::Config, kit: Kit) -> Self;
-    async fn look(&self, object: &Tracked<Self::State>);
-    /// It is dropped when the attempt is cancelled.
-    async fn mutate(&self, object: &Tracked<Self::State>, ask: &Mutate) -> Result<(), MutateError>;
-    /// The object has gone, or is in the charge of another node.
-    async fn forget(&self, _: &Tracked<Self::State>) {}
-    /// The node stops.
-    async fn shut_down(&self, _: Vec<Rc<Tracked<Self::State>>>) {}
+
+    /// Whether to observe an object. By default all are observed.
+    fn selects(_object: &ObjectView) -> bool {
+        true
+    }
+
+    /// Observes one object and reports its actual state.
+    fn look(&self, object: &Tracked<Self::State>) -> impl Future<Output = ()>;
+
+    /// Executes one mutation. The future is dropped when the attempt is cancelled.
+    fn mutate(
+        &self,
+        object: &Tracked<Self::State>,
+        request: &Mutate,
+    ) -> impl Future<Output = Result<(), MutateError>>;
+
+    /// Cleans up after an object that was deleted, or that another node now handles.
+    fn forget(&self, _object: &Tracked<Self::State>) -> impl Future<Output = ()> {
+        async {}
+    }
+
+    /// Cleans up when the node shuts down.
+    fn shut_down(&self, _objects: Vec<Rc<Tracked<Self::State>>>) -> impl Future<Output = ()> {
+        async {}
+    }
 }
 
-pub(crate) struct Tracked<S> {
+/// An object and the backend's state for it.
+pub struct Tracked<S> {
     view: RefCell<Arc<ObjectView>>,
-    pub(crate) since: Instant,
-    /// Has it looked at again.
-    pub(crate) wake: Rc<Notify>,
-    pub(crate) state: S,
+    /// When the tracker first saw the object.
+    pub since: Instant,
+    /// Notify this to have the object observed again before the next poll.
+    pub wake: Rc<Notify>,
+    /// The backend's state for the object.
+    pub state: S,
 }
 
 struct Entry<S> {
@@ -54,20 +83,22 @@ struct Entry<S> {
     _looks: DropGuard,
 }
 
-pub(crate) struct Tracker<B: Backend> {
+/// A module actor that observes each object in its own task, so that a slow one delays no other.
+pub struct Tracker<B: Backend> {
     backend: Rc<B>,
     entries: BTreeMap<Uid, Entry<B::State>>,
     polls: u64,
 }
 
 impl<S> Tracked<S> {
-    pub(crate) fn view(&self) -> Arc<ObjectView> {
+    /// The object's latest desired and actual state.
+    pub fn view(&self) -> Arc<ObjectView> {
         self.view.borrow().clone()
     }
 }
 
-/// Reports values by the texts of their paths.
-pub(crate) async fn report(
+/// Reports values like [`Look::saw`], with paths as strings. Invalid paths are skipped.
+pub async fn report(
     look: &Look,
     uid: Uid,
     values: impl IntoIterator<Item = (impl AsRef<str>, Option<Value>)>,
@@ -84,7 +115,16 @@ pub(crate) fn list(items: Vec<String>) -> Option<Value> {
     (!items.is_empty()).then(|| items.into_iter().take(LIST_ITEMS_MAX).map(Value::from).collect())
 }
 
+/// Whether an object is of a built-in kind, and not of a user's kind with the same name.
+pub(crate) fn is_workload(object: &ObjectView) -> bool {
+    object.cfg(DIGEST).is_some()
+}
+
 impl<B: Backend> Tracker<B> {
+    pub(crate) fn new(backend: B) -> Self {
+        Self { backend: Rc::new(backend), entries: BTreeMap::new(), polls: 0 }
+    }
+
     fn track(&mut self, view: &Arc<ObjectView>) -> Rc<Tracked<B::State>> {
         let polled = (Instant::now(), self.polls);
         let entry = self.entries.entry(view.uid).or_insert_with(|| {
@@ -118,7 +158,7 @@ impl<B: Backend> Module for Tracker<B> {
     }
 
     fn build(config: B::Config, kit: Kit) -> Result<Self, ConfigureError> {
-        Ok(Self { backend: Rc::new(B::new(config, kit)), entries: BTreeMap::new(), polls: 0 })
+        Ok(Self::new(B::new(config, kit)))
     }
 
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
@@ -143,8 +183,7 @@ impl<B: Backend> Handler<Poll> for Tracker<B> {
 
     fn handle(&mut self, poll: Poll, _: &mut Context<Self>) {
         self.polls += 1;
-        // Without the digest it is of a user's kind that has the same name.
-        for view in poll.objects.iter().filter(|view| view.cfg(DIGEST).is_some()) {
+        for view in poll.objects.iter().filter(|view| B::selects(view)) {
             self.track(view).wake.notify_one();
         }
         let is_gone = |_: &Uid, it: &mut Entry<_>| {

@@ -36,13 +36,13 @@ impl Manifest {
         self
     }
 
-    /// Declares something that the module can change.
+    /// Adds a mutation.
     pub fn mutation(mut self, mutation: MutationSpec) -> Self {
         self.mutations.push(mutation);
         self
     }
 
-    /// Says what is special about a kind.
+    /// Declares the properties of a kind.
     pub fn kind(mut self, kind: KindSpec) -> Self {
         self.kinds.push(kind);
         self
@@ -60,7 +60,7 @@ impl Manifest {
         self
     }
 
-    /// Has the module look at its objects this often.
+    /// Sets the interval at which all objects are polled.
     pub fn poll(mut self, every: Duration) -> Self {
         self.poll_ms = whole_ms(every);
         self
@@ -68,18 +68,18 @@ impl Manifest {
 }
 
 impl KindSpec {
-    /// A kind of the fleet.
+    /// A kind without namespaces.
     pub fn new(name: &str) -> Self {
         Self { name: name.to_owned(), ..Self::default() }
     }
 
-    /// Has the names of its objects live in namespaces.
+    /// Puts objects of this kind in namespaces.
     pub fn namespaced(mut self) -> Self {
         self.namespaced = true;
         self
     }
 
-    /// Has its objects never run twice: a host stops one after this long without a parent.
+    /// Ensures that an object never runs twice: a disconnected host stops it after `lease`.
     pub fn singleton(mut self, lease: Duration) -> Self {
         self.singleton_lease_ms = Some(whole_ms(lease));
         self
@@ -105,7 +105,7 @@ impl GoalSpec {
         self
     }
 
-    /// Asks for a value.
+    /// Adds a desired value.
     pub fn value(mut self, path: &str, value: impl Into<Value>) -> Self {
         self.values.insert(path.to_owned(), value.into());
         self
@@ -165,15 +165,15 @@ impl PathSpec {
         self
     }
 
-    /// Says what is missing where no module changes the path, and what to do. It is the end of the
-    /// doc, after `Remedy:`, so that releases that know of no remedies keep it and pass it on.
+    /// Sets the advice that users get if no module can change the path. It is stored in the
+    /// description, which older releases pass on.
     pub fn remedy(mut self, remedy: &str) -> Self {
         self.doc = format!("{}{REMEDY}{remedy}", self.told().0);
         self
     }
 
-    /// Marks a path that says what runs, or as whom: roles need the verb `run` to write it. Like a
-    /// remedy it is kept in the doc.
+    /// Marks a path that decides which code runs, or as which user. Writing it needs the permission
+    /// `run`. The mark is stored in the description.
     pub fn code(self) -> Self {
         let doc = self.told().0;
         let doc = format!("{} {CODE}", doc.strip_suffix(CODE).unwrap_or(doc).trim_end());
@@ -181,7 +181,7 @@ impl PathSpec {
         Self { doc: format!("{}{remedy}", doc.trim_start()), ..self }
     }
 
-    /// The doc without the remedy, and the remedy.
+    /// Splits the stored description into the description and the remedy.
     pub fn told(&self) -> (&str, Option<&str>) {
         match self.doc.split_once(REMEDY) {
             Some((doc, remedy)) => (doc.trim_end(), Some(remedy.trim())),
@@ -195,13 +195,13 @@ impl PathSpec {
         self
     }
 
-    /// Says who sets it.
+    /// Sets who may write the path.
     pub fn set_by(mut self, set_by: SetBy) -> Self {
         self.set_by = set_by;
         self
     }
 
-    /// Says who sees it.
+    /// Sets which node observes the path.
     pub fn seen_by(mut self, seen_by: SeenBy) -> Self {
         self.seen_by = seen_by;
         self
@@ -258,13 +258,13 @@ impl MutationSpec {
         }
     }
 
-    /// Changes another kind.
+    /// Sets the kind of object that it applies to.
     pub fn kind(mut self, kind: &str) -> Self {
         kind.clone_into(&mut self.kind);
         self
     }
 
-    /// Says where it runs.
+    /// Sets where the mutation runs.
     pub fn context(mut self, context: Context) -> Self {
         self.context = context;
         self
@@ -288,13 +288,13 @@ impl MutationSpec {
         self
     }
 
-    /// Limits an attempt.
+    /// Sets the timeout of one attempt.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout_ms = whole_ms(timeout);
         self
     }
 
-    /// Says what to presume of a path on failure.
+    /// Sets the value that is assumed for a path after a failure.
     pub fn fail_to(mut self, path: &str, value: impl Into<Value>) -> Self {
         self.fail_to.insert(path.to_owned(), value.into());
         self
@@ -324,7 +324,7 @@ impl MutationSpec {
         self
     }
 
-    /// Says how failures are repeated.
+    /// Sets the retry policy.
     pub fn retry(mut self, retry: Retry) -> Self {
         self.retry = retry;
         self

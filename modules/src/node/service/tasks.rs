@@ -18,7 +18,7 @@ use kraken_engine::model::{
 use super::{Config, OnShutdown, SHUTDOWN_GRACE, keeper::Keeper};
 use crate::runtime::{
     cgroup::Place,
-    tracker::{Backend, Tracked, report},
+    tracker::{Backend, Tracked, is_workload, report},
 };
 
 /// How long a health check may take.
@@ -102,6 +102,10 @@ impl Backend for Tasks {
 
     fn new(config: Config, kit: Kit) -> Self {
         Self { config, kit }
+    }
+
+    fn selects(object: &ObjectView) -> bool {
+        is_workload(object)
     }
 
     async fn look(&self, task: &Task) {

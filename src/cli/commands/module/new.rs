@@ -25,14 +25,20 @@ pub(super) struct Args {
     #[arg(value_parser = read_name)]
     name: String,
     /// The language of its program [default: none, but an actor that is compiled into Kraken]
-    #[arg(long, conflicts_with = "sdk")]
+    #[arg(long, conflicts_with_all = ["sdk", "git", "rev"])]
     lang: Option<Language>,
     /// The folder in which it is made, as one of its name
     #[arg(long = "in", value_name = "FOLDER", default_value = ".")]
     parent: PathBuf,
-    /// The source of Kraken, for an actor [default: the one that FOLDER lies in]
-    #[arg(long, value_name = "FOLDER")]
+    /// A checkout of Kraken for an actor to depend on [default: the one that contains FOLDER]
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["git", "rev"])]
     sdk: Option<PathBuf>,
+    /// The git repository of Kraken to depend on [default: the one this binary was built from]
+    #[arg(long, value_name = "URL", value_parser = read_url)]
+    git: Option<String>,
+    /// The commit or tag in that repository [default: the one this binary was built from]
+    #[arg(long)]
+    rev: Option<String>,
 }
 
 /// A name that is one of a package, of a module and, in capitals, of a type.
@@ -53,6 +59,12 @@ pub(in crate::cli::commands) fn read_name(text: &str) -> Result<String, String> 
     }
 }
 
+fn read_url(text: &str) -> Result<String, &'static str> {
+    text.contains("://")
+        .then(|| text.to_owned())
+        .ok_or("write https://HOST/PATH, ssh://USER@HOST/PATH or file:///PATH")
+}
+
 impl Args {
     /// Makes it.
     pub(super) fn run(self, console: &Console) -> Result<(), Failure> {
@@ -64,7 +76,7 @@ impl Args {
             )
         } else {
             let files = [
-                ("Cargo.toml", manifest(name, &self.sdk()?)),
+                ("Cargo.toml", manifest(name, &self.dependency()?)),
                 ("Cargo.lock", LOCK.to_owned()),
                 ("src/main.rs", source(name)),
             ];
@@ -87,24 +99,38 @@ impl Args {
         Ok(())
     }
 
-    /// The source of Kraken.
-    fn sdk(&self) -> Result<PathBuf, Failure> {
+    /// Where cargo finds Kraken: the keys of a dependency.
+    fn dependency(&self) -> Result<String, Failure> {
+        if let Some(path) = self.checkout()?.filter(|_| self.git.is_none() && self.rev.is_none()) {
+            return Ok(format!("path = {}", quoted(&path.to_string_lossy())));
+        }
+        let built_from = Some(env!("BUILT_FROM_REPOSITORY")).filter(|url| {
+            !url.is_empty()
+                && url.strip_prefix("file://").is_none_or(|path| Path::new(path).exists())
+        });
+        let git = self.git.as_deref().or(built_from).ok_or_else(|| {
+            Failure::usage("the repository that this binary was built from is not available")
+                .hint("name it with --git URL or --sdk FOLDER, or write a program: --lang python")
+        })?;
+        let rev = self.rev.as_deref().or(Some(env!("KRAKEN_COMMIT")).filter(|it| *it != "unknown"));
+        let rev = rev.map(|rev| format!(", rev = {}", quoted(rev))).unwrap_or_default();
+        Ok(format!("git = {}{rev}", quoted(git)))
+    }
+
+    /// The checkout of Kraken that was named, or that contains the new package.
+    fn checkout(&self) -> Result<Option<PathBuf>, Failure> {
         let is_source = |folder: &Path| folder.join(MARK).is_file();
         if let Some(sdk) = &self.sdk {
             let sdk = sdk.canonicalize().unwrap_or_else(|_| sdk.clone());
             return if is_source(&sdk) {
-                Ok(sdk)
+                Ok(Some(sdk))
             } else {
                 Err(Failure::usage(format!("{} is not the source of Kraken", sdk.display())))
             };
         }
         let parent = self.parent.canonicalize();
         let parent = parent.with_context(|| format!("cannot use {}", self.parent.display()))?;
-        let found = parent.ancestors().find(|folder| is_source(folder));
-        found.map(Path::to_owned).ok_or_else(|| {
-            Failure::usage(format!("{} does not lie in the source of Kraken", parent.display()))
-                .hint("say where that is: --sdk FOLDER; or write a program: --lang python")
-        })
+        Ok(parent.ancestors().find(|folder| is_source(folder)).map(Path::to_owned))
     }
 }
 
@@ -122,11 +148,11 @@ fn camel(name: &str) -> String {
     name.split('-').map(word).collect()
 }
 
-fn manifest(name: &str, sdk: &Path) -> String {
-    let at = |folder: &str| {
-        let path = if folder.is_empty() { sdk.to_owned() } else { sdk.join(folder) };
-        toml::Value::String(path.display().to_string())
-    };
+fn quoted(text: &str) -> toml::Value {
+    text.into()
+}
+
+fn manifest(name: &str, dependency: &str) -> String {
     format!(
         "[package]\n\
          name = \"{name}\"\n\
@@ -135,20 +161,13 @@ fn manifest(name: &str, sdk: &Path) -> String {
          publish = false\n\
          \n\
          [dependencies]\n\
-         actix = {{ version = \"=0.13.5\", default-features = false, features = [\"macros\"] }}\n\
-         kraken = {{ path = {} }}\n\
-         kraken-actors = {{ path = {} }}\n\
-         kraken-engine = {{ path = {} }}\n\
+         kraken = {{ {dependency} }}\n\
          \n\
          [dev-dependencies]\n\
-         kraken-actors = {{ path = {}, features = [\"testing\"] }}\n\
+         kraken = {{ {dependency}, features = [\"testing\"] }}\n\
          \n\
          # A workspace of its own, wherever it lies.\n\
          [workspace]\n",
-        at(""),
-        at("actors"),
-        at("engine"),
-        at("actors"),
     )
 }
 
@@ -173,7 +192,8 @@ mod tests {
         let source = source("door-lock");
         assert!(source.contains("struct DoorLock(Kit);") && source.contains("\"/door-lock\""));
         assert!(!source.to_lowercase().contains("skeleton"));
-        let manifest: toml::Table = manifest("a", Path::new("/my \"src\"")).parse().unwrap();
+        let manifest: toml::Table =
+            manifest("a", &format!("path = {}", quoted("/my \"src\""))).parse().unwrap();
         assert_eq!(manifest["dependencies"]["kraken"]["path"].as_str(), Some("/my \"src\""));
     }
 }
