@@ -64,11 +64,6 @@ pub trait Owner {
         HEARTBEAT_MS / 4
     }
 
-    /// Whether the parent is sent keepalives while the owner is late.
-    fn keeps_alive(&self) -> bool {
-        true
-    }
-
     /// The connection has ended, and the child was told. `is_awaited`: the parent has said when to
     /// come back.
     fn cut_off(&mut self, is_awaited: bool) -> impl Future<Output = ()>;
@@ -226,7 +221,7 @@ impl<O: Owner> Line<O> {
         tracing::debug!(%parent, "connected");
         let mut every_ms = self.owner.ticks_every_ms();
         let mut tick = interval(Duration::from_millis(every_ms));
-        let mut keeps_alive = false;
+        let mut is_welcome = false;
         let keep_alive = |period| writer.keep_alive(period, || Frame::CHILD_KEEPALIVE);
         loop {
             if every_ms != self.owner.ticks_every_ms() {
@@ -237,8 +232,8 @@ impl<O: Owner> Line<O> {
                 frame = reader.next() => match frame {
                     Ok(Some((frame, size))) => {
                         self.traffic.received.fetch_add(size, Ordering::Relaxed);
-                        if matches!(frame, Frame::Welcome(_)) && self.owner.keeps_alive() {
-                            keeps_alive = true;
+                        if matches!(frame, Frame::Welcome(_)) {
+                            is_welcome = true;
                             keep_alive(tick.period());
                         }
                         self.receive(frame, peer).await?
@@ -249,7 +244,7 @@ impl<O: Owner> Line<O> {
                 word = self.owner.outgoing() => self.owner.say(word?).await?,
                 Some(call) = self.caller.next() => vec![Effect::Send(call)],
                 _ = tick.tick() => {
-                    if keeps_alive {
+                    if is_welcome {
                         keep_alive(tick.period());
                     }
                     self.owner.input(Input::Tick).await?

@@ -307,12 +307,6 @@ impl Owner for Leaf {
         self.uplink.ticks_every_ms()
     }
 
-    /// Thousands share this thread and are late together, which machines are not. Their keepalives
-    /// would outnumber their heartbeats, and make them later still.
-    fn keeps_alive(&self) -> bool {
-        false
-    }
-
     async fn cut_off(&mut self, _: bool) {
         self.detached();
     }
