@@ -11,54 +11,31 @@ use crate::{
     tree::{RustFile, root},
 };
 
-/// Who may depend on whom; the test kit counts as a dependency like any other.
-const ARROWS: &[(&str, &[&str])] = &[
-    ("kraken-module", &[]),
-    ("kraken-contract", &["kraken", "kraken-engine", "kraken-actors"]),
-    ("kraken-figure", &[]),
-    ("kraken-engine", &[]),
-    ("kraken-sim", &["kraken-engine"]),
-    ("kraken-identity", &["kraken-engine"]),
-    ("kraken-tls", &["kraken-engine", "kraken-identity"]),
-    ("kraken-outbound", &["kraken-engine", "kraken-tls"]),
-    ("kraken-raft", &["kraken-engine", "kraken-tls"]),
-    ("kraken-actors", &["kraken-engine", "kraken-identity", "kraken-tls"]),
-    (
-        "kraken-modules",
-        &["kraken-outbound", "kraken-module", "kraken-engine", "kraken-tls", "kraken-actors"],
-    ),
-    (
-        "kraken-http",
-        &["kraken-outbound", "kraken-engine", "kraken-identity", "kraken-tls", "kraken-actors"],
-    ),
-    (
-        "kraken-testkit",
-        &[
-            "kraken-engine",
-            "kraken-figure",
-            "kraken-sim",
-            "kraken-identity",
-            "kraken-tls",
-            "kraken-actors",
-            "kraken-http",
-        ],
-    ),
+/// The crates that each crate may depend on, also for its tests, without the prefix `kraken-`.
+const ARROWS: &[(&str, &str)] = &[
+    ("engine", ""),
+    ("figure", ""),
+    ("module", ""),
+    ("needs", ""),
+    ("tidy", ""),
+    ("sim", "engine"),
+    ("identity", "engine"),
+    ("types", "engine"),
+    ("manifest", "engine types"),
+    ("tls", "engine identity"),
+    ("raft", "engine tls"),
+    ("outbound", "engine tls"),
+    ("actors", "engine identity tls"),
+    ("client", "engine tls types outbound"),
+    ("provision", "engine identity types client"),
+    ("modules", "engine module outbound actors needs"),
+    ("http", "engine identity tls actors types manifest outbound client provision"),
+    ("testkit", "engine figure sim identity tls actors http needs"),
+    ("contract", "engine actors http modules kraken"),
     (
         "kraken",
-        &[
-            "kraken-engine",
-            "kraken-figure",
-            "kraken-sim",
-            "kraken-identity",
-            "kraken-tls",
-            "kraken-raft",
-            "kraken-actors",
-            "kraken-module",
-            "kraken-modules",
-            "kraken-outbound",
-            "kraken-http",
-            "kraken-testkit",
-        ],
+        "engine figure sim identity tls raft actors module modules types manifest outbound client \
+         provision http testkit",
     ),
 ];
 
@@ -68,7 +45,7 @@ const HOMES: [(&str, &[&str]); 4] = [
     ("openraft", &["kraken-raft"]),
     ("warp", &["kraken-http", "kraken-testkit"]),
     ("actix", &["kraken-actors", "kraken-modules", "kraken", "kraken-contract"]),
-    ("anyhow", &["kraken", "kraken-testkit"]),
+    ("anyhow", &["kraken", "kraken-needs", "kraken-provision", "kraken-tidy", "kraken-testkit"]),
 ];
 
 /// Modules that people wrote for earlier releases, which are kept as they were.
@@ -78,7 +55,7 @@ const RELEASES: &str = "tests/cluster/releases/";
 const ROOMS: [(&str, &[&str]); 4] = [
     ("openraft", &["raft"]),
     ("warp", &["http", "tests"]),
-    ("actix", &["actors", "modules", "examples", "tests/contract"]),
+    ("actix", &["actors", "modules", "examples", "src", "tests/contract"]),
     ("actix_rt", &["actors", "modules", "src"]),
 ];
 
@@ -179,10 +156,14 @@ fn is_of(name: &str, family: &str) -> bool {
     name.strip_prefix(family).is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '_']))
 }
 
+fn short(name: &str) -> &str {
+    name.trim_start_matches("kraken-")
+}
+
 fn wrong_arrows(packages: &[Package]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for package in packages {
-        let row = ARROWS.iter().find(|(name, _)| *name == package.name);
+        let row = ARROWS.iter().find(|(name, _)| *name == short(&package.name));
         let Some((_, allowed)) = row else {
             let advice = "a package without a row in ARROWS of tests/tidy/arrows.rs; give it one";
             findings.push(Finding::new(&package.manifest, 1, advice));
@@ -190,7 +171,10 @@ fn wrong_arrows(packages: &[Package]) -> Vec<Finding> {
         };
         for dependency in &package.dependencies {
             let name = dependency.name.as_str();
-            if is_of(name, "kraken") && name != package.name && !allowed.contains(&name) {
+            if is_of(name, "kraken")
+                && name != package.name
+                && !allowed.split(' ').any(|it| it == short(name))
+            {
                 let advice =
                     format!("{} may not know {name}; it may know {allowed:?}", package.name);
                 findings.push(Finding::new(&package.manifest, 1, advice));

@@ -32,7 +32,7 @@ impl fmt::Display for Finding {
 /// Fails the test with all findings, one a line.
 pub(crate) fn hold(findings: impl IntoIterator<Item = Finding>) {
     let lines: Vec<String> = findings.into_iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "the house is not in order:\n{}", lines.join("\n"));
+    assert!(lines.is_empty(), "these rules are broken:\n{}", lines.join("\n"));
 }
 
 /// Holds `rule` for every Rust file of the tree.

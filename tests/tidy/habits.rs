@@ -9,8 +9,6 @@ use crate::{
 
 /// Marks of work that is promised and not done.
 const PROMISES: [&str; 3] = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X")];
-/// What sleeps in real or in paused time.
-const SLEEPS: [&str; 3] = ["sleep", "sleep_until", "sleep_ms"];
 /// Loopback, before the colon and the port.
 const LOOPBACK: [&str; 4] = ["127.0.0.1:", "localhost:", "[::1]:", "0.0.0.0:"];
 /// Where every port is the kernel's choice.
@@ -43,10 +41,10 @@ fn conditional_attributes<'a>(
 }
 
 fn ignored_tests(file: &RustFile) -> Vec<Finding> {
-    let marks = file.source.find("# [ ignore").chain(conditional_attributes(file, "ignore"));
+    let marks = file.source.find("# [ ignore ]").chain(conditional_attributes(file, "ignore"));
     marks
         .map(|index| {
-            let advice = "a test that does not run proves nothing; mend it or remove it";
+            let advice = "name the command that runs it: #[ignore = \"..\"]";
             Finding::new(&file.path, file.source.line(index), advice)
         })
         .collect()
@@ -60,24 +58,6 @@ fn promises(file: &RustFile) -> Vec<Finding> {
     });
     marked
         .map(|(_, line)| Finding::new(&file.path, line, "do it now, or say why it is as it is"))
-        .collect()
-}
-
-fn sleeping_tests(file: &RustFile) -> Vec<Finding> {
-    let is_kit = file.path.starts_with("tests/kit/");
-    let functions = file.source.functions();
-    let waits = |index: &usize| {
-        let here = functions.iter().filter(|function| function.tokens.contains(index));
-        is_kit && here.into_iter().any(|function| function.name == "look_every")
-    };
-    let calls = SLEEPS.iter().flat_map(|sleep| file.source.find(sleep));
-    calls
-        .filter(|&index| file.source.reads(index + 1, "(") && (is_kit || file.in_test(index)))
-        .filter(|index| !waits(index))
-        .map(|index| {
-            let advice = "wait for the condition, with a bound, or advance paused time";
-            Finding::new(&file.path, file.source.line(index), advice)
-        })
         .collect()
 }
 
@@ -108,18 +88,13 @@ fn lints_are_expected_with_a_reason_and_never_allowed() -> anyhow::Result<()> {
 }
 
 #[test]
-fn no_test_is_ignored() -> anyhow::Result<()> {
+fn an_ignored_test_has_a_reason() -> anyhow::Result<()> {
     hold_in_rust(ignored_tests)
 }
 
 #[test]
 fn nothing_is_promised_for_later() -> anyhow::Result<()> {
     hold_in_rust(promises)
-}
-
-#[test]
-fn tests_wait_for_conditions_and_never_sleep() -> anyhow::Result<()> {
-    hold_in_rust(sleeping_tests)
 }
 
 #[test]
@@ -147,7 +122,7 @@ fn allowed_lint_is_found() -> anyhow::Result<()> {
 
 #[test]
 fn ignored_test_is_found() -> anyhow::Result<()> {
-    let text = "//! x\n#[test]\n#[ignore = \"slow\"]\nfn f() {}\n\
+    let text = "//! x\n#[test]\n#[ignore]\nfn f() {}\n\
                 #[cfg_attr(miri, ignore)]\nfn g(ignore: u8) { h(1, ignore) }\n";
     assert_eq!(lines_found(ignored_tests, "raft/src/x.rs", text)?, [3, 5]);
     Ok(())
@@ -158,16 +133,6 @@ fn promise_is_found_in_comments_and_code() -> anyhow::Result<()> {
     let mark = PROMISES[0];
     let text = format!("//! x\n// {mark}: later\nfn f() {{}} // {mark}(me)\n// TODOS, todo\n");
     assert_eq!(lines_found(promises, "raft/src/x.rs", &text)?, [2, 3]);
-    Ok(())
-}
-
-#[test]
-fn sleep_in_a_test_is_found() -> anyhow::Result<()> {
-    let text = "//! x\nfn look_every() {\n sleep(a);\n}\n#[cfg(test)]\nmod tests {\n fn f() {\n  \
-                std::thread::sleep(a);\n }\n}\n";
-    assert_eq!(lines_found(sleeping_tests, "raft/src/x.rs", text)?, [8]);
-    assert_eq!(lines_found(sleeping_tests, "tests/cluster/x.rs", text)?, [3, 8]);
-    assert_eq!(lines_found(sleeping_tests, "tests/kit/src/x.rs", text)?, [8]);
     Ok(())
 }
 

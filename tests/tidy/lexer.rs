@@ -1,7 +1,7 @@
 //! Rust text as a flat list of tokens with their lines: what the rules look at, so that a word in
 //! a comment or a string is never taken for code.
 
-use std::{collections::BTreeSet, ops::RangeInclusive, str::FromStr as _};
+use std::{ops::RangeInclusive, str::FromStr as _};
 
 use anyhow::anyhow;
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
@@ -33,11 +33,6 @@ pub(crate) struct Token {
 #[derive(Debug)]
 pub(crate) struct Function {
     pub(crate) name: String,
-    pub(crate) line: usize,
-    /// Lines of the body that hold code, as clippy counts them.
-    pub(crate) code_lines: usize,
-    /// The words of the attributes above it.
-    pub(crate) attributes: BTreeSet<String>,
     /// Its tokens, from `fn` to the closing brace.
     pub(crate) tokens: RangeInclusive<usize>,
 }
@@ -127,15 +122,7 @@ impl Source {
     fn function(&self, index: usize) -> Option<Function> {
         let name = self.tokens.get(index + 1).filter(|token| token.sort == Sort::Word)?;
         let open = self.body_after(index)?;
-        let code: BTreeSet<usize> =
-            self.inside(open).iter().flat_map(|token| token.line..=token.last).collect();
-        Some(Function {
-            name: name.text.clone(),
-            line: name.line,
-            code_lines: code.len(),
-            attributes: self.attribute_words_before(index),
-            tokens: index..=self.tokens.get(open)?.mate,
-        })
+        Some(Function { name: name.text.clone(), tokens: index..=self.tokens.get(open)?.mate })
     }
 
     /// The brace that opens the body of what starts at `index`, or none if a `;` comes first.
@@ -158,24 +145,6 @@ impl Source {
                 (Sort::Word | Sort::Sign | Sort::Literal, _) => at += 1,
             }
         }
-    }
-
-    fn attribute_words_before(&self, index: usize) -> BTreeSet<String> {
-        let mut words = BTreeSet::new();
-        let mut at = index;
-        while let Some(token) = at.checked_sub(1).and_then(|before| self.tokens.get(before)) {
-            at -= 1;
-            match (token.sort, token.text.as_str()) {
-                (Sort::Close, "]") => {
-                    words.extend(self.inside(token.mate).iter().map(|inner| inner.text.clone()));
-                    at = token.mate;
-                }
-                (Sort::Close, ")") => at = token.mate,
-                (Sort::Close | Sort::Open, _) | (Sort::Sign, ";" | ",") => break,
-                (Sort::Word | Sort::Sign | Sort::Literal, _) => {}
-            }
-        }
-        words
     }
 
     /// Where an attribute that leaves its item to tests begins.
@@ -255,14 +224,13 @@ mod tests {
     }
 
     #[test]
-    fn function_counts_its_lines_of_code_only() -> anyhow::Result<()> {
+    fn only_functions_with_a_body_are_listed() -> anyhow::Result<()> {
         let text = "trait T { fn none(&self); }\n#[inline]\npub(crate) fn f(a: [u8; 2]) {\n    \
                     // why\n\n    let _ = a;\n    let s = \"x\n    y\";\n}\n";
         let source = Source::lex(text)?;
         let functions = source.functions();
         let [only] = functions.as_slice() else { anyhow::bail!("{functions:?}") };
-        assert_eq!((only.name.as_str(), only.line, only.code_lines), ("f", 3, 3));
-        assert!(only.attributes.contains("inline"));
+        assert_eq!(only.name, "f");
         Ok(())
     }
 

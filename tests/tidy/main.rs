@@ -1,4 +1,4 @@
-//! The house, executed: every rule of it that a machine can check is one named test here.
+//! Rules for the repository, one test each. They do not need the product to be built.
 //!
 //! A rule is a pure function from a file (or a few pages) to its findings, so that each stands
 //! beside a test that feeds it a violation: a rule that finds nothing in bad text is no rule. What
@@ -6,6 +6,7 @@
 
 mod arrows;
 mod book;
+mod cycles;
 mod find;
 mod habits;
 mod layers;
@@ -18,4 +19,3 @@ mod paths;
 mod purity;
 mod size;
 mod tree;
-mod words;

@@ -93,13 +93,14 @@ fn unused(file: &File, sources: &str) -> anyhow::Result<Vec<Finding>> {
 /// The Rust text of the package whose manifest is `manifest`.
 fn package_text(tree: &Tree, manifest: &File) -> String {
     let folder = manifest.path.trim_end_matches("Cargo.toml");
-    let rooms = ["src/", "tests/", "examples/", "benches/"].map(|room| format!("{folder}{room}"));
+    let inner: Vec<&str> = manifests(tree)
+        .map(|it| it.path.trim_end_matches("Cargo.toml"))
+        .filter(|it| it.len() > folder.len())
+        .collect();
     let own = tree.files.iter().filter(|file| {
-        let is_kit = folder.is_empty() && file.path.starts_with("tests/kit/");
-        !is_kit
-            && file.has_extension("rs")
-            && (rooms.iter().any(|room| file.path.starts_with(room))
-                || file.path == format!("{folder}build.rs"))
+        file.has_extension("rs")
+            && file.path.starts_with(folder)
+            && !inner.iter().any(|it| file.path.starts_with(it))
     });
     own.map(|file| file.text.as_str()).collect::<Vec<_>>().join("\n")
 }

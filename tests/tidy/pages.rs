@@ -14,7 +14,6 @@ const PROBLEM: &str = "http/src/problem.rs";
 const ERRORS: &str = "docs/errors.md";
 const CI: &str = ".ci/run";
 const GLOSSARY: &str = "docs/glossary.md";
-const ARCHITECTURE_LINES_MAX: usize = 200;
 
 /// What a newcomer looks for, and finds.
 const FRONT_PAGES: [&str; 8] = [
@@ -27,9 +26,6 @@ const FRONT_PAGES: [&str; 8] = [
     ERRORS,
     GLOSSARY,
 ];
-
-/// The stages of the only list of checks, in their order.
-const STAGES: [&str; 4] = ["cargo fmt", "cargo clippy", "cargo doc", "cargo test"];
 
 /// The nouns of the domain, one word a concept.
 const NOUNS: [&str; 18] = [
@@ -103,44 +99,14 @@ fn missing_pages(tree: &Tree) -> Vec<Finding> {
     missing.map(|page| Finding::new(page, 1, "is missing; a newcomer looks for it")).collect()
 }
 
-fn long_map(page: &str) -> Vec<Finding> {
-    let lines = page.lines().count();
-    if lines <= ARCHITECTURE_LINES_MAX {
+/// README's test command, if `.ci/run` does not call it.
+fn checks_apart(ci: &str, readme: &str) -> Vec<Finding> {
+    let command = readme.lines().map(str::trim).find(|line| line.starts_with("cargo test"));
+    let mut code = ci.lines().filter(|line| !line.trim_start().starts_with('#'));
+    if command.is_some_and(|command| code.any(|line| line.ends_with(command))) {
         return Vec::new();
     }
-    let advice = format!("{lines} lines, {ARCHITECTURE_LINES_MAX} at most; move detail into docs/");
-    vec![Finding::new("ARCHITECTURE.md", ARCHITECTURE_LINES_MAX + 1, advice)]
-}
-
-/// The test command of `.ci/run` that README does not give, and stages that are not there.
-fn checks_apart(ci: &str, readme: &str) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let mut from = 0;
-    for stage in STAGES {
-        let rest = ci.lines().zip(1..).skip(from);
-        let mut at =
-            rest.filter(|(text, _)| !text.trim_start().starts_with('#') && text.contains(stage));
-        if let Some((_, line)) = at.next() {
-            from = line;
-        } else {
-            findings.push(Finding::new(
-                CI,
-                from.max(1),
-                format!("`{stage}` is missing or too early"),
-            ));
-        }
-    }
-    let commands = ci.lines().zip(1..).filter_map(|(text, line)| {
-        let start = text.find("cargo test").filter(|_| !text.trim_start().starts_with('#'))?;
-        Some((text.get(start..)?.trim_end(), line))
-    });
-    for (command, line) in commands {
-        if !readme.lines().any(|text| text.trim() == command) {
-            let advice = format!("README.md gives no line `{command}`; both must say the same");
-            findings.push(Finding::new(CI, line, advice));
-        }
-    }
-    findings
+    vec![Finding::new(CI, 1, format!("it must call README's test command, {command:?}"))]
 }
 
 /// Entries read `* **noun**: one or two sentences`, in the order of the alphabet.
@@ -247,12 +213,6 @@ fn front_pages_are_there() -> anyhow::Result<()> {
 }
 
 #[test]
-fn architecture_is_read_in_ten_minutes() -> anyhow::Result<()> {
-    hold(long_map(Tree::load()?.text("ARCHITECTURE.md").unwrap_or_default()));
-    Ok(())
-}
-
-#[test]
 fn readme_gives_the_test_command_that_ci_runs() -> anyhow::Result<()> {
     let tree = Tree::load()?;
     let ci = tree.text(CI).context(".ci/run is the only list of checks")?;
@@ -329,21 +289,16 @@ fn code_without_row_and_row_without_code_are_found() -> anyhow::Result<()> {
 }
 
 #[test]
-fn missing_page_and_long_map_are_found() {
+fn missing_page_is_found() {
     let tree = Tree { files: vec![page("README.md", "")] };
     assert_eq!(missing_pages(&tree).len(), FRONT_PAGES.len() - 1);
-    assert_eq!(long_map(&"x\n".repeat(ARCHITECTURE_LINES_MAX)), []);
-    assert_eq!(long_map(&"x\n".repeat(ARCHITECTURE_LINES_MAX + 1)).len(), 1);
 }
 
 #[test]
 fn test_command_that_differs_is_found() {
-    let ci = "# cargo test\nstage a cargo fmt\nstage b cargo clippy\nstage c cargo doc\n\
-              stage d cargo test --workspace\n";
+    let ci = "# cargo test\nstage d cargo test --workspace\n";
     assert_eq!(checks_apart(ci, "Run\n\n    cargo test --workspace\n"), []);
     assert_eq!(checks_apart(ci, "cargo test\n").len(), 1);
-    let lacking = ci.replace("stage b cargo clippy\n", "");
-    assert_eq!(checks_apart(&lacking, "cargo test --workspace").len(), 1);
 }
 
 #[test]

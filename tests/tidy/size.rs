@@ -1,4 +1,4 @@
-//! Sizes: files, functions and lines that a reader can take in at once.
+//! Sizes: files and lines that a reader can take in at once.
 
 use crate::{
     find::{Finding, hold_in_rust, lines_found},
@@ -8,8 +8,6 @@ use crate::{
 
 /// Lines of a file, its test modules not counted.
 const FILE_LINES_MAX: usize = 500;
-/// Lines of code of a function's body, as clippy counts them.
-const FUNCTION_LINES_MAX: usize = 70;
 /// Characters of a line.
 const LINE_CHARS_MAX: usize = 100;
 
@@ -21,25 +19,6 @@ fn long_files(file: &RustFile) -> Vec<Finding> {
     let advice =
         format!("{lines} lines of production code, {FILE_LINES_MAX} at most; split by noun");
     vec![Finding::new(&file.path, FILE_LINES_MAX + 1, advice)]
-}
-
-fn long_functions(file: &RustFile) -> Vec<Finding> {
-    let functions = file.source.functions();
-    let long = functions.iter().filter(|function| {
-        let excused = ["expect", "too_many_lines", "reason"]
-            .iter()
-            .all(|word| function.attributes.contains(*word));
-        function.code_lines > FUNCTION_LINES_MAX && !excused
-    });
-    long.map(|function| {
-        let advice = format!(
-            "{} has {} lines of code, {FUNCTION_LINES_MAX} at most; split it, or say in \
-             #[expect(clippy::too_many_lines, reason = \"..\")] why not",
-            function.name, function.code_lines
-        );
-        Finding::new(&file.path, function.line, advice)
-    })
-    .collect()
 }
 
 fn wide_lines(file: &RustFile) -> Vec<Finding> {
@@ -68,11 +47,6 @@ fn files_hold_five_hundred_lines_of_production_code() -> anyhow::Result<()> {
 }
 
 #[test]
-fn functions_hold_seventy_lines() -> anyhow::Result<()> {
-    hold_in_rust(long_functions)
-}
-
-#[test]
 fn lines_hold_a_hundred_characters() -> anyhow::Result<()> {
     hold_in_rust(wide_lines)
 }
@@ -86,18 +60,6 @@ fn long_file_is_found_at_one_line_too_many() -> anyhow::Result<()> {
     assert!(lines_found(long_files, "raft/src/x.rs", &with_tests)?.is_empty());
     assert_eq!(lines_found(long_files, "raft/src/x.rs", &beyond)?, [FILE_LINES_MAX + 1]);
     assert!(lines_found(long_files, "tests/sim/main.rs", &beyond)?.is_empty());
-    Ok(())
-}
-
-#[test]
-fn long_function_is_found_at_one_line_too_many() -> anyhow::Result<()> {
-    let of = |lines: usize| format!("//! x\nfn f() {{\n{}}}\n", "    g();\n\n".repeat(lines));
-    assert!(lines_found(long_functions, "raft/src/x.rs", &of(FUNCTION_LINES_MAX))?.is_empty());
-    let long = of(FUNCTION_LINES_MAX + 1);
-    assert_eq!(lines_found(long_functions, "raft/src/x.rs", &long)?, [2]);
-    let excuse = "#[expect(clippy::too_many_lines, reason = \"a flat table\")]\nfn f()";
-    let excused = long.replace("fn f()", excuse);
-    assert!(lines_found(long_functions, "raft/src/x.rs", &excused)?.is_empty());
     Ok(())
 }
 

@@ -99,10 +99,10 @@ impl RustFile {
     }
 }
 
-/// The root of the project: the folder of the package that this test belongs to.
+/// The root of the project.
 pub(crate) fn root() -> PathBuf {
     let at_run = std::env::var_os("CARGO_MANIFEST_DIR");
-    at_run.map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from)
+    at_run.map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from).join("../..")
 }
 
 /// What git lists, whoever owns the checkout.

@@ -21,3 +21,41 @@ mod skeleton_of_6fce232;
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/d7cf694/skeleton.rs"]
 mod skeleton_of_d7cf694;
+
+/// Paths of 6fce232 whose definitions are in other crates or modules now.
+#[cfg(test)]
+#[expect(unused_imports, reason = "they only have to compile")]
+mod paths {
+    use kraken_actors::{
+        host::{AttemptError, CONFIGURE_TIMEOUT, Fault, SHUTDOWN_GRACE, attempt::Conduct},
+        module::reporter::Stamps,
+    };
+    use kraken_http::{
+        BODY_BYTES_MAX, BlobsView, Checked, ConsoleView, Declares, DryRun, HeldView, ImageView,
+        Kind, Limits, Line, Meaning, ObjectPlan, Origin, Outlook, Planned, WaveView, Written,
+        blobs::{Blob, Blobs, Digest},
+        boot::{Archive, Pool, Subnet, protocol::Claim},
+        client::{Client, ClusterView, Credentials, MemberView},
+        declaration,
+        download::download,
+        images::{IMAGE_KIND, Image, Images},
+        json::flatten,
+        old::manifest,
+        problem::{self, FAULTS_MAX, Problem, ProblemBody},
+        provider::device_login,
+        state_file, time,
+        view::ObjectView,
+    };
+    use kraken_modules::{
+        base, beside, builtin,
+        exec::Exec,
+        file::Files,
+        host::Host,
+        installer,
+        ladder::Ladder,
+        on_request,
+        service::{Service, exec_shim},
+        thermal::Thermal,
+        workloads,
+    };
+}
