@@ -4,30 +4,51 @@
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
-    sync::atomic::{AtomicU16, Ordering},
+    ops::Range,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr as UnixAddress, UnixDatagram},
+    },
+    sync::Mutex,
 };
+
+use kraken_engine::model::mutex::lock;
 
 /// The lowest port that is given out.
 const LOWEST: u16 = 10_000;
 /// Where the kernel's own range begins unless it says otherwise.
 const KERNEL_LOWEST: u16 = 32_768;
 
-/// Counts the ports that this process has tried: none is tried twice, so that whoever was given one
-/// never finds it taken by another try.
-static TRIED: AtomicU16 = AtomicU16::new(0);
+/// Ports that a process reserves at a time.
+const BLOCK_PORTS: u16 = 32;
 
-/// A port on loopback that nobody uses and that this process has not given out before. Processes
-/// begin at different places.
+/// The blocks of this process: an abstract socket that reserves each until the process exits, and
+/// its ports that were not given out yet.
+static BLOCKS: Mutex<Vec<(UnixDatagram, Range<u16>)>> = Mutex::new(Vec::new());
+
+/// A free port on loopback. No caller gets it again, in any process, while this process runs.
 pub fn free() -> io::Result<SocketAddr> {
+    let mut blocks = lock(&BLOCKS);
+    loop {
+        let ports = blocks.last_mut().into_iter().flat_map(|(_, ports)| ports);
+        let mut addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        if let Some(address) = addresses.find(|address| TcpListener::bind(address).is_ok()) {
+            return Ok(address);
+        }
+        blocks.push(reserve()?);
+    }
+}
+
+fn reserve() -> io::Result<(UnixDatagram, Range<u16>)> {
     let end = kernel_lowest().filter(|end| *end > LOWEST + 1_000).unwrap_or(KERNEL_LOWEST);
-    let spread = std::process::id().wrapping_mul(37);
-    let mut found = (LOWEST..end).filter_map(|_| {
-        let tried = u32::from(TRIED.fetch_add(1, Ordering::Relaxed));
-        let offset = u16::try_from(spread.wrapping_add(tried) % u32::from(end - LOWEST)).ok()?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, LOWEST + offset));
-        TcpListener::bind(address).is_ok().then_some(address)
+    let starts = (LOWEST..end - BLOCK_PORTS).step_by(BLOCK_PORTS.into());
+    // Processes begin at different blocks, so that a stopped fleet likely finds its ports free.
+    let (count, offset) = (starts.len(), std::process::id() as usize);
+    let reserved = starts.cycle().skip(offset % count).take(count).find_map(|start| {
+        let name = UnixAddress::from_abstract_name(format!("kraken-ports-{start}")).ok()?;
+        Some((UnixDatagram::bind_addr(&name).ok()?, start..start + BLOCK_PORTS))
     });
-    found.next().ok_or_else(|| io::Error::new(io::ErrorKind::AddrInUse, "all ports are taken"))
+    reserved.ok_or_else(|| io::Error::new(io::ErrorKind::AddrInUse, "all ports are taken"))
 }
 
 fn kernel_lowest() -> Option<u16> {
@@ -44,6 +65,9 @@ mod tests {
         let given: Vec<SocketAddr> = (0..50).map(|_| free().unwrap()).collect();
         let distinct: std::collections::BTreeSet<_> = given.iter().collect();
         assert_eq!(distinct.len(), given.len());
+        // What another process would get.
+        let (_socket, other) = reserve().unwrap();
+        assert!(given.iter().all(|address| !other.contains(&address.port())));
         assert!(given.iter().all(|address| TcpListener::bind(address).is_ok()));
     }
 }

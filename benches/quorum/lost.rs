@@ -71,7 +71,7 @@ pub(crate) async fn measure(bench: &mut Bench<'_>, pair: &mut Pair, loss: Loss) 
     }
     let name = loss.name();
     bench.take(vec![
-        both.figure(name, "s", |run| run.write),
+        both.figure(name, "s", |run| run.write).target(if loss == Loss::Kill { 2.0 } else { 3.0 }),
         both.figure(&format!("{name}.leader"), "s", |run| run.leader),
     ]);
     Ok(())

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use crate::groups::{Fleet, applying};
 
 const WHY: &str = "kraken why -k application default/shop";
-const WAIT: &str = "kraken wait -k application default/shop --timeout 1m";
+const WAIT: &str = "kraken wait -k application default/shop --timeout 3m";
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/shop.yaml");
 const SERVER: &str = "import socket, os; s = socket.socket(socket.AF_UNIX); \
     s.bind(os.environ['AT']); s.listen(4096); [s.accept()[0].close() for _ in iter(int, 1)]";
@@ -118,7 +118,7 @@ async fn a_plan_names_the_replicas_that_are_then_deleted() -> Result<()> {
     let fleet = Fleet::start(&Shape::of(1, 1)).await?;
     let template = "template: {kind: task, cfg: {command: sleep, args: ['600']}}";
     fleet.apply(&format!("{{kind: group, name: web, cfg: {{size: 3, {template}}}}}")).await?;
-    let names = "kraken wait -k group default/web --timeout 1m &> /dev/null; \
+    let names = "kraken wait -k group default/web --timeout 3m &> /dev/null; \
                  kraken get task -o name | grep -o 'web-.*' | sort";
     for change in ["size=1", "update=REPLACE template/cfg/env/A=b"] {
         let set = format!("kraken set group/default/web {change}");
@@ -229,7 +229,7 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
             .await?;
     }
     fleet.apply("{kind: metric, name: green, cfg: {values: {east: 1, west: 0}}}").await?;
-    shell.run("kraken wait -k cluster default/east default/west --timeout 1m").await?;
+    shell.run("kraken wait -k cluster default/east default/west --timeout 3m").await?;
     shell.says(&format!("kraken plan -f {SHOP}"), "chose default/east").await?;
     shell.says("kraken get placement", "no objects").await?;
     shell.run(&format!("kraken apply -f {SHOP}")).await?;
@@ -365,7 +365,7 @@ async fn outages(shell: &Shell, kube: &mut Kube) -> Result<()> {
     shell.soon("./east get deploy shop -o yaml", "deletionTimestamp").await?;
     shell.soon("./east get pods", "No resources").await?;
     shell.run(&format!("./east get svc/shop cm/shop; {}", hold("null"))).await?;
-    shell.run("kraken wait -k placement @application=shop --timeout 2m").await?;
+    shell.run("kraken wait -k placement @application=shop --timeout 3m").await?;
     shell.says("./east get deploy,svc,cm -l kraken/placement", "No resources").await?;
     shell.run("sed s/token:.*}}/'token: old}}'/ east.yaml | kraken secret set old").await?;
     shell.run("kraken set cluster/default/east secret=old").await?;

@@ -12,6 +12,7 @@ use serde_json::Value as Json;
 use crate::{
     KRAKEN, edge, kube,
     quorum::{Args, etcd_program, measure},
+    reaction,
 };
 
 /// A row of each sort, in the small form.
@@ -127,6 +128,17 @@ async fn switching_machines_on_is_measured_beside_ipmitool() -> Result<()> {
     for side in ["value", "peer_value"] {
         assert!(on[side].as_f64() >= Some(29.0 / 50.0), "neither is faster than the pace: {on}");
         assert!(cpu[side].as_f64() > Some(0.0), "{cpu}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reaction_times_are_measured() -> Result<()> {
+    if needs("curl", tool::has("curl"))? {
+        let figures =
+            reaction::measure(&reaction::Args::try_parse_from(["reaction", "--runs=1"])?, KRAKEN)
+                .await?;
+        assert_eq!(figures.iter().filter(|figure| figure.value() > 0.0).count(), 4, "{figures:?}");
     }
     Ok(())
 }

@@ -138,7 +138,7 @@ async fn a_fleet_is_secured_as_its_pages_say() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn measurements_run_in_small() -> Result<()> {
-    read(&mut Terminal::alone()?, &["docs/benchmarks.md"]).await.map(drop)
+    read(&mut Terminal::set(false)?, &["docs/benchmarks.md"]).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     disk::Tmpfs,
     is_root, measured, needs, wait_until,
@@ -21,8 +22,6 @@ const LARGE_MIB: u32 = 1_024;
 const VALUE: usize = 60 << 10;
 /// Writes after which a segment is full for certain.
 const WRITES_MAX: usize = 2_000;
-/// How long a member may take to end, or to come back.
-const MEMBER_MAX: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_full_disk_ends_and_the_others_go_on() -> Result<()> {
@@ -46,26 +45,26 @@ async fn member_with_a_full_disk_ends_and_the_others_go_on() -> Result<()> {
         drop(edge.apply(&json!({ "kind": "node", "name": "big", "cfg": cfg }).to_string()).await);
         writes += 1;
     }
-    let code = cluster.ended("m3", MEMBER_MAX).await?;
+    let code = cluster.ended("m3", PATIENCE).await?;
     assert_eq!(code, Some(1), "after {writes} writes");
     let words = cluster.job("m3")?.errors();
     assert!(words.contains("No space left on device"), "{words}");
     assert!(words.contains("make room"), "it says what to do: {words}");
-    writers.progress(200, MEMBER_MAX).await?;
+    writers.progress(200, PATIENCE).await?;
 
     // Full is full: it does not pretend to be back.
     cluster.start_node("m3")?;
-    let again = cluster.ended("m3", MEMBER_MAX).await;
+    let again = cluster.ended("m3", PATIENCE).await;
     assert!(again.is_ok_and(|code| code == Some(1)), "it runs on a full disk");
-    writers.progress(200, MEMBER_MAX).await?;
+    writers.progress(200, PATIENCE).await?;
 
     disk.resize(LARGE_MIB)?;
     let since = std::time::Instant::now();
     cluster.start_node("m3")?;
-    writers.progress(50, MEMBER_MAX).await?;
+    writers.progress(50, PATIENCE).await?;
     let history = writers.stop().await?;
     let edge = cluster.edge_of("m3")?;
-    wait_until("m3 has caught up", MEMBER_MAX, async || {
+    wait_until("m3 has caught up", PATIENCE, async || {
         history.check(&registers(&edge, "stale").await?)
     })
     .await?;

@@ -4,6 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::call,
     wait_until,
@@ -14,9 +15,6 @@ use crate::{
     KRAKEN,
     manifests::{CONVERGED_MAX, web},
 };
-
-/// How long members may take to come back.
-const BACK_MAX: Duration = Duration::from_secs(30);
 
 /// Has all members but the first join it anew.
 fn rejoin(cluster: &mut TestCluster, first: &str) -> Result<()> {
@@ -57,7 +55,7 @@ async fn quorum_restored_from_a_backup_is_followed_by_leaves_and_clients_list_ag
     fs::write(&torn, &whole[..whole.len() - 9])?;
     let refused = cli.try_run(&["cluster", "snapshot", "restore", &torn]).await?;
     assert!(refused.code == 1 && refused.err.contains("ends at byte"), "{refused:?}");
-    wait_until("the backup is restored", BACK_MAX, async || {
+    wait_until("the backup is restored", PATIENCE, async || {
         cli.run(&["cluster", "snapshot", "restore", file]).await
     })
     .await?;
@@ -129,7 +127,7 @@ async fn last_member_goes_on_alone_and_others_come_anew() -> Result<()> {
     let recover = ["cluster", "recover", "--data", data, "--others-are-lost"];
     let in_use = cli.try_run(&recover).await?;
     assert!(in_use.code == 1 && in_use.err.contains("in use"), "{in_use:?}");
-    cluster.terminate("m2", BACK_MAX).await?;
+    cluster.terminate("m2", PATIENCE).await?;
     let guarded = cli.try_run(&recover[..4]).await?;
     assert!(guarded.code == 4 && guarded.err.contains("--others-are-lost"), "{guarded:?}");
     let said = cli.run(&recover).await?;

@@ -7,13 +7,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use kraken_testkit::{is_root, needs, process::Process, wait_until};
+use kraken_testkit::{PATIENCE, is_root, needs, process::Process, wait_until};
 use nix::sys::signal::Signal;
 
 use crate::KRAKEN;
-
-/// How long the start of an agent may take, and its end.
-const STEP_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_process_reaps_what_others_leave_and_ends_as_its_agent_does() -> Result<()> {
@@ -32,7 +29,7 @@ async fn first_process_reaps_what_others_leave_and_ends_as_its_agent_does() -> R
         .stderr(Stdio::null())
         .spawn()?;
     let pid = i32::try_from(outer.id())?;
-    let first = wait_until("the agent is the first process", STEP_MAX, async || {
+    let first = wait_until("the agent is the first process", PATIENCE, async || {
         let first = *children(pid)?.first().context("there is none yet")?;
         let process = Process::of(first).context("it has ended")?;
         ensure!(process.command().contains("agent --name"), "it is {}", process.command());
@@ -40,7 +37,7 @@ async fn first_process_reaps_what_others_leave_and_ends_as_its_agent_does() -> R
         Ok(first)
     })
     .await?;
-    wait_until("only the agent is left below it", STEP_MAX, async || {
+    wait_until("only the agent is left below it", PATIENCE, async || {
         let left = children(first)?;
         ensure!(left.len() == 1, "there are {left:?}");
         let agent = Process::of(left[0]).context("it has ended")?;

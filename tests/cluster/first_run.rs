@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::view::ObjectView;
 use kraken_testkit::{
+    PATIENCE,
     cluster::{services, text},
     edge::Edge,
     job::Job,
@@ -24,7 +25,6 @@ use tempfile::TempDir;
 use crate::KRAKEN;
 
 const UP_MAX: Duration = Duration::from_secs(90);
-const END_MAX: Duration = Duration::from_secs(45);
 
 /// A row of the table that `up` prints.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Up {
     /// be a moment behind the one that `up` asked.
     async fn settled(&self, leaves: usize) -> Result<BTreeMap<String, ObjectView>> {
         let edge = self.edge()?;
-        wait_until("a member shows that all leaves have converged", END_MAX, async || {
+        wait_until("a member shows that all leaves have converged", PATIENCE, async || {
             let nodes = edge.nodes().await?;
             for leaf in 1..=leaves {
                 let node = nodes.get(&format!("n{leaf}")).context("a leaf is no node")?;
@@ -153,7 +153,7 @@ async fn first_run_converges_and_leaves_nothing_behind() -> Result<()> {
 
     let since = Instant::now();
     up.job.signal(Signal::SIGINT)?;
-    let status = up.job.end_within(END_MAX).await?;
+    let status = up.job.end_within(PATIENCE).await?;
     assert!(status.success(), "{status}: {}", up.job.tail());
     measured("Ctrl-C until everything has ended", since.elapsed());
     for process in up.rows.values().map(|row| row.process).chain(managed.into_values()) {
@@ -170,7 +170,7 @@ async fn child_that_dies_is_told_of_and_started_again() -> Result<()> {
     for node in ["m2", "n1"] {
         up.rows.get(node).context("no such node")?.process.kill9()?;
     }
-    wait_until("up tells that both run again", END_MAX, async || {
+    wait_until("up tells that both run again", PATIENCE, async || {
         let told = up.job.errors();
         for node in ["m2", "n1"] {
             for words in [format!("{node} was killed by SIGKILL"), format!("{node} runs again")] {
@@ -180,7 +180,7 @@ async fn child_that_dies_is_told_of_and_started_again() -> Result<()> {
         Ok(())
     })
     .await?;
-    wait_until("all is as before", END_MAX, async || {
+    wait_until("all is as before", PATIENCE, async || {
         let voters = edge.cluster().await?.members.iter().filter(|member| member.voter).count();
         let now = services(&edge.nodes().await?)?;
         ensure!(voters == 3 && now == managed, "{voters} vote, {now:?}");
@@ -188,7 +188,7 @@ async fn child_that_dies_is_told_of_and_started_again() -> Result<()> {
     })
     .await?;
     up.job.signal(Signal::SIGINT)?;
-    assert!(up.job.end_within(END_MAX).await?.success());
+    assert!(up.job.end_within(PATIENCE).await?.success());
     up.left()
 }
 
@@ -198,7 +198,7 @@ async fn killed_up_takes_everything_with_it() -> Result<()> {
     let managed = services(&up.settled(2).await?)?;
     assert!(managed.len() >= 2, "{managed:?}");
     up.job.kill9()?;
-    wait_until("no process is left", END_MAX, async || {
+    wait_until("no process is left", PATIENCE, async || {
         let left = Process::within(up.place.path());
         ensure!(left.is_empty(), "{:#?}", left.iter().map(Process::command).collect::<Vec<_>>());
         Ok(())
@@ -215,7 +215,7 @@ async fn up_is_resumed_with_what_was_asked_for() -> Result<()> {
     let cfg = serde_json::json!({ "services": { "late": late } });
     let revision = up.edge()?.patch("n2", &cfg).await?;
     up.job.signal(Signal::SIGTERM)?;
-    let status = up.job.end_within(END_MAX).await?;
+    let status = up.job.end_within(PATIENCE).await?;
     assert!(status.success(), "{status}: {}", up.job.tail());
     up.left()?;
 
@@ -229,6 +229,6 @@ async fn up_is_resumed_with_what_was_asked_for() -> Result<()> {
     assert!(late.await?.is_alive());
     assert!(edge.node("n2").await?.revision >= revision);
     up.job.signal(Signal::SIGTERM)?;
-    assert!(up.job.end_within(END_MAX).await?.success());
+    assert!(up.job.end_within(PATIENCE).await?.success());
     up.left()
 }

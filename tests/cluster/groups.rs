@@ -18,7 +18,7 @@ use crate::KRAKEN;
 
 const PROVIDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/provider.sh");
 const WHY: &str = "kraken why -k group default/web";
-const WAIT: &str = "kraken wait -k group default/web --timeout 40s";
+const WAIT: &str = "kraken wait -k group default/web --timeout 3m";
 const SET: &str = "kraken set group/default/web";
 const TASK: &str =
     "template: {kind: task, labels: {app: web}, cfg: {command: sleep, args: ['600']}}";
@@ -344,7 +344,7 @@ async fn a_solo_moves_and_a_task_outlives_its_agent() -> Result<()> {
         fleet.cluster.kill9("n1")?;
         fleet.cluster.start_node("n1")?;
         shell
-            .run("kraken set solo/default/a host=n2; kraken wait -k solo default/a --timeout 40s")
+            .run("kraken set solo/default/a host=n2; kraken wait -k solo default/a --timeout 3m")
             .await?;
         shell.says(&format!("kill -0 {pid}; {RUNNING}"), "<2>").await
     })

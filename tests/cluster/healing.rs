@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster, text},
     measured,
     process::Process,
@@ -95,7 +96,7 @@ async fn leaves_heal_while_all_members_are_away() -> Result<()> {
     cluster.ready().await?;
     let nodes = cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
     assert_eq!(text(nodes.get("n1").context("n1")?, "/services/web/restarts"), "1");
-    let told = wait_until("the members tell what runs", Duration::from_secs(10), async || {
+    let told = wait_until("the members tell what runs", PATIENCE, async || {
         let told = cluster.services().await?;
         ensure!(of(&told, "n1")? == again, "{told:?}, {again:?} runs");
         Ok(told)
@@ -108,7 +109,7 @@ async fn leaves_heal_while_all_members_are_away() -> Result<()> {
 
 /// Waits until all members tell the same of the services.
 async fn members_agree(cluster: &TestCluster) -> Result<()> {
-    wait_until("all members tell the same", Duration::from_secs(10), async || {
+    wait_until("all members tell the same", PATIENCE, async || {
         let mut told = Vec::new();
         for member in cluster.members() {
             let nodes = cluster.edge_of(&member)?.nodes().await?;

@@ -8,6 +8,7 @@ use kraken_http::{
     view::{List, ObjectView},
 };
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::call,
     job::Job,
@@ -26,8 +27,6 @@ use crate::{KRAKEN, manifests::web};
 const OVERSIZED: usize = 9 << 20;
 /// How long `up` may take until it gives up.
 const UP_MAX: Duration = Duration::from_mins(1);
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// All Cfg of the fleet, for comparison.
 async fn cfg(cluster: &TestCluster) -> Result<List<ObjectView>> {
@@ -128,7 +127,7 @@ async fn send_in_chunks(url: &str, head: &str, body: &[u8]) -> Result<String> {
         drop(stream.write_all(b"0\r\n\r\n").await);
     }
     let mut answer = [0_u8; 64];
-    let read = timeout(ANSWER_MAX, stream.read(&mut answer)).await.context("no answer")??;
+    let read = timeout(PATIENCE, stream.read(&mut answer)).await.context("no answer")??;
     ensure!(read > 0, "closed without an answer");
     let text = String::from_utf8_lossy(answer.get(..read).unwrap_or_default()).into_owned();
     Ok(text.lines().next().unwrap_or_default().to_owned())

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use kraken_engine::fleet::journal;
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster, text},
     edge::call,
     measured, wait_until,
@@ -19,11 +20,6 @@ use crate::{
     manifests::{CONVERGED_MAX, web},
 };
 
-/// Three heartbeats of one second, and time to tell.
-const GONE_MAX: Duration = Duration::from_secs(6);
-/// The time between two writes of what a member remembers, twice.
-const REMEMBERED_MAX: Duration = Duration::from_secs(10);
-
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_leaf_is_seen_as_gone_and_adopts_its_processes() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 2)).await?;
@@ -33,10 +29,10 @@ async fn killed_leaf_is_seen_as_gone_and_adopts_its_processes() -> Result<()> {
     let own = *before.get(&("n1".to_owned(), "web".to_owned())).context("n1 has no web")?;
 
     cluster.kill9("n1")?;
-    let gone = cluster.linked(&["n1"], "DOWN", GONE_MAX).await?;
+    let gone = cluster.linked(&["n1"], "DOWN", PATIENCE).await?;
     measured("killed leaf seen as gone", gone);
     assert!(own.is_alive(), "its process went with it");
-    cluster.linked(&["n2"], "UP", Duration::from_secs(1)).await?;
+    cluster.linked(&["n2"], "UP", PATIENCE).await?;
 
     let since = Instant::now();
     cluster.start_node("n1")?;
@@ -65,7 +61,7 @@ async fn paused_leaf_is_gone_and_comes_back_by_itself() -> Result<()> {
     cluster.converged(&["n1"], CONVERGED_MAX).await?;
     let before = cluster.services().await?;
     cluster.pause("n1")?;
-    let gone = cluster.linked(&["n1"], "DOWN", GONE_MAX).await?;
+    let gone = cluster.linked(&["n1"], "DOWN", PATIENCE).await?;
     measured("paused leaf seen as gone", gone);
     cluster.resume("n1")?;
     cluster.linked(&["n1"], "UP", CONVERGED_MAX).await?;
@@ -84,7 +80,7 @@ async fn members_that_were_all_lost_remember_what_they_saw_last_and_say_that_it_
     let before = cluster.services().await?;
     for member in cluster.members() {
         let file = cluster.folder().join(&member).join("data/dsc/journal");
-        wait_until(&format!("{member} has written down what it saw"), REMEMBERED_MAX, async || {
+        wait_until(&format!("{member} has written down what it saw"), PATIENCE, async || {
             let (remembered, _) = journal::read(&fs::read(&file)?)?;
             let mut states = remembered.values().flatten().filter(|(at, _)| at.as_str() == PATH);
             ensure!(states.any(|(_, seen)| seen.value == Some("RUN".into())), "{remembered:?}");

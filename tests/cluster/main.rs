@@ -1,9 +1,7 @@
 //! The whole system as real processes of the very binary that ships: what it does when all is well,
 //! and what when processes are killed, disks fill up and clients misbehave.
 //!
-//! A cluster that is timed or needs fixed addresses runs alone. What a test measures it tells as
-//! `measured: ..`; what it cannot do on this machine as `skipped: ..`, unless `KRAKEN_REQUIRE=all`
-//! forbids that.
+//! Tests run side by side, except those that boot virtual machines.
 
 mod applications;
 mod bench;
@@ -45,6 +43,9 @@ mod programs;
 // The measurement itself, for its small form.
 #[path = "../../benches/quorum/measure.rs"]
 mod quorum;
+// The measurement itself, for its small form.
+#[path = "../../benches/reaction/measure.rs"]
+mod reaction;
 mod relays;
 mod releases;
 mod reload;

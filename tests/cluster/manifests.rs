@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a small fleet may take to converge on a busy machine.
-pub(crate) const CONVERGED_MAX: Duration = Duration::from_secs(30);
+pub(crate) const CONVERGED_MAX: Duration = kraken_testkit::PATIENCE;
 
 /// A service `web` that sleeps, on these nodes.
 pub(crate) fn web(nodes: &str) -> String {

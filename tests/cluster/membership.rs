@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     wait_until,
     writer::{Writers, registers},
@@ -14,8 +15,6 @@ use crate::KRAKEN;
 
 /// How long writers may take for a few writes on a busy machine.
 const WRITES_MAX: Duration = Duration::from_mins(1);
-/// How long a member may take to end in good order.
-const END_MAX: Duration = Duration::from_secs(20);
 
 async fn leave(cluster: &mut TestCluster, member: &str) -> Result<()> {
     cluster.cli_of("m1")?.run(&["cluster", "remove", member]).await?;
@@ -72,7 +71,7 @@ async fn all_members_restart_one_after_the_other_without_a_failed_write() -> Res
     let writers = Writers::start(8, |_| cluster.edge())?;
     writers.progress(50, WRITES_MAX).await?;
     for member in cluster.members() {
-        cluster.terminate(&member, END_MAX).await?;
+        cluster.terminate(&member, PATIENCE).await?;
         writers.progress(20, WRITES_MAX).await?;
         cluster.start_node(&member)?;
         cluster.ready().await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     wait_until,
 };
@@ -17,8 +18,6 @@ use tokio::{
 
 use crate::{KRAKEN, manifests::CONVERGED_MAX};
 
-/// How long one request may take.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
 const NODES: u32 = 4;
 
 /// One member, spoken to in plain requests.
@@ -36,7 +35,7 @@ impl Plain {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         let mut answer = String::new();
-        timeout(ANSWER_MAX, stream.read_to_string(&mut answer)).await.context("no answer")??;
+        timeout(PATIENCE, stream.read_to_string(&mut answer)).await.context("no answer")??;
         let (head, body) = answer.split_once("\r\n\r\n").context("no whole answer")?;
         let status = head.split_whitespace().nth(1).context("no status")?.parse()?;
         Ok((status, body.to_owned()))
@@ -184,7 +183,7 @@ async fn opens_its_socket(member: &Plain) -> Result<()> {
     );
     stream.write_all(request.as_bytes()).await?;
     let mut head = [0; 12];
-    timeout(ANSWER_MAX, stream.read_exact(&mut head)).await.context("no answer")??;
+    timeout(PATIENCE, stream.read_exact(&mut head)).await.context("no answer")??;
     ensure!(head == *b"HTTP/1.1 101", "{}", String::from_utf8_lossy(&head));
     Ok(())
 }

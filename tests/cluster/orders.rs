@@ -5,6 +5,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster, text},
     wait_until,
 };
@@ -100,7 +101,7 @@ async fn leader_that_slept_takes_nothing_back_and_repeats_nothing() -> Result<()
     })
     .await?;
     assert_eq!(text(&first, "/drainState"), "DRAINED");
-    wait_until("it follows", Duration::from_secs(15), async || {
+    wait_until("it follows", PATIENCE, async || {
         let quorum = slept.cluster().await?;
         ensure!(quorum.role == "FOLLOWER", "{quorum:?}");
         Ok(())

@@ -12,12 +12,13 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use kraken_engine::model::nodeset;
 use kraken_testkit::{
+    PATIENCE,
     browser::{Browser, Page},
     cluster::{Shape, TestCluster},
     edge::call,
     needs,
     page::PageLoad,
-    promised, wait_until,
+    wait_until,
 };
 use serde_json::{Value as Json, json};
 
@@ -28,7 +29,6 @@ const AXE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/target/axe/node_modules/axe-core/axe.min.js");
 const WIDE: (u32, u32) = (1_440, 900);
 const PHONE: (u32, u32) = (390, 844);
-const SOON: Duration = Duration::from_secs(30);
 /// Machines that take their time, and of which some fail.
 const SIM: &str = "[modules.sim]\nin_memory = true\nseed = 7\n\
                    every = { latency_min_ms = 50, latency_max_ms = 400 }\n";
@@ -369,7 +369,7 @@ async fn odd_texts(scene: &Scene) -> Result<()> {
     page.shows("1 node would change").await?;
     page.click_text("Apply").await?;
     // An earlier write may have told the same.
-    wait_until("what was typed is asked for", SOON, async || {
+    wait_until("what was typed is asked for", PATIENCE, async || {
         let content = asked(scene, "c03", "/files/motd/content").await?;
         ensure!(content == "\"quoted\" as it is", "{content}");
         Ok(())
@@ -418,7 +418,7 @@ async fn dead_leaf_and_lost_member_are_seen_and_so_is_their_return() -> Result<(
     scene.page.shows("Go on with m2").await?;
     scene.pictures_if_axe("lost").await?;
     let edge = scene.cluster.edge_of("m2")?;
-    let frozen = wait_until("m2 takes a write", SOON, async || {
+    let frozen = wait_until("m2 takes a write", PATIENCE, async || {
         let freeze = call("POST", "/v1/freeze")?.json(&json!({ "names": "n1" }));
         let answer = edge.ask(freeze).await?;
         ensure!(answer.is_success(), "{answer:?}");
@@ -509,7 +509,7 @@ async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
         program: KRAKEN.to_owned(),
         nodes: 200,
         changes_per_s: 20,
-        time: promised(Duration::from_secs(2)),
+        time: Duration::from_secs(10),
         pictures: None,
     };
     let figures = load.run(|_| ()).await?;

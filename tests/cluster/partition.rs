@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::client::ClusterView;
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::{Edge, call},
     is_root, measured, needs, wait_until,
@@ -16,10 +17,6 @@ use crate::KRAKEN;
 
 /// How long a member is cut off: several times the time for an election.
 const CUT: Duration = Duration::from_secs(5);
-/// How long it may take until somebody leads, or until a member has caught up.
-const MEMBER_MAX: Duration = Duration::from_secs(30);
-/// How long a few writes may take on a busy machine.
-const WRITES_MAX: Duration = Duration::from_mins(1);
 /// How long a member that cannot know may think about a request.
 const REFUSED_MAX: Duration = Duration::from_secs(10);
 
@@ -41,7 +38,7 @@ impl Parted {
         let others: Vec<String> = members.into_iter().filter(|member| *member != one).collect();
         let urls = others.iter().map(|other| cluster.url(other)).collect::<Result<Vec<_>>>()?;
         let writers = Writers::start(4, |_| Edge::new(&urls))?;
-        writers.progress(20, WRITES_MAX).await?;
+        writers.progress(20, PATIENCE).await?;
         Ok(Self { cluster, writers, one, others })
     }
 
@@ -57,13 +54,13 @@ impl Parted {
         cluster.lab()?.heal();
         let back = cluster.edge_of(&one)?;
         let written = cluster.edge_of(&others[0])?.cluster().await?.revision;
-        wait_until(&format!("{one} has caught up"), MEMBER_MAX, async || {
+        wait_until(&format!("{one} has caught up"), PATIENCE, async || {
             let quorum = back.cluster().await?;
             ensure!(quorum.revision >= written && quorum.role == "FOLLOWER", "{quorum:?}");
             Ok(())
         })
         .await?;
-        writers.progress(50, WRITES_MAX).await?;
+        writers.progress(50, PATIENCE).await?;
         let history = writers.stop().await?;
         for member in cluster.members() {
             history.check(&registers(&cluster.edge_of(&member)?, "linearizable").await?)?;
@@ -81,25 +78,24 @@ async fn member_that_was_cut_off_disturbs_nobody_when_it_is_back() -> Result<()>
     let parted = Parted::start(follows).await?;
     let leader = parted.cluster.leader().await?;
     let before = parted.seen_by(&leader).await?;
-    let since = Instant::now();
     parted.cluster.lab()?.part(std::slice::from_ref(&parted.one), &parted.others)?;
-    wait_until("it is cut off for long enough", CUT * 4, async || {
+    tokio::time::sleep(CUT).await;
+    wait_until("it has missed writes", PATIENCE, async || {
         let (held, written) = (parted.seen_by(&parted.one).await?, parted.seen_by(&leader).await?);
         ensure!(held.revision < written.revision, "it hears of writes: {held:?}");
-        ensure!(since.elapsed() >= CUT, "not yet");
         Ok(())
     })
     .await?;
-    parted.writers.progress(50, WRITES_MAX).await?;
+    parted.writers.progress(50, PATIENCE).await?;
     parted.cluster.lab()?.heal();
     let written = parted.seen_by(&leader).await?.revision;
-    wait_until("it follows again", MEMBER_MAX, async || {
+    wait_until("it follows again", PATIENCE, async || {
         let quorum = parted.seen_by(&parted.one).await?;
         ensure!(quorum.revision >= written && quorum.role == "FOLLOWER", "{quorum:?}");
         Ok(())
     })
     .await?;
-    parted.writers.progress(50, WRITES_MAX).await?;
+    parted.writers.progress(50, PATIENCE).await?;
     for member in parted.cluster.members() {
         let now = parted.seen_by(&member).await?;
         assert_eq!((now.term, now.leader), (before.term, before.leader), "{member} was disturbed");
@@ -118,7 +114,7 @@ async fn leader_that_hears_nobody_is_replaced() -> Result<()> {
     for other in &parted.others {
         parted.cluster.lab()?.cut(other, &parted.one)?;
     }
-    wait_until("another member leads", MEMBER_MAX, async || {
+    wait_until("another member leads", PATIENCE, async || {
         for other in &parted.others {
             let quorum = parted.seen_by(other).await?;
             if quorum.role == "LEADER" && quorum.term > before.term {
@@ -129,7 +125,7 @@ async fn leader_that_hears_nobody_is_replaced() -> Result<()> {
     })
     .await?;
     measured("another leader after the old one hears nobody", since.elapsed());
-    parted.writers.progress(50, WRITES_MAX).await?;
+    parted.writers.progress(50, PATIENCE).await?;
     // Clients still reach the one that led: it must not answer from what it knew.
     let deaf = Edge::hasty(&[parted.cluster.url(&parted.one)?], REFUSED_MAX)?;
     let answer = deaf.ask_one(0, &call("GET", "/v1/nodes/register0")?).await;

@@ -16,7 +16,7 @@ printf '#!/bin/sh\r\n' > dos; LC_ALL=C sed s/ld-linux/no-linux/ /bin/sleep > loa
 cp serve plain; chmod 700 serve orphan by-env dos loaderless";
 /// Succeeds if the first process is still the only one.
 const IS_KEPT: &str = "test $(wc -l < pids) = 1; kill -0 $(cat pids)";
-const WAIT: &str = "kraken wait n1 --timeout 60s";
+const WAIT: &str = "kraken wait n1 --timeout 3m";
 
 async fn start() -> Result<(TestCluster, Shell)> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
@@ -100,7 +100,7 @@ async fn a_task_is_not_drained_stopped_or_retired_for_a_template_that_cannot_sta
              drain: {{exec: [touch, $PWD/drained]}}}}}}}}}}\""
         )
     };
-    let wait = "kraken wait -k group default/g --timeout 60s";
+    let wait = "kraken wait -k group default/g --timeout 3m";
     shell.run(&format!("{}; {wait}", apply("$PWD/serve", 60_000))).await?;
     shell.run(&apply("typo", 0)).await?;
     let failures = "kraken events --limit 1000 | grep -c 'tasks/Update.*kept running'";

@@ -9,6 +9,7 @@ use kraken_actors::module::{
 };
 use kraken_module::{Agent, Error, Object, Seen, Simple, Task};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     job::Job,
     lock::Lock,
@@ -123,7 +124,7 @@ async fn a_program_is_added_configured_and_removed_while_agents_run() -> Result<
     shell.run("kraken set n1 modules/t/state=RUN t=WARM; kraken wait n1").await?;
 
     shell.says("kraken module remove t", "what it declares stays").await?;
-    wait_until("its processes are gone", Duration::from_secs(10), async || {
+    wait_until("its processes are gone", PATIENCE, async || {
         ensure!(pids(&cluster, "")?.is_empty(), "some run");
         Ok(())
     })
@@ -167,7 +168,8 @@ async fn versions_go_out_in_stages_and_one_that_crashes_gets_no_further() -> Res
     shell.run("kraken module add t").await?;
     let why = "for node in m1 n1 n2; do kraken why $node || true; done";
     shell.soon(why, "No module named 'nothing'; 1.1.0 is back").await?;
-    shell.fails("timeout 4 kraken events -f", "").await?;
+    // A rollout that wrongly went on would reach the next node meanwhile.
+    tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(shell.run("kraken get nodes").await?.matches("Quarantined").count(), 1);
     shell.says("kraken module list", "1.2.0 all 1.1.0 on 3").await?;
     shell.run(&format!("kraken rollback {good} --all; kraken wait m1,n1,n2")).await?;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster, text},
     measured,
     process::Process,
@@ -18,8 +19,6 @@ use crate::{
 
 /// The leaves.
 const LEAVES: [&str; 4] = ["n1", "n2", "n3", "n4"];
-/// How long a leaf may take to find another parent, and others to hear of it.
-const MOVED_MAX: Duration = Duration::from_secs(15);
 
 /// Which relay says that a leaf is attached to it, by leaf.
 async fn parents(cluster: &TestCluster) -> Result<Vec<(String, String)>> {
@@ -48,20 +47,20 @@ async fn leaves_of_a_relay_that_dies_move_on_and_start_nothing_twice() -> Result
 
     let since = Instant::now();
     cluster.kill9(relay)?;
-    cluster.linked(&[relay.as_str()], "DOWN", MOVED_MAX).await?;
-    wait_until("all are attached to the other one", MOVED_MAX, async || {
+    cluster.linked(&[relay.as_str()], "DOWN", PATIENCE).await?;
+    wait_until("all are attached to the other one", PATIENCE, async || {
         let now = parents(&cluster).await?;
         ensure!(now.iter().all(|(_, parent)| parent != relay), "{now:?}");
         Ok(())
     })
     .await?;
-    cluster.linked(&LEAVES, "UP", MOVED_MAX).await?;
+    cluster.linked(&LEAVES, "UP", PATIENCE).await?;
     measured("leaves of a killed relay attached to another one", since.elapsed());
     assert_eq!(cluster.services().await?, before, "nothing was started again");
 
     // What is asked for now goes by the other relay; the one that died is back.
     cluster.start_node(relay)?;
-    cluster.linked(&[relay.as_str()], "UP", MOVED_MAX).await?;
+    cluster.linked(&[relay.as_str()], "UP", PATIENCE).await?;
     let stop = "kind: node\nname: n[1-4]\ncfg: {services: {web: {state: STOP}}}\n";
     cluster.edge()?.client().apply(stop, &<_>::default()).await?;
     let nodes = cluster.converged(&LEAVES, CONVERGED_MAX).await?;

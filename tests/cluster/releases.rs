@@ -7,6 +7,7 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     is_root, needs,
     process::Sweep,
@@ -15,9 +16,6 @@ use kraken_testkit::{
 };
 
 use crate::{KRAKEN, manifests::CONVERGED_MAX};
-
-/// How long a member may take to take a backup.
-const RESTORED_MAX: Duration = Duration::from_secs(30);
 
 fn releases() -> Result<Vec<Release>> {
     Release::all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/releases"))
@@ -50,7 +48,7 @@ async fn backups_of_earlier_releases_are_restored() -> Result<()> {
         cluster.start_node("m1")?;
         let (cli, backup) = (cluster.cli(), release.backup());
         let backup = backup.to_string_lossy();
-        wait_until("the backup is restored", RESTORED_MAX, async || {
+        wait_until("the backup is restored", PATIENCE, async || {
             cli.run(&["cluster", "snapshot", "restore", &backup]).await
         })
         .await?;

@@ -3,13 +3,10 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
-use kraken_testkit::{job::Job, wait_until};
+use kraken_testkit::{PATIENCE, job::Job, wait_until};
 use nix::sys::signal::Signal;
 
 use crate::KRAKEN;
-
-/// How long the agent may take for each step.
-const STEP_MAX: Duration = Duration::from_secs(20);
 
 /// Writes the agent's configuration, with `more` in the table of module `file`.
 fn configure(folder: &Path, more: &str) -> Result<()> {
@@ -30,7 +27,7 @@ async fn a_module_takes_its_new_configuration_and_keeps_the_old_one_where_that_i
     let mut agent = agent.args(["agent", "--config"]).args([folder.path().join("agent.toml")]);
     agent.start()?;
     let says = async |agent: &Job, words: &str| {
-        wait_until(&format!("the agent says {words:?}"), STEP_MAX, async || {
+        wait_until(&format!("the agent says {words:?}"), PATIENCE, async || {
             ensure!(agent.errors().contains(words), "{}", agent.tail());
             Ok(())
         })
@@ -44,7 +41,7 @@ async fn a_module_takes_its_new_configuration_and_keeps_the_old_one_where_that_i
     agent.signal(Signal::SIGHUP)?;
     says(&agent, "the module keeps its configuration: unknown field `colour`").await?;
     agent.signal(Signal::SIGTERM)?;
-    let ended = agent.end_within(STEP_MAX).await?;
+    let ended = agent.end_within(PATIENCE).await?;
     ensure!(ended.success(), "it ended with {ended}");
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     process::Process,
     wait_until,
@@ -11,8 +12,6 @@ use kraken_testkit::{
 
 use crate::{KRAKEN, manifests::CONVERGED_MAX};
 
-/// How long a node may take to end in good order.
-const END_MAX: Duration = Duration::from_secs(40);
 const LEAVES: usize = 4;
 
 /// A service of a version. It takes a while to end, n1 less so than the others: the middle of the
@@ -57,7 +56,7 @@ async fn rollout_that_was_stopped_in_the_middle_is_completed() -> Result<()> {
     assert!(others.iter().any(|versions| *versions != ["2"]), "too late: {others:?}");
     // The members first: what the leaves do then is theirs alone.
     for node in cluster.members().into_iter().chain(leaves.clone()) {
-        cluster.terminate(&node, END_MAX).await?;
+        cluster.terminate(&node, PATIENCE).await?;
     }
 
     for node in cluster.members().into_iter().chain(leaves.clone()) {

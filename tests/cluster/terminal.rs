@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     process::Process,
     wait_until,
@@ -13,9 +14,6 @@ use crate::{
     KRAKEN,
     manifests::{CONVERGED_MAX, web},
 };
-
-/// How long an effect may take that needs no plan.
-const SEEN_MAX: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_terminal_sees_and_changes_the_fleet() -> Result<()> {
@@ -42,7 +40,7 @@ async fn second_terminal_sees_and_changes_the_fleet() -> Result<()> {
     let alive: Vec<&Process> = running.values().filter(|process| process.is_alive()).collect();
     assert!(alive.is_empty(), "STOP has converged, and {alive:?} run");
 
-    wait_until("the events tell of it", SEEN_MAX, async || {
+    wait_until("the events tell of it", PATIENCE, async || {
         let told = events.output();
         for node in 1..=4 {
             let name = format!("n{node}");
@@ -68,7 +66,7 @@ async fn why_tells_what_is_missing_and_wait_gives_up_in_time() -> Result<()> {
     cli.run(&["set", "n3", "services/web/command=/no/such/program"]).await?;
     let waited = cli.try_run(&["wait", "n3", "--for", "converged", "--timeout", "3s"]).await?;
     assert_eq!(waited.code, 3, "{waited:?}");
-    wait_until("why names the program that is missing", SEEN_MAX, async || {
+    wait_until("why names the program that is missing", PATIENCE, async || {
         let why = cli.run(&["why", "n3"]).await?;
         ensure!(why.contains("/no/such/program") && why.contains("Start"), "{why}");
         Ok(())

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster, text},
     collector::{Collector, ExportedSpan, Manner},
     edge::call,
@@ -15,8 +16,6 @@ use serde_json::json;
 
 use crate::{KRAKEN, manifests::CONVERGED_MAX};
 
-/// How long after the end of a span it must have been told.
-const TOLD_MAX: Duration = Duration::from_secs(20);
 /// The span of a client, as Trace Context writes it.
 const CALLER: (&str, &str) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
 
@@ -36,7 +35,7 @@ async fn spans<const N: usize>(
     revision: u64,
     names: [&str; N],
 ) -> Result<[ExportedSpan; N]> {
-    wait_until("the spans are told", TOLD_MAX, async || {
+    wait_until("the spans are told", PATIENCE, async || {
         let told = collector.spans();
         let root = told.iter().find(|span| {
             span.parent.is_empty()
@@ -59,7 +58,7 @@ async fn spans<const N: usize>(
 
 /// Waits until a collector was sent something so many times.
 async fn asked(collector: &Collector, times: u64) -> Result<()> {
-    wait_until("it is sent something", TOLD_MAX, async || {
+    wait_until("it is sent something", PATIENCE, async || {
         ensure!(collector.requests() >= times, "{}", collector.requests());
         Ok(())
     })
@@ -117,7 +116,7 @@ async fn a_write_is_one_trace_down_to_the_attempt_on_the_leaf() -> Result<()> {
     let node = edge.node("n1").await?;
     let pid = text(&node, "/services/web/pid").parse().context("no pid")?;
     Process::of(pid).context("it does not run")?.kill9()?;
-    wait_until("its mending is told", TOLD_MAX, async || {
+    wait_until("its mending is told", PATIENCE, async || {
         let told = collector.spans();
         let upkeep = told.iter().find(|span| span.name == "upkeep" && span.node == "n1");
         let upkeep = upkeep.context("no upkeep")?;

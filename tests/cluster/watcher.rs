@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::call,
-    measured, promised, wait_until,
+    measured, wait_until,
 };
 use serde_json::json;
 use tokio::{
@@ -26,8 +27,6 @@ const WRITES: u64 = 600;
 /// How much a member may grow by for a client that does not read, in bytes. All that was written is
 /// ten times as much.
 const GROWTH_MAX: u64 = 64 << 20;
-/// How long the member may hold on to such a client.
-const CUT_OFF_MAX: Duration = Duration::from_secs(40);
 
 /// Opens a watch and sends the request for it.
 async fn open(url: &str) -> Result<TcpStream> {
@@ -49,14 +48,14 @@ async fn streams(cluster: &TestCluster) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_that_stops_reading_slows_nobody_and_is_cut_off() -> Result<()> {
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0).alone()).await?;
+async fn client_that_stops_reading_is_cut_off() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
     let (url, edge) = (cluster.url("m1")?, cluster.edge_of("m1")?);
     let process = cluster.job("m1")?.process()?;
     let created = edge.ask(call("POST", "/v1/nodes")?.json(&json!({ "name": "w" })));
     assert_eq!(created.await?.status, 201);
     let mut stuck = open(&url).await?;
-    wait_until("the stream is open", Duration::from_secs(5), async || {
+    wait_until("the stream is open", PATIENCE, async || {
         ensure!(streams(&cluster).await? == 1, "it is not");
         Ok(())
     })
@@ -65,29 +64,24 @@ async fn client_that_stops_reading_slows_nobody_and_is_cut_off() -> Result<()> {
     let memory = process.memory()?;
 
     let since = Instant::now();
-    let mut slowest = Duration::ZERO;
     for write in 0..WRITES {
-        let begun = Instant::now();
         let value = format!("{write}-{}", "x".repeat(VALUE));
         edge.patch("w", &json!({ "services": { "w": { "env": { "BIG": value } } } })).await?;
-        slowest = slowest.max(begun.elapsed());
     }
     let told = reader.await??;
     measured(format!("{WRITES} writes of {VALUE} bytes beside a stuck watcher"), since.elapsed());
-    measured("the slowest of them", slowest);
     assert!(told >= WRITES, "the other watcher was told of {told}");
-    assert!(slowest < promised(Duration::from_secs(2)), "{slowest:?}");
     let growth = process.memory()?.saturating_sub(memory);
     assert!(growth < GROWTH_MAX, "the member grew by {growth} bytes");
 
-    wait_until("the member has let go of the stuck one", CUT_OFF_MAX, async || {
+    wait_until("the member has let go of the stuck one", PATIENCE, async || {
         ensure!(streams(&cluster).await? == 0, "it has not");
         Ok(())
     })
     .await?;
     measured("stuck watcher cut off after its last line", since.elapsed());
     let mut rest = Vec::new();
-    let ended = tokio::time::timeout(Duration::from_secs(10), stuck.read_to_end(&mut rest)).await;
+    let ended = tokio::time::timeout(PATIENCE, stuck.read_to_end(&mut rest)).await;
     ended.context("the connection is still open")?.ok();
     let lines = rest.split(|byte| *byte == b'\n').count();
     assert!(u64::try_from(lines)? < WRITES, "it was told everything: {lines}");

@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Result, ensure};
 use kraken_http::client::{WatchKind, WatchQuery};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::Edge,
     torture::Torture,
@@ -30,8 +31,6 @@ const TORTURE_LASTS: Duration = Duration::from_secs(6);
 const WRITERS: usize = 50;
 /// Writes that are answered between one kill and the next.
 const WRITES_BETWEEN: u64 = 350;
-/// How long they may take.
-const WRITES_MAX: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answered_write_is_lost_or_doubled_while_each_member_is_killed() -> Result<()> {
@@ -41,12 +40,12 @@ async fn no_answered_write_is_lost_or_doubled_while_each_member_is_killed() -> R
     let watcher = tokio::spawn(watcher);
     let writers = Writers::start(WRITERS, |_| cluster.edge())?;
     for member in cluster.members() {
-        writers.progress(WRITES_BETWEEN, WRITES_MAX).await?;
+        writers.progress(WRITES_BETWEEN, PATIENCE).await?;
         cluster.kill9(&member)?;
-        writers.progress(WRITES_BETWEEN, WRITES_MAX).await?;
+        writers.progress(WRITES_BETWEEN, PATIENCE).await?;
         cluster.start_node(&member)?;
         let (edge, written) = (cluster.edge_of(&member)?, cluster.edge()?.cluster().await?);
-        wait_until(&format!("{member} has caught up"), WRITES_MAX, async || {
+        wait_until(&format!("{member} has caught up"), PATIENCE, async || {
             let held = edge.cluster().await?.revision;
             ensure!(held >= written.revision, "it is at {held} of {}", written.revision);
             Ok(())
@@ -58,7 +57,7 @@ async fn no_answered_write_is_lost_or_doubled_while_each_member_is_killed() -> R
     history.check(&registers(&cluster.edge()?, "linearizable").await?)?;
     for member in cluster.members() {
         let edge = cluster.edge_of(&member)?;
-        wait_until(&format!("{member} holds all of it"), WRITES_MAX, async || {
+        wait_until(&format!("{member} holds all of it"), PATIENCE, async || {
             history.check(&registers(&edge, "stale").await?)
         })
         .await?;
@@ -69,7 +68,7 @@ async fn no_answered_write_is_lost_or_doubled_while_each_member_is_killed() -> R
     }
     assert!(pasts[0].len() >= 1_000, "{} writes are remembered", pasts[0].len());
     assert!(pasts.iter().all(|past| *past == pasts[0]), "members remember different pasts");
-    wait_until("the watch has told of the last write", WRITES_MAX, async || {
+    wait_until("the watch has told of the last write", PATIENCE, async || {
         let (told, last) = (told.load(Ordering::Relaxed), history.last_revision());
         ensure!(told >= last, "it has told up to {told} of {last}");
         Ok(())

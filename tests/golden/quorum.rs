@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
-    cli::Cli, edge::Edge, job::Job, lock::Lock, ports, process::Sweep, wait_until,
+    PATIENCE, cli::Cli, edge::Edge, job::Job, lock::Lock, ports, process::Sweep, wait_until,
 };
 
 use crate::{
@@ -12,9 +12,6 @@ use crate::{
     steady::Steady,
     transcript::{Book, cli},
 };
-
-/// How long anything may take on a busy machine.
-const BOUND: Duration = Duration::from_secs(30);
 
 /// A server that belongs to no cluster, and who speaks to it.
 pub(crate) struct Server {
@@ -74,12 +71,12 @@ impl Server {
             cli: cli(&folder, &url)?,
             raft: raft.to_string(),
         };
-        wait_until("it answers", BOUND, async || Ok(server.edge.cluster().await?)).await?;
+        wait_until("it answers", PATIENCE, async || Ok(server.edge.cluster().await?)).await?;
         Ok(server)
     }
 
     pub(crate) async fn sees(&self, voters: usize) -> Result<()> {
-        wait_until(&format!("{voters} vote"), BOUND, async || {
+        wait_until(&format!("{voters} vote"), PATIENCE, async || {
             let quorum = self.edge.cluster().await?;
             let voting = quorum.members.iter().filter(|member| member.voter).count();
             ensure!(voting == voters && quorum.leader.is_some(), "{quorum:?}");

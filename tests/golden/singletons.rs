@@ -4,7 +4,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Result, ensure};
-use kraken_testkit::wait_until;
+use kraken_testkit::{PATIENCE, wait_until};
 
 use crate::{
     quorum::{Server, Stage},
@@ -13,8 +13,6 @@ use crate::{
 
 /// Longer than the lease of a host that is away, its stop and the margin.
 const RELEASED_MAX: Duration = Duration::from_mins(1);
-/// How long that may take on a busy machine.
-const DECLARED_MAX: Duration = Duration::from_secs(30);
 /// Posts.
 const POSTS: &str = "\
 kind: module
@@ -62,7 +60,7 @@ async fn a_post_goes_from_one_host_to_the_next() -> Result<()> {
     }
     cli.run(&["cluster", "init"]).await?;
     server.sees(1).await?;
-    wait_until("the release has declared what it brings", DECLARED_MAX, async || {
+    wait_until("the release has declared what it brings", PATIENCE, async || {
         cli.run(&["apply", "-f", "nodes.yaml"]).await
     })
     .await?;

@@ -38,7 +38,7 @@ use crate::{
     quorum::memory::MemoryQuorum,
 };
 
-const BOUND: Duration = Duration::from_secs(20);
+const BOUND: Duration = Duration::from_mins(2);
 
 /// A lamp that can be switched on, and shows its brightness.
 struct Lamp {

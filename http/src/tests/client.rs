@@ -67,7 +67,11 @@ async fn reads_that_a_server_keeps_waiting_are_asked_of_the_next_as_well() {
     // The system takes the connection; nobody reads what comes.
     let asleep = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let servers = [format!("http://{}", asleep.local_addr().unwrap()), fixture.url()];
-    let settings = Settings { hedge_after: Duration::from_millis(50), ..Settings::default() };
+    let settings = Settings {
+        hedge_after: Duration::from_millis(50),
+        timeout: 2 * BOUND,
+        ..Settings::default()
+    };
     let client = Client::with(&servers, settings).unwrap();
     let read = timeout(BOUND, client.get("node", "n1")).await;
     assert_eq!(read.unwrap().unwrap().name, "n1");

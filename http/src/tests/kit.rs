@@ -28,7 +28,7 @@ use tokio::{
 use crate::{request::limits::Limits, testing::Fixture};
 
 /// How long a test waits for what must happen.
-pub(super) const BOUND: Duration = Duration::from_secs(20);
+pub(super) const BOUND: Duration = Duration::from_mins(2);
 
 /// Machines with power and services.
 pub(super) fn manifests() -> Vec<Manifest> {

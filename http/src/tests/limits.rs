@@ -53,10 +53,11 @@ async fn an_endless_body_is_cut_off() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_are_closed() {
     let short = Duration::from_millis(50);
-    let limits = Limits { head_timeout: short, body_timeout: short, ..Limits::default() };
+    let limits = Limits { head_timeout: short, ..Limits::default() };
     let (fixture, _client) = member_with(limits).await;
     let answer = raw(&fixture, b"GET /healthz HTTP/1.1\r\nhost:").await;
     assert!(!answer.contains("200 OK"), "{answer}");
+    let (fixture, _client) = member_with(Limits { body_timeout: short, ..Limits::default() }).await;
     let head =
         "POST /v1/apply HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 9\r\n\r\nk";
     let answer = raw(&fixture, head.as_bytes()).await;

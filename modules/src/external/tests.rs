@@ -22,6 +22,7 @@ use kraken_engine::model::{
     value::Value,
 };
 use kraken_module::{Agent, Error, Object, Seen};
+use kraken_needs::{is_root, needs};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt as _, sync::mpsc, time::timeout};
@@ -62,7 +63,7 @@ fn program() -> Program {
 /// A program in Python; none on a machine without that.
 fn python(script: &str, adjust: impl FnOnce(&mut ProgramSpec)) -> Option<(Factory, TempDir)> {
     let is_there = std::process::Command::new("python3").arg("-V").output().is_ok();
-    assert!(is_there || std::env::var_os("KRAKEN_REQUIRE").is_none(), "this needs python3");
+    needs("python3", is_there).unwrap();
     let (place, mut program) = (tempfile::tempdir().unwrap(), program());
     let at = |name: &str| place.path().join(name);
     fs::write(at("main.py"), format!("{HEAD}{script}\nm.run()\n")).unwrap();
@@ -197,7 +198,7 @@ fn a_memory_hog_and_a_fork_bomb_are_stopped() {
         except OSError: print('no more processes', file=sys.stderr); os.kill(main, 9)\n\
         time.sleep(60)";
     hosted(bomb, |spec| spec.limits.processes = 8, "error", "processes");
-    if nix::unistd::Uid::effective().is_root() {
+    if needs("root", is_root()).unwrap() {
         let as_daemon = |spec: &mut ProgramSpec| {
             (spec.user, spec.limits.processes) = (Some("daemon".to_owned()), 8);
         };

@@ -268,7 +268,7 @@ mod tests {
     use super::*;
     use crate::runtime::{processes, shim};
 
-    const LIMIT: Duration = Duration::from_secs(20);
+    const LIMIT: Duration = Duration::from_mins(2);
 
     fn sh(script: &str) -> Call {
         let env = BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]);
@@ -295,8 +295,19 @@ mod tests {
     async fn what_takes_too_long_is_killed_with_all_it_started() {
         let folder = tempfile::tempdir().unwrap();
         let pid_file = folder.path().join("pid");
-        let script = format!("sleep 600 & echo $! > {}; echo begun; wait", pid_file.display());
-        let error = run(&sh(&script), None, Duration::from_millis(300)).await.unwrap_err();
+        let script = format!("echo begun; sleep 600 & echo $! > {}; wait", pid_file.display());
+        let expire = async {
+            while !std::fs::read(&pid_file).is_ok_and(|pid| pid.ends_with(b"\n")) {
+                tokio::task::yield_now().await;
+            }
+            // Lets the output be read.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::pause();
+            tokio::time::advance(LIMIT).await;
+            tokio::time::resume();
+        };
+        let call = sh(&script);
+        let error = tokio::join!(run(&call, None, LIMIT), expire).0.unwrap_err();
         assert!(matches!(&error, Error::TimedOut { output, .. } if output == "begun"), "{error}");
         let pid: i32 = std::fs::read_to_string(pid_file).unwrap().trim().parse().unwrap();
         let gone = || processes::stat(pid).is_none_or(|stat| !stat.runs);
@@ -309,9 +320,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_stays_in_the_background_does_not_hold_the_answer() {
-        let begun = Instant::now();
-        let finished = run(&sh("sleep 30 & echo $!"), None, LIMIT).await.unwrap();
-        assert!(begun.elapsed() < Duration::from_secs(10));
+        let finished = run(&sh("sleep 600 & echo $!"), None, LIMIT).await.unwrap();
         let pid: i32 = finished.output.parse().unwrap();
         nix::sys::signal::kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     }

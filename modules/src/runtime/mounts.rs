@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     const SOON: Duration = Duration::from_millis(50);
-    const LATE: Duration = Duration::from_secs(20);
+    const LATE: Duration = Duration::from_mins(2);
 
     /// Has a piece of work hang in a folder until something is sent.
     async fn hang(mounts: &Mounts, folder: &Path) -> (SyncSender<()>, Unanswered) {

@@ -29,7 +29,7 @@ use crate::{
     types::{Data, Peer, Vote},
 };
 
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_mins(2);
 
 async fn founder() -> (TempDir, Handle) {
     let folder = TempDir::new().unwrap();

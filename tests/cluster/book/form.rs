@@ -43,13 +43,14 @@ const MACHINES: &str = "tests/cluster/machines.rs";
 const MANUAL: &str = "packaging/manual";
 const RACK: &str = "tests/cluster/book/rack.rs";
 /// Why no test types a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 18] = [
+const NOT_RUN: [(&str, &str); 19] = [
     (".ci/run", "it runs this test"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
     ("cargo bench --bench edge", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench quorum", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench kube", "tests/cluster/bench.rs runs it in small"),
+    ("cargo bench --bench reaction", "tests/cluster/bench.rs runs it once"),
     ("cargo build", "whoever runs the tests has done it"),
     ("cargo run --release -p kraken-testkit --bin kraken-keep", "it needs an earlier release"),
     ("cargo run --release -p kraken-testkit --bin kraken-worlds", "tests/sim runs worlds"),
@@ -130,7 +131,7 @@ pub(super) fn hold(line: &str) -> Result<()> {
 
 fn one(words: &[&str]) -> Result<()> {
     match words {
-        [] => Ok(()),
+        [] | ["cargo", "bench", "--bench", "reaction"] => Ok(()),
         // What a command writes to.
         [file] if file.starts_with('/') || *file == "nodes.yaml" => Ok(()),
         ["kraken", args @ ..] | ["cargo", "run", "--", args @ ..] => verb(args),

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kraken_testkit::{
+    PATIENCE,
     job::INTERRUPTIBLE,
     lock::Lock,
     ports,
@@ -37,8 +38,6 @@ use crate::KRAKEN;
 
 /// How long one command may take.
 const COMMAND_MAX: Duration = Duration::from_secs(90);
-/// How long something may take to show.
-const SHOWN_MAX: Duration = Duration::from_secs(20);
 /// Ports as pages name them: those that are used unless configured, and others of the same form.
 const PORTS: &str = r"(?-u:\b)3[1-9]4[1-9](?-u:\b)";
 /// Verbs that only look. What they look for may come a moment later, so that they are asked again
@@ -78,15 +77,7 @@ impl Terminal {
     /// An empty folder, and a shell that finds `kraken`. With `server` the first member of a fleet
     /// is where a page says that it is unless one says otherwise.
     pub(super) fn set(has_server: bool) -> Result<Self> {
-        Self::with(Lock::share()?, has_server)
-    }
-
-    /// One that has the machine to itself.
-    pub(super) fn alone() -> Result<Self> {
-        Self::with(Lock::take()?, false)
-    }
-
-    fn with(lock: Lock, has_server: bool) -> Result<Self> {
+        let lock = Lock::share()?;
         let place = tempfile::Builder::new().prefix("kraken-book-").tempdir()?;
         for folder in ["desk", "home", "tmp", "said"] {
             fs::create_dir(place.path().join(folder))?;
@@ -208,7 +199,7 @@ impl Terminal {
                 self.numbers.extend(numbers(pairs));
                 return Ok(said);
             }
-            if !looks || began.elapsed() > SHOWN_MAX {
+            if !looks || began.elapsed() > PATIENCE {
                 ensure!(code == typed.exit, "it ends with {code}, not with {}: {said}", typed.exit);
                 compared.map_err(anyhow::Error::msg)?;
             }

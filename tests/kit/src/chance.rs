@@ -1,13 +1,6 @@
 //! A small generator, so that a seed tells what is done and for how long.
 
-use std::time::{Duration, Instant};
-
-use anyhow::ensure;
-
-use crate::wait_until;
-
-/// How much later than it should a rest may end.
-const SPARE: Duration = Duration::from_secs(1);
+use std::time::Duration;
 
 /// A small generator: the same seed draws the same.
 #[derive(Debug, Clone)]
@@ -33,13 +26,6 @@ impl Chance {
 
     /// Lets a time pass that is part of the attack.
     pub(crate) async fn rest(&mut self, (least, most): (u64, u64)) {
-        let rest = Duration::from_millis(least + self.below(most - least));
-        let since = Instant::now();
-        let over = async || {
-            ensure!(since.elapsed() >= rest, "not yet");
-            Ok(())
-        };
-        // It holds when its time has come.
-        drop(wait_until("the attack has lasted", rest + SPARE, over).await);
+        tokio::time::sleep(Duration::from_millis(least + self.below(most - least))).await;
     }
 }

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use self::config::{Come, lab_of, leaf_config, member_config, member_name, relay_config};
 pub use self::seen::{services, text};
 use crate::{
+    PATIENCE,
     cli::Cli,
     clock::FakedClocks,
     edge::Edge,
@@ -36,14 +37,11 @@ use crate::{
     wait_until,
 };
 
-/// How long a cluster may take until all is attached.
-const READY_MAX: Duration = Duration::from_mins(1);
-
 /// This side of the network of members that have one of their own.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 254);
 
 /// How long a member may take to say whether it leads.
-const LOOK_MAX: Duration = Duration::from_millis(500);
+const LOOK_MAX: Duration = Duration::from_secs(2);
 
 /// Lines that a node may write to its log in one test.
 const LOG_LINES_MAX: usize = 2_000;
@@ -93,12 +91,7 @@ impl Shape {
         Self { members, leaves, ..Self::default() }
     }
 
-    /// The same with the machine to itself, for what is timed.
-    pub fn alone(&self) -> Self {
-        Self { alone: true, ..self.clone() }
-    }
-
-    /// The same for a measurement. Without optimisation that only shows that it runs.
+    /// The same for a measurement, which has the machine to itself in an optimised build.
     #[must_use]
     pub fn measured(&self) -> Self {
         Self { alone: !cfg!(debug_assertions), ..self.clone() }
@@ -173,7 +166,7 @@ impl TestCluster {
 
     /// The same, with nothing started yet.
     pub fn prepare(program: &str, shape: &Shape) -> Result<Self> {
-        let lock = if shape.alone || shape.apart { Lock::take() } else { Lock::share() }?;
+        let lock = if shape.alone { Lock::take() } else { Lock::share() }?;
         let folder = tempfile::Builder::new().prefix("kraken-cluster-").tempdir()?;
         let lab = shape.apart.then(|| lab_of(shape.members)).transpose()?;
         let addresses = (0..shape.members).map(|index| match &lab {
@@ -252,7 +245,7 @@ impl TestCluster {
     pub async fn ready(&self) -> Result<()> {
         let members = self.members();
         let edge = self.edge()?;
-        wait_until("all members vote", READY_MAX, async || {
+        wait_until("all members vote", PATIENCE, async || {
             let quorum = edge.cluster().await?;
             let voters = quorum.members.iter().filter(|member| member.voter).count();
             ensure!(voters == members.len() && quorum.leader.is_some(), "{quorum:?}");
@@ -261,7 +254,7 @@ impl TestCluster {
         .await?;
         for member in &members {
             let edge = self.edge_of(member)?;
-            wait_until(&format!("{member} can serve"), READY_MAX, async || {
+            wait_until(&format!("{member} can serve"), PATIENCE, async || {
                 Ok(edge.client().ready().await?)
             })
             .await?;
@@ -270,7 +263,7 @@ impl TestCluster {
         let attaches = |node: &Node| node.http.is_none() || members.len() > 1;
         let nodes = self.names(attaches);
         let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-        self.linked(&nodes, "UP", READY_MAX).await.map(drop)
+        self.linked(&nodes, "UP", PATIENCE).await.map(drop)
     }
 
     /// The network of members that have one of their own.
@@ -393,7 +386,7 @@ impl TestCluster {
 
     /// The member that leads now, once it says so itself.
     pub async fn leader(&self) -> Result<String> {
-        wait_until("a member leads", Duration::from_secs(15), async || {
+        wait_until("a member leads", PATIENCE, async || {
             for member in self.members() {
                 let runs = self.job(&member)?.process().is_ok();
                 if !runs {

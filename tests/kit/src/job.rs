@@ -220,7 +220,7 @@ mod tests {
         let mut job = job.env("WORD", "words");
         for _ in 0..2 {
             job.start().unwrap();
-            let status = job.end_within(Duration::from_secs(5)).await.unwrap();
+            let status = job.end_within(crate::PATIENCE).await.unwrap();
             assert_eq!(status.code(), Some(7));
         }
         assert_eq!(job.output(), "data\ndata\n");

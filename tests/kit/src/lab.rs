@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result};
 
 pub use self::switch::Quality;
 use self::switch::Switch;
-use crate::tool;
+use crate::{lock::Lock, tool};
 
-/// How all that a lab makes is named. One lab at a time, by the lock of clusters.
+/// How all that a lab makes is named. One lab at a time.
 const LAB: &str = "krakenlab";
 
 /// A switch with hosts on it, until dropped.
@@ -19,6 +19,7 @@ const LAB: &str = "krakenlab";
 pub struct Lab {
     switch: Switch,
     hosts: Vec<Host>,
+    _lock: Lock,
 }
 
 /// One namespace.
@@ -43,9 +44,10 @@ impl Lab {
             space: format!("{LAB}-{name}"),
         });
         let hosts: Vec<Host> = hosts.collect();
+        let lock = Lock::network()?;
         remove(&hosts);
         let switch = Switch::start((0..=hosts.len()).map(cable).collect())?;
-        let lab = Self { switch, hosts };
+        let lab = Self { switch, hosts, _lock: lock };
         ip(&format!("address add {gateway}/24 dev {}", cable(0)))?;
         ip(&format!("link set {} up", cable(0)))?;
         for host in &lab.hosts {

@@ -2,8 +2,7 @@
 //! conditions with a bound, readings of the machine's processes, and checks of what was written
 //! against what is read.
 //!
-//! Tests with it take real time, so that [`wait_until`] is the only place that sleeps, and
-//! [`lock::Lock`] lets one cluster run at a time.
+//! Tests wait for conditions with [`wait_until`] and [`PATIENCE`], and assert no speed.
 
 pub mod appends;
 pub mod bare;
@@ -24,7 +23,6 @@ pub mod kube;
 pub mod lab;
 pub mod load;
 pub mod lock;
-mod needs;
 pub mod page;
 pub mod process;
 pub mod pty;
@@ -39,8 +37,6 @@ pub mod worlds;
 pub mod writer;
 
 pub use kraken_actors::ports;
+pub use kraken_needs::{is_root, needs};
 
-pub use self::{
-    needs::{is_root, measured, needs, promised},
-    wait::{wait_calmly, wait_until},
-};
+pub use self::wait::{PATIENCE, measured, wait_calmly, wait_until};

@@ -63,7 +63,7 @@ impl PageLoad {
         note(&"three members");
         let world = tempfile::tempdir()?;
         let shape = Shape { more: sim(world.path()), ..Shape::of(3, 0) };
-        let cluster = TestCluster::start(&self.program, &shape.alone()).await?;
+        let cluster = TestCluster::start(&self.program, &shape.measured()).await?;
         let edge = cluster.edge()?;
         note(&format_args!("{} machines", self.nodes));
         for batch in (1..=self.nodes).collect::<Vec<_>>().chunks(BATCH_NODES) {

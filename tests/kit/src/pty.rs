@@ -214,7 +214,7 @@ impl Drop for Terminal {
 mod tests {
     use super::*;
 
-    const BOUND: Duration = Duration::from_secs(10);
+    const BOUND: Duration = crate::PATIENCE;
 
     fn shell(script: &str) -> Program {
         let words = ["/bin/sh", "-c", script].map(OsString::from);

@@ -20,6 +20,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use self::answers::{Answers, Request};
 use crate::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     edge::Edge,
     tool, wait_until,
@@ -45,10 +46,6 @@ const SCRIPT: &str = "script.sh";
 const SETUP: &str = "setup.sh";
 /// Its verbs, with the options of each.
 const OPTIONS: &str = "options.txt";
-/// How long a write may wait for what it rests on.
-const WRITTEN_MAX: Duration = Duration::from_secs(30);
-/// How long a member may take to end.
-const END_MAX: Duration = Duration::from_secs(30);
 
 /// One release, and the folder with what is kept of it.
 #[derive(Debug, Clone)]
@@ -82,7 +79,7 @@ impl Release {
         for request in self.requests(WRITES)? {
             let what = format!("{} {}", request.method, request.path);
             // Modules are declared a moment after the first member leads.
-            wait_until(&what, WRITTEN_MAX, async || {
+            wait_until(&what, PATIENCE, async || {
                 let answer = cluster.edge()?.ask(request.call()?).await?;
                 ensure!(answer.is_success(), "{answer:?}");
                 Ok(())
@@ -92,7 +89,7 @@ impl Release {
         if self.folder.join(SETUP).exists() {
             self.run(SETUP, &cluster)?;
         }
-        cluster.converged(&["n1"], WRITTEN_MAX).await?;
+        cluster.converged(&["n1"], PATIENCE).await?;
         let backup = self.folder.join(BACKUP);
         if backup.exists() {
             fs::remove_file(&backup)?;
@@ -100,7 +97,7 @@ impl Release {
         let backup = backup.to_str().context("the folder's name is no text")?;
         cluster.cli().run(&["cluster", "snapshot", "save", backup]).await?;
         for node in NODES {
-            cluster.terminate(node, END_MAX).await?;
+            cluster.terminate(node, PATIENCE).await?;
         }
         self.pack(&cluster)?;
         for node in NODES {

@@ -12,12 +12,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::{process::Command, time::timeout};
 
-use crate::{promised, wait_calmly};
+use crate::{PATIENCE, wait_calmly};
 
 /// How long a line may take: it may build a program.
 const LINE_MAX: Duration = Duration::from_mins(5);
-/// How long it is repeated until it says what is expected.
-const BOUND: Duration = Duration::from_secs(45);
 
 /// A folder and an environment. Each line has a shell of its own.
 #[derive(Debug, Clone)]
@@ -78,7 +76,7 @@ impl Shell {
 
     /// Repeats a line until it [says](Self::says) this.
     pub async fn soon(&self, line: &str, expected: &str) -> Result<()> {
-        wait_calmly("it is said", promised(BOUND), async || self.says(line, expected).await).await
+        wait_calmly("it is said", PATIENCE, async || self.says(line, expected).await).await
     }
 }
 

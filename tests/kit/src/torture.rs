@@ -183,7 +183,7 @@ impl Torture {
         }
         let place = tempfile::tempdir()?;
         let disks = if root { self.disks(place.path())? } else { BTreeMap::new() };
-        let mut cluster = TestCluster::start(&self.program, &self.shape(&disks).alone()).await?;
+        let mut cluster = TestCluster::start(&self.program, &self.shape(&disks).measured()).await?;
         let hogs = Hogs::start(self.hogs)?;
         let state = Arc::new(RunState::new());
         let clients = self.clients(&cluster, &state)?;

@@ -1,15 +1,23 @@
-//! The one place that sleeps: waits for a condition, with a bound.
+//! Waits for a condition, with a bound.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use anyhow::{Result, anyhow};
 use tokio::time::{Instant, sleep, timeout_at};
+
+/// How long tests wait for something that must happen. It only keeps a failing test from hanging.
+pub const PATIENCE: Duration = Duration::from_mins(3);
 
 /// How long after a look the next one follows, at first.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Looks cost the nodes time, so the pause grows with the wait, to a twentieth of it and this.
 const LOOK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 const CALM_LOOK_INTERVAL: Duration = Duration::from_millis(400);
+
+/// Prints a duration for information.
+pub fn measured(what: impl Display, time: Duration) {
+    kraken_needs::report("measured", format_args!("{what}: {:.2} s", time.as_secs_f64()));
+}
 
 /// Looks until `look` succeeds and returns what it found. Its error says how things are instead;
 /// the last one is told when `bound` has passed. A look that hangs is cut off by the bound.
@@ -61,7 +69,7 @@ mod tests {
     #[tokio::test]
     async fn what_holds_in_time_is_returned() {
         let mut looks = 0;
-        let found = wait_until("there were three looks", Duration::from_secs(5), async || {
+        let found = wait_until("there were three looks", PATIENCE, async || {
             looks += 1;
             if looks < 3 {
                 bail!("{looks} looks");

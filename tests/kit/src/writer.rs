@@ -21,13 +21,11 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::{
+    PATIENCE,
     edge::{Answer, Edge, call},
     history::{History, Write},
     wait_until,
 };
-
-/// How long a write may go without an answer, tries again included.
-const ANSWERED_MAX: Duration = Duration::from_secs(30);
 
 /// Writers at work, each on its own register.
 #[derive(Debug)]
@@ -147,7 +145,7 @@ impl Writer {
             // The client has waited and tried again already, for as long as its patience lasts.
             was_lost = true;
             self.lost.fetch_add(1, Ordering::Relaxed);
-            ensure!(since.elapsed() < ANSWERED_MAX, "no answer: {answer:?}");
+            ensure!(since.elapsed() < PATIENCE, "no answer: {answer:?}");
         }
     }
 

@@ -152,7 +152,7 @@ async fn switch_on(
 
 async fn wait_until(moment: Instant) {
     // Nothing ever comes; only the time runs out.
-    let _ = tokio::time::timeout_at(moment, pending::<()>()).await;
+    tokio::time::sleep_until(moment).await;
 }
 
 async fn see(look: &Look, object: &ObjectView, path: &str, value: &str) {

@@ -11,6 +11,7 @@ use kraken_actors::module::{
     harness::{self, Harness, Time},
 };
 use kraken_engine::plan::catalog::Catalog;
+use kraken_needs::{is_root, needs};
 use serde_json::json;
 
 use super::*;
@@ -226,7 +227,7 @@ fn mistakes_say_what_is_wrong() {
 
 #[test]
 fn the_owner_is_set_and_looked_at() {
-    if !nix::unistd::Uid::effective().is_root() {
+    if !needs("root", is_root()).unwrap() {
         return;
     }
     run(async {
@@ -272,7 +273,7 @@ fn a_new_content_leaves_what_is_not_asked_for() {
         let path = world.path();
         fs::write(&path, "old").unwrap();
         fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).unwrap();
-        if nix::unistd::Uid::effective().is_root() {
+        if needs("root", is_root()).unwrap() {
             std::os::unix::fs::chown(&path, Some(1234), Some(5678)).unwrap();
         }
         // Not every file system has them.
@@ -310,9 +311,7 @@ fn a_new_content_leaves_what_is_not_asked_for() {
 /// Does what only root can, with the words of a shell; tells whether it could be done.
 fn as_root(script: &str) -> bool {
     let done = std::process::Command::new("sh").args(["-ec", script]).output().unwrap();
-    let required = std::env::var("KRAKEN_REQUIRE").is_ok_and(|required| required == "all");
-    assert!(done.status.success() || !required, "{script}: {done:?}");
-    done.status.success()
+    needs(format!("root, to run {script}"), done.status.success()).unwrap()
 }
 
 /// A mount that goes with the test.
@@ -372,7 +371,7 @@ fn a_file_system_that_does_not_answer_holds_up_no_other_file() {
     run(async {
         let mut world = World::new("hello").await;
         let hung = world.root.path().join("hung");
-        if !std::path::Path::new("/dev/fuse").exists() {
+        if !needs("/dev/fuse", std::path::Path::new("/dev/fuse").exists()).unwrap() {
             return;
         }
         fs::create_dir(&hung).unwrap();
@@ -386,7 +385,7 @@ fn a_file_system_that_does_not_answer_holds_up_no_other_file() {
         let mounted = || fs::read_to_string("/proc/self/mountinfo").unwrap().contains(&at);
         let server = server.as_mut().unwrap();
         while !mounted() {
-            if server.try_wait().unwrap().is_some() {
+            if !needs("root, to mount FUSE", server.try_wait().unwrap().is_none()).unwrap() {
                 return;
             }
             tokio::task::yield_now().await;

@@ -22,6 +22,7 @@ use kraken_engine::{
     },
     plan::catalog::Catalog,
 };
+use kraken_needs::{is_root, needs};
 use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::{
     sync::{mpsc, watch},
@@ -38,7 +39,7 @@ use crate::runtime::{
 mod following;
 
 /// Longest wait for anything in a test.
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT: Duration = Duration::from_mins(2);
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
@@ -811,7 +812,7 @@ fn asked_to_run() -> Arc<ObjectView> {
 
 #[tokio::test]
 async fn a_user_is_taken_on_with_its_groups_and_home() {
-    if !nix::unistd::Uid::effective().is_root() {
+    if !needs("root", is_root()).unwrap() {
         return;
     }
     let mut world = World::script("id -u; echo home $HOME; touch mine; exec sleep 600");
@@ -922,7 +923,7 @@ async fn runs_is_adopted_and_ends(world: &mut World) {
 async fn standard_output_may_be_opened_anew_by_any_user_and_loses_nothing() {
     let script =
         "echo first; (echo second > /dev/stdout); echo third >> /dev/stderr; exec sleep 600";
-    let is_root = nix::unistd::Uid::effective().is_root();
+    let is_root = needs("root", is_root()).unwrap();
     for user in [None, Some("nobody")].into_iter().filter(|user| is_root || user.is_none()) {
         let mut world = World::script(script);
         if let Some(user) = user {
@@ -968,7 +969,7 @@ async fn a_probe_runs_as_its_service_does() {
     };
     let mut world = World::script(&format!("{}; exec sleep 600", tell("service")));
     world.set("env/WHO", "me".into());
-    if nix::unistd::Uid::effective().is_root() {
+    if needs("root", is_root()).unwrap() {
         world.set("user", "daemon".into());
         world.open_to_all();
     }

@@ -16,8 +16,7 @@ const BOUND: Duration = Duration::from_mins(1);
 
 fn has(tool: &str) -> bool {
     let is_there = Command::new(tool).arg("--version").output().is_ok();
-    assert!(is_there || std::env::var_os("KRAKEN_REQUIRE").is_none(), "this needs {tool}");
-    is_there
+    kraken_needs::needs(tool, is_there).unwrap()
 }
 
 fn machine(name: &str, settle_ms: i64, (path, value): (&str, Value)) -> Arc<ObjectView> {

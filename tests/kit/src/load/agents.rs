@@ -12,11 +12,12 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::client::{TargetsQuery, WriteQuery};
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::{
     Outcome,
     figure::{Figure, float, median, quantile, size},
-    system::{MEMBERS, pass},
+    system::MEMBERS,
 };
 use crate::{
     cluster::{Shape, TestCluster, text},
@@ -88,13 +89,13 @@ impl Fleet<'_> {
 
     /// What leaves and members take while nothing happens.
     async fn idle(&mut self) -> Result<()> {
-        pass(SETTLE).await;
+        sleep(SETTLE).await;
         let cpu = |nodes: &[String]| -> Result<f64> {
             nodes.iter().map(|node| self.cluster.job(node)?.process()?.cpu_seconds()).sum()
         };
         let (members, leaves) = (self.cluster.members(), self.cluster.leaves());
         let (before, since) = ((cpu(&members)?, cpu(&leaves)?), Instant::now());
-        pass(self.plan.time).await;
+        sleep(self.plan.time).await;
         let (after, seconds) = ((cpu(&members)?, cpu(&leaves)?), since.elapsed().as_secs_f64());
         let mut memory = Vec::new();
         for leaf in &leaves {

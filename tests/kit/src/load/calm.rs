@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     Load, Outcome,
     figure::{Figure, float, size},
     micros_between, now,
     orders::Report,
-    system::{MEMBERS, System, pass},
+    system::{MEMBERS, System},
 };
 use crate::{starve::Hogs, wait_until};
 
@@ -36,7 +36,7 @@ impl Load {
         let took = micros_between(since, now()) / 1e6;
         let (end, mut down) = (Instant::now() + self.time, 0);
         while Instant::now() < end {
-            pass(self.time / LOOKS).await;
+            sleep(self.time / LOOKS).await;
             down = down.max(nodes - fewest_up(&system).await?);
         }
         let last = crew.report().await?;

@@ -9,11 +9,13 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kraken_engine::model::object::Labels;
-use tokio::{net::TcpListener, time::timeout};
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
+};
 
 use super::{
     orders::{Listener, Order, Report, Share, Speaker, WorkerReport, halves},
-    system::pass,
     worker::work,
 };
 use crate::{job::Job, wait_until};
@@ -145,7 +147,7 @@ impl Crew {
             if attached == count && also(&report) {
                 return Ok(report);
             }
-            pass(ALONE.saturating_mul(u32::try_from(count)?)).await;
+            sleep(ALONE.saturating_mul(u32::try_from(count)?)).await;
             bail!("these are: {:?}", report.attached)
         })
         .await

@@ -6,12 +6,13 @@
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::view::security::{KeyState, SecurityView, TokenView};
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::{
     Load, Outcome,
     figure::{Figure, float, size},
     micros_between, now,
-    system::{MEMBERS, pass},
+    system::MEMBERS,
 };
 
 impl Load {
@@ -26,13 +27,13 @@ impl Load {
         let token = token.json::<TokenView>()?.token.context("no token")?;
         system.require_security().await?;
         let (spared, parents) = system.parents_but_one().await?;
-        pass(self.time).await;
+        sleep(self.time).await;
         let before = system.heaps(&spared)?;
 
         let since = now();
         crew.attach(leaves, &parents, &self.labels()?, Some(&token)).await?;
         let took = micros_between(since, crew.attached(leaves, |_| true).await?.attached_at) / 1e6;
-        pass(self.time).await;
+        sleep(self.time).await;
         let after = system.heaps(&spared)?;
         let status: SecurityView = client.raw_get("/v1/security").await?.json()?;
         ensure!(

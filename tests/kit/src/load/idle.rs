@@ -6,14 +6,17 @@ use std::{net::SocketAddr, path::Path, time::Duration};
 use anyhow::{Context as _, Result};
 use kraken_actors::downlink::CHILDREN_MAX;
 use kraken_engine::fleet::sync::{self, frame::Frame};
-use tokio::{net::TcpStream, time::Instant};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep},
+};
 
 use super::{
     Load, Outcome,
     crew::{Crew, WorkerKind},
     figure::{Figure, float, size},
     peer::PEER,
-    system::{MEMBERS, System, Used, pass},
+    system::{MEMBERS, System, Used},
 };
 use crate::{job::Job, ports, process::Process, wait_until};
 
@@ -38,9 +41,9 @@ fn cores(before: Used, after: Used, since: Instant) -> f64 {
 
 /// What members use without a leaf.
 pub(super) async fn rest(system: &System, time: Duration) -> Result<Rest> {
-    pass(SETTLE).await;
+    sleep(SETTLE).await;
     let (before, since) = (system.used()?, Instant::now());
-    pass(time).await;
+    sleep(time).await;
     let after = system.used()?;
     Ok(Rest { memory: after.memory, cores: cores(before, after, since) })
 }
@@ -68,11 +71,11 @@ pub(super) async fn bare(load: &Load, crew: &mut Crew, folder: &Path) -> Result<
     let period = Duration::from_millis(load.pace.heartbeat_ms());
     crew.beat(load.leaves, &addresses, (beat_bytes()?, period)).await?;
     crew.attached(load.leaves, |_| true).await?;
-    pass(SETTLE).await;
+    sleep(SETTLE).await;
     let processes = jobs.iter().map(Job::process).collect::<Result<Vec<Process>>>()?;
     let cpu = || processes.iter().map(Process::cpu_seconds).sum::<Result<f64>>();
     let (before, since) = (cpu()?, Instant::now());
-    pass(load.time).await;
+    sleep(load.time).await;
     let cores = (cpu()? - before) / since.elapsed().as_secs_f64();
     crew.leave().await?;
     Ok(Some(cores))
@@ -91,9 +94,9 @@ pub(super) async fn measure(
     (rest, bare, peer): (Rest, Option<f64>, Option<f64>),
     outcome: &mut Outcome,
 ) -> Result<f64> {
-    pass(SETTLE).await;
+    sleep(SETTLE).await;
     let (used, moved, since) = (system.used()?, crew.report().await?, Instant::now());
-    pass(load.time).await;
+    sleep(load.time).await;
     let (used_after, seconds) = (system.used()?, since.elapsed().as_secs_f64());
     let cores = cores(used, used_after, since);
     let moved_after = crew.report().await?;

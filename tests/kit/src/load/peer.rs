@@ -5,7 +5,10 @@
 use std::{net::SocketAddr, path::Path, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, Result};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 
 use super::{
     Load,
@@ -14,7 +17,6 @@ use super::{
     leaf::{Hub, name},
     micros_between,
     orders::now,
-    system::pass,
     worker::Here,
 };
 use crate::{
@@ -80,7 +82,7 @@ impl Peer {
 
     /// Bytes that all three hold, once they are left alone.
     async fn memory(&self) -> Result<f64> {
-        pass(SETTLE).await;
+        sleep(SETTLE).await;
         let mut kibibytes = 0;
         for member in 0..etcd::MEMBERS {
             kibibytes += self.etcd.process(member)?.memory()? >> 10;

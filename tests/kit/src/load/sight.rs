@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::client::{Client, WatchKind, WatchQuery};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{sync::mpsc, task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     crew::Crew,
     figure::{Figure, float, quantile, size},
     orders::now,
-    system::{System, pass},
+    system::System,
 };
 
 /// The share of leaves that see something new in a second.
@@ -44,9 +44,9 @@ pub(super) async fn measure(
         stand.recv().await.context("a watch does not stand")?;
     }
     crew.churn(float(load.leaves) * SHARE).await?;
-    pass(load.time).await;
+    sleep(load.time).await;
     crew.churn(0.0).await?;
-    pass(LATE).await;
+    sleep(LATE).await;
     stop.cancel();
     let mut all: Vec<Came> = Vec::new();
     while let Some(came) = watches.join_next().await {

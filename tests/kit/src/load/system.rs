@@ -190,8 +190,3 @@ fn module() -> Json {
         ] }],
     })
 }
-
-/// Lets time pass while others are measured.
-pub(super) async fn pass(time: Duration) {
-    drop(timeout(time, std::future::pending::<()>()).await);
-}

@@ -15,7 +15,7 @@ use super::{
     nemesis::{Needed, Nemesis, Whom},
     torn,
 };
-use crate::{chance::Chance, cluster::TestCluster, disk::Image, wait_until};
+use crate::{PATIENCE, chance::Chance, cluster::TestCluster, disk::Image, wait_until};
 
 /// The most that a clock is off, in seconds, in either direction.
 const CLOCK_OFF_MAX: u64 = 3_600;
@@ -23,8 +23,6 @@ const CLOCK_OFF_MAX: u64 = 3_600;
 const REASONS_TO_END: [&str; 2] = ["No space left on device", "Input/output error"];
 /// How long it may take to ask for a transfer of leadership.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
-/// How long a member may take to end when it is told to, or has to.
-const END_MAX: Duration = Duration::from_secs(20);
 /// How long a member may take to be one again.
 const JOIN_MAX: Duration = Duration::from_mins(1);
 
@@ -166,7 +164,7 @@ impl Field<'_> {
                 Ok(Undo::Nothing)
             }
             Nemesis::Restart => {
-                self.cluster.terminate(target, END_MAX).await?;
+                self.cluster.terminate(target, PATIENCE).await?;
                 Ok(Undo::Start(target.to_owned()))
             }
             Nemesis::Churn => self.churn(target).await,
