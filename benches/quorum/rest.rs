@@ -6,7 +6,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::{
-    Method, Request, Response, body::Incoming, client::conn::http1, header, header::HeaderValue,
+    Method, Request, Response,
+    body::Incoming,
+    client::conn::http1,
+    header::{self, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
 use kraken_testkit::etcd::Sent;
@@ -90,7 +93,10 @@ impl Rest {
     pub(crate) async fn put(&mut self, at: u64, value: &Value) -> Result<()> {
         let body = format!("{{\"cfg\":{{\"data\":\"{}\"}}}}", value.text());
         let path = format!("/v1/objects/blob/{}", key(at));
-        self.ask(Method::PUT, &path, body.into()).await.map(drop)
+        let answer = self.ask(Method::PUT, &path, body.into()).await?;
+        // The store skips a put that changes nothing and etcd does not, which would skew the ratio.
+        ensure!(!str::from_utf8(&answer)?.contains("\"changed\":0"), "a put changed nothing");
+        Ok(())
     }
 
     pub(crate) async fn put_many(&mut self, keys: &[u64], value: &Value) -> Result<()> {

@@ -121,8 +121,11 @@ impl System {
             wait_until("all members answer", READY_MAX, look).await?;
         }
         let leader = self.place(self.leader().await?);
-        let sign = sign();
-        wait_until("writes are taken", READY_MAX, async || mark(leader, sign).await).await?;
+        let sign = wait_until("writes are taken", READY_MAX, async || {
+            let sign = sign();
+            mark(leader, sign).await.map(|()| sign)
+        })
+        .await?;
         for member in 0..MEMBERS {
             let place = self.place(member);
             let look = async || shows(place, sign).await;

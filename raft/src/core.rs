@@ -474,7 +474,7 @@ impl Core {
     /// Ends everything; the folder is free afterwards.
     pub(crate) async fn shutdown(&self) {
         if let Some(node) = self.node() {
-            node.resign().await;
+            node.resign(self.options.timers.request / 10).await;
         }
         self.ended.cancel();
         if let Some(node) = self.node() {

@@ -36,7 +36,7 @@ use kraken_engine::{
 };
 use kraken_raft::{
     Bootstrap, Consistency, FatalError, FolderError, Handle, MembershipError, Options,
-    PROPOSALS_MAX, ProposeError, Role, StartError, Which,
+    PROPOSALS_MAX, ProposeError, Role, StartError, Timers, Which,
 };
 use tempfile::TempDir;
 use tokio::time::{interval, timeout};
@@ -98,12 +98,19 @@ struct Quorum {
     members: BTreeMap<usize, Handle>,
     addresses: BTreeMap<usize, SocketAddr>,
     small: bool,
+    timers: Timers,
 }
 
 impl Quorum {
     fn empty(small: bool) -> Self {
         let folder = TempDir::new().unwrap();
-        Self { folder, members: BTreeMap::new(), addresses: BTreeMap::new(), small }
+        Self {
+            folder,
+            members: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            small,
+            timers: Timers::default(),
+        }
     }
 
     async fn start(count: usize) -> Self {
@@ -128,6 +135,7 @@ impl Quorum {
     fn options(&self, number: usize) -> Options {
         let listen = self.addresses.get(&number).copied().unwrap_or_else(own_address);
         let mut options = Options::new(self.data(number), listen, name(&format!("m{number}")));
+        options.timers = self.timers;
         options.limits.segment_bytes = if self.small { 16 << 10 } else { 1 << 20 };
         if self.small {
             options.limits.snapshot_entries = 50;

@@ -1,7 +1,5 @@
 //! The disk of a member is full: it says so and ends, the others go on, and with room it is back.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use kraken_testkit::{
     PATIENCE,

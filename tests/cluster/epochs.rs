@@ -1,6 +1,6 @@
 //! Another epoch: a quorum begins with a backup, or with what its last member holds.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

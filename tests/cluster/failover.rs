@@ -1,6 +1,6 @@
 //! The leading member is killed: writes go on through every other one, and nothing is disturbed.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

@@ -1,9 +1,6 @@
 //! Managed processes that die: seen, started again and put on record; also while nobody leads.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

@@ -1,9 +1,6 @@
 //! A leaf is killed: its link is down within seconds, and its processes live on and are adopted.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_engine::fleet::journal;

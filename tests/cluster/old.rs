@@ -1,8 +1,6 @@
 //! The old surface against real members: plain requests, one after the other, as a command line
 //! sends them that knows nothing of us.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
     PATIENCE,

@@ -1,7 +1,7 @@
 //! What the leader decides for a leaf is carried out on that leaf, once, whatever becomes of the
 //! leader meanwhile.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

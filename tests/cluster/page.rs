@@ -513,13 +513,11 @@ async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
         pictures: None,
     };
     let figures = load.run(|_| ()).await?;
-    for name in ["frame.p50", "frame.p99", "memory", "shown"] {
+    for name in ["frame.busy.p50", "frame.all.p50", "frame.p99", "memory", "shown"] {
         let name = format!("edge.page.200.{name}");
         let figure = figures.iter().find(|figure| figure.name() == name);
         let figure = figure.with_context(|| format!("no {name} among {figures:?}"))?;
-        // On a busy machine few changes come, and most frames have nothing to do.
-        let is_measured = figure.value() > 0.0 || name.ends_with("p50");
-        assert!(is_measured && figure.runs() > 0, "{figure:?}");
+        assert!(figure.value() > 0.0 && figure.runs() > 0, "{figure:?}");
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Leaves behind relays: they are told and seen like any other, a relay that dies costs them their
 //! parent and nothing else, and while the members are away they go on.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

@@ -3,7 +3,7 @@
 //!
 //! `kraken-keep` makes a folder below `releases/` of the program of a release.
 
-use std::{path::Path, time::Duration};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
@@ -13,9 +13,13 @@ use kraken_testkit::{
     process::Sweep,
     release::Release,
     wait_until,
+    writer::{Writers, registers},
 };
 
-use crate::{KRAKEN, manifests::CONVERGED_MAX};
+use crate::{
+    KRAKEN,
+    manifests::{CONVERGED_MAX, web},
+};
 
 fn releases() -> Result<Vec<Release>> {
     Release::all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/releases"))
@@ -65,6 +69,52 @@ fn verbs_and_options_of_earlier_releases_are_there() -> Result<()> {
     for release in releases()? {
         let missing = release.missing_options(KRAKEN)?;
         ensure!(missing.is_empty(), "{release:?} had these: {missing:#?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries of earlier releases: run tests/upgrade"]
+async fn members_of_two_releases_form_one_quorum() -> Result<()> {
+    for release in releases()? {
+        let (old, directory) = (release.binary()?, tempfile::tempdir()?);
+        let (old, new) = (old.as_path(), Path::new(KRAKEN));
+        let link = directory.path().join("kraken");
+        symlink(old, &link)?;
+        // With so short a log, a member that was stopped needs a snapshot.
+        let shape = Shape {
+            raft: "snapshot_entries = 20\nkeep_entries = 5\nsegment_bytes = 4096\n".to_owned(),
+            ..Shape::of(3, 1)
+        };
+        let mut cluster = TestCluster::start(&link.to_string_lossy(), &shape).await?;
+        cluster.edge()?.apply(&web("n1")).await?;
+        cluster.converged(&["n1"], PATIENCE).await?;
+        let (services, writers) =
+            (cluster.services().await?, Writers::start(2, |_| cluster.edge())?);
+        // Each release leads while a member of the other one catches up.
+        for (leader, node, binary) in [
+            ("m2", "m1", new),
+            ("m1", "m2", old),
+            ("m3", "m2", new),
+            ("m1", "m3", new),
+            ("m3", "n1", new),
+        ] {
+            cluster.cli().hand_lead_to(leader).await?;
+            cluster.terminate(node, PATIENCE).await?;
+            writers.progress(400, PATIENCE).await?;
+            fs::remove_file(&link)?;
+            symlink(binary, &link)?;
+            cluster.start_node(node)?;
+            cluster.ready().await?;
+        }
+        assert_eq!(writers.lost(), 0, "{release:?}");
+        let history = writers.stop().await?;
+        for member in cluster.members() {
+            history.check(&registers(&cluster.edge_of(&member)?, "linearizable").await?)?;
+        }
+        cluster.converged(&["n1"], PATIENCE).await?;
+        assert_eq!(cluster.services().await?, services, "{release:?}: a service was restarted");
+        cluster.pass()?;
     }
     Ok(())
 }

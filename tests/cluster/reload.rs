@@ -1,6 +1,6 @@
 //! SIGHUP: modules take their changed configuration while the agent runs.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{PATIENCE, job::Job, wait_until};

@@ -1,7 +1,5 @@
 //! Everything is stopped in the middle of a change, and started again with the same folders.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, bail, ensure};
 use kraken_testkit::{
     PATIENCE,

@@ -1,7 +1,5 @@
 //! What a person at a second terminal does, each with an effect on real processes.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use kraken_testkit::{
     PATIENCE,

@@ -1,7 +1,7 @@
 //! Traces: a write is one trace from the request down to the attempt on the leaf, over all the
 //! processes that have a part in it; and nothing waits for whoever collects them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

@@ -1,7 +1,7 @@
 //! A client that watches and stops reading: it costs the others nothing, the member little, and is
 //! cut off.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{

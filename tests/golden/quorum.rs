@@ -1,6 +1,6 @@
 //! A cluster as it is founded by hand: a first member, a second one, and its way out again.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{

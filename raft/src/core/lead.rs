@@ -166,14 +166,15 @@ impl Node {
     }
 
     /// Hands the lead over, so that nobody has to notice that this leader is gone.
-    pub(super) async fn resign(&self) {
+    /// Finding a successor and the handover may each take up to `limit`.
+    pub(super) async fn resign(&self, limit: Duration) {
         let knows = |now: &_| self.successor(now).is_some() || !self.expects_answers(now);
-        let Some(metrics) = self.until(Instant::now() + RESIGN_TIMEOUT, knows).await else {
+        let Some(metrics) = self.until(Instant::now() + limit, knows).await else {
             return;
         };
         let Some(next) = self.successor(&metrics) else { return };
         if self.give_lead(next, metrics.current_term).await.is_ok() {
-            let deadline = Instant::now() + RESIGN_TIMEOUT;
+            let deadline = Instant::now() + limit;
             self.until(deadline, |metrics| metrics.current_leader == Some(next)).await;
         }
     }
@@ -301,8 +302,6 @@ const LAG_MAX: u64 = 1024;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time for a change that was made to be told of here.
 const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for another member to take the lead from one that ends.
-const RESIGN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Who answered longer ago counts as away.
 pub(super) const ANSWERED_MAX: Duration = Duration::from_secs(2);
 

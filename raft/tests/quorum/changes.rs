@@ -11,8 +11,6 @@ use super::*;
 
 /// Time that whoever joins, or asks for a change, has in here.
 const BRIEF: Duration = Duration::from_secs(2);
-/// Time in which a change that was begun is over, one way or the other.
-const SETTLED: Duration = Duration::from_secs(10);
 
 /// Passes on what comes to one address to another.
 async fn pass_on(from: SocketAddr, to: SocketAddr) {
@@ -79,7 +77,7 @@ async fn a_change_whose_asker_died_is_finished() {
         }
         quorum.restart(asker).await;
         // Whatever came of it: it is not half-done for ever, and may be asked for again.
-        let removed = timeout(SETTLED, quorum.members[&leader].remove(id)).await;
+        let removed = timeout(PATIENCE, quorum.members[&leader].remove(id)).await;
         removed.expect("the first change is finished").unwrap();
         assert_eq!(quorum.members[&leader].status().members.len(), 2);
         quorum.stop(gone).await;
@@ -171,29 +169,37 @@ async fn a_new_leader_removes_a_member() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_does_not_refuse_to_hand_the_lead_on() {
-    let quorum = Quorum::start(3).await;
-    for _ in 0..3 {
-        take_lead(&quorum.members[&1]).await;
-        let asked = quorum.members[&1].transfer(quorum.id(2)).await;
-        assert!(asked.as_ref().err().is_none_or(MembershipError::is_transient), "{asked:?}");
+/// Three members that start no election by themselves while a test runs, so that only a handover
+/// can change the leader.
+async fn without_elections() -> Quorum {
+    let timers = Timers {
+        heartbeat: Duration::from_secs(2),
+        election_min: 10 * PATIENCE,
+        election_max: 20 * PATIENCE,
+        request: PATIENCE,
+        ..Timers::default()
+    };
+    let mut quorum = Quorum { timers, ..Quorum::empty(false) };
+    for number in 0..3 {
+        quorum.add(number).await.unwrap();
     }
+    quorum
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_hands_the_lead_on() {
+    let quorum = without_elections().await;
+    for next in [1, 2, 0, 1, 2] {
+        quorum.members[&next].transfer(quorum.id(next)).await.unwrap();
+    }
+    wait_until("the last one leads", async || quorum.leader().await == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_that_ends_leaves_a_successor() {
-    let mut quorum = Quorum::start(3).await;
-    // A busy machine may miss the time that a handover has.
-    for _ in 0..5 {
-        let new = quorum.follower().await;
-        take_lead(&quorum.members[&new]).await;
-        let term = quorum.members[&new].status().term;
-        quorum.stop(new).await;
-        if quorum.members.values().any(|member| member.status().term > term) {
-            return;
-        }
-        quorum.restart(new).await;
-    }
-    panic!("the others had to notice that it was gone");
+    let mut quorum = without_elections().await;
+    quorum.members[&1].transfer(quorum.id(1)).await.unwrap();
+    let term = quorum.members[&1].status().term;
+    quorum.stop(1).await;
+    assert!(quorum.members[&quorum.leader().await].status().term > term);
 }

@@ -1,6 +1,6 @@
 //! How nodes get a key, and how they lose it.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use anyhow::Result;
 use kraken_engine::model::security::Class;

@@ -1,6 +1,6 @@
 //! A fleet of release d7cf694, on a network, comes to `required` while its clients write.
 
-use std::{env, fs, os::unix::fs::symlink};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 use anyhow::Result;
 use kraken_http::client::Credentials;
@@ -16,9 +16,6 @@ use kraken_tls::web::Roots;
 use super::{BOUND, has_clients};
 use crate::KRAKEN;
 
-/// Names the program of that release. Without it the fleet begins with today's program on the
-/// folders that the release has left.
-const OLD: &str = "KRAKEN_OLD";
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/releases/d7cf694");
 
 /// Ends writers, of whom none may have gone without an answer, and looks for all that they wrote.
@@ -29,13 +26,23 @@ async fn settle(writers: Writers, edge: &Edge) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_d7cf694_to_required_without_a_failed_request() -> Result<()> {
+async fn the_data_of_d7cf694_is_secured_without_a_failed_request() -> Result<()> {
+    upgrade_and_secure(KRAKEN.as_ref()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of d7cf694: run tests/upgrade"]
+async fn a_running_d7cf694_is_upgraded_and_secured_without_a_failed_request() -> Result<()> {
+    upgrade_and_secure(&Release::at(RELEASE).binary()?).await
+}
+
+async fn upgrade_and_secure(first: &Path) -> Result<()> {
     if !has_clients()? || !needs("root, to make network namespaces", is_root())? {
         return Ok(());
     }
     let place = tempfile::tempdir()?;
     let (_sweep, program) = (Sweep::of(place.path()), place.path().join("kraken"));
-    symlink(env::var_os(OLD).unwrap_or(KRAKEN.into()), &program)?;
+    symlink(first, &program)?;
     let mut cluster = Release::at(RELEASE).open(&program.to_string_lossy(), place.path()).await?;
     let before = cluster.converged(&["n1"], BOUND).await?;
     let plain = Writers::start(2, |_| cluster.edge())?;

@@ -1,7 +1,5 @@
 //! What each port takes, and from whom.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use kraken_testkit::{
     cluster::{Shape, TestCluster},

@@ -128,6 +128,7 @@ impl PageLoad {
         vec![
             Figure::new(name("frame.p50"), float(frames.work(500)), "us", n).target(FRAME_US_MAX),
             Figure::new(name("frame.p99"), float(frames.work(990)), "us", n),
+            Figure::new(name("frame.busy.p50"), float(frames.busy(500)), "us", n),
             Figure::new(name("frame.all.p50"), float(frames.all(500)), "us", n),
             Figure::new(name("memory"), float(memory), "bytes", 1).target(MEMORY_BYTES_MAX),
             Figure::new(name("shown"), shown.as_secs_f64() * 1e6, "us", 1),

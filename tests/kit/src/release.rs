@@ -13,7 +13,6 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -139,6 +138,13 @@ impl Release {
     async fn ask(&self, edge: &Edge, clients: &[Request]) -> Result<Answers> {
         let stored = answers::ask(edge, &self.requests(STORED)?).await?;
         Ok(Answers { stored, clients: answers::ask(edge, clients).await? })
+    }
+
+    /// Its binary, which `tests/upgrade` builds.
+    pub fn binary(&self) -> Result<PathBuf> {
+        let built =
+            std::env::var_os("RELEASE_BINARIES").context("run this through tests/upgrade")?;
+        Ok(Path::new(&built).join(self.folder.file_name().unwrap_or_default()).join("kraken"))
     }
 
     /// Its backup.

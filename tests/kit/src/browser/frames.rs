@@ -113,6 +113,11 @@ impl Frames {
         quantile(&self.work, thousandths)
     }
 
+    /// Like [`work`](Self::work), over the frames that had any.
+    pub fn busy(&self, thousandths: usize) -> u64 {
+        quantile(&self.work[self.work.partition_point(|work| *work == 0)..], thousandths)
+    }
+
     /// The same of all that the page's thread did.
     pub fn all(&self, thousandths: usize) -> u64 {
         quantile(&self.all, thousandths)

@@ -5,16 +5,16 @@ use std::{fs, io::ErrorKind, net::SocketAddr, path::PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use super::{
-    Addresses, READY_MAX, Shape, TestCluster,
+    Addresses, Shape, TestCluster,
     config::{Come, member_config},
 };
-use crate::{cli::Cli, clock, shell::Shell, wait_calmly};
+use crate::{PATIENCE, cli::Cli, clock, shell::Shell, wait_calmly};
 
 impl TestCluster {
     /// Requires security, as soon as nobody would be shut out.
     pub async fn require_security(&self) -> Result<()> {
         let require = async || self.cli().run(&["security", "require"]).await.map(drop);
-        wait_calmly("security can be required", READY_MAX, require).await
+        wait_calmly("security can be required", PATIENCE, require).await
     }
 
     /// Adds a member, which joins through another one once it is started.

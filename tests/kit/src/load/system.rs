@@ -9,7 +9,6 @@ use kraken_engine::{
 };
 use kraken_http::client::{Client, ListQuery, TargetsQuery, WriteQuery};
 use serde_json::{Value as Json, json};
-use tokio::time::timeout;
 
 use super::{LABEL, Load, leaf::name, orders::now};
 use crate::{

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use super::{END_MAX, Field, Undo, disk_of};
-use crate::{disk, failing};
+use super::{Field, Undo, disk_of};
+use crate::{PATIENCE, disk, failing};
 
 impl Field<'_> {
     /// Leaves a member no room.
@@ -35,7 +35,7 @@ impl Field<'_> {
     pub(super) async fn fail_sync(&mut self, target: &str) -> Result<Undo> {
         let process = self.cluster.job(target)?.process()?;
         let _strace = failing::fail_next_sync(&process, self.cluster.folder())?;
-        self.cluster.ended(target, END_MAX).await?;
+        self.cluster.ended(target, PATIENCE).await?;
         Ok(Undo::Start(target.to_owned()))
     }
 }
