@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Full, Limited, StreamBody, combinators::Unsyn
 use hyper::{
     Request, Response,
     body::{Frame, Incoming},
-    header::PROXY_AUTHORIZATION,
+    header::{AUTHORIZATION, PROXY_AUTHORIZATION},
     http::uri::Authority,
 };
 use hyper_util::{
@@ -76,13 +76,18 @@ impl Client {
     /// Sends a request and waits for the head of the response.
     ///
     /// If a proxy does not deliver the request, it is sent directly: a site-wide proxy variable
-    /// must not cut a node off from its internal servers.
+    /// must not cut a node off from its internal servers. A plain HTTP request may then arrive
+    /// twice.
     pub async fn send(&self, request: Request<Bytes>) -> Outcome {
         let route = self
             .proxied
             .as_ref()
             .and_then(|(proxies, pool)| Some((proxies.proxy_for(request.uri())?, pool)));
-        let Some((proxy, pool)) = route else { return self.direct.send(request).await };
+        // A proxy could read the credentials of a plain HTTP request.
+        let is_private = !is_https(request.uri()) && request.headers().contains_key(AUTHORIZATION);
+        let Some((proxy, pool)) = route.filter(|_| !is_private) else {
+            return self.direct.send(request).await;
+        };
         let (server, is_tunnel) = (request.uri().authority().cloned(), is_https(request.uri()));
         if *lock(&self.bypassed) == server {
             return self.direct.send(request).await.inspect_err(|_| *lock(&self.bypassed) = None);
@@ -95,7 +100,12 @@ impl Client {
         let Some(cause) = proxy_failure(&outcome, is_tunnel) else { return outcome };
         let host = request.uri().host().unwrap_or_default().to_owned();
         tracing::warn!(host, cause, "a request through the proxy failed; trying it directly");
-        self.direct.send(request).await.inspect(|_| *lock(&self.bypassed) = server).or(outcome)
+        let direct = self.direct.send(request).await;
+        // The same refusal without the proxy came from the server.
+        if direct.is_ok() && proxy_failure(&direct, is_tunnel).is_none() {
+            *lock(&self.bypassed) = server;
+        }
+        direct.or(outcome)
     }
 
     /// Sends a request whose body is too large to keep in memory. No proxy is used.
@@ -112,7 +122,7 @@ impl Client {
 fn proxy_failure(outcome: &Outcome, is_tunnel: bool) -> Option<String> {
     match outcome {
         Ok(response) => {
-            let is_refusal = matches!(response.status().as_u16(), 403 | 407 | 500 | 502..=504);
+            let is_refusal = matches!(response.status().as_u16(), 403 | 407 | 502..=504);
             (is_refusal && !is_tunnel).then(|| response.status().to_string())
         }
         Err(error) => error.connect_error().map(|error| root_cause(error)),

@@ -92,3 +92,15 @@ async fn a_body_over_the_limit_is_refused() {
     let url = format!("http://127.0.0.1:{}/", server(200).await.0);
     assert_eq!(get(&client(0, ""), &url, 1).await.unwrap_err(), "an answer is limited to 1 bytes");
 }
+
+#[tokio::test]
+async fn a_failing_server_does_not_disable_the_proxy_and_tokens_are_kept_from_it() {
+    let ((proxy, forwarded), (port, _)) = (server(503).await, server(503).await);
+    let (client, url) = (client(proxy, ""), format!("http://{REMOTE}:{port}/"));
+    for _ in 0..2 {
+        assert_eq!(get(&client, &url, 2).await, Ok(503));
+    }
+    let request = Request::get(url).header("authorization", "Bearer hush").body(Bytes::new());
+    client.send(request.unwrap()).await.unwrap();
+    assert_eq!(forwarded.lock().unwrap().len(), 2);
+}

@@ -21,7 +21,7 @@ pub(crate) use self::response::Response;
 
 /// The largest answer, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 32 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[expect(deprecated, reason = "ring is the one provider that is built in")]
