@@ -21,7 +21,7 @@ PARTS = {
     "history": r"^history|history::History",
     "sync": r"^log-.*fdatasync",
     "log write": r"^log-",
-    "node state, watches": r"^main|hub::",
+    "node state, watches": r"^main|watch_buffer::",
     "apply": r"^raft.*machine::Shared::apply",
     "encode, decode": r"^raft.*(serde|Data::decode)|propose::prepare",
     "replication, TLS": r"^raft.*(transport::|rustls|__x64_sys_)",
