@@ -57,7 +57,7 @@ impl Members {
         let data: BTreeMap<_, _> = names.iter().map(at).collect();
         let shape = Shape { data, insecure: security == Security::None, ..Shape::of(MEMBERS, 0) };
         // The other two stand beside each other.
-        let shape = Shape { alone: security == Security::Default, ..shape };
+        let shape = if security == Security::Default { shape.measured() } else { shape };
         let cluster = TestCluster::start(program, &shape).await?;
         let address = |name: &String| {
             let url = cluster.url(name)?;

@@ -213,7 +213,10 @@ fn custom(kind: &str, name: &str, rest: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result<()> {
     let Some(programs) = kube::programs()? else { return Ok(()) };
-    if !needs("etcd, openssl and curl", ["etcd", "openssl", "curl"].into_iter().all(tool::has))? {
+    if !needs(
+        "etcd, jq, openssl and curl",
+        ["etcd", "jq", "openssl", "curl"].into_iter().all(tool::has),
+    )? {
         return Ok(());
     }
     let fleet = Fleet::start(&Shape::of(1, 1)).await?;

@@ -129,7 +129,7 @@ async fn a_program_is_added_configured_and_removed_while_agents_run() -> Result<
         Ok(())
     })
     .await?;
-    shell.fails("kraken wait n1 --timeout 1s", "n1").await?;
+    shell.fails("kraken wait n1 --timeout 5s", "n1").await?;
     shell.run("kraken set n1 t- modules-; kraken module remove t; kraken wait n1").await?;
     shell.soon("kraken get nodes -o json | jq -c '[.. | .t? // empty]'", "[]").await?;
     assert!(!shell.run("kraken events").await?.contains("refused"));

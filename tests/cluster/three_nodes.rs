@@ -8,10 +8,12 @@ use std::{
     os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
     process::Command,
+    sync::{Arc, Mutex},
     time::Instant,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::model::mutex::lock;
 use kraken_testkit::{
     PATIENCE,
     cli::Cli,
@@ -82,11 +84,23 @@ fn units_pass_systemd_analyze() -> Result<()> {
 /// The machines of the example, each with its unit.
 struct Site {
     jobs: BTreeMap<String, Job>,
-    notices: BTreeMap<String, UnixDatagram>,
+    notices: BTreeMap<String, Arc<Mutex<String>>>,
     lab: Lab,
     _sweep: Sweep,
     folder: TempDir,
     _lock: Lock,
+}
+
+/// Reads notifications as they come, as systemd does: a full queue would block their sender.
+fn record(socket: UnixDatagram) -> Arc<Mutex<String>> {
+    let notices = Arc::<Mutex<String>>::default();
+    let (recorded, mut buffer) = (notices.clone(), [0; 256]);
+    std::thread::spawn(move || {
+        while let Ok(length) = socket.recv(&mut buffer) {
+            lock(&recorded).push_str(&String::from_utf8_lossy(&buffer[..length]));
+        }
+    });
+    notices
 }
 
 impl Site {
@@ -132,21 +146,18 @@ impl Site {
         words.push("--exit-with-parent".to_owned());
         let socket: PathBuf = folder.join("notify");
         let notice = UnixDatagram::bind(&socket)?;
-        notice.set_nonblocking(true)?;
         let job = Job::new(host, words.remove(0), &folder).args(words);
         let job = job.env("NOTIFY_SOCKET", socket).env("WATCHDOG_USEC", "2000000");
-        self.notices.insert(host.to_owned(), notice);
+        self.notices.insert(host.to_owned(), record(notice));
         self.jobs.insert(host.to_owned(), job);
         Ok(())
     }
 
     /// Waits until a unit tells systemd something.
     async fn told(&self, host: &str, notice: &str) -> Result<()> {
-        let socket = self.notices.get(host).context("no such host")?;
+        let notices = self.notices.get(host).context("no such host")?;
         wait_until(&format!("{host} tells {notice}"), PATIENCE, async || {
-            let mut buffer = [0_u8; 256];
-            let read = socket.recv(&mut buffer).context("it is silent")?;
-            let told = String::from_utf8_lossy(buffer.get(..read).unwrap_or_default()).into_owned();
+            let told = lock(notices);
             ensure!(told.contains(notice), "it tells {told}");
             Ok(())
         })

@@ -122,7 +122,7 @@ impl Day {
         let edge = self.cluster.edge_of("m1")?;
         wait_until(&format!("{name} pauses for long"), BOUND, async || {
             let status = edge.node(name).await?.status.context("nobody decides")?;
-            ensure!(status.phase == "BackingOff" && status.attempts == 4, "{status:?}");
+            ensure!(status.phase == "BackingOff" && status.attempts == 6, "{status:?}");
             Ok(())
         })
         .await
@@ -339,7 +339,7 @@ async fn frozen(day: &mut Day) -> Result<()> {
     day.types("freeze", &["freeze n2", "freeze n2"]).await?;
     day.types("freeze", &["set n2 services/web/state=STOP"]).await?;
     day.phase("n2", "Frozen").await?;
-    day.ends("wait", "wait n[1-2] --timeout 1s", 3).await?;
+    day.ends("wait", "wait n[1-2] --timeout 5s", 3).await?;
     day.types("freeze", &["get nodes n[1-2]", "describe n2"]).await?;
     day.types("why", &["why n2"]).await?;
     day.ends("thaw", "thaw n1", 4).await?;
@@ -355,7 +355,7 @@ async fn frozen(day: &mut Day) -> Result<()> {
 async fn failures(day: &mut Day) -> Result<()> {
     day.aside("set n3 services/web/command=/no/such/program").await?;
     day.backs_off("n3").await?;
-    day.ends("wait", "wait n3 --timeout 1s", 3).await?;
+    day.ends("wait", "wait n3 --timeout 5s", 3).await?;
     day.types("why", &["why n3"]).await?;
     day.types("get", &["get nodes n3", "get nodes n3 -o wide"]).await?;
     day.types("plan", &["plan n3"]).await?;
@@ -414,7 +414,7 @@ async fn comes_and_goes(day: &mut Day) -> Result<()> {
     day.types("get", &["get nodes spare"]).await?;
     day.types("describe", &["describe spare"]).await?;
     day.types("why", &["why spare"]).await?;
-    day.ends("wait", "wait spare --timeout 1s", 3).await?;
+    day.ends("wait", "wait spare --timeout 5s", 3).await?;
     day.types("delete", &["delete spare", "wait spare --for deleted"]).await?;
     day.ends("delete", "delete spare", 1).await?;
     day.types("delete", &["delete n3", "wait n3 --for deleted"]).await

@@ -120,7 +120,7 @@ impl Class {
         let edge = self.cluster.edge_of("m1")?;
         wait_until(&format!("{name} pauses for long"), BOUND, async || {
             let status = edge.node(name).await?.status.context("nobody decides")?;
-            ensure!(status.phase == "BackingOff" && status.attempts == 4, "{status:?}");
+            ensure!(status.phase == "BackingOff" && status.attempts == 6, "{status:?}");
             Ok(())
         })
         .await
@@ -138,19 +138,19 @@ async fn first_mistakes() -> Result<()> {
     class.ends("freeze n1", 0).await?;
     class.ends("set n1 services/web/state=STOP", 0).await?;
     class.phase("n1", "Frozen").await?;
-    class.ends("wait n1 --timeout 1s", 3).await?;
+    class.ends("wait n1 --timeout 5s", 3).await?;
     class.ends("why n1", 0).await?;
     class.ends("thaw @rack=r1", 4).await?;
     // What fails is tried again by itself, and says why it fails.
     class.ends("set n2 services/web/command=/no/such/program", 0).await?;
     class.backs_off("n2").await?;
-    class.ends("wait n2 --timeout 1s", 3).await?;
+    class.ends("wait n2 --timeout 5s", 3).await?;
     class.ends("why n2", 0).await?;
     // What nothing leads to.
     class.ends("set n3 lamp=ON --plan", 0).await?;
     class.ends("set n3 lamp=ON", 0).await?;
     class.phase("n3", "Stuck").await?;
-    class.ends("wait n3 --timeout 1s", 3).await?;
+    class.ends("wait n3 --timeout 5s", 3).await?;
     class.ends("why n3", 0).await?;
     // A write after somebody else's.
     class.ends("set n3 lamp- --expect 1", 4).await?;

@@ -81,7 +81,7 @@ async fn reads_that_a_server_keeps_waiting_are_asked_of_the_next_as_well() {
     assert_eq!(written.unwrap().unwrap().changed, 1);
     // A write is given to one at a time, for as long as that may take.
     let settings = Settings {
-        timeout: Duration::from_millis(200),
+        timeout: Duration::from_secs(3),
         hedge_after: Duration::ZERO,
         ..Settings::default()
     };
@@ -89,7 +89,7 @@ async fn reads_that_a_server_keeps_waiting_are_asked_of_the_next_as_well() {
     let since = Instant::now();
     let written = timeout(BOUND, client.patch("node", "n1", &json!({ "slots": 2 }), &how)).await;
     assert_eq!(written.unwrap().unwrap().changed, 1);
-    assert!(since.elapsed() >= Duration::from_millis(200), "{:?}", since.elapsed());
+    assert!(since.elapsed() >= Duration::from_secs(3), "{:?}", since.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -136,7 +136,8 @@ mod tests {
         if !needs("root and iproute2", is_root() && tool::has("ip")).unwrap() {
             return;
         }
-        let _alone = Lock::take().unwrap();
+        // The other tests that make this bridge take the whole machine.
+        let _lock = Lock::share().unwrap();
         let mut first = Bridge::make(1).unwrap();
         let refused = Bridge::make(1).unwrap_err();
         assert!(refused.words().unwrap().starts_with("another `kraken up --bridge` is running"));

@@ -121,6 +121,9 @@ async fn id_tokens_count_only_as_their_issuer_has_signed_them_for_us() -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_issuer_is_trusted_as_its_page_says() -> Result<()> {
+    if !has_clients()? {
+        return Ok(());
+    }
     let (cluster, shell) = required(&Shape::of(1, 0)).await?;
     let issuer = Issuer::start().await?;
     let typed = block("access", "issuer set")?.replace("https://id.example.org", &issuer.url);

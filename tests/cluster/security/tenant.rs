@@ -124,9 +124,9 @@ impl Tenant {
             .write_all(format!("{method} {target} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())
             .await?;
         timeout(BOUND, stream.read_buf(&mut answer)).await??;
-        while let Ok(Ok(1..)) =
-            timeout(Duration::from_millis(200), stream.read_buf(&mut answer)).await
-        {}
+        let has_length = String::from_utf8_lossy(&answer).contains("content-length: ");
+        let silence = if has_length { BOUND } else { Duration::from_millis(200) };
+        while let Ok(Ok(1..)) = timeout(silence, stream.read_buf(&mut answer)).await {}
         let answer = String::from_utf8_lossy(&answer).into_owned();
         Ok((answer.split(' ').nth(1).context("no status")?.to_owned(), answer))
     }

@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 type Mode = fn(&File) -> io::Result<()>;
 
@@ -30,10 +30,12 @@ pub struct Lock {
 impl Lock {
     /// Waits until no cluster runs. No new one starts meanwhile.
     pub fn take() -> Result<Self> {
+        ensure!(HELD.with_borrow(Weak::strong_count) == 0, "this thread would wait for itself");
         Self::machine(File::lock)
     }
 
-    /// Waits for those that hold the machine, or are waiting to take it.
+    /// Waits for those that hold the machine, or are waiting to take it. A test must start all its
+    /// clusters on one thread.
     pub fn share() -> Result<Self> {
         HELD.with_borrow(Weak::upgrade)
             .map_or_else(|| Self::machine(File::lock_shared), |file| Ok(Self { _file: file }))

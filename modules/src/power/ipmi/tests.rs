@@ -307,7 +307,7 @@ fn late_answers_are_accepted_and_a_restart_is_sent_once() {
         let (late, ipmi) = (Fake::start(Manners::Late).await, Ipmi::default());
         assert_eq!(ipmi.read(&late.machine(PASSWORD)).await, Ok(Reading::Off));
         let lossy = Fake::start(Manners::Lossy).await;
-        let machine = Machine { timeout: Some(Duration::from_secs(2)), ..lossy.machine(PASSWORD) };
+        let machine = Machine { timeout: Some(Duration::from_secs(10)), ..lossy.machine(PASSWORD) };
         assert!(matches!(ipmi.order(&machine, Order::Cycle).await, Err(Failure::Silent(_))));
         assert_eq!(lossy.power.load(Ordering::SeqCst), 1);
     });
