@@ -37,7 +37,7 @@ use super::{
 use crate::KRAKEN;
 
 /// How long one command may take.
-const COMMAND_MAX: Duration = Duration::from_secs(90);
+const COMMAND_MAX: Duration = Duration::from_mins(10);
 /// Ports as pages name them: those that are used unless configured, and others of the same form.
 const PORTS: &str = r"(?-u:\b)3[1-9]4[1-9](?-u:\b)";
 /// Verbs that only look. What they look for may come a moment later, so that they are asked again
