@@ -6,6 +6,7 @@ pub mod machine;
 pub mod quorum_guard;
 pub mod removal;
 mod scheduler;
+pub mod staging;
 pub mod steward;
 
 pub use self::group::claims::has_claims;

@@ -27,6 +27,8 @@ mod security;
 mod tenure;
 pub mod workload;
 
+mod profiles;
+pub mod staging;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -54,6 +56,7 @@ use crate::{
         command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
         dense::DenseMap,
         id::{AttemptId, ClusterId, Epoch, Name, Revision, Term, Uid},
+        inherit::PROFILE_KIND,
         manifest::{Manifest, NODE_KIND},
         object::{Object, ObjectRef},
         program::PROGRAM_KIND,
@@ -86,6 +89,8 @@ pub struct Store {
     owned: OrdSet<(Uid, Uid)>,
     security: Arc<Security>,
     packages: Part<programs::Packages>,
+    profiles: Part<profiles::Profiles>,
+    staging: Part<staging::Staging>,
     /// Whose rights hold for reads and writes; none in the store that is replicated.
     view: Option<Arc<View>>,
 }
@@ -93,7 +98,10 @@ pub struct Store {
 /// The feature level that this release knows. Whoever changes what apply does, or adds a command or
 /// a field that it must understand, counts this up and does so from that level on: members of two
 /// releases else come to hold different things.
-pub const LEVEL: u32 = 2;
+pub const LEVEL: u32 = 3;
+
+/// The feature level of profiles, templates, operating system modules and staged rollouts.
+pub const SITE_LEVEL: u32 = 3;
 /// The feature level of the first release, and of whatever names none.
 pub const LEVEL_FIRST: u32 = 1;
 
@@ -109,7 +117,7 @@ pub fn is_level_first(level: &u32) -> bool {
 
 /// Whether a write of one object of a kind has the store go through others.
 pub fn concerns_others(kind: &Name) -> bool {
-    [POLICY_KIND, PROGRAM_KIND].contains(&kind.as_str())
+    [POLICY_KIND, PROGRAM_KIND, PROFILE_KIND].contains(&kind.as_str())
         || workload::DEPENDENTS.iter().any(|(source, _)| *source == kind.as_str())
 }
 
@@ -174,6 +182,8 @@ impl Default for Store {
             owned: OrdSet::new(),
             security: Arc::default(),
             packages: Part::default(),
+            profiles: Part::default(),
+            staging: Part::default(),
             view: None,
         }
     }
@@ -311,8 +321,20 @@ impl Store {
             return Applied { outcome, changes: Vec::new(), declared: false };
         }
         let applied = match self.execute_as_caller(index, term, proposal) {
-            Ok(applied) => {
+            Ok(mut applied) => {
                 self.follow_policies(&applied.changes, proposal.at);
+                let is_advance = matches!(proposal.command, Command::Advance(_));
+                if !is_advance {
+                    self.hold_changes(&mut applied.changes);
+                }
+                if is_advance
+                    || applied
+                        .changes
+                        .iter()
+                        .any(|it| self.catalog.is_profile(&it.object().key.kind))
+                {
+                    self.retain_used_profiles();
+                }
                 self.follow_nodes(&applied.changes);
                 applied
             }
@@ -359,6 +381,9 @@ impl Store {
                 Ok(self.applied(self.revision, Vec::new()))
             }
             Command::Txn(txn) => self.transact(index, proposal.at, txn),
+            Command::Packed(packed) => self.transact(index, proposal.at, &packed.unpack()),
+            Command::Advance(advance) => Ok(self.advance(index, advance)),
+            Command::Pause { policy, is_paused } => self.pause(policy, *is_paused),
             Command::Declare { manifests } => self.declare(index, manifests),
             Command::Freeze { targets } => {
                 let changes = self.freeze(index, proposal, targets)?;

@@ -21,6 +21,7 @@ use kraken_engine::{
     model::{
         command::{Command, Outcome},
         id::{Revision, Term},
+        object::Object,
         time::Millis,
     },
     store::{Change, Commit, LEVEL, Store},
@@ -246,12 +247,13 @@ impl Shared {
                 let applied = held.store.apply(index, term, proposal);
                 self.check_level(&held.store)?;
                 self.tls.follow(held.store.security());
+                let enforced = held.store.enforced_changes(&applied.changes);
                 let revision = held.store.revision();
                 drop(held);
                 self.growth.add(data.bytes().len());
                 self.checks.changed(&applied.changes);
                 if matches!(applied.outcome, Outcome::Applied { .. }) {
-                    self.tell(revision, &data, applied.changes, applied.declared);
+                    self.tell(revision, &data, (applied.changes, enforced), applied.declared);
                 }
                 Answer(Some(applied.outcome))
             }
@@ -270,11 +272,20 @@ impl Shared {
         )))
     }
 
-    fn tell(&self, revision: Revision, data: &Data, changes: Vec<Change>, declared: bool) {
+    fn tell(
+        &self,
+        revision: Revision,
+        data: &Data,
+        (changes, enforced): (Vec<Change>, Vec<Arc<Object>>),
+        declared: bool,
+    ) {
         let proposal = data.proposal();
         let note = match &proposal.command {
             Command::Txn(txn) => txn.note.clone(),
-            Command::Mark | Command::Raise { .. } | Command::Secure(_) => return,
+            Command::Packed(packed) => packed.txn.note.clone(),
+            Command::Mark | Command::Raise { .. } | Command::Secure(_) | Command::Pause { .. } => {
+                return;
+            }
             Command::Found { .. }
             | Command::Declare { .. }
             | Command::Freeze { .. }
@@ -285,6 +296,7 @@ impl Shared {
             | Command::Add { .. }
             | Command::Install(_)
             | Command::Withdraw { .. }
+            | Command::Advance(_)
             | Command::Steer(_)
             | Command::Decide { .. } => None,
         };
@@ -293,6 +305,7 @@ impl Shared {
             author: proposal.author.clone(),
             by: proposal.by.as_ref().map(|by| by.subject.clone()),
             at: proposal.at,
+            enforced,
             note,
             changes,
             declared,
@@ -324,6 +337,7 @@ impl Shared {
             changes: Vec::new(),
             declared: true,
             reset: true,
+            enforced: Vec::new(),
         })));
         Ok(())
     }

@@ -207,11 +207,11 @@ impl Decider {
         let Some(machine) = self.machines.remove(&uid) else { return Vec::new() };
         let set_to = self.leases.remove(&uid).unwrap_or(machine.wake_at());
         self.timers.remove(&(set_to, uid));
-        let flight = machine.flight().map(|flight| flight.attempt.clone());
-        if let Some(attempt) = &flight {
+        let cancel = |attempt: &AttemptId| {
             self.attempts.remove(attempt);
-        }
-        flight.into_iter().map(Effect::Cancel).collect()
+            Effect::Cancel(attempt.clone())
+        };
+        machine.attempts().map(cancel).collect()
     }
 
     fn with(
@@ -244,6 +244,10 @@ impl Decider {
         let wake_at = machine.wake_at().min(subject.lease.over_at());
         if wake_at < machine.wake_at() {
             self.leases.insert(uid, wake_at);
+        }
+        for (ended, begun) in machine.take_resource_attempts() {
+            ended.map(|attempt| self.attempts.remove(&attempt));
+            begun.map(|attempt| self.attempts.insert(attempt, uid));
         }
         if before != after {
             before.map(|attempt| self.attempts.remove(&attempt));

@@ -38,12 +38,14 @@
 //! before it, so that one failing service does not hold up the others. Where none can go, the phase
 //! is that of the one that most needs help.
 //!
+//! Each built-in resource of a node that has work to do gets such a machine of its own.
+//!
 //! What may pass by itself is tried for as long as it is wanted. Given up is only what does harm
 //! each time: steps that disrupt, and changes that somebody else takes back. A manifest that
 //! Kubernetes refuses as invalid is not sent again either.
 //!
-//! An attempt holds its lane until it has ended, at the latest 2 s after its deadline, so that no
-//! two attempts of a lane ever run at once. Level-triggered: a look reads the present and nothing
+//! An attempt holds its machine until it has ended, at the latest 2 s after its deadline, so no
+//! two attempts of a machine run at once. Level-triggered: a look reads the present and nothing
 //! else, so that a lost or doubled wake-up costs time and never correctness.
 
 mod brake;
@@ -52,9 +54,12 @@ mod counts;
 mod flaps;
 mod flight;
 mod in_flight;
+mod resources;
 #[cfg(test)]
 mod tests;
 mod words;
+
+use std::collections::BTreeMap;
 
 use self::{
     brake::Brake,
@@ -67,7 +72,7 @@ pub use self::{
 };
 pub use crate::model::attempt::{Attempted, CLOSE_MS, Dispatch, START_WITHIN_MS};
 use crate::{
-    decide::quorum_guard::QuorumGuard,
+    decide::{machine::resources::Resources, quorum_guard::QuorumGuard},
     model::{
         command::{Command, Intent},
         event::Happening,
@@ -235,6 +240,10 @@ pub struct Machine {
     presumed_said: Option<Box<Presumed>>,
     brake: Brake,
     published: Option<Status>,
+    /// The machines of a node's independent resources. This one then decides for the other paths.
+    resources: Option<Box<Resources>>,
+    /// The resources whose steps must not start yet, each with what it waits for.
+    blocked: BTreeMap<String, String>,
 }
 
 impl Machine {
@@ -256,6 +265,8 @@ impl Machine {
             presumed_said: None,
             brake: Brake::default(),
             published: None,
+            resources: None,
+            blocked: BTreeMap::new(),
         }
     }
 
@@ -308,6 +319,10 @@ impl Machine {
 
     /// When the machine must look again by itself.
     pub fn wake_at(&self) -> Millis {
+        self.own_wake_at().min(self.resources.as_ref().map_or(Millis::NEVER, |it| it.wake))
+    }
+
+    fn own_wake_at(&self) -> Millis {
         match &self.phase {
             Phase::InFlight(flight) => flight.wake_at(),
             Phase::Waiting(Waiting::Intent(flight)) => flight.ends_by(),
@@ -323,6 +338,14 @@ impl Machine {
 
     /// Something may have changed, or time has passed: read everything and decide.
     pub fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
+        self.with_resources(subject, scope, Self::advance);
+        if let Some(resources) = &mut self.resources {
+            resources.look(subject, scope);
+        }
+        self.publish(subject, scope);
+    }
+
+    fn advance(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
         self.take(subject, scope);
         match std::mem::replace(&mut self.phase, Phase::New) {
             Phase::InFlight(flight) => self.poll(flight, subject, scope),
@@ -332,7 +355,6 @@ impl Machine {
                 self.decide(subject, scope);
             }
         }
-        self.publish(subject, scope);
     }
 
     /// Something happened to an attempt. One that is not in flight is not listened to.
@@ -343,9 +365,21 @@ impl Machine {
         subject: Subject<'_>,
         scope: &mut Scope<'_>,
     ) {
-        if self.flight().is_none_or(|flight| flight.attempt != *attempt) {
+        let is_own = self.flight().is_some_and(|flight| flight.attempt == *attempt);
+        if is_own {
+            self.with_resources(subject, scope, |machine, rest, scope| {
+                machine.answered(what, rest, scope);
+            });
+            if let Some(resources) = &mut self.resources {
+                resources.look(subject, scope);
+            }
+        } else if !self.resource_attempted(attempt, what, subject, scope) {
             return;
         }
+        self.publish(subject, scope);
+    }
+
+    fn answered(&mut self, what: Attempted, subject: Subject<'_>, scope: &mut Scope<'_>) {
         self.take(subject, scope);
         match std::mem::replace(&mut self.phase, Phase::New) {
             Phase::Waiting(Waiting::Intent(flight)) => {
@@ -354,7 +388,6 @@ impl Machine {
             Phase::InFlight(flight) => self.flight_answered(flight, what, subject, scope),
             phase => self.phase = phase,
         }
-        self.publish(subject, scope);
     }
 
     /// Takes what has moved under the machine: Cfg, and what contradicts presumptions.
@@ -430,8 +463,13 @@ fn plan(
     subject: Subject<'_>,
     planner: &mut Planner,
 ) -> Result<std::sync::Arc<Plan>, String> {
-    let goal = view.goal();
+    let mut goal = view.goal();
+    resources::shorten(&mut goal, view);
     let question =
         Question { kind: view.kind(), goal: &goal, cfg: &subject.object.cfg, facts: &view };
+    // Each resource has a domain of its own, which is costly to build.
+    if goal.iter().all(|(path, value)| question.facts.value(path) == Some(value)) {
+        return Ok(std::sync::Arc::default());
+    }
     planner.plan(&question).map_err(|no_plan| choice::stuck(&no_plan, subject))
 }

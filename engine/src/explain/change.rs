@@ -10,8 +10,10 @@ use crate::{
         dsc::Dsc,
         footprint::Footprint,
         id::{Revision, Term, Uid},
+        inherit,
         object::{Object, ObjectRef},
         program::Declarations,
+        resource,
         security::{By, Proof},
         time::Millis,
     },
@@ -30,6 +32,9 @@ use crate::{
 /// Most operations of a change that is only thought of. One write takes [`OPS_MAX`]: what has more
 /// is planned as the writes that it would take, one after the other.
 pub const CHANGE_OPS_MAX: usize = 200_000;
+
+/// For how many nodes a plan lists the inherited resources.
+pub const DETAILED_NODES_MAX: usize = 20;
 
 /// A change that is only thought of.
 pub struct Proposed<'a> {
@@ -87,6 +92,8 @@ pub struct ObjectChange {
     /// The plan; absent for what is removed, and for a kind that nobody declares. Like objects
     /// share theirs.
     pub answer: Option<Answer>,
+    /// Whether inherited resources are left out; see [`DETAILED_NODES_MAX`].
+    pub is_brief: bool,
 }
 
 impl Footprint for ObjectChange {
@@ -129,8 +136,16 @@ pub fn plan_change(
     let scene = Scene::new(store, dsc);
     let (mut planner, mut objects) = (Planner::new(), Vec::with_capacity(changes.len()));
     let of = changes.len();
+    let mut inheriting = 0;
     for change in changes {
-        objects.push(planned(before, &scene, &change, &mut planner));
+        inheriting += usize::from(change.object().cfg.below(inherit::PREFIX).next().is_some());
+        objects.push(planned(
+            before,
+            &scene,
+            &change,
+            &mut planner,
+            inheriting <= DETAILED_NODES_MAX,
+        ));
         if told(objects.len(), of).is_break() {
             return Err(Unplanned::Stopped);
         }
@@ -188,17 +203,33 @@ fn apply(store: &mut Store, command: Command, at: Millis) -> Result<Vec<Change>,
     }
 }
 
-fn planned(before: &Store, scene: &Scene, change: &Change, planner: &mut Planner) -> ObjectChange {
-    let object = change.object().clone();
+fn planned(
+    before: &Store,
+    scene: &Scene,
+    change: &Change,
+    planner: &mut Planner,
+    in_detail: bool,
+) -> ObjectChange {
+    let mut object = scene.store.effective(change.object());
+    let mut held = before.object(object.uid).map(|it| before.effective(it));
+    let is_brief = !in_detail && change.object().cfg.below(inherit::PREFIX).next().is_some();
+    if let Some(kind) = scene.store.catalog().kind(&object.key.kind).filter(|_| is_brief) {
+        let brief = |node: &Object, own: &Object| {
+            let is_inherited =
+                |it: &str| kind.independent(it).is_some() && !resource::exists(&own.cfg, it);
+            Arc::new(node.with_cfg(resource::without(&node.cfg, is_inherited)))
+        };
+        held = held.zip(before.object(object.uid)).map(|(node, own)| brief(&node, own));
+        object = brief(&object, change.object());
+    }
     let removed = matches!(change, Change::Removed(_));
     let answer = if removed { None } else { answer(scene, &object, planner) };
-    let held = before.object(object.uid).cloned();
     let owner = |store: &Store, object: &Object| Some(store.object(object.owner?)?.key.clone());
     let owners = (
         held.as_ref().and_then(|held| owner(before, held)),
         owner(&scene.store, &object).filter(|_| !removed),
     );
-    ObjectChange { before: held, object, removed, owners, answer }
+    ObjectChange { before: held, object, removed, owners, answer, is_brief }
 }
 
 fn answer(scene: &Scene, object: &Object, planner: &mut Planner) -> Option<Answer> {

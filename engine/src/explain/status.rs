@@ -6,9 +6,11 @@
 use crate::{
     model::{
         dsc::Dsc,
+        inherit,
         mutation::Lane,
         object::{HOST_PATH, Object},
         path::Path,
+        resource,
         status::{PhaseName, Status},
         time::Moment,
         workload::{APPLICATION, GROUP},
@@ -39,11 +41,18 @@ pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Opt
 
 /// The first path that a decider must have seen to be as asked, and that is not so here.
 fn unconfirmed(kind: &KindCatalog, object: &Object, dsc: &Dsc) -> Option<Path> {
-    if object.is_leaving() || is_steered(kind, object) {
+    // The goal of a node with profiles cannot be derived from its own Cfg.
+    if object.is_leaving()
+        || is_steered(kind, object)
+        || resource::exists(&object.cfg, inherit::PREFIX)
+    {
         return None;
     }
     let is_observed = |path: &Path| kind.schema.rule_at(path).is_some_and(|rule| rule.discovered);
-    let mut goal = kind.schema.goal(&object.cfg, false).into_iter();
+    // Nor can that of resources with defaults or derived inputs.
+    let derived = resource::needing_upgrade(&kind.schema, &object.cfg);
+    let cfg = resource::without(&object.cfg, |prefix| derived.contains(prefix));
+    let mut goal = kind.schema.goal(&cfg, false).into_iter();
     let differs =
         goal.find(|(path, asked)| is_observed(path) && shown(kind, dsc, path) != Some(asked));
     differs.map(|(path, _)| path)

@@ -32,10 +32,12 @@ use crate::{
         attempt::{Dispatch, START_WITHIN_MS},
         dsc::{Dsc, Observed, Sighting},
         id::{AttemptId, Name, SessionEpoch, Term, Uid},
+        inherit,
         mutation::{Instance, MutationId, relied_on},
         object::Object,
         path::{Bindings, Path},
         predicate::{On, Predicate},
+        resource,
         span::SpanContext,
         time::whole_ms,
     },
@@ -211,7 +213,7 @@ impl Order {
             term,
             mutation: instance.mutation.id.clone(),
             bindings: instance.bindings.clone(),
-            object: Arc::new(subject.object.clone()),
+            object: Arc::new(without_inherited_resources(subject)),
             views: views.into_iter().collect(),
             wait_ms: START_WITHIN_MS,
             timeout_ms: whole_ms(dispatch.timeout),
@@ -375,4 +377,13 @@ fn hindrance<'a>(
     let mutation = &instance.mutation;
     let lacks = mutation.requires.iter().filter(elsewhere).find(|guard| !holds(guard));
     lacks.or_else(|| mutation.excludes.iter().filter(elsewhere).find(holds))
+}
+
+/// Orders for thousands of nodes must not each carry the files of their profiles.
+fn without_inherited_resources(Subject { object, catalog, .. }: Subject<'_>) -> Object {
+    let kind = object.cfg.get(inherit::PROFILES).and_then(|_| catalog.kind(&object.key.kind));
+    kind.map_or_else(
+        || object.clone(),
+        |kind| object.with_cfg(resource::without(&object.cfg, |it| kind.independent(it).is_some())),
+    )
 }

@@ -13,6 +13,8 @@ use crate::model::{
     program::Declarations,
     security::{By, Denial, Operation},
     selector::Selector,
+    shared_values::PackedTxn,
+    staging::Advance,
     state::{ShapeError, State},
     time::Millis,
     value::Value,
@@ -142,6 +144,17 @@ pub enum Command {
     Install(Box<Declarations>),
     /// Changes the members of a group. From feature level 2.
     Steer(Box<Steer>),
+    /// A transaction with large values. From feature level 3.
+    Packed(Box<PackedTxn>),
+    /// Advances staged rollouts. From feature level 3.
+    Advance(Box<Advance>),
+    /// Pauses or resumes the staged rollout of a policy. From feature level 3.
+    Pause {
+        /// The policy.
+        policy: Name,
+        /// False resumes it.
+        is_paused: bool,
+    },
 }
 
 impl From<Declarations> for Command {

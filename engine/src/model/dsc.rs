@@ -83,6 +83,12 @@ impl Serialize for Dsc {
 }
 
 impl Dsc {
+    /// The observations whose paths start with a prefix.
+    pub fn section<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Sighting> {
+        let from = self.place(prefix).unwrap_or_else(|place| place);
+        self.0[from..].iter().take_while(move |(path, _)| path.as_str().starts_with(prefix))
+    }
+
     /// The texts of the list at a path.
     pub fn texts(&self, path: &str) -> impl Iterator<Item = &str> {
         self.value(path).into_iter().flat_map(Value::texts)

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{
     id::{Name, Revision, Uid},
+    inherit,
     manifest::NODE_KIND,
+    path::Path,
     state::State,
     time::Millis,
     value::Value,
@@ -136,6 +138,28 @@ impl Tenure {
 }
 
 impl Object {
+    /// The same object with another Cfg.
+    pub fn with_cfg(&self, cfg: State) -> Self {
+        Self {
+            key: self.key.clone(),
+            labels: self.labels.clone(),
+            frozen: self.frozen.clone(),
+            tenure: self.tenure.clone(),
+            cfg,
+            ..*self
+        }
+    }
+
+    /// Its Cfg without what the store records about profiles and rollouts.
+    pub fn own_values(&self) -> impl Iterator<Item = (&Path, &Value)> {
+        self.cfg.iter().filter(|(path, _)| !inherit::is_recorded(path))
+    }
+
+    /// Whether two versions have equal labels and own values.
+    pub fn has_same_own_values(&self, other: &Self) -> bool {
+        self.labels == other.labels && self.own_values().eq(other.own_values())
+    }
+
     /// The value of a label.
     pub fn label(&self, name: &str) -> Option<&str> {
         self.labels

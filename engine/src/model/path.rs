@@ -39,13 +39,30 @@ fn check(text: &str, is_segment: impl Fn(&str) -> bool) -> Result<(), InvalidPat
     let Some(rest) = text.strip_prefix('/') else {
         return invalid("it must start with `/`");
     };
-    if !rest.split('/').all(is_segment) {
+    if !split_all(rest).all(is_segment) {
         return invalid("segments are made of letters, digits, `_`, `.`, `:` and `-`");
     }
-    if rest.split('/').count() > PATH_SEGMENTS_MAX {
+    if rest.bytes().filter(|byte| *byte == b'/').count() >= PATH_SEGMENTS_MAX {
         return invalid("more than 16 segments");
     }
     Ok(())
+}
+
+/// The first segment of a relative path, and the rest. For such short strings this is faster than
+/// `split_once`.
+pub(super) fn split_first(text: &str) -> (&str, Option<&str>) {
+    text.bytes()
+        .position(|byte| byte == b'/')
+        .map_or((text, None), |at| (&text[..at], Some(&text[at + 1..])))
+}
+
+fn split_all(text: &str) -> impl Iterator<Item = &str> + Clone {
+    let mut rest = Some(text);
+    std::iter::from_fn(move || {
+        let first;
+        (first, rest) = split_first(rest?);
+        Some(first)
+    })
 }
 
 fn is_plain(segment: &str) -> bool {
@@ -80,7 +97,7 @@ impl Path {
 
     /// The segments, first to last.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
-        self.0[1..].split('/')
+        split_all(&self.0[1..])
     }
 
     /// The path one segment longer.
@@ -116,14 +133,18 @@ impl Pattern {
 
     /// How many stars it holds.
     pub fn stars(&self) -> usize {
-        self.0[1..].split('/').filter(|segment| *segment == "*").count()
+        split_all(&self.0[1..]).filter(|segment| *segment == "*").count()
     }
 
     /// What the stars stand for in `path`; `None` where it does not match.
     pub fn matches(&self, path: &Path) -> Option<Bindings> {
+        // Most patterns differ from a path at its end, which is found without allocating.
+        if !self.0.ends_with('*') && self.0.as_bytes().last() != path.0.as_bytes().last() {
+            return None;
+        }
         let mut bindings = Vec::new();
         let mut segments = path.segments();
-        for expected in self.0[1..].split('/') {
+        for expected in split_all(&self.0[1..]) {
             let segment = segments.next()?;
             if expected == "*" {
                 bindings.push(segment.into());
@@ -139,7 +160,7 @@ impl Pattern {
     pub fn bind(&self, bindings: &[Arc<str>]) -> Option<Path> {
         let mut next = bindings.iter();
         let mut text = String::with_capacity(self.0.len() + 16);
-        for segment in self.0[1..].split('/') {
+        for segment in split_all(&self.0[1..]) {
             text.push('/');
             text.push_str(if segment == "*" { next.next()? } else { segment });
         }

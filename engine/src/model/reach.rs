@@ -13,6 +13,7 @@ use super::{
     state::State,
     value::Value,
 };
+use crate::model::template::NodeEntry;
 
 /// Most objects of one watch.
 pub const WATCHED_MAX: usize = 10_000;
@@ -57,7 +58,7 @@ impl Reach {
     /// Refuses what it does not cover.
     pub fn check(&self, request: &Request) -> Result<(), String> {
         match request {
-            Request::Package(..) => Ok(()),
+            Request::Package(..) | Request::Nodes { .. } => Ok(()),
             Request::Changes(kind, ..) => {
                 need(self.watches.contains(kind) || self.owns.contains(kind), "watches", kind)
             }
@@ -112,6 +113,15 @@ pub enum Request {
     Write(Vec<Write>),
     /// Sets or unsets a decision, for a reason.
     Propose(Uid, Path, Option<Value>, String),
+    /// What the node needs for one of its templates that calls `nodes()`.
+    Nodes {
+        /// The name of the file.
+        file: String,
+        /// The digest of the template and its variables, as the node has them.
+        template: u64,
+        /// The digest in the last response.
+        known: Option<u64>,
+    },
 }
 
 /// What is answered.
@@ -125,6 +135,10 @@ pub enum Response {
     Changes(Revision, Vec<Arc<Object>>, usize),
     /// The revision of the write.
     Written(Revision),
+    /// A template that is the same on all nodes, with a digest.
+    Rendered(u64, Arc<str>),
+    /// All nodes, with a digest, for a template that the node renders itself.
+    Nodes(u64, Arc<[NodeEntry]>),
 }
 
 /// Why a request has failed.

@@ -16,11 +16,13 @@ use super::workload::nested_path;
 use crate::model::{
     dsc::Dsc,
     id::Name,
+    inherit,
     manifest::{SeenBy, SetBy, Type},
     mutation::Lane,
     nearest::nearest,
     path::{Bindings, Path, Pattern},
     program::{HOST_MODULE, module_at},
+    resource::ResourceType,
     state::State,
     value::Value,
 };
@@ -37,6 +39,8 @@ pub struct Schema {
     causes: BTreeSet<String>,
     /// Its kind, if that is one of [`workload`](super::workload).
     pub(crate) workload: Option<Name>,
+    /// The first segments of the paths that need feature level 3.
+    pub(crate) site: BTreeSet<String>,
 }
 
 /// The segments of patterns, each with what may follow it.
@@ -105,6 +109,28 @@ pub type Goal = BTreeMap<Path, Value>;
 type Inputs<'a> = Vec<(&'a Path, &'a Value)>;
 
 impl Schema {
+    /// The built-in resource type of a path, unless a user's module has taken its place.
+    pub fn resource_type(&self, path: &str) -> Option<&'static ResourceType> {
+        ResourceType::of(path).filter(|it| self.site.contains(it.top))
+    }
+
+    /// Whether this is the schema of the built-in kind `profile`.
+    pub fn is_profile(&self) -> bool {
+        self.site.contains("priority")
+    }
+
+    /// Whether its objects inherit from profiles.
+    pub fn inherits(&self) -> bool {
+        self.site.contains("effective")
+    }
+
+    /// Whether a path is a template variable. Those have any name and type.
+    pub fn is_variable(&self, path: &Path) -> bool {
+        head(path.as_str()) == "vars"
+            && self.site.contains("files")
+            && !self.rules.contains_key("vars")
+    }
+
     /// Whether it is of a kind of groups and applications.
     pub fn is_workload(&self) -> bool {
         self.workload.is_some()
@@ -122,6 +148,9 @@ impl Schema {
 
     /// What a path of a template is in the objects that are made of it.
     pub fn nested(&self, path: &Path) -> Option<Path> {
+        if self.is_profile() {
+            return inherit::node_path(path);
+        }
         nested_path(self.workload.as_ref()?.as_str(), path)
     }
 
@@ -176,7 +205,10 @@ impl Schema {
         typed: Option<&str>,
     ) -> Result<(), String> {
         // The store holds that against the kind that it is for.
-        let Some((rule, _)) = self.rule(path) else {
+        let Some(rule) = self.rule_at(path) else {
+            if self.is_variable(path) && path.parent().is_some() {
+                return Ok(());
+            }
             return self.nested(path).map(drop).ok_or_else(|| self.unknown_path(path));
         };
         match &rule.set_by {
@@ -210,6 +242,7 @@ impl Schema {
             let roots = self.rules.iter().filter(|(_, rules)| rules.iter().any(|r| settable(&r)));
             known = roots.map(|(root, _)| root.as_str()).collect();
         }
+        known.extend(self.is_profile().then_some("node"));
         format!("no extension declares this path; what can be set here: {}", known.join(", "))
     }
 
@@ -324,6 +357,9 @@ impl Schema {
         let mut paths = Vec::new();
         for rule in self.rules() {
             for condition in &rule.known_while {
+                if head(condition.pattern.as_str()) != head(cause.as_str()) {
+                    continue;
+                }
                 if value.is_some_and(|value| condition.allowed.contains(value)) {
                     continue;
                 }
@@ -370,10 +406,7 @@ impl Tree {
     /// The rule of the path with these segments; `None` is past the last one.
     fn find(&self, rest: Option<&str>) -> Option<usize> {
         let Some(rest) = rest else { return self.rule };
-        let (segment, after) = match rest.split_once('/') {
-            Some((segment, after)) => (segment, Some(after)),
-            None => (rest, None),
-        };
+        let (segment, after) = super::path::split_first(rest);
         let named = self.named.get(segment).and_then(|tree| tree.find(after));
         named.or_else(|| self.star.as_ref()?.find(after))
     }
@@ -408,7 +441,14 @@ pub fn digest_of(cfg: &State, patterns: &[Pattern], bindings: &Bindings) -> Valu
         let mut found = patterns.iter().filter_map(|pattern| pattern.matches(path));
         found.any(|found| found.starts_with(bindings))
     };
-    digest(&cfg.iter().filter(|(path, _)| is_input(path)).collect())
+    // Only the paths of one resource are read, if the patterns have that form.
+    let top =
+        patterns.first().map(|pattern| format!("/{}/", head(pattern.as_str()))).unwrap_or_default();
+    let is_named =
+        |it: &Pattern| it.as_str().strip_prefix(&top).is_some_and(|it| it.starts_with("*/"));
+    let name = bindings.first().filter(|_| patterns.iter().all(is_named));
+    let section = name.map(|name| cfg.section(&format!("{top}{name}/")));
+    digest(&section.as_ref().unwrap_or(cfg).iter().filter(|(path, _)| is_input(path)).collect())
 }
 
 /// The digest of Cfg paths and their values, in order of path.
@@ -419,5 +459,5 @@ fn digest(inputs: &Inputs<'_>) -> Value {
 }
 
 fn head(path: &str) -> &str {
-    path[1..].split('/').next().unwrap_or_default()
+    super::path::split_first(&path[1..]).0
 }

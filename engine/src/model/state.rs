@@ -2,14 +2,19 @@
 //!
 //! A path that holds a value has no children; setting one that would break this is refused.
 
-use std::collections::BTreeMap;
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{path::Path, value::Value};
 
 /// Most paths of one state.
-pub const STATE_PATHS_MAX: usize = 4_096;
+pub const STATE_PATHS_MAX: usize = 131_072;
+
+/// Most paths of an object other than a node or a profile, and of all below feature level 3.
+pub const SMALL_STATE_PATHS_MAX: usize = 4_096;
+
+type Entry = (Path, Value);
 
 /// A write would break the shape of a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -39,14 +44,83 @@ pub enum ShapeError {
 ///
 /// It is held as a list: most states have a few paths, and there are as many states as objects. A
 /// node of a tree has room for eleven, half a kilobyte of it empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, Eq, Deserialize)]
 #[serde(try_from = "BTreeMap<Path, Value>")]
-pub struct State(
-    /// In order of path, each once.
-    Vec<(Path, Value)>,
-);
+pub struct State {
+    /// In order of path, each once. They override the base.
+    entries: Vec<Entry>,
+    /// Values that many states share. A base has no base itself.
+    base: Option<Arc<State>>,
+}
+
+impl PartialEq for State {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.base, &other.base) {
+            (None, None) => self.entries == other.entries,
+            (Some(a), Some(b)) if Arc::ptr_eq(a, b) && self.entries == other.entries => true,
+            _ => self.iter().eq(other.iter()),
+        }
+    }
+}
+
+/// Iterates over two sorted lists as one, in which the first overrides the second.
+struct Overlaid<'a>(&'a [Entry], &'a [Entry]);
+
+impl<'a> Iterator for Overlaid<'a> {
+    type Item = (&'a Path, &'a Value);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let order = match (self.0.first(), self.1.first()) {
+            (Some(own), Some(base)) => own.0.cmp(&base.0),
+            (_, None) => Ordering::Less,
+            (None, _) => Ordering::Greater,
+        };
+        let own = if order.is_le() { self.0.split_off_first() } else { None };
+        let base = if order.is_ge() { self.1.split_off_first() } else { None };
+        own.or(base).map(|(path, value)| (path, value))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.0.len().max(self.1.len()), Some(self.0.len() + self.1.len()))
+    }
+}
 
 impl State {
+    /// These values on top of a base, which is shared and not copied.
+    pub(crate) fn over(self, base: Arc<Self>) -> Self {
+        Self { base: Some(base), ..self }
+    }
+
+    /// The shared base, if there is one.
+    pub(crate) fn base(&self) -> Option<&Arc<Self>> {
+        self.base.as_ref()
+    }
+
+    /// The values that override the base.
+    pub(crate) fn without_base(&self) -> Self {
+        Self { entries: self.entries.clone(), base: None }
+    }
+
+    /// A copy of the paths that start with a prefix.
+    pub fn section(&self, prefix: &str) -> Self {
+        Self::of_sorted(self.starting_with(prefix))
+    }
+
+    /// The same paths without a copy.
+    pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (&Path, &Value)> {
+        self.starting_at(prefix).take_while(move |it| it.0.as_str().starts_with(prefix))
+    }
+
+    fn of_sorted<'a>(entries: impl Iterator<Item = (&'a Path, &'a Value)>) -> Self {
+        let entries = entries.map(|(path, value)| (path.clone(), value.clone())).collect();
+        Self { entries, base: None }
+    }
+
+    fn starting_at(&self, path: &str) -> Overlaid<'_> {
+        let own = &self.entries[self.place(path).unwrap_or_else(|place| place)..];
+        Overlaid(own, self.base.as_ref().map_or(&[], |base| base.starting_at(path).0))
+    }
+
     /// The text at a path.
     pub fn text(&self, path: &str) -> Option<&str> {
         self.get(path)?.as_str()
@@ -74,14 +148,14 @@ impl State {
 
     /// The paths that begin with a text, without that, and their values.
     pub fn below<'a>(&'a self, start: &'a str) -> impl Iterator<Item = (&'a str, &'a Value)> {
-        let rest = self.0.iter().skip(self.place(start).unwrap_or_else(|place| place));
+        let rest = self.starting_at(start);
         rest.map_while(move |(path, value)| Some((path.as_str().strip_prefix(start)?, value)))
     }
 
     /// Some of its paths.
     #[must_use]
     pub fn filtered(&self, keeps: impl Fn(&Path) -> bool) -> Self {
-        Self(self.0.iter().filter(|(path, _)| keeps(path)).cloned().collect())
+        Self::of_sorted(self.iter().filter(|(path, _)| keeps(path)))
     }
 
     /// Sets or unsets a path that is known to fit.
@@ -101,73 +175,106 @@ impl State {
 
     /// The value at a path.
     pub fn get(&self, path: &str) -> Option<&Value> {
-        let place = self.place(path).ok()?;
-        self.0.get(place).map(|(_, value)| value)
+        match self.place(path) {
+            Ok(place) => Some(&self.entries[place].1),
+            Err(_) => self.base.as_ref()?.get(path),
+        }
     }
 
     /// Where a path is, or where it would be.
     fn place(&self, path: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(held, _)| held.as_str().cmp(path))
+        self.entries.binary_search_by(|(held, _)| held.as_str().cmp(path))
     }
 
     /// Sets a path; refused where the shape forbids it.
     pub fn set(&mut self, path: Path, value: Value) -> Result<(), ShapeError> {
-        let place = match self.place(path.as_str()) {
+        // Most states are built in order of path.
+        let is_last = self.entries.last().is_none_or(|last| last.0 < path);
+        let place = if is_last { Err(self.entries.len()) } else { self.place(path.as_str()) };
+        let place = match place {
             Ok(place) => {
-                self.0[place].1 = value;
+                self.entries[place].1 = value;
                 return Ok(());
             }
             Err(place) => place,
         };
-        let mut ancestor = path.parent();
-        while let Some(above) = ancestor {
-            if self.place(above.as_str()).is_ok() {
-                return Err(ShapeError::BelowValue { path, holder: above });
-            }
-            ancestor = above.parent();
-        }
-        let child = self.under(&path).next().map(|(child, _)| child.clone());
-        if let Some(child) = child {
-            return Err(ShapeError::AboveValue { path, child });
-        }
-        if self.0.len() == STATE_PATHS_MAX {
+        self.check_place(&path, place)?;
+        if self.entries.len() == STATE_PATHS_MAX {
             return Err(ShapeError::Full);
         }
-        if self.0.is_empty() {
+        if self.entries.is_empty() {
             // Many have one and get no other.
-            self.0.reserve_exact(1);
+            self.entries.reserve_exact(1);
         }
-        self.0.insert(place, (path, value));
+        self.entries.insert(place, (path, value));
         Ok(())
+    }
+
+    /// Checks that no value lies above or below a path.
+    pub(crate) fn check_shape(&self, path: &Path) -> Result<(), ShapeError> {
+        self.place(path.as_str()).err().map_or(Ok(()), |place| self.check_place(path, place))
+    }
+
+    /// The same for a path that would be inserted at `place`.
+    fn check_place(&self, path: &Path, place: usize) -> Result<(), ShapeError> {
+        let ((before, after), text) = (self.entries.split_at(place), path.as_str());
+        // If an ancestor holds a value, the previous path starts with it and is not below it.
+        let previous = before.last().map_or("", |it| it.0.as_str());
+        let common = text.bytes().zip(previous.bytes()).take_while(|(a, b)| a == b).count();
+        if text.as_bytes().get(common) == Some(&b'/')
+            && let Ok(at) = self.place(&text[..common])
+        {
+            return Err(ShapeError::BelowValue {
+                path: path.clone(),
+                holder: self.entries[at].0.clone(),
+            });
+        }
+        if let Some((child, _)) = Overlaid(after, &[]).take_while_in(path).next() {
+            return Err(ShapeError::AboveValue { path: path.clone(), child: child.clone() });
+        }
+        self.base.as_ref().map_or(Ok(()), |base| base.check_shape(path))
+    }
+
+    /// Puts all values of another state, as [`put`](Self::put) does, in one pass.
+    pub(crate) fn put_all(&mut self, other: &Self) {
+        let fitting = other.filtered(|path| self.check_shape(path).is_ok());
+        if !fitting.is_empty() {
+            self.entries =
+                Self::of_sorted(Overlaid(&fitting.entries, &self.entries).take(STATE_PATHS_MAX))
+                    .entries;
+        }
     }
 
     /// Removes a path and all below it; returns how many values went.
     pub fn unset(&mut self, path: &Path) -> usize {
-        let before = self.0.len();
-        self.0.retain(|(held, _)| !held.is_under(path));
-        before - self.0.len()
+        if self.base.as_ref().is_some_and(|base| base.under(path).next().is_some()) {
+            *self = Self::of_sorted(self.iter());
+        }
+        let start = self.place(path.as_str()).unwrap_or_else(|place| place);
+        let rest = &self.entries[start..];
+        let end = start + rest.partition_point(|it| it.0.as_str().starts_with(path.as_str()));
+        self.entries.extract_if(start..end, |(held, _)| held.is_under(path)).count()
     }
 
     /// The paths at and below `top` with their values, in order.
     pub fn under<'a>(&'a self, top: &'a Path) -> impl Iterator<Item = (&'a Path, &'a Value)> {
-        let from = self.place(top.as_str()).unwrap_or_else(|place| place);
-        let rest = self.0.get(from..).unwrap_or_default();
-        rest.iter().map(|(path, value)| (path, value)).take_while_in(top)
+        self.starting_at(top.as_str()).take_while_in(top)
     }
 
     /// All paths with their values, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Value)> {
-        self.0.iter().map(|(path, value)| (path, value))
+        Overlaid(&self.entries, self.base.as_ref().map_or(&[], |base| &base.entries))
     }
 
     /// How many paths hold a value.
     pub fn len(&self) -> usize {
-        self.0.len()
+        let Some(base) = &self.base else { return self.entries.len() };
+        base.len() + self.entries.iter().filter(|it| base.get(it.0.as_str()).is_none()).count()
     }
 
     /// Whether no path holds a value.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.iter().next().is_none()
     }
 }
 
@@ -185,7 +292,8 @@ impl<'a, V: 'a, I: Iterator<Item = (&'a Path, V)>> TakeWhileIn<'a, V> for I {}
 impl TryFrom<BTreeMap<Path, Value>> for State {
     type Error = ShapeError;
     fn try_from(map: BTreeMap<Path, Value>) -> Result<Self, ShapeError> {
-        let mut state = Self(Vec::with_capacity(map.len().min(STATE_PATHS_MAX)));
+        let mut state =
+            Self { entries: Vec::with_capacity(map.len().min(STATE_PATHS_MAX)), base: None };
         for (path, value) in map {
             state.set(path, value)?;
         }
@@ -201,12 +309,37 @@ impl Serialize for State {
 
 impl From<State> for BTreeMap<Path, Value> {
     fn from(state: State) -> Self {
-        state.0.into_iter().collect()
+        state.iter().map(|(path, value)| (path.clone(), value.clone())).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    proptest::proptest! {
+        #[test]
+        fn a_state_over_a_base_behaves_as_a_copy(
+            base in proptest::collection::vec("(/(a|b|a-)){1,3}", 0..8),
+            edits in proptest::collection::vec(("(/(a|b|a-)){1,3}", proptest::bool::ANY), 0..8),
+        ) {
+            let mut copy = State::new();
+            for path in base {
+                copy.put(&path, Some(Value::Int(0)));
+            }
+            let mut layered = State::new().over(Arc::new(copy.clone()));
+            for (path, sets) in edits {
+                let new = Path::constant(&path);
+                let clashes = |it: &Path| *it != new && (it.is_under(&new) || new.is_under(it));
+                assert_eq!(layered.check_shape(&new).is_err(), copy.iter().any(|it| clashes(it.0)));
+                for state in [&mut copy, &mut layered] {
+                    state.put(&path, sets.then_some(Value::Int(1)));
+                }
+                assert_eq!((layered.len(), layered.get(&path)), (copy.len(), copy.get(&path)));
+                assert_eq!(layered.section(&path), copy.section(&path));
+                assert_eq!(rmp_serde::to_vec(&layered).ok(), rmp_serde::to_vec(&copy).ok());
+            }
+        }
+    }
+
     use super::*;
 
     fn path(text: &str) -> Path {
@@ -258,7 +391,7 @@ mod tests {
         let mut state = State::new();
         state.set(path("/a"), 1.into()).unwrap();
         let read: State = BTreeMap::from(state.clone()).try_into().unwrap();
-        assert_eq!((state.0.capacity(), read.0.capacity()), (1, 1));
+        assert_eq!((state.entries.capacity(), read.entries.capacity()), (1, 1));
     }
 
     #[test]

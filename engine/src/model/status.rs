@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{
     dsc::Dsc,
     id::Revision,
+    inherit,
     link::{LINK_PATH, Link},
     mutation::Lane,
     namesake::namesake_of,
@@ -259,6 +260,15 @@ impl Status {
     /// The same of an object of which more is known than was seen: on its way from one host to
     /// another it has not arrived where its Cfg has it.
     pub fn of_object(object: &Object, dsc: &Dsc) -> Option<Self> {
+        let status = Self::of_enforced(object, dsc)?;
+        if status.phase != PhaseName::Converged {
+            return Some(status);
+        }
+        Some(inherit::qualify(status, &object.cfg))
+    }
+
+    /// The status with regard to the desired state that the object's node has been given.
+    pub(crate) fn of_enforced(object: &Object, dsc: &Dsc) -> Option<Self> {
         if let Some(off) = Self::off(&object.cfg, dsc) {
             return Some(off);
         }

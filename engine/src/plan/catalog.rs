@@ -4,6 +4,7 @@ mod compile;
 pub mod declared;
 mod goals;
 mod lanes;
+mod resources;
 mod singletons;
 #[cfg(test)]
 mod tests;
@@ -21,10 +22,12 @@ pub(crate) use self::compile::{covers, overlap};
 use crate::{
     model::{
         id::Name,
+        inherit::PROFILE_KIND,
         manifest::{KindSpec, Manifest, MutationSpec, NODE_KIND},
         mutation::{Mutation, MutationId},
         path::{Path, Pattern},
         predicate::On,
+        resource::SITE_EXTENSION,
         schema::{PathRule, Schema},
         state::State,
         workload::is_workload,
@@ -69,6 +72,8 @@ pub struct KindCatalog {
     pub goals: Vec<NamedGoal>,
     /// Where its objects must never run twice, how long a host goes on alone.
     pub singleton: Option<Singleton>,
+    /// Paths of built-in resources on which another module's mutations or paths depend.
+    pub(crate) coupled: Vec<Pattern>,
 }
 
 /// A goal that a module names: what is to be reached together.
@@ -109,6 +114,16 @@ impl Problem {
 }
 
 impl Catalog {
+    /// The paths of nodes.
+    pub fn node_schema(&self) -> Option<&Schema> {
+        Some(&self.kind(&Name::constant(NODE_KIND))?.schema)
+    }
+
+    /// Whether a kind is the built-in `profile`, and not a user's kind of that name.
+    pub fn is_profile(&self, kind: &Name) -> bool {
+        kind.as_str() == PROFILE_KIND && self.kind(kind).is_some_and(|it| it.schema.is_profile())
+    }
+
     /// Compiles manifests; on failure returns every problem found.
     pub fn build(manifests: &[Manifest]) -> Result<Self, Vec<Problem>> {
         let mut compiler = Compiler::default();
@@ -132,6 +147,7 @@ impl Catalog {
             for (name, kind) in &mut compiler.kinds {
                 kind.digest = xxh3_64_with_seed(name.as_str().as_bytes(), digest);
                 lanes::mark(kind);
+                kind.coupled = resources::coupled(kind);
             }
             let declared = Arc::new(digests(manifests));
             Ok(Self { kinds: compiler.kinds, digest, manifests: manifests.into(), declared })
@@ -221,6 +237,10 @@ impl Compiler {
                         if is_workload(manifest) {
                             self.kinds.entry(kind.clone()).or_default().schema.workload =
                                 Some(kind.clone());
+                        }
+                        if extension.name == SITE_EXTENSION {
+                            let top = path.path.split('/').nth(1).map(str::to_owned);
+                            self.kinds.entry(kind.clone()).or_default().schema.site.extend(top);
                         }
                         self.add_rule(kind, rule, &place);
                     }

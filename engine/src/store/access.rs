@@ -5,6 +5,8 @@
 
 mod changes;
 mod paths;
+mod profiles;
+mod shell;
 
 use std::sync::Arc;
 
@@ -127,7 +129,8 @@ impl Store {
         let is_of_engine = |op: &Op| matches!(op, Op::Remove { .. } | Op::Release { .. });
         match command {
             Command::Txn(txn) if !txn.ops.iter().any(is_of_engine) => Ok(()),
-            Command::Secure(_) => Ok(()),
+            Command::Packed(packed) if !packed.txn.ops.iter().any(is_of_engine) => Ok(()),
+            Command::Secure(_) | Command::Pause { .. } => Ok(()),
             Command::Freeze { targets } | Command::Thaw { targets } => {
                 self.permit_targets(view, Verb::Freeze, targets)
             }
@@ -153,6 +156,8 @@ impl Store {
             | Command::OpenIntents { .. }
             | Command::CloseIntents { .. }
             | Command::Steer(_)
+            | Command::Packed(_)
+            | Command::Advance(_)
             | Command::Decide { .. } => Err(forbidden(view, "do what only members do")),
         }
     }

@@ -11,8 +11,12 @@ use crate::{
     model::{command::Command, manifest::Manifest, path::Pattern, workload::is_workload},
     plan::catalog::{
         overlap,
-        yielding::{displaces, displaces_workloads, has_machines, without_machines},
+        yielding::{
+            displaces, displaces_workloads, has_machines, without_displaced, without_machines,
+            without_site,
+        },
     },
+    store::SITE_LEVEL,
 };
 
 impl Store {
@@ -57,7 +61,12 @@ impl Store {
         if self.level < WORKLOADS_LEVEL || theirs.any(|theirs| displaces_workloads(theirs, &own)) {
             own.to_mut().retain(|manifest| !is_workload(manifest));
         }
-        own
+        let added: Vec<_> = self.added.iter().filter_map(|it| self.manifests.get(it)).collect();
+        match added.as_slice() {
+            _ if self.level < SITE_LEVEL => without_site(&own).into(),
+            [] => own,
+            theirs => without_displaced(&own, theirs).into(),
+        }
     }
 
     /// Whether a release brought it, and the member does not.

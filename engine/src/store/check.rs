@@ -29,6 +29,9 @@ struct Rest<'a> {
     /// Its version and its number of keys; absent while it is unused, as earlier releases have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     security: Option<(u64, usize)>,
+    /// The sequence number of staged rollouts; absent before the first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    staging: Option<u64>,
 }
 
 /// The digest of an object.
@@ -66,6 +69,7 @@ impl Store {
             intents: self.intents.values().collect(),
             added: self.added.iter().collect(),
             ledger: self.rules.ledger(),
+            staging: (!self.staging.is_unused()).then_some(self.staging.sequence),
             security: (!self.security.is_unused())
                 .then(|| (self.security.version, self.security.keys.len())),
         })

@@ -1,7 +1,9 @@
 //! What one applied entry did, as those who follow the store are told.
 
+use std::sync::Arc;
+
 use super::Change;
-use crate::model::{id::Revision, time::Millis};
+use crate::model::{id::Revision, object::Object, time::Millis};
 
 /// One entry of the log that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,8 @@ pub struct Commit {
     pub note: Option<String>,
     /// The objects that changed, in order of uid.
     pub changes: Vec<Change>,
+    /// The changed nodes whose agents get another Cfg than the node's own, in order of uid.
+    pub enforced: Vec<Arc<Object>>,
     /// Whether the catalog changed.
     pub declared: bool,
     /// The whole store was replaced by a snapshot: what came before is void, read everything anew.

@@ -9,19 +9,22 @@ use super::{
     Store, txn,
     workload::{spec::Spec, template::Template},
 };
-use crate::model::{
-    command::{Op, Target, Txn},
-    footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
-    id::{Name, Revision},
-    object::{Object, ObjectRef},
-    path::Path,
-    state::State,
-    time::Millis,
-    workload::{FLAVOUR, GROUP},
+use crate::{
+    model::{
+        command::{Op, Target, Txn},
+        footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
+        id::{Name, Revision},
+        object::{Object, ObjectRef},
+        path::Path,
+        state::{SMALL_STATE_PATHS_MAX, State},
+        time::Millis,
+        workload::{FLAVOUR, GROUP},
+    },
+    store::SITE_LEVEL,
 };
 
 /// Largest footprint to which an object may grow, in bytes. It must fit one frame to its node.
-const OBJECT_BYTES_MAX: usize = 15 << 20;
+pub(super) const OBJECT_BYTES_MAX: usize = 15 << 20;
 /// What a replica takes besides its template, in bytes: its status and the steward's records.
 const REPLICA_BYTES: usize = 1_024;
 /// What testing one object against a selector counts as, in bytes.
@@ -42,6 +45,9 @@ pub enum Oversize {
          lower size or sizeMax, or use a smaller template"
     )]
     Replicas(ObjectRef),
+    /// More paths than a member of an earlier release can decode.
+    #[error("an object is limited to {SMALL_STATE_PATHS_MAX} paths until all members are upgraded")]
+    Paths,
 }
 
 impl Footprint for Op {
@@ -98,6 +104,12 @@ impl Store {
         let (mut bytes, mut relabelled) = (0_usize, 0);
         let mut sizes = BTreeMap::new();
         for op in &txn.ops {
+            if let Op::Put { cfg, .. } | Op::Merge { set: cfg, .. } = op
+                && self.level < SITE_LEVEL
+                && cfg.len() > SMALL_STATE_PATHS_MAX
+            {
+                return Err(Oversize::Paths);
+            }
             let (objects, count): (Vec<_>, _) = match target(op) {
                 None => (Vec::new(), 1),
                 Some(Target::One(key)) => (self.find(key).into_iter().collect(), 1),

@@ -117,6 +117,11 @@ pub struct Past {
 }
 
 impl Past {
+    /// The present fleet, except for these earlier versions.
+    pub(super) fn of(found: BTreeMap<ObjectRef, Option<Arc<Object>>>) -> Self {
+        Self { at: Revision::default(), found }
+    }
+
     /// The fleet at a revision, before any record has been seen.
     pub fn at(revision: Revision) -> Self {
         Self { at: revision, found: BTreeMap::new() }

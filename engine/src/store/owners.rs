@@ -133,7 +133,9 @@ impl Staged<'_> {
         let hosted = kind.singleton.is_some() && object.host().is_some();
         let never_ran =
             kind.schema.is_workload() && site_of(object.key.kind.as_str(), &object.cfg).is_none();
-        Ok(!hosted && (never_ran || kind.schema.goal(&object.cfg, true).is_empty()))
+        let enforced = self.store.enforced_cfg(object);
+        let cfg = enforced.as_ref().unwrap_or(&object.cfg);
+        Ok(!hosted && (never_ran || kind.schema.goal(cfg, true).is_empty()))
     }
 
     /// What an object owns; some may come twice.

@@ -25,7 +25,6 @@ mod window;
 
 use std::time::Duration;
 
-pub(crate) use self::lost::Lost;
 pub use self::{
     gate::{Ask, Gate, Standing, moves::MoveGate},
     hold::{Hold, On, Verdict},
@@ -37,6 +36,7 @@ pub use self::{
     rules::{Candidate, POLICIES_MAX, Rules},
     window::{SPAN_MS_MAX, WINDOWS_MAX, Window, day_and_time, span},
 };
+pub(crate) use self::{ledger::Cover, lost::Lost};
 pub use crate::model::share::Share;
 use crate::{
     model::{
@@ -100,6 +100,8 @@ pub struct Limits {
     pub min_healthy: Option<Share>,
     /// How far a rollout goes at a time.
     pub canary: Vec<Stage>,
+    /// With `scope: all`: the canary stages, which then apply to changes of Cfg and not to steps.
+    pub staged: Option<Vec<Stage>>,
     /// When disruptive steps may begin; always, where there is none.
     pub windows: Vec<Window>,
     /// How many may lose their link together before it counts as the network's fault.
@@ -198,6 +200,11 @@ impl Limits {
         let count = |path| u32::try_from(object.cfg.get(path)?.as_int()?).ok();
         let windows = text("/windows").map(Window::list).transpose();
         let canary = text("/canary").map(stages).transpose();
+        let mut canary = canary.map_err(|why| ("/canary", why))?.unwrap_or_default();
+        let staged = (text("/scope") == Some("all")).then(|| std::mem::take(&mut canary));
+        if staged.is_some() && text("/kind").is_some_and(|kind| kind != NODE_KIND) {
+            return Err(("/scope", "all is only for nodes; unset scope or kind".to_owned()));
+        }
         let cycle = text("/cycleUnreachable").map(cycle).transpose();
         Ok(Self {
             kind: kind.map_err(|error| ("/kind", error.to_string()))?,
@@ -209,7 +216,8 @@ impl Limits {
             starts_per_second: count("/startsPerSecond"),
             max_failed: share("/maxFailed")?,
             min_healthy: share("/minHealthy")?,
-            canary: canary.map_err(|why| ("/canary", why))?.unwrap_or_default(),
+            canary,
+            staged,
             windows: windows.map_err(|why| ("/windows", why))?.unwrap_or_default(),
             max_lost: share("/maxLost")?,
             cycle_unreachable: cycle.map_err(|why| ("/cycleUnreachable", why))?,

@@ -39,6 +39,7 @@ impl Store {
         let reach = reach.ok_or_else(|| format!("{node} is not to run a module {module}"))?;
         reach.check(request)?;
         match request {
+            Request::Nodes { .. } => Err("the store renders no templates".to_owned()),
             Request::Package(release, from) => {
                 let package = self.package(module, release).ok_or("that release is not kept")?;
                 let piece =

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{Store, access::names_secret};
 use crate::model::{
     id::Name,
+    inherit::PROFILE_KIND,
     object::Object,
     path::Path,
     program::Program,
@@ -28,6 +29,14 @@ impl Store {
                 let secret = value.as_str().unwrap_or_default();
                 paths.entry(secret).or_default().push(path.as_str().trim_start_matches('/'));
             }
+            for (path, value) in
+                object.cfg.iter().filter(|(path, _)| path.as_str().ends_with("/template"))
+            {
+                let named = crate::model::template::secrets(value.as_str().unwrap_or_default());
+                for (secret, _) in named.filter_map(|it| self.security.secrets.get_key_value(&it)) {
+                    paths.entry(secret.as_str()).or_default().push(&path.as_str()[1..]);
+                }
+            }
             for (secret, paths) in paths {
                 let users = found.entry(secret).or_default();
                 users.entry(object.key.kind.as_str()).or_default().push((&**object, paths));
@@ -47,7 +56,11 @@ impl Store {
 
     fn uses(&self, object: &Object, path: &Path) -> bool {
         match object.key.kind.as_str() {
-            GROUP | FLAVOUR | APPLICATION if is_secret_in_template(path.as_str()) => true,
+            GROUP | FLAVOUR | APPLICATION | PROFILE_KIND
+                if is_secret_in_template(path.as_str()) =>
+            {
+                true
+            }
             _ => names_secret(&self.catalog, &object.key, path),
         }
     }

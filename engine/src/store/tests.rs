@@ -7,6 +7,7 @@ mod freeze;
 mod kit;
 mod lists;
 mod owners;
+mod profiles;
 mod programs;
 mod refusals;
 mod security;

@@ -14,6 +14,7 @@ use crate::{
     model::{
         command::{OPS_MAX, Op, Refusal, Target, Txn},
         id::{Name, Revision, Uid},
+        inherit,
         manifest::SetBy,
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         path::Path,
@@ -44,7 +45,10 @@ pub(super) fn apply(
     store.permit_changes(&staged.touched)?;
     staged.follow_workloads()?;
     staged.assign_programs(false)?;
+    let is_registration = txn.note.as_deref() == Some(inherit::REGISTRATION_NOTE);
+    let profiles = staged.assign_profiles(is_registration)?;
     let Staged { touched, .. } = staged;
+    store.profiles = profiles;
     Ok(store.lay(touched))
 }
 
@@ -306,6 +310,7 @@ impl<'a> Staged<'a> {
     /// Lays an object into the transaction if it differs from what it was.
     pub(super) fn stage(&mut self, mut object: Object) -> Result<(), Refusal> {
         check_labels(&object)?;
+        self.check_path_count(&object)?;
         self.check_policy(&object)?;
         object.frozen = freeze::resolve(&self.store.freezes, &object);
         let before = self.store.objects.get(&object.uid);

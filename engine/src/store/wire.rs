@@ -20,10 +20,11 @@ use crate::{
         manifest::Manifest,
         object::Object,
         security::Security,
+        shared_values::SharedValues,
         time::Millis,
     },
     plan::catalog::Catalog,
-    store::policy::Ledger,
+    store::{SITE_LEVEL, policy::Ledger, profiles::Profiles, staging::Staging},
 };
 
 /// The version of this form; another one is refused.
@@ -56,6 +57,13 @@ pub(super) struct Stored {
     security: Arc<Security>,
     #[serde(default)]
     packages: Packages,
+    #[serde(default)]
+    profiles: Profiles,
+    #[serde(default)]
+    staging: Staging,
+    /// The large values of `objects`.
+    #[serde(default)]
+    values: SharedValues,
 }
 
 /// The same as it is written: from the store itself, of which nothing is copied for it.
@@ -85,17 +93,31 @@ struct Writing<'a> {
     security: &'a Security,
     #[serde(skip_serializing_if = "Packages::is_empty")]
     packages: &'a Packages,
+    #[serde(skip_serializing_if = "Profiles::is_empty")]
+    profiles: &'a Profiles,
+    #[serde(skip_serializing_if = "Staging::is_unused")]
+    staging: &'a Staging,
+    #[serde(skip_serializing_if = "SharedValues::is_empty")]
+    values: SharedValues,
 }
 
 impl Serialize for Store {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (mut objects, mut values) = (self.objects.clone(), SharedValues::default());
+        for (index, object) in
+            self.objects.values().enumerate().filter(|_| self.level >= SITE_LEVEL)
+        {
+            if let Some(rest) = values.extract(index, &object.cfg) {
+                objects.insert(object.uid, Arc::new(object.with_cfg(rest)));
+            }
+        }
         let writing = Writing {
             format: FORMAT,
             cluster: self.cluster,
             epoch: self.epoch,
             level: self.level,
             revision: self.revision,
-            objects: &self.objects,
+            objects: &objects,
             manifests: &self.manifests,
             freezes: &self.freezes,
             intents: &self.intents,
@@ -105,6 +127,9 @@ impl Serialize for Store {
             ledger: self.rules.ledger(),
             security: &self.security,
             packages: &self.packages,
+            profiles: &self.profiles,
+            staging: &self.staging,
+            values,
         };
         writing.serialize(serializer)
     }
@@ -137,7 +162,7 @@ fn times<S: Serializer>(requests: &Requests, serializer: S) -> Result<S::Ok, S::
 
 impl TryFrom<Stored> for Store {
     type Error = String;
-    fn try_from(stored: Stored) -> Result<Self, String> {
+    fn try_from(mut stored: Stored) -> Result<Self, String> {
         if stored.format != FORMAT {
             let format = stored.format;
             return Err(format!(
@@ -147,6 +172,10 @@ impl TryFrom<Stored> for Store {
         }
         let catalog = Catalog::build(&stored.manifests)
             .map_err(|problems| format!("the snapshot's manifests do not fit: {problems:?}"))?;
+        for (index, path, value) in stored.values.uses() {
+            let object = stored.objects.get_mut(index).ok_or("the snapshot lacks an object")?;
+            Arc::make_mut(object).cfg.put(path, Some(value));
+        }
         let owned = stored.objects.iter().filter_map(|object| Some((object.owner?, object.uid)));
         let owned = owned.collect();
         let times = stored.request_times.into_iter().chain(std::iter::repeat(None));
@@ -170,9 +199,12 @@ impl TryFrom<Stored> for Store {
             rules: Arc::default(),
             security: stored.security,
             packages: stored.packages.into(),
+            profiles: stored.profiles.into(),
+            staging: stored.staging.into(),
             view: None,
         };
         store.restore_policies(stored.ledger);
+        store.retain_used_profiles();
         Ok(store)
     }
 }

@@ -22,7 +22,7 @@ use crate::{
         object::{Object, ObjectRef},
         workload::{APPLICATION, GROUP, MACHINE, SOLO, TASK, is_workload},
     },
-    plan::catalog::yielding::displaces_workloads,
+    plan::catalog::yielding::{displaces_workloads, without_displaced},
 };
 
 /// The feature level from which there are such kinds.
@@ -74,8 +74,10 @@ impl Store {
         &self,
         declared: &[Manifest],
     ) -> Result<BTreeMap<String, Manifest>, Refusal> {
-        let mut staying = self.manifests.clone().into_inner();
         let ours = self.catalog.manifests();
+        let staying = without_displaced(ours, &declared.iter().collect::<Vec<_>>());
+        let mut staying: BTreeMap<_, _> =
+            staying.into_iter().map(|it| (it.module.clone(), it)).collect();
         let Some(theirs) = declared.iter().find(|it| displaces_workloads(it, ours)) else {
             return Ok(staying);
         };

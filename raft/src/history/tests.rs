@@ -246,7 +246,17 @@ async fn a_revision_before_the_horizon_is_said_to_be_gone() {
     let Record { revision, at, author, by, note, changes } = record(41);
     let before = changes[0].before.clone();
     let changes = vec![Change::Put { object: before.clone().unwrap(), before }];
-    let commit = Commit { revision, at, author, by, note, changes, declared: false, reset: false };
+    let commit = Commit {
+        revision,
+        at,
+        author,
+        by,
+        note,
+        enforced: Vec::new(),
+        changes,
+        declared: false,
+        reset: false,
+    };
     history.write(&Arc::new(commit));
     let reading = history.read(Revision::new(40)).await.unwrap();
     let mut told = Vec::new();

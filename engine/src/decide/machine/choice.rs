@@ -94,7 +94,7 @@ impl Machine {
         if mutation.context.lane() != scope.lane {
             return wait(Waiting::Lane { step }, Millis::NEVER);
         }
-        if let Some(what) = unmet(instance, plan, subject) {
+        if let Some(what) = self.blocker(instance).or_else(|| unmet(instance, plan, subject)) {
             let until = scope.now.after_ms(STUCK_LOOK_MS);
             return wait(Waiting::Related { step, what }, until);
         }

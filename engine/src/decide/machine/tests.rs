@@ -9,3 +9,4 @@ mod handed;
 mod in_flight;
 mod kit;
 mod properties;
+mod resources;

@@ -42,6 +42,9 @@ impl Machine {
             scope.effects.push(Effect::Presume(self.uid, values));
         }
         let mut status = self.status();
+        if let Some(resources) = &self.resources {
+            status = resources.summarize(status);
+        }
         let moved = self.published.as_ref().is_none_or(|before| {
             before.phase != status.phase
                 || before.step != status.step

@@ -144,7 +144,8 @@ impl Steward {
         if !key.is_node() && !matches!(kind, CLUSTER | PROVIDER | METRIC | QUOTA) {
             return;
         }
-        let object = world.store.find(key);
+        let object = world.store.find(key).map(|it| world.store.enforced(it));
+        let object = object.as_ref();
         match kind {
             QUOTA => self.places.invalidate(),
             METRIC => {

@@ -57,6 +57,7 @@ use crate::{
         time::Millis,
     },
     plan::catalog::{Catalog, declared::digests},
+    store::LEVEL,
 };
 
 /// How long after it attached a relay holds what belongs to nodes below it that do not come, in
@@ -321,6 +322,7 @@ impl Child {
             installation: self.installation,
             anchors: None,
             key: None,
+            level: Some(LEVEL),
         }))]
     }
 
@@ -471,6 +473,8 @@ impl Child {
             | Frame::Anchors(_)
             | Frame::Call(..)
             | Frame::Return(..)
+            | Frame::Shell(..)
+            | Frame::ShellReply(..)
             | Frame::Below(_)
             | Frame::Left(_)
             | Frame::Admitted(_)

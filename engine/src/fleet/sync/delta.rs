@@ -8,7 +8,7 @@ use crate::model::{
     id::{Revision, Uid},
     object::{Frozen, Labels, Object, Tenure},
     path::Path,
-    state::ShapeError,
+    state::{ShapeError, State},
     value::Value,
 };
 
@@ -22,6 +22,18 @@ pub enum ObjectDelta {
     Changed(Changed),
     /// The child no longer sees the object.
     Gone(Uid),
+    /// For a relay of feature level 3: a node's own values, and those of its profiles.
+    Layered(Arc<Object>, Inherited),
+}
+
+/// The merged profiles of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Inherited {
+    /// Their values.
+    Values(Arc<State>),
+    /// The same as those of a node that was sent before.
+    SameAs(Uid),
 }
 
 /// What differs between two revisions of one object.
@@ -63,6 +75,9 @@ fn is_false(truth: &bool) -> bool {
 /// A delta does not fit what is held.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeltaError {
+    /// It refers to profiles that are not held.
+    #[error("a delta refers to the profiles of {0}, which are not held")]
+    Inherited(Uid),
     /// It starts from a revision that is not held.
     #[error("a delta of {uid} starts from revision {from}, held is {held:?}")]
     Base {
@@ -87,7 +102,7 @@ pub enum DeltaError {
 /// What a child that holds `held` must be told to hold `now`; `None` where nothing differs.
 pub fn between(held: Option<&Object>, now: &Arc<Object>) -> Option<ObjectDelta> {
     let Some(held) = held else { return Some(ObjectDelta::Whole(now.clone())) };
-    if held == now.as_ref() {
+    if std::ptr::eq(held, now.as_ref()) || held == now.as_ref() {
         return None;
     }
     // What almost never changes has no place in a delta.

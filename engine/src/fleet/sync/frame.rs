@@ -14,6 +14,7 @@ use crate::{
         object::Labels,
         reach::{Call, ReachError, Response},
         security::{Anchors, Class, Fingerprint},
+        shell::{ShellCall, ShellReply},
     },
     plan::{
         catalog::declared::{Declared, Digests},
@@ -87,6 +88,10 @@ pub enum Frame {
     Call(u64, Box<Call>),
     /// Parent to child: the answer to the call of that number.
     Return(u64, Box<Result<Response, ReachError>>),
+    /// Parent to a child of feature level 3: a request of `kraken run` or `logs`, with a number.
+    Shell(u64, Box<ShellCall>),
+    /// Child to parent: the reply to the request of that number.
+    ShellReply(u64, Box<ShellReply>),
 }
 
 impl Frame {
@@ -183,6 +188,9 @@ pub struct Hello {
     /// The key that it has proved. Its parent sets this, whatever the child has said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Fingerprint>,
+    /// The feature level of its release; absent before level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<u32>,
 }
 
 /// What a child is.

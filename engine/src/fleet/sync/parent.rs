@@ -430,6 +430,8 @@ impl Session {
             | Frame::Anchors(_)
             | Frame::Call(..)
             | Frame::Return(..)
+            | Frame::Shell(..)
+            | Frame::ShellReply(..)
             | Frame::Echo(..)
             | Frame::Dispatch(_)
             | Frame::Cancel(_)

@@ -47,6 +47,18 @@ impl Grant {
         role.rules.into_iter().map(grant).collect()
     }
 
+    /// Whether it allows a verb on all objects of a kind that a selector can match.
+    pub(crate) fn reaches_all(&self, verb: Verb, kind: &Name, selector: Option<&Selector>) -> bool {
+        self.rule.verbs.contains(&verb)
+            && self.has_kind(verb, kind)
+            && self.namespace.is_none()
+            && self
+                .rule
+                .selector
+                .as_ref()
+                .is_none_or(|own| selector.is_some_and(|it| it.implies(own)))
+    }
+
     fn has_kind(&self, verb: Verb, kind: &Name) -> bool {
         let Rule { kinds, selector, .. } = &self.rule;
         let is_kept_out =

@@ -3,8 +3,9 @@
 
 use super::overlap;
 use crate::model::{
-    manifest::{Extension, Manifest, NODE_KIND},
+    manifest::{Extension, Manifest, NODE_KIND, PathSpec},
     path::Pattern,
+    resource::SITE_EXTENSION,
     workload::is_workload,
 };
 
@@ -74,4 +75,60 @@ pub fn without_machines(ours: &[Manifest]) -> Vec<Manifest> {
         manifest
     };
     ours.iter().filter(|manifest| !MODULES.contains(&manifest.module.as_str())).map(rest).collect()
+}
+
+fn is_of_site(extension: &Extension) -> bool {
+    extension.name == SITE_EXTENSION
+}
+
+/// Whether a whole module needs feature level 3.
+fn is_site_module(manifest: &Manifest) -> bool {
+    !manifest.extensions.is_empty() && manifest.extensions.iter().all(is_of_site)
+}
+
+/// Manifests without anything that needs feature level 3.
+pub fn without_site(ours: &[Manifest]) -> Vec<Manifest> {
+    drop_site_parts(ours, |_| true)
+}
+
+/// Manifests without those parts of feature level 3 whose names users have taken.
+pub fn without_displaced(ours: &[Manifest], theirs: &[&Manifest]) -> Vec<Manifest> {
+    let theirs = || theirs.iter().filter(|it| !it.extensions.iter().any(is_of_site));
+    drop_site_parts(ours, |manifest| theirs().any(|their| displaces_site_part(their, manifest)))
+}
+
+fn displaces_site_part(theirs: &Manifest, ours: &Manifest) -> bool {
+    let is_whole = is_site_module(ours);
+    let clash = |one: &PathSpec, other: &PathSpec| {
+        let patterns = || Pattern::new(&one.path).ok().zip(Pattern::new(&other.path).ok());
+        one.path.split('/').nth(1) == other.path.split('/').nth(1)
+            && (is_whole || patterns().is_some_and(|(one, other)| overlap(&one, &other)))
+    };
+    let is_taken = |one: &Extension| {
+        theirs.extensions.iter().filter(|other| other.kind == one.kind).any(|other| {
+            is_whole && one.kind != NODE_KIND
+                || one.paths.iter().any(|path| other.paths.iter().any(|it| clash(path, it)))
+        })
+    };
+    is_whole && ours.module == theirs.module
+        || ours.extensions.iter().filter(|it| is_of_site(it)).any(is_taken)
+}
+
+fn drop_site_parts(all: &[Manifest], is_dropped: impl Fn(&Manifest) -> bool) -> Vec<Manifest> {
+    let (mut kept, mut gone) = (Vec::new(), Vec::new());
+    for mut manifest in all.iter().cloned() {
+        let is_ours = manifest.extensions.iter().any(is_of_site);
+        if is_ours && is_dropped(&manifest) {
+            let dropped = manifest.extensions.extract_if(.., |it| is_of_site(it));
+            gone.extend(dropped.flat_map(|it| it.paths).map(|spec| spec.path));
+        }
+        if !is_ours || !manifest.extensions.is_empty() {
+            kept.push((manifest, is_ours));
+        }
+    }
+    let finish = |(mut manifest, is_ours): (Manifest, bool)| {
+        manifest.discovers.retain(|path| !is_ours || !gone.contains(path));
+        manifest
+    };
+    kept.into_iter().map(finish).collect()
 }

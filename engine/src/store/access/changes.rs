@@ -93,6 +93,16 @@ impl Store {
         Write { store: self, view, before: None, after }.judge()
     }
 
+    /// Whether a caller may change the paths in which two versions of an object differ.
+    pub(super) fn judge_paths(
+        &self,
+        view: &View,
+        before: Option<&Object>,
+        after: &Object,
+    ) -> Result<(), String> {
+        Write { store: self, view, before, after }.judge_paths()
+    }
+
     fn judge_deletion(
         &self,
         view: &View,

@@ -31,7 +31,10 @@ pub(super) fn is_code(catalog: &Catalog, key: &ObjectRef, path: &Path) -> bool {
         }
         _ => false,
     };
-    is_built_in || rule(catalog, key, path).is_some_and(|rule| rule.doc.ends_with(CODE))
+    let is_variable = key.is_node() && catalog.node_schema().is_some_and(|it| it.is_variable(path));
+    is_built_in
+        || is_variable
+        || rule(catalog, key, path).is_some_and(|rule| rule.doc.ends_with(CODE))
 }
 
 /// Whether a path holds the name of a secret: it is declared as `../secret` or `../secrets/*`.

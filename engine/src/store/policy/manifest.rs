@@ -1,6 +1,9 @@
 //! The paths of policies, declared like those of any other kind.
 
-use crate::model::manifest::{Extension, Manifest, PathSpec, SeenBy, SetBy, Type};
+use crate::model::{
+    manifest::{Extension, Manifest, PathSpec, SeenBy, SetBy, Type},
+    resource::SITE_EXTENSION,
+};
 
 /// The kind of policies.
 pub const POLICY_KIND: &str = "policy";
@@ -39,7 +42,12 @@ pub fn manifest() -> Manifest {
         extension = extension.path(decision(path, of).doc(doc));
     }
     let doc = "Limits how many objects are disrupted, how fast and when.";
-    Manifest::new(ENGINE_MODULE).doc(doc).extension(extension)
+    let scope = PathSpec::input("/scope", Type::enum_of(["disruptive", "all"]))
+        .doc("Whether it limits disruptive steps (the default) or all changes of nodes.");
+    Manifest::new(ENGINE_MODULE)
+        .doc(doc)
+        .extension(extension)
+        .extension(Extension::new(SITE_EXTENSION).kind(POLICY_KIND).path(scope))
 }
 
 fn position() -> [(&'static str, Type, &'static str); 7] {

@@ -7,12 +7,24 @@ use crate::{
         object::{LABEL_BYTES_MAX, LABELS_MAX, Object, ObjectRef},
         path::Path,
         program::HOST_MODULE,
-        state::State,
+        state::{SMALL_STATE_PATHS_MAX, State},
     },
     plan::catalog::{Catalog, KindCatalog},
+    store::{SITE_LEVEL, profiles::Profile},
 };
 
 impl Staged<'_> {
+    pub(super) fn check_path_count(&self, object: &Object) -> Result<(), Refusal> {
+        if object.cfg.len() <= SMALL_STATE_PATHS_MAX
+            || self.store.level >= SITE_LEVEL
+                && (object.key.is_node() || self.store.catalog.is_profile(&object.key.kind))
+        {
+            return Ok(());
+        }
+        let why = format!("a state is limited to {SMALL_STATE_PATHS_MAX} paths");
+        Err(Refusal::Invalid { object: object.key.clone(), path: "cfg".to_owned(), why })
+    }
+
     pub(in crate::store) fn check_set(
         &self,
         kind: &KindCatalog,
@@ -44,6 +56,9 @@ pub(in crate::store) fn check_cfg(catalog: &Catalog, object: &Object) -> Result<
             None => kind.schema.check_set(path, value),
         };
         fits.map_err(|why| invalid(&object.key, path, why))?;
+    }
+    if let Some(schema) = catalog.node_schema().filter(|_| kind.schema.is_profile()) {
+        Profile::read(object, schema)?;
     }
     Ok(())
 }

@@ -1,12 +1,15 @@
 //! What a child does with Cfg, with what is declared and with views: takes them in the order in
 //! which they were sent.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Child, Effect};
 use crate::{
     fleet::sync::{
-        delta::{self, DeltaError, ObjectDelta},
+        delta::{self, DeltaError, Inherited, ObjectDelta},
         frame::{CfgDelta, Frame, Role},
         views::ViewDelta,
     },
@@ -144,8 +147,24 @@ impl Child {
     /// here.
     fn read(&self, deltas: Vec<ObjectDelta>) -> Result<(Vec<Arc<Object>>, Vec<Uid>), DeltaError> {
         let (mut set, mut gone) = (Vec::new(), Vec::new());
+        let mut bases = BTreeMap::new();
         for delta in deltas {
             match delta {
+                ObjectDelta::Layered(own, inherited) => {
+                    let base = match inherited {
+                        Inherited::Values(values) => values,
+                        Inherited::SameAs(other) => {
+                            let held = || self.objects.get(other)?.cfg.base();
+                            bases
+                                .get(&other)
+                                .or_else(held)
+                                .cloned()
+                                .ok_or(DeltaError::Inherited(other))?
+                        }
+                    };
+                    bases.insert(own.uid, base.clone());
+                    set.push(Arc::new(own.with_cfg(own.cfg.clone().over(base))));
+                }
                 ObjectDelta::Whole(object) => set.push(object),
                 ObjectDelta::Gone(uid) => gone.push(uid),
                 ObjectDelta::Changed(changed) => {

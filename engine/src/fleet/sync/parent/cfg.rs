@@ -8,15 +8,20 @@ use std::{
 use super::{Effect, Session};
 use crate::{
     fleet::sync::{
-        delta::{self, ObjectDelta},
-        frame::{CfgDelta, Frame},
+        delta::{self, Inherited, ObjectDelta},
+        frame::{CfgDelta, Frame, Role},
     },
     model::{
         id::{Revision, Uid},
+        inherit,
         manifest::NODE_KIND,
         object::Object,
+        resource,
     },
-    plan::catalog::declared::{self, Declared},
+    plan::catalog::{
+        Catalog,
+        declared::{self, Declared},
+    },
 };
 
 /// Cfg that was offered and is not sent yet.
@@ -73,6 +78,36 @@ impl Session {
         Some(declared)
     }
 
+    /// An object without the resources that a child of an earlier release would get wrong.
+    fn understood(&self, object: Arc<Object>) -> Arc<Object> {
+        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level.is_none());
+        let catalog = self.catalog.as_deref().filter(|_| is_old && object.key.is_node());
+        let Some(schema) = catalog.and_then(Catalog::node_schema) else { return object };
+        let withheld = resource::needing_upgrade(schema, &object.cfg);
+        if withheld.is_empty() {
+            return object;
+        }
+        let mut cfg = resource::without(&object.cfg, |prefix| withheld.contains(prefix));
+        let wanted = withheld.iter().filter(|it| !object.cfg.is_true(&format!("{it}released")));
+        let names: Vec<&str> = wanted.take(8).map(|it| it.trim_matches('/')).collect();
+        cfg.put(inherit::UPGRADE, (!names.is_empty()).then(|| names.join(", ").into()));
+        Arc::new(object.with_cfg(cfg))
+    }
+
+    /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes
+    /// that this delta has referred to, so that the others are seldom searched.
+    fn layered(&self, node: &Object, examples: &mut Vec<Uid>) -> Option<ObjectDelta> {
+        self.hello.as_ref().filter(|hello| hello.role == Role::Relay)?.level?;
+        let base = node.cfg.base()?;
+        let shares =
+            |other: &&Arc<Object>| other.cfg.base().is_some_and(|it| Arc::ptr_eq(it, base));
+        let known = examples.iter().filter_map(|uid| self.sent.get(uid));
+        let example = known.chain(self.sent.values()).find(shares).map(|other| other.uid);
+        examples.extend(example.filter(|uid| !examples.contains(uid)));
+        let inherited = example.map_or_else(|| Inherited::Values(base.clone()), Inherited::SameAs);
+        Some(ObjectDelta::Layered(Arc::new(node.with_cfg(node.cfg.without_base())), inherited))
+    }
+
     pub(super) fn push_cfg(&mut self) -> Vec<Effect> {
         let floor = self.hello.as_ref().map(|hello| hello.revision).unwrap_or_default();
         let due = self.is_attached() && self.acknowledged == self.sequence;
@@ -88,11 +123,15 @@ impl Session {
             self.leaving.extend(gone);
             self.sent.retain(|uid, _| wanted.contains_key(uid));
         }
-        let mut objects = Vec::new();
+        let (mut objects, mut examples) = (Vec::new(), Vec::new());
         for (uid, object) in wanted {
-            if let Some(object) = object {
+            if let Some(object) = object.map(|object| self.understood(object)) {
                 let held = self.sent.get(&uid).map(Arc::as_ref).filter(|held| !is_complete(held));
-                objects.extend(delta::between(held, &object));
+                if held.is_some_and(|held| std::ptr::eq(held, &raw const *object)) {
+                    continue;
+                }
+                let layered = self.layered(&object, &mut examples);
+                objects.extend(layered.or_else(|| delta::between(held, &object)));
                 if !self.kinds.contains(&object.key.kind) {
                     self.kinds.push(object.key.kind.clone());
                 }
@@ -116,7 +155,7 @@ impl Session {
         let assurance = self.assurance(self.catalog.as_deref());
         let comes = |delta: &ObjectDelta| match delta {
             ObjectDelta::Whole(object) => object.key.kind.as_str() != NODE_KIND,
-            ObjectDelta::Changed(_) | ObjectDelta::Gone(_) => false,
+            ObjectDelta::Changed(_) | ObjectDelta::Gone(_) | ObjectDelta::Layered(..) => false,
         };
         let hybrid_ms = if objects.iter().any(comes) { self.hybrid_ms } else { 0 };
         let (seq, whole_of) = (self.sequence, whole_of.into_iter().collect());

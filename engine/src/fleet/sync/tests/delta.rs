@@ -52,7 +52,7 @@ mod properties {
                 Some(ObjectDelta::Changed(changed)) => {
                     Arc::new(delta::apply(Some(&held), changed).unwrap())
                 }
-                Some(ObjectDelta::Gone(_)) => unreachable!(),
+                Some(ObjectDelta::Gone(_) | ObjectDelta::Layered(..)) => unreachable!(),
             };
             prop_assert_eq!(made, now);
         }

@@ -136,6 +136,7 @@ pub(in crate::fleet) fn hello(role: Role) -> Hello {
         installation: None,
         anchors: None,
         key: None,
+        level: None,
     }
 }
 

@@ -1,0 +1,357 @@
+//! Decides for each independent resource of a node in a machine of its own.
+//!
+//! A resource is planned only while it differs from its goal, and from its own paths alone. Its
+//! attempts run beside those of other resources, in the order that `after` gives.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    mem,
+    sync::Arc,
+};
+
+use super::{Attempted, Machine, Scope};
+use crate::{
+    model::{
+        dsc::Dsc,
+        id::{AttemptId, Revision},
+        mutation::{Instance, Lane},
+        object::Object,
+        path::Path,
+        resource::{self, ResourceType},
+        schema::Goal,
+        state::State,
+        status::{PhaseName, Status},
+        time::Millis,
+        value::Value,
+    },
+    plan::{
+        catalog::KindCatalog,
+        view::{Subject, View},
+    },
+};
+
+/// How long a resource lets the first attempts of others go ahead; see `ResourceType::yields_to`.
+const HEAD_START_MS: u64 = 2_000;
+/// The size of a goal from which the leader plans only some of the node's resources.
+const GOAL_PATHS_MAX: usize = 32;
+
+/// An attempt that has ended, and one that has begun.
+type Succession = (Option<AttemptId>, Option<AttemptId>);
+
+#[derive(Debug)]
+struct Resource {
+    of: &'static ResourceType,
+    cfg: State,
+    goal: Vec<(Path, Value)>,
+    /// Absent until the resource first differs from its goal.
+    machine: Option<Box<Machine>>,
+    /// A hash of what the machine last decided from.
+    inputs: u64,
+    /// Since when it has differed from its goal.
+    pending_since: Option<Millis>,
+}
+
+/// The resources of one node.
+#[derive(Debug, Default)]
+pub(super) struct Resources {
+    /// The revision and the catalog from which the fields below were derived.
+    basis: (Revision, u64),
+    /// The node without its independent resources.
+    rest: Option<Arc<Object>>,
+    all: BTreeMap<Arc<str>, Resource>,
+    dependencies: BTreeMap<String, Vec<String>>,
+    /// The resources of `rest` that have dependencies.
+    ordered_rest: Vec<String>,
+    attempts: BTreeMap<AttemptId, Arc<str>>,
+    successions: Vec<Succession>,
+    /// By resource type.
+    in_flight: BTreeMap<&'static str, BTreeSet<Arc<str>>>,
+    /// The resources that have not converged, in the order of [`rank`].
+    unsettled: BTreeSet<(u8, Arc<str>)>,
+    /// Whether a resource waits for the end of another's attempt.
+    has_waiting: bool,
+    pub(super) wake: Millis,
+}
+
+/// Which status is shown for the node: the lowest.
+fn rank(status: &Status) -> u8 {
+    match status.phase {
+        PhaseName::InFlight => u8::from(status.attempts == 0),
+        PhaseName::Frozen => 2,
+        PhaseName::Quarantined => 3,
+        PhaseName::Stuck => 4,
+        PhaseName::BackingOff => 5,
+        PhaseName::Waiting => 6 + u8::from(status.reason.is_none()),
+        PhaseName::Converged => 8,
+    }
+}
+
+fn is_reached((path, value): (&Path, &Value), dsc: &Dsc) -> bool {
+    dsc.get(path.as_str()).is_some_and(|it| !it.is_remembered() && it.value.as_ref() == Some(value))
+}
+
+impl Resource {
+    fn attempt(&self) -> Option<&AttemptId> {
+        Some(&self.machine.as_ref()?.flight()?.attempt)
+    }
+
+    fn status(&self) -> Option<&Status> {
+        self.machine.as_ref()?.published.as_ref().filter(|it| it.phase != PhaseName::Converged)
+    }
+
+    fn is_converged(&self, dsc: &Dsc) -> bool {
+        self.attempt().is_none()
+            && self.goal.iter().all(|(path, value)| is_reached((path, value), dsc))
+    }
+}
+
+impl Resources {
+    fn is_current(&self, subject: Subject<'_>) -> bool {
+        self.basis == (subject.object.revision, subject.catalog.digest())
+    }
+
+    /// Divides a new Cfg among the resources.
+    fn divide(&mut self, subject: Subject<'_>, kind: &KindCatalog) {
+        let (node, mut before) = (subject.object, mem::take(&mut self.all));
+        let keeps_goals = self.basis.1 == subject.catalog.digest() && !node.deleting;
+        for prefix in resource::prefixes(&node.cfg) {
+            let Some(of) = kind.independent(prefix) else { continue };
+            let new = || Resource {
+                of,
+                cfg: State::new(),
+                goal: Vec::new(),
+                machine: None,
+                inputs: 0,
+                pending_since: None,
+            };
+            let (key, mut resource) =
+                before.remove_entry(prefix).unwrap_or_else(|| (prefix.into(), new()));
+            let cfg = node.cfg.section(prefix);
+            if cfg != resource.cfg || !keeps_goals {
+                resource.goal = kind.schema.goal(&cfg, node.deleting).into_iter().collect();
+                (resource.cfg, resource.pending_since) = (cfg, None);
+            }
+            self.all.insert(key, resource);
+        }
+        // A removed resource stays until its machine has come to rest.
+        for (key, resource) in before.into_iter().filter(|(_, it)| it.status().is_some()) {
+            self.all.insert(key, Resource { cfg: State::new(), goal: Vec::new(), ..resource });
+        }
+        self.dependencies = if node.deleting {
+            BTreeMap::new()
+        } else {
+            resource::dependencies(&kind.schema, &node.cfg)
+        };
+        self.ordered_rest =
+            self.dependencies.keys().filter(|it| kind.independent(it).is_none()).cloned().collect();
+        let rest = resource::without(&node.cfg, |prefix| kind.independent(prefix).is_some());
+        self.rest = Some(Arc::new(node.with_cfg(rest)));
+        self.basis = (node.revision, subject.catalog.digest());
+    }
+
+    /// The first dependency of a resource that has not converged.
+    fn unmet_dependency(&self, prefix: &str, subject: Subject<'_>) -> Option<String> {
+        let others = self.dependencies.get(prefix)?;
+        let schema = subject.catalog.node_schema()?;
+        let is_converged = |other: &str| match self.all.get(other) {
+            Some(resource) => resource.is_converged(subject.dsc),
+            None => schema
+                .goal(&subject.object.cfg.section(other), false)
+                .iter()
+                .all(|it| is_reached(it, subject.dsc)),
+        };
+        others.iter().find(|other| !is_converged(other)).map(|it| it.trim_matches('/').to_owned())
+    }
+
+    /// A resource in its first attempt that another lets go ahead, and until when.
+    fn head_start(
+        &self,
+        prefix: &str,
+        resource: &Resource,
+        now: Millis,
+    ) -> Option<(String, Millis)> {
+        let until = resource.pending_since.unwrap_or(now).after_ms(HEAD_START_MS);
+        let types = resource.of.yields_to.iter().filter(|_| now < until);
+        let mut flying = types.filter_map(|top| self.in_flight.get(top)).flatten();
+        let is_first = |other: &str| self.all[other].status().is_some_and(|it| it.attempts == 0);
+        let other = flying.find(|other| &other[..] < prefix && is_first(other))?;
+        Some((other.trim_matches('/').to_owned(), until))
+    }
+
+    /// Decides for each resource that differs from its goal.
+    pub(super) fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
+        (self.wake, self.has_waiting) = (Millis::NEVER, false);
+        let pending = self
+            .all
+            .iter()
+            .filter(|(_, it)| it.status().is_some() || !it.is_converged(subject.dsc));
+        for prefix in pending.map(|(prefix, _)| prefix.clone()).collect::<Vec<_>>() {
+            self.step(&prefix, None, subject, scope);
+        }
+    }
+
+    fn step(
+        &mut self,
+        prefix: &Arc<str>,
+        answer: Option<Attempted>,
+        subject: Subject<'_>,
+        scope: &mut Scope<'_>,
+    ) {
+        let resource = &self.all[prefix];
+        let flying = self.in_flight.get(resource.of.top).map_or(0, BTreeSet::len);
+        if resource.attempt().is_none() && flying >= resource.of.in_flight_max {
+            self.has_waiting = true;
+            return;
+        }
+        let dependency = self.unmet_dependency(prefix, subject).map(|it| (it, Millis::NEVER));
+        let (blocker, until) =
+            dependency.or_else(|| self.head_start(prefix, resource, scope.now)).unzip();
+        self.has_waiting |= blocker.is_some();
+        let mut hasher = DefaultHasher::new();
+        (self.basis, &blocker).hash(&mut hasher);
+        for (_, seen) in subject.dsc.section(prefix) {
+            (&seen.value, seen.stamp.ms, seen.stamp.counter).hash(&mut hasher);
+        }
+        let Some(resource) = self.all.get_mut(prefix) else { return };
+        let before = (resource.attempt().cloned(), resource.status().map(rank));
+        let has_news = mem::replace(&mut resource.inputs, hasher.finish()) != hasher.finish();
+        let machine =
+            resource.machine.get_or_insert_with(|| Box::new(Machine::new(subject.object.uid)));
+        if has_news || answer.is_some() || machine.wake_at() <= scope.now {
+            machine.blocked = blocker.map(|it| (prefix.to_string(), it)).into_iter().collect();
+            let object = &subject.object.with_cfg(resource.cfg.clone());
+            match answer {
+                Some(what) => machine.answered(what, Subject { object, ..subject }, scope),
+                None => machine.advance(Subject { object, ..subject }, scope),
+            }
+            machine.published = Some(machine.status());
+        }
+        self.wake = self.wake.min(machine.wake_at()).min(until.unwrap_or(Millis::NEVER));
+        resource.pending_since =
+            resource.status().map(|_| resource.pending_since.unwrap_or(scope.now));
+        self.reindex(prefix, before, scope.now);
+    }
+
+    /// Updates the indexes, given the attempt and the rank that a resource had.
+    fn reindex(
+        &mut self,
+        prefix: &Arc<str>,
+        (ended, old_rank): (Option<AttemptId>, Option<u8>),
+        now: Millis,
+    ) {
+        let resource = &self.all[prefix];
+        let (begun, new_rank) = (resource.attempt().cloned(), resource.status().map(rank));
+        if old_rank != new_rank {
+            old_rank.map(|rank| self.unsettled.remove(&(rank, prefix.clone())));
+            self.unsettled.extend(new_rank.map(|rank| (rank, prefix.clone())));
+        }
+        if ended == begun {
+            return;
+        }
+        ended.as_ref().map(|attempt| self.attempts.remove(attempt));
+        let flying = self.in_flight.entry(resource.of.top).or_default();
+        if let Some(attempt) = &begun {
+            self.attempts.insert(attempt.clone(), prefix.clone());
+            flying.insert(prefix.clone());
+        } else {
+            flying.remove(prefix);
+            if self.has_waiting || !self.ordered_rest.is_empty() {
+                self.wake = now;
+            }
+        }
+        self.successions.push((ended, begun));
+    }
+
+    /// The status of the node, given that of its other paths.
+    pub(super) fn summarize(&self, rest: Status) -> Status {
+        let first = self.unsettled.first().filter(|(first, _)| *first < rank(&rest));
+        match first.and_then(|(_, prefix)| self.all[prefix].status()) {
+            Some(status) => Status { revision: rest.revision, since: rest.since, ..status.clone() },
+            None => rest,
+        }
+    }
+}
+
+impl Machine {
+    /// Has this machine act on the paths that belong to no independent resource.
+    pub(super) fn with_resources(
+        &mut self,
+        subject: Subject<'_>,
+        scope: &mut Scope<'_>,
+        act: impl FnOnce(&mut Self, Subject<'_>, &mut Scope<'_>),
+    ) {
+        let is_own_node = scope.lane == Lane::Itself && subject.object.key.is_node();
+        let kind = is_own_node.then(|| subject.catalog.kind(&subject.object.key.kind)).flatten();
+        // An attempt from before the feature level rose must end first: it may be for a resource.
+        let is_divided = |kind: &&KindCatalog| {
+            self.resources.is_some() || !kind.schema.site.is_empty() && self.flight().is_none()
+        };
+        let Some(kind) = kind.filter(is_divided) else { return act(self, subject, scope) };
+        let resources = self.resources.get_or_insert_default();
+        if !resources.is_current(subject) {
+            resources.divide(subject, kind);
+        }
+        let blocked = |it: &String| Some((it.clone(), resources.unmet_dependency(it, subject)?));
+        self.blocked = resources.ordered_rest.iter().filter_map(blocked).collect();
+        let rest = resources.rest.clone();
+        act(self, Subject { object: rest.as_deref().unwrap_or(subject.object), ..subject }, scope);
+    }
+
+    /// Passes news of an attempt to its resource. Returns whether one has that attempt.
+    pub(super) fn resource_attempted(
+        &mut self,
+        attempt: &AttemptId,
+        what: Attempted,
+        subject: Subject<'_>,
+        scope: &mut Scope<'_>,
+    ) -> bool {
+        if self.resources.as_ref().is_some_and(|it| !it.is_current(subject)) {
+            self.look(subject, scope);
+        }
+        let Some(resources) = &mut self.resources else { return false };
+        let Some(prefix) = resources.attempts.get(attempt).cloned() else { return false };
+        resources.step(&prefix, Some(what), subject, scope);
+        // The report that ended the last attempt may have outdated another resource.
+        if resources.attempts.is_empty() {
+            self.look(subject, scope);
+        }
+        true
+    }
+
+    /// The resource for which a step has to wait.
+    pub(super) fn blocker(&self, instance: &Instance) -> Option<String> {
+        if self.blocked.is_empty() {
+            return None;
+        }
+        instance
+            .changes()
+            .find_map(|(path, _)| self.blocked.get(resource::split(path.as_str())?.0).cloned())
+    }
+
+    /// All attempts in flight.
+    pub(crate) fn attempts(&self) -> impl Iterator<Item = &AttemptId> {
+        let of_resources = self.resources.iter().flat_map(|it| it.attempts.keys());
+        self.flight().map(|flight| &flight.attempt).into_iter().chain(of_resources)
+    }
+
+    /// The attempts of resources that have ended and begun since the last call.
+    pub(crate) fn take_resource_attempts(&mut self) -> Vec<Succession> {
+        self.resources.as_mut().map(|it| mem::take(&mut it.successions)).unwrap_or_default()
+    }
+}
+
+/// Leaves one unconverged independent resource in a large goal. The leader takes no step for
+/// them, and only needs to know whether the node is done.
+pub(super) fn shorten(goal: &mut Goal, view: View<'_>) {
+    if goal.len() <= GOAL_PATHS_MAX {
+        return;
+    }
+    let is_independent = |path: &Path| view.kind().independent(path.as_str()).is_some();
+    let first =
+        goal.iter().find(|(path, value)| is_independent(path) && view.seen(path) != Some(value));
+    let kept = first.and_then(|(path, _)| resource::split(path.as_str())).map(|it| it.0.to_owned());
+    goal.retain(|path, _| {
+        !is_independent(path) || kept.as_ref().is_some_and(|it| path.as_str().starts_with(it))
+    });
+}

@@ -1,0 +1,182 @@
+//! The invariants of attempts hold for each resource, under random answers, drift and writes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use proptest::{collection::vec, prelude::*};
+
+use crate::{
+    decide::{
+        decider::Decider,
+        machine::{Attempted, Effect},
+    },
+    model::{
+        dsc::{Dsc, Observed, Stamp},
+        id::{AttemptId, Name, Revision, Uid},
+        manifest::{From, Manifest, MutationSpec, PathSpec, To, Type},
+        mutation::Lane,
+        object::{Frozen, Object, ObjectRef},
+        path::Path,
+        resource,
+        state::State,
+        status::PhaseName,
+        time::Millis,
+    },
+    plan::{
+        catalog::Catalog,
+        singleton::Lease,
+        view::{Subject, Unrelated},
+    },
+};
+
+const FILES: usize = 6;
+
+struct World {
+    decider: Decider,
+    catalog: Catalog,
+    node: Object,
+    dsc: Dsc,
+    now: Millis,
+    running: BTreeMap<usize, AttemptId>,
+    phase: PhaseName,
+}
+
+impl World {
+    /// File `n` comes after file `n / 2`, except for 0 and 1.
+    fn new() -> Self {
+        let paths = resource::extension("files")
+            .path(PathSpec::new("/files/*/state", Type::Text).flaps_max(u32::MAX));
+        let write = MutationSpec::new("Write")
+            .changes("/files/*/state", From::Any, To::Cfg)
+            .timeout(Duration::from_hours(999));
+        let manifest =
+            Manifest::new("file").extension(paths).discovers("/files/*/state").mutation(write);
+        let mut cfg = State::new();
+        for n in 0..FILES {
+            cfg.put(&format!("/files/{n}/state"), Some("a".into()));
+            cfg.put(
+                &format!("/files/{n}/after"),
+                (n > 1).then(|| [format!("files/{}", n / 2).into()].into_iter().collect()),
+            );
+        }
+        let (name, now) = (Name::constant("n1"), Millis::new(1));
+        let (labels, owner, revision, generation, deleting, frozen, on_delete, tenure) =
+            <_>::default();
+        let (uid, key) = (Uid::from_bytes([1; 16]), ObjectRef::of_fleet("node", name.clone()));
+        Self {
+            decider: Decider::new(Lane::Itself, name, now),
+            catalog: Catalog::build(&[manifest]).unwrap(),
+            node: Object {
+                uid,
+                key,
+                labels,
+                owner,
+                created: now,
+                revision,
+                generation,
+                deleting,
+                frozen,
+                cfg,
+                on_delete,
+                tenure,
+            },
+            dsc: Dsc::new(),
+            now,
+            running: BTreeMap::new(),
+            phase: PhaseName::Waiting,
+        }
+    }
+
+    fn is_converged(&self, n: usize) -> bool {
+        self.dsc.value(&format!("/files/{n}/state")) == Some(&"a".into())
+            && !self.running.contains_key(&n)
+    }
+
+    fn observe(&mut self, n: usize, value: &str) {
+        self.now = self.now.after_ms(1);
+        let stamp = Stamp { ms: self.now.get(), counter: 0, writer: Name::constant("n1") };
+        let observed = Observed { value: Some(value.into()), stamp, seen_at: self.now };
+        self.dsc.merge(Path::constant(&format!("/files/{n}/state")), observed);
+    }
+
+    fn decide(&mut self, answer: Option<(AttemptId, Attempted)>) {
+        let (object, dsc, catalog) = (&self.node, &self.dsc, &self.catalog);
+        let subject = Subject {
+            object,
+            dsc,
+            catalog,
+            related: &Unrelated,
+            not_before: Millis::ZERO,
+            lease: Lease::Unbound,
+        };
+        let effects = match answer {
+            Some((attempt, what)) => self.decider.attempted(&attempt, what, subject, self.now),
+            None => self.decider.look(subject, self.now),
+        };
+        let mut begun = Vec::new();
+        for effect in effects {
+            match effect {
+                Effect::Dispatch(dispatch) => {
+                    let n = dispatch.instance.bindings[0].parse().unwrap();
+                    assert!(self.node.frozen.is_none() && (n < 2 || self.is_converged(n / 2)));
+                    assert!(self.running.insert(n, dispatch.attempt.clone()).is_none());
+                    begun.push(dispatch.attempt);
+                }
+                Effect::Publish(_, status) => self.phase = status.phase,
+                _ => {}
+            }
+        }
+        assert!(self.phase != PhaseName::Converged || (0..FILES).all(|n| self.is_converged(n)));
+        for attempt in begun {
+            self.decide(Some((attempt, Attempted::Acknowledged)));
+        }
+    }
+
+    fn end(&mut self, n: usize, succeeds: bool) {
+        let Some(attempt) = self.running.remove(&n) else { return };
+        self.observe(n, if succeeds { "a" } else { "b" });
+        let failed = Attempted::Failed { error: String::new(), permanent: false };
+        self.decide(Some((attempt, if succeeds { Attempted::Succeeded } else { failed })));
+    }
+
+    fn freeze(&mut self, is_frozen: bool) {
+        let revision = Revision::new(self.node.revision.get() + 1);
+        let frozen = Frozen { revision, since: self.now, by: String::new(), scope: String::new() };
+        (self.node.revision, self.node.frozen) = (revision, is_frozen.then_some(frozen));
+    }
+
+    /// Lets the files from `first` on succeed. Only its own timers wake the decider.
+    fn settle(&mut self, first: usize) {
+        for _ in 0..3 * FILES {
+            (first..FILES).for_each(|n| self.end(n, true));
+            self.now = self.now.after_ms(20_000);
+            if !self.decider.due(self.now).is_empty() {
+                self.decide(None);
+            }
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn resources_keep_their_order_and_a_hanging_one_holds_up_no_other(
+        events in vec((0..6, 0..FILES), 0..80),
+    ) {
+        let mut world = World::new();
+        for (event, n) in events {
+            match event {
+                0 | 1 => world.end(n, true),
+                2 => world.end(n, false),
+                3 => world.observe(n, "b"),
+                4 => world.freeze(n == 0),
+                _ => world.decide(None),
+            }
+            world.now = world.now.after_ms(700);
+        }
+        world.freeze(false);
+        world.decide(None);
+        world.settle(1);
+        prop_assert!((1..FILES).all(|n| world.is_converged(n)));
+        world.settle(0);
+        prop_assert_eq!((world.phase, world.decider.attempts().count()), (PhaseName::Converged, 0));
+    }
+}

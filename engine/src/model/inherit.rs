@@ -1,0 +1,81 @@
+//! The kind `profile`, and the paths at which the store records what a node inherits.
+
+use crate::model::{
+    manifest::{Extension, Manifest, PathSpec, SetBy, Type},
+    path::Path,
+    resource::SITE_EXTENSION,
+    state::State,
+    status::{PhaseName, Status},
+};
+
+/// The kind of profiles.
+pub const PROFILE_KIND: &str = "profile";
+/// The prefix of the paths below. The API does not show them as part of a node's own Cfg.
+pub const PREFIX: &str = "/effective/";
+/// The node's profiles as `name@revision`, lowest priority first.
+pub const PROFILES: &str = "/effective/profiles";
+/// Earlier profiles whose services and files the node has yet to remove.
+pub const FORMER: &str = "/effective/formerProfiles";
+/// Why the profiles of a node that registered itself cannot be merged.
+pub const CONFLICT: &str = "/effective/conflict";
+/// The policies that keep the node on its previous desired state.
+pub const HELD_BY: &str = "/effective/heldBy";
+/// The resources that are withheld from an agent of an earlier release. No agent can reach this
+/// value, so it reports the remedy.
+pub const UPGRADE: &str = "/effective/needsUpgrade";
+/// The note of the transaction by which a node registers itself.
+pub const REGISTRATION_NOTE: &str = "registered when it first attached";
+
+/// Whether the store maintains a path.
+pub fn is_recorded(path: &Path) -> bool {
+    [PROFILES, FORMER, CONFLICT, HELD_BY].contains(&path.as_str())
+}
+
+/// The path of a node that a path of a profile sets.
+pub fn node_path(path: &Path) -> Option<Path> {
+    Path::new(path.as_str().strip_prefix("/node")?).ok()
+}
+
+/// Declares profiles.
+pub fn manifest() -> Manifest {
+    let engine = || SetBy::Module("engine".to_owned());
+    let recorded = |path, of, doc| PathSpec::input(path, of).set_by(engine()).doc(doc);
+    let priority = Type::Int { min: -1_000_000, max: 1_000_000 };
+    let profile = Extension::new(SITE_EXTENSION)
+        .kind(PROFILE_KIND)
+        .path(
+            PathSpec::input("/selector", Type::Text).doc("The nodes that inherit; all by default."),
+        )
+        .path(PathSpec::input("/priority", priority).doc("The higher one wins; 0 by default."));
+    let upgrade = PathSpec::new(UPGRADE, Type::Text)
+        .set_by(engine())
+        .doc("The resources that the agent is too old for.")
+        .remedy("upgrade the agent of this node, and its relay");
+    let node = Extension::new(SITE_EXTENSION)
+        .path(recorded(PROFILES, Type::Texts, "Its profiles, lowest priority first."))
+        .path(recorded(FORMER, Type::Texts, "Profiles whose resources are being removed."))
+        .path(recorded(CONFLICT, Type::Text, "Why its profiles cannot be merged."))
+        .path(recorded(HELD_BY, Type::Text, "The policy for whose rollout it waits."))
+        .path(upgrade);
+    Manifest::new("profiles")
+        .doc("Desired state that nodes inherit by their labels.")
+        .extension(profile)
+        .extension(node)
+        .discovers(UPGRADE)
+}
+
+/// The status of a node that has converged on less than its desired state.
+pub(super) fn qualify(converged: Status, cfg: &State) -> Status {
+    match (cfg.text(CONFLICT), cfg.text(HELD_BY)) {
+        (Some(conflict), _) => {
+            Status { phase: PhaseName::Stuck, reason: Some(conflict.to_owned()), ..converged }
+        }
+        (None, Some(policy)) => Status {
+            phase: PhaseName::Waiting,
+            reason: Some("it keeps its previous state; see `kraken rollout status`".to_owned()),
+            waits_for: Some(format!("the rollout of policy {policy}")),
+            ..converged
+        },
+        (None, None) => converged,
+    }
+}

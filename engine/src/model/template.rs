@@ -1,0 +1,129 @@
+//! What a template depends on, found by scanning its source. Members of different releases must
+//! agree on this, so it does not use the template library.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::model::{
+    dsc::Dsc,
+    id::Name,
+    inherit,
+    object::{Labels, Object},
+    state::State,
+    value::Value,
+};
+
+/// The key of a file that holds a digest of its template's inputs, then the labels that it may
+/// read. It is part of the file's spec, so the file is outdated when an input changes.
+pub const CONTEXT: &str = "context";
+
+/// What `nodes()` exposes of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeEntry {
+    /// Its name.
+    pub name: Name,
+    /// Its labels.
+    pub labels: Labels,
+    /// Its declared IPv4 addresses; if it has none, the reported ones.
+    pub addresses: Vec<String>,
+}
+
+impl NodeEntry {
+    /// Reads the entry of a node.
+    pub fn of(node: &Object, dsc: Option<&Dsc>) -> Self {
+        let declared = node.cfg.below("/ipv4/ifaces/").filter(|(path, _)| path.ends_with("/ip/ip"));
+        let mut addresses: Vec<&str> = declared.filter_map(|(_, ip)| ip.as_str()).collect();
+        if addresses.is_empty() {
+            // A node must not get arbitrary text into the files of other nodes.
+            let reported = dsc.into_iter().flat_map(|dsc| dsc.texts("/host/addresses"));
+            addresses
+                .extend(reported.filter(|it| it.parse::<core::net::Ipv4Addr>().is_ok()).take(16));
+        }
+        let addresses = addresses.into_iter().map(str::to_owned).collect();
+        Self { name: node.key.name.clone(), labels: node.labels.clone(), addresses }
+    }
+}
+
+fn is_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+/// The text after each occurrence of a whole word.
+fn after_word<'a>(source: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
+    let starts = source.match_indices(word).filter(|(at, _)| !source[..*at].ends_with(is_word));
+    starts.map(|(at, _)| &source[at + word.len()..]).filter(|rest| !rest.starts_with(is_word))
+}
+
+/// Whether a template contains a word, and so may use the variable of that name.
+pub fn mentions(source: &str, word: &str) -> bool {
+    after_word(source, word).next().is_some()
+}
+
+/// The secrets that a template names as `secret("name")`.
+pub fn secrets(source: &str) -> impl Iterator<Item = Name> {
+    after_word(source, "secret").filter_map(|rest| {
+        let quoted = rest.trim_start().strip_prefix('(')?.trim_start().strip_prefix(['"', '\''])?;
+        Name::new(quoted.split(['"', '\'']).next()?).ok()
+    })
+}
+
+fn may_read_label(source: &str, label: &Name) -> bool {
+    after_word(source, "node").any(|rest| match rest.strip_prefix(".labels.") {
+        Some(key) => {
+            key.starts_with(label.as_str()) || key.trim_start_matches(is_word).starts_with('(')
+        }
+        None => !rest.starts_with(".name") && !rest.starts_with(".cfg"),
+    })
+}
+
+/// The names and sources of the templates in a state.
+pub fn templates(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
+    cfg.below("/files/").filter_map(|(rest, value)| {
+        Some((rest.strip_suffix("/template").filter(|it| !it.contains('/'))?, value.as_str()?))
+    })
+}
+
+/// Adds the context and the secrets of each template to a node's effective Cfg.
+pub(crate) fn add_inputs(cfg: &mut State, labels: &Labels) {
+    let mut digests: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut inputs: Vec<(String, Value)> = Vec::new();
+    for (name, source) in templates(cfg) {
+        let scope =
+            [("cfg", "/"), ("vars", "/vars/")].into_iter().find(|it| mentions(source, it.0));
+        let digest = scope.map_or_else(
+            || "".into(),
+            |(_, prefix)| {
+                digests.entry(prefix).or_insert_with(|| digest_below(cfg, prefix)).clone()
+            },
+        );
+        let labels = labels.iter().filter(|(label, _)| may_read_label(source, label));
+        let labels = labels.map(|(label, value)| format!("{label}={value}").into());
+        inputs.push((
+            format!("/files/{name}/{CONTEXT}"),
+            [digest].into_iter().chain(labels).collect(),
+        ));
+        let named =
+            |secret: Name| (format!("/files/{name}/secrets/{secret}"), secret.as_str().into());
+        inputs.extend(secrets(source).map(named));
+    }
+    let mut added = State::new();
+    for (path, value) in inputs {
+        added.put(&path, Some(value));
+    }
+    cfg.put_all(&added);
+}
+
+fn digest_below(cfg: &State, prefix: &str) -> Value {
+    let values = cfg.section(prefix).filtered(|path| !inherit::is_recorded(path));
+    // Plain data always encodes.
+    format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values).unwrap_or_default())).into()
+}
+
+/// The labels with which a file is rendered. They are the previous ones while a rollout holds
+/// the node.
+pub fn labels_of(cfg: &State, file: &str) -> Labels {
+    let pairs = cfg.texts(&format!("/files/{file}/{CONTEXT}")).filter_map(|it| it.split_once('='));
+    pairs.filter_map(|(name, value)| Some((Name::new(name).ok()?, value.to_owned()))).collect()
+}

@@ -1,0 +1,127 @@
+//! The permissions needed to change what nodes inherit.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::paths::{names_machine, names_secret};
+use crate::{
+    model::{
+        command::Refusal,
+        id::Name,
+        inherit,
+        manifest::NODE_KIND,
+        object::{Object, ObjectRef},
+        path::Path,
+        security::{Grant, Verb, View},
+        template,
+        value::Value,
+    },
+    store::{
+        Store,
+        access::forbidden,
+        profiles::{Profile, Profiles},
+    },
+};
+
+const HALT: &str = "/thermal/haltCelsius";
+
+impl Store {
+    fn restricted_view(&self) -> Option<&View> {
+        self.view.as_deref().filter(|view| !view.is_admin())
+    }
+
+    /// Writing a profile needs the permissions for its changed paths on all that it can select.
+    pub(in crate::store) fn permit_profile(
+        &self,
+        before: Option<&Profile>,
+        after: Option<&Profile>,
+    ) -> Result<(), Refusal> {
+        let Some(view) = self.restricted_view() else { return Ok(()) };
+        for (profile, other) in [(before, after), (after, before)] {
+            let Some(profile) = profile else { continue };
+            let other = other
+                .filter(|it| (&it.selector, it.priority) == (&profile.selector, profile.priority));
+            for (path, value) in profile.values.iter() {
+                if other.and_then(|it| it.values.get(path.as_str())) != Some(value) {
+                    self.judge_profile_path(view, profile, path, value)
+                        .map_err(|what| forbidden(view, &what))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn judge_profile_path(
+        &self,
+        view: &View,
+        profile: &Profile,
+        path: &Path,
+        value: &Value,
+    ) -> Result<(), String> {
+        let (name, selector) = (&profile.name, profile.selector.as_ref());
+        let node = ObjectRef::of_fleet(NODE_KIND, name.clone());
+        let run = self.needs_run(&node, path).then_some(Verb::Run);
+        for verb in [Verb::Read, Verb::Update].into_iter().chain(run) {
+            let allows = |grant: &Grant| {
+                grant.reaches_all(verb, &node.kind, selector)
+                    && (verb == Verb::Read || grant.has_path(path.as_str()))
+            };
+            if !view.grants.iter().any(allows) {
+                return Err(format!(
+                    "write {path} in profile {name} without {verb} on all nodes that it can select"
+                ));
+            }
+        }
+        if names_machine(&node, path) && !view.may(Verb::Manage) {
+            return Err(format!("write {path} in profile {name} without manage"));
+        }
+        let text = value.as_str().unwrap_or_default();
+        let named = Name::new(text).ok().filter(|_| names_secret(&self.catalog, &node, path));
+        let inserted = template::secrets(text).filter(|_| path.as_str().ends_with("/template"));
+        let denied =
+            inserted.chain(named).find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
+        denied.map_or(Ok(()), |secret| Err(format!("use the secret {secret}")))
+    }
+
+    /// Judges the change of each node's effective Cfg as if the caller had written it there.
+    pub(in crate::store) fn permit_effective<'a>(
+        &self,
+        profiles: &Profiles,
+        nodes: impl Iterator<Item = &'a Object>,
+    ) -> Result<(), Refusal> {
+        let Some((view, schema)) = self.restricted_view().zip(self.catalog.node_schema()) else {
+            return Ok(());
+        };
+        let mut judged = BTreeSet::new();
+        for node in nodes {
+            let before = self.objects.get(&node.uid).map(Arc::as_ref);
+            let is_member = self.is_on_member(node);
+            // Nodes that only inherit a change are alike, unless they have secrets of their own.
+            if let Some(before) = before.filter(|it| !is_member && it.has_same_own_values(node))
+                && !node.cfg.iter().any(|(path, _)| {
+                    names_secret(&self.catalog, &node.key, path) && !names_machine(&node.key, path)
+                })
+                && template::templates(&node.cfg).next().is_none()
+                && !judged.insert([before, node].map(|it| it.cfg.get(inherit::PROFILES).cloned()))
+            {
+                continue;
+            }
+            let effective = |node: &Object| {
+                let cfg = profiles.effective(schema, &node.cfg, &node.labels);
+                node.with_cfg(
+                    cfg.as_ref().unwrap_or(&node.cfg).filtered(|it| !schema.is_decision(it)),
+                )
+            };
+            let (before, after) = (before.map(effective), effective(node));
+            self.judge_paths(view, before.as_ref(), &after)
+                .map_err(|what| forbidden(view, &what))?;
+            let halt = after.cfg.get(HALT).filter(|_| is_member && node.cfg.get(HALT).is_none());
+            if halt.is_some() && halt != before.as_ref().and_then(|it| it.cfg.get(HALT)) {
+                return Err(forbidden(
+                    view,
+                    &format!("write {HALT} of a member: only an admin may"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,170 @@
+//! Profiles, and the effective Cfg of nodes.
+//!
+//! A node records only which versions of which profiles it has. Nodes with the same versions share
+//! one merged state, on top of which each has its own values.
+
+mod assign;
+mod merge;
+mod profile;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use self::merge::{Merged, add_default_states, overlay};
+pub(super) use self::profile::Profile;
+use super::part::Part;
+use crate::{
+    model::{
+        id::Name,
+        inherit::{self, PROFILE_KIND},
+        object::{Labels, Object},
+        resource,
+        schema::Schema,
+        state::State,
+        template,
+        value::Value,
+    },
+    store::{Change, Store},
+};
+
+/// The current and the former profile versions of a node.
+type Layers = [Option<Value>; 2];
+
+fn layers_of(cfg: &State) -> Layers {
+    [inherit::PROFILES, inherit::FORMER].map(|path| cfg.get(path).cloned())
+}
+
+/// The versions of profiles that are current, or that a node still refers to.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Profiles {
+    /// By `name@revision`.
+    versions: BTreeMap<String, Arc<Profile>>,
+    current: BTreeMap<Name, String>,
+    #[serde(skip)]
+    merged: OrdMap<Layers, Arc<Merged>>,
+}
+
+impl Profiles {
+    pub(super) fn is_empty(&self) -> bool {
+        self.versions.is_empty()
+    }
+
+    fn listed(&self, list: Option<&Value>) -> Vec<&Profile> {
+        let ids = list.into_iter().flat_map(Value::texts);
+        ids.filter_map(|id| self.versions.get(id)).map(Arc::as_ref).collect()
+    }
+
+    fn merged(&self, layers: &Layers) -> Arc<Merged> {
+        self.merged.get(layers).cloned().unwrap_or_else(|| {
+            let [current, former] = layers.each_ref().map(|list| self.listed(list.as_ref()));
+            Arc::new(Merged::of(&current, &former))
+        })
+    }
+
+    /// The effective Cfg of a node; `None` if it is the node's own.
+    pub(super) fn effective(&self, schema: &Schema, own: &State, labels: &Labels) -> Option<State> {
+        let layers = layers_of(own);
+        let mut state = (layers != [None, None]).then(|| {
+            let merged = self.merged(&layers);
+            let mut state = State::new().over(merged.state.clone());
+            overlay(&mut state, own);
+            for (path, _) in merged.unresolved(own) {
+                let prefix = resource::split(path.as_str()).map(|it| it.0.trim_end_matches('/'));
+                state.put(prefix.unwrap_or(path.as_str()), None);
+            }
+            state
+        });
+        let mut defaulted = Vec::new();
+        for prefix in resource::prefixes(own) {
+            let Some(of) = schema.resource_type(prefix) else { continue };
+            if let Some(state) = &mut state
+                && state.is_true(&format!("{prefix}released"))
+                && (of.is_system() || own.get(&format!("{prefix}state")).is_some())
+            {
+                // The node has taken over a resource of a former profile.
+                state.put(prefix.trim_end_matches('/'), None);
+                overlay(state, &own.section(prefix));
+            }
+            defaulted.extend(of.is_system().then_some(prefix));
+        }
+        if !defaulted.is_empty() {
+            add_default_states(state.get_or_insert_with(|| own.clone()), defaulted);
+        }
+        let has_templates = template::templates(state.as_ref().unwrap_or(own)).next().is_some();
+        if has_templates && schema.resource_type("/files/").is_some() {
+            template::add_inputs(state.get_or_insert_with(|| own.clone()), labels);
+        }
+        state
+    }
+}
+
+impl Store {
+    /// An object with the Cfg that it is to have: for a node, its profiles and then its own values.
+    pub fn effective(&self, object: &Arc<Object>) -> Arc<Object> {
+        let cfg = self.effective_cfg(object);
+        cfg.map_or_else(|| object.clone(), |cfg| Arc::new(object.with_cfg(cfg)))
+    }
+
+    /// That Cfg alone; `None` if it is the object's own.
+    pub fn effective_cfg(&self, object: &Object) -> Option<State> {
+        let schema = object.key.is_node().then(|| self.catalog.node_schema())??;
+        self.profiles.effective(schema, &object.cfg, &object.labels)
+    }
+
+    /// An object as its node gets it: the previous effective Cfg while a rollout holds it.
+    pub fn enforced(&self, object: &Arc<Object>) -> Arc<Object> {
+        let cfg = self.enforced_cfg(object);
+        cfg.map_or_else(|| object.clone(), |cfg| Arc::new(object.with_cfg(cfg)))
+    }
+
+    pub(super) fn enforced_cfg(&self, object: &Object) -> Option<State> {
+        let Some(held) = self.staging.held.get(&object.uid) else {
+            return self.effective_cfg(object);
+        };
+        Some(self.effective_cfg(held).unwrap_or_else(|| held.cfg.clone()))
+    }
+
+    /// The [enforced](Self::enforced) form of those changed objects for which it differs.
+    pub fn enforced_changes(&self, changes: &[Change]) -> Vec<Arc<Object>> {
+        let put = changes.iter().filter(|it| matches!(it, Change::Put { .. })).map(Change::object);
+        put.filter_map(|it| Some(Arc::new(it.with_cfg(self.enforced_cfg(it)?)))).collect()
+    }
+
+    /// Where each value of an effective Cfg comes from: `node`, `profile/NAME` or `default`.
+    pub fn origins(&self, own: &State, effective: &State) -> BTreeMap<String, String> {
+        let profiles = self.profiles.listed(own.get(inherit::PROFILES));
+        let origin = |path: &str| match profiles.iter().rfind(|it| it.values.get(path).is_some()) {
+            _ if own.get(path).is_some() => "node".to_owned(),
+            Some(profile) => format!("{PROFILE_KIND}/{}", profile.name),
+            None => "default".to_owned(),
+        };
+        let paths = effective.iter().map(|(path, _)| path).filter(|it| !inherit::is_recorded(it));
+        paths.map(|path| (path.to_string(), origin(path.as_str()))).collect()
+    }
+
+    /// Whether there are profiles, or nodes that still refer to deleted ones.
+    pub fn has_profiles(&self) -> bool {
+        !self.profiles.is_empty()
+    }
+
+    /// Drops the profile versions and merged states that no node refers to.
+    pub(super) fn retain_used_profiles(&mut self) {
+        if self.profiles.is_empty() {
+            return;
+        }
+        let nodes = self.objects.values().chain(self.staging.held.values());
+        let used: BTreeSet<Layers> = nodes.map(|node| layers_of(&node.cfg)).collect();
+        let mut ids: BTreeSet<&str> =
+            used.iter().flatten().flatten().flat_map(Value::texts).collect();
+        ids.extend(self.profiles.current.values().map(String::as_str));
+        let mut kept = Profiles::clone(&self.profiles);
+        kept.versions.retain(|id, _| ids.contains(id.as_str()));
+        kept.merged = used.iter().map(|it| (it.clone(), self.profiles.merged(it))).collect();
+        self.profiles = Part::from(kept);
+    }
+}

@@ -1,0 +1,201 @@
+//! The part of a transaction that records which profiles each node has, and checks the result.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use crate::{
+    model::{
+        command::Refusal,
+        footprint::Footprint as _,
+        id::Uid,
+        inherit,
+        manifest::NODE_KIND,
+        object::{Labels, Object},
+        resource::{self, ResourceType},
+        schema::Schema,
+        state::{STATE_PATHS_MAX, ShapeError, State},
+        value::Value,
+    },
+    store::{
+        expansion::OBJECT_BYTES_MAX,
+        part::Part,
+        profiles::{Layers, Profile, Profiles, layers_of},
+        txn::Staged,
+    },
+};
+
+/// Most profiles of a fleet.
+const PROFILES_MAX: usize = 1_000;
+/// Most former profile versions that a node remembers until it has cleaned up after them.
+const FORMER_MAX: usize = 64;
+
+/// A path and what is wrong there.
+type Fault = (String, String);
+
+impl Staged<'_> {
+    /// Returns the profiles after the transaction. A node that registers itself is not refused
+    /// for a conflict; it records it.
+    pub(in crate::store) fn assign_profiles(
+        &mut self,
+        is_registration: bool,
+    ) -> Result<Part<Profiles>, Refusal> {
+        let store = self.store;
+        let mut profiles = store.profiles.clone();
+        let Some(schema) = store.catalog.node_schema().filter(|it| !it.site.is_empty()) else {
+            return Ok(profiles);
+        };
+        let written = self.touched.values().flatten().filter(|it| it.key.is_node());
+        let mut nodes: BTreeSet<Uid> = written.map(|node| node.uid).collect();
+        if self.read_profiles(&mut profiles, schema)? {
+            nodes.extend(self.all_of(NODE_KIND, None).map(|node| node.uid));
+        }
+        let mut assigner =
+            Assigner { profiles, schema, layers: BTreeMap::new(), checked: BTreeSet::new() };
+        for uid in nodes {
+            let Some(node) = self.current(uid).filter(|node| !node.deleting) else { continue };
+            let stored = store.objects.get(&uid);
+            let enforced = store.staging.held.get(&uid).or(stored).map(|it| &it.cfg);
+            let mut cfg = assigner.assign(node, enforced);
+            let fault = assigner.check(&cfg, &node.labels).err();
+            let conflict = fault.as_ref().map(|(path, why)| format!("{path}: {why}"));
+            if conflict.as_deref() != cfg.text(inherit::CONFLICT) {
+                if let Some((path, why)) = fault.filter(|_| !is_registration || stored.is_some()) {
+                    return Err(Refusal::Invalid { object: node.key.clone(), path, why });
+                }
+                cfg.to_mut().put(inherit::CONFLICT, conflict.map(Value::from));
+            }
+            if let Cow::Owned(cfg) = cfg {
+                self.stage(node.with_cfg(cfg))?;
+            }
+        }
+        let changed = self.touched.values().flatten().filter(|it| it.key.is_node() && !it.deleting);
+        store.permit_effective(&assigner.profiles, changed)?;
+        Ok(assigner.profiles)
+    }
+
+    /// Adds a version for each profile that was written. Returns whether any has changed.
+    fn read_profiles(
+        &self,
+        profiles: &mut Part<Profiles>,
+        schema: &Schema,
+    ) -> Result<bool, Refusal> {
+        let store = self.store;
+        let objects = self.touched.iter().filter_map(|(uid, it)| {
+            it.as_ref().or_else(|| store.objects.get(uid).map(Arc::as_ref))
+        });
+        let mut has_changed = false;
+        for key in objects.map(|it| &it.key).filter(|key| store.catalog.is_profile(&key.kind)) {
+            let after = self.named(key).filter(|it| !it.deleting);
+            let after = after.map(|it| Profile::read(it, schema)).transpose()?;
+            let before = profiles
+                .current
+                .get(&key.name)
+                .and_then(|id| profiles.versions.get(id))
+                .map(Arc::as_ref);
+            if before == after.as_ref() {
+                continue;
+            }
+            store.permit_profile(before, after.as_ref())?;
+            has_changed = true;
+            profiles.current.remove(&key.name);
+            if let Some(profile) = after {
+                let id = format!("{}@{}", key.name, self.index);
+                profiles.current.insert(key.name.clone(), id.clone());
+                profiles.versions.insert(id, Arc::new(profile));
+            }
+        }
+        if profiles.current.len() > PROFILES_MAX {
+            let what = "the number of profiles".to_owned();
+            return Err(Refusal::Limit { what, limit: PROFILES_MAX as u64 });
+        }
+        Ok(has_changed)
+    }
+}
+
+/// Does the work once for all nodes that have the same profiles.
+struct Assigner<'a> {
+    profiles: Part<Profiles>,
+    schema: &'a Schema,
+    /// The new layers, by the enforced layers and the selected profiles.
+    layers: BTreeMap<(Layers, Option<Value>), Layers>,
+    checked: BTreeSet<Layers>,
+}
+
+fn list<'a>(ids: impl Iterator<Item = &'a str>) -> Option<Value> {
+    Some(ids.map(Value::from).collect::<Value>()).filter(|list| list.texts().next().is_some())
+}
+
+impl Assigner<'_> {
+    fn assign<'a>(&mut self, node: &'a Object, enforced: Option<&State>) -> Cow<'a, State> {
+        let (mut cfg, profiles) = (Cow::Borrowed(&node.cfg), &mut self.profiles);
+        if profiles.is_empty() {
+            return cfg;
+        }
+        let all = profiles.current.values().filter_map(|id| profiles.versions.get_key_value(id));
+        let mut selected: Vec<_> = all.filter(|(_, it)| it.selects(&node.labels)).collect();
+        selected.sort_by_key(|(_, profile)| profile.priority);
+        let selected = list(selected.into_iter().map(|(id, _)| id.as_str()));
+        let key = (enforced.map(layers_of).unwrap_or_default(), selected);
+        let layers = self.layers.entry(key).or_insert_with_key(|(before, selected)| {
+            let current = profiles.listed(selected.as_ref());
+            let former = before.iter().flatten().flat_map(Value::texts).filter(|id| {
+                profiles
+                    .versions
+                    .get(*id)
+                    .is_some_and(|it| it.left_behind(&current).next().is_some())
+            });
+            [selected.clone(), list(former.take(FORMER_MAX))]
+        });
+        if !profiles.merged.contains_key(layers) {
+            let merged = profiles.merged(layers);
+            profiles.merged.insert(layers.clone(), merged);
+        }
+        if *layers != layers_of(&cfg) {
+            for (path, list) in [inherit::PROFILES, inherit::FORMER].into_iter().zip(layers.clone())
+            {
+                cfg.to_mut().put(path, list);
+            }
+        }
+        cfg
+    }
+
+    fn check(&mut self, own: &State, labels: &Labels) -> Result<(), Fault> {
+        let layers = layers_of(own);
+        let mut is_plain = false;
+        if layers != [None, None] {
+            let merged = self.profiles.merged(&layers);
+            if let Some((path, [one, other])) = merged.unresolved(own).next() {
+                let why = format!(
+                    "profiles {one} and {other} have the same priority and disagree; give one of \
+                     them a higher priority"
+                );
+                return Err((path.to_string(), why));
+            }
+            if merged.footprint + own.footprint() > OBJECT_BYTES_MAX {
+                let why =
+                    format!("a node with its profiles is limited to {OBJECT_BYTES_MAX} bytes");
+                return Err(("cfg".to_owned(), why));
+            }
+            is_plain = merged.state.len() + own.len() < STATE_PATHS_MAX / 2
+                && own.iter().all(|(path, _)| {
+                    ResourceType::of(path.as_str()).is_none() && !path.as_str().ends_with("/after")
+                });
+        }
+        if is_plain && self.checked.contains(&layers) {
+            return Ok(());
+        }
+        let effective = self.profiles.effective(self.schema, own, labels);
+        if effective.as_ref().is_some_and(|it| it.len() >= STATE_PATHS_MAX) {
+            return Err((
+                "cfg".to_owned(),
+                format!("with its profiles and defaults, {}", ShapeError::Full),
+            ));
+        }
+        resource::check(self.schema, effective.as_ref().unwrap_or(own))?;
+        self.checked.extend(is_plain.then_some(layers));
+        Ok(())
+    }
+}
