@@ -1,0 +1,215 @@
+//! One template with all that it may read.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use kraken_engine::model::{
+    id::Name,
+    inherit,
+    object::Labels,
+    path::Path,
+    selector::Selector,
+    state::State,
+    template::{self, NodeEntry},
+    value::Value,
+};
+use minijinja::{Error, Value as Jinja, value::Rest};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    environment::{describe, environment},
+    filters::invalid,
+};
+
+/// The largest result of a template, in bytes.
+pub const RENDERED_BYTES_MAX: usize = 4 << 20;
+
+/// A template and its context.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// What errors call it.
+    name: String,
+    source: String,
+    node: Name,
+    labels: Labels,
+    /// The variables, or the whole effective Cfg if the template may read that.
+    cfg: State,
+    facts: State,
+    /// The values of secrets. Without them, each is rendered as `(secret NAME)`.
+    #[serde(skip)]
+    pub secrets: Option<BTreeMap<String, String>>,
+}
+
+impl Job {
+    /// The job for a file in a node's effective Cfg; `None` if it has no template. `facts` has the
+    /// node's actual state, of which the paths below `/host` are used.
+    pub fn new<'a>(
+        node: &Name,
+        cfg: &State,
+        file: &str,
+        facts: impl Iterator<Item = (&'a Path, &'a Value)>,
+    ) -> Option<Self> {
+        let source = cfg.text(&format!("/files/{file}/template"))?;
+        let name = cfg.text(&format!("/files/{file}/templateFile")).unwrap_or("template");
+        let uses_facts = template::mentions(source, "facts");
+        let mut host = State::new();
+        for (path, value) in facts.take_while(|_| uses_facts) {
+            if let Some(fact) = path.as_str().strip_prefix("/host") {
+                host.put(fact, Some(value.clone()));
+            }
+        }
+        let scope = [("cfg", "/"), ("vars", "/vars/")]
+            .into_iter()
+            .find(|it| template::mentions(source, it.0));
+        Some(Self {
+            name: name.to_owned(),
+            source: source.to_owned(),
+            node: node.clone(),
+            labels: template::labels_of(cfg, file),
+            cfg: scope
+                .map(|it| cfg.section(it.1).filtered(|path| !inherit::is_recorded(path)))
+                .unwrap_or_default(),
+            facts: host,
+            secrets: None,
+        })
+    }
+
+    /// The secrets that the template names.
+    pub fn secret_names(&self) -> Vec<Name> {
+        template::secrets(&self.source).collect()
+    }
+
+    /// Whether the template calls `nodes()`.
+    pub fn uses_nodes(&self) -> bool {
+        template::mentions(&self.source, "nodes") && self.uses_any(&["nodes"])
+    }
+
+    /// Whether all nodes with the same [`digest`](Self::digest) get the same result.
+    pub fn is_shared(&self) -> bool {
+        !self.uses_any(&["node", "facts", "secret"])
+    }
+
+    fn uses_any(&self, names: &[&str]) -> bool {
+        let used =
+            environment().template_from_str(&self.source).map(|it| it.undeclared_variables(false));
+        used.is_ok_and(|used| names.iter().any(|name| used.contains(*name)))
+    }
+
+    /// A digest of the template and its variables.
+    pub fn digest(&self) -> u64 {
+        // Plain data always encodes.
+        xxh3_64(&rmp_serde::to_vec(&(&self.source, self.cfg.section("/vars/"))).unwrap_or_default())
+    }
+
+    /// Renders the template in this process. An error names the template and the line.
+    pub fn render(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
+        let (mut environment, nodes, secrets) =
+            (environment(), nodes.clone(), self.secrets.clone());
+        environment.add_function("nodes", move |selector: Rest<String>| select(&nodes, &selector));
+        let named = self.secret_names();
+        environment.add_function("secret", move |name: &str| {
+            if !named.iter().any(|it| it.as_str() == name) {
+                return Err(invalid("write the name of a secret literally, as secret(\"name\")"));
+            }
+            let value = secrets.as_ref().and_then(|secrets| secrets.get(name).cloned());
+            Ok(value.unwrap_or_else(|| format!("(secret {name})")))
+        });
+        let mut output = Bounded::default();
+        let template = environment.template_from_str(&self.source);
+        let why = match template
+            .and_then(|it| it.render_captured_to(self.context(), &mut output).map(drop))
+        {
+            Ok(()) => return String::from_utf8(output.bytes).map_err(|error| error.to_string()),
+            Err(_) if output.is_full => {
+                format!("the result is limited to {RENDERED_BYTES_MAX} bytes")
+            }
+            // Details can quote values.
+            Err(error) if self.secrets.as_ref().is_some_and(|it| !it.is_empty()) => {
+                format!(
+                    "line {}: {}; `kraken render` shows more",
+                    error.line().unwrap_or(1),
+                    error.kind()
+                )
+            }
+            Err(error) => describe(&error, &self.source),
+        };
+        Err(format!("{}, {why}", self.name))
+    }
+
+    fn context(&self) -> Jinja {
+        let tree = |state: &State, prefix| nest(state.below(prefix).collect());
+        let mut node = vec![("name", self.node.as_str().into()), ("labels", labels(&self.labels))];
+        node.extend(template::mentions(&self.source, "cfg").then(|| ("cfg", tree(&self.cfg, "/"))));
+        Jinja::from_pairs([
+            ("node", Jinja::from_pairs(node)),
+            ("vars", tree(&self.cfg, "/vars/")),
+            ("facts", tree(&self.facts, "/")),
+        ])
+    }
+}
+
+fn labels(labels: &Labels) -> Jinja {
+    Jinja::from_pairs(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+}
+
+fn select(nodes: &[NodeEntry], selectors: &[String]) -> Result<Jinja, Error> {
+    let selectors: Vec<Selector> =
+        selectors.iter().map(|it| it.parse()).collect::<Result<_, _>>().map_err(invalid)?;
+    let entry = |node: &NodeEntry| {
+        let addresses = || node.addresses.iter().map(String::as_str);
+        let fields = [
+            ("name", node.name.as_str().into()),
+            ("labels", labels(&node.labels)),
+            ("addresses", addresses().collect()),
+        ];
+        Jinja::from_pairs(
+            fields.into_iter().chain(addresses().next().map(|it| ("address", it.into()))),
+        )
+    };
+    Ok(nodes
+        .iter()
+        .filter(|node| selectors.iter().all(|it| it.matches(&node.labels)))
+        .map(entry)
+        .collect())
+}
+
+/// Turns relative paths into nested maps.
+fn nest(values: Vec<(&str, &Value)>) -> Jinja {
+    let (mut fields, mut children) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for (path, value) in values {
+        match path.split_once('/') {
+            Some((key, rest)) => children.entry(key).or_default().push((rest, value)),
+            None => fields.push((path, convert(value))),
+        }
+    }
+    Jinja::from_pairs(
+        fields.into_iter().chain(children.into_iter().map(|(key, it)| (key, nest(it)))),
+    )
+}
+
+fn convert(value: &Value) -> Jinja {
+    match value {
+        Value::Bool(it) => (*it).into(),
+        Value::Int(it) => (*it).into(),
+        Value::Float(it) => it.get().into(),
+        Value::Str(it) => it.clone().into(),
+        Value::List(items) => items.iter().map(convert).collect(),
+    }
+}
+
+#[derive(Default)]
+struct Bounded {
+    bytes: Vec<u8>,
+    is_full: bool,
+}
+
+impl io::Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.is_full = self.bytes.len() + bytes.len() > RENDERED_BYTES_MAX;
+        if self.is_full { Err(io::ErrorKind::FileTooLarge.into()) } else { self.bytes.write(bytes) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
