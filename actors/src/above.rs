@@ -148,6 +148,7 @@ mod tests {
             installation: None,
             anchors: None,
             key: None,
+            level: None,
         };
         Below { hello, hops: 0 }
     }

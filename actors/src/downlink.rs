@@ -39,8 +39,8 @@ use self::{
     },
 };
 use crate::{
-    above::Above, clock::Clock, dirty::Dirty, orders::Orders, quorum::Quorum, state::StateHandle,
-    task, upstream::Upstream,
+    above::Above, clock::Clock, dirty::Dirty, orders::Orders, quorum::Quorum, shell::Shell,
+    state::StateHandle, task, upstream::Upstream,
 };
 
 /// Messages that wait for the register at once. More wait with the sessions that send them, one
@@ -62,6 +62,7 @@ pub struct DownlinkOptions {
     pub admission: AdmissionPolicy,
     /// Orders that go down, and answers that come up.
     pub(crate) orders: Orders,
+    pub(crate) shell: Shell,
     /// Names that more than one machine asks for.
     pub(crate) clashes: Clashes,
     /// The node's clock.

@@ -2,6 +2,7 @@
 //! the manifests it was built with while it leads, registers its own node, and keeps an uplink to
 //! every other member.
 
+mod staging;
 mod steward;
 
 use std::{
@@ -32,6 +33,7 @@ use crate::{
     orders::Orders,
     quorum::{Batches, Commit, Consistency, Member, Quorum, QuorumError, read},
     registration::Registration,
+    shell::Shell,
     spans::Spans,
     state::StateHandle,
     task,
@@ -50,6 +52,7 @@ pub(crate) struct FeedOptions {
     pub(crate) state: StateHandle,
     pub(crate) quorum: Arc<dyn Quorum>,
     pub(crate) orders: Orders,
+    pub(crate) shell: Shell,
     pub(crate) installation: Installation,
     pub(crate) clock: Clock,
     pub(crate) tls: Tls,
@@ -64,6 +67,9 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
     task::spawn_local(feed(options.clone(), commits));
     task::spawn_local(note_contact(options.clone()));
     task::spawn_local(steward::run(options.clone()));
+    task::spawn_local(
+        options.stop.clone().run_until_cancelled_owned(staging::run(options.clone())),
+    );
     task::spawn_local(upkeep(options, peers.clone()));
     peers
 }
@@ -84,10 +90,15 @@ async fn feed(options: FeedOptions, mut commits: Batches) {
 async fn apply(options: &FeedOptions, batch: &[Arc<Commit>]) {
     let Some(last) = batch.last() else { return };
     let (mut set, mut removed) = (Vec::new(), BTreeSet::new());
-    for change in batch.iter().flat_map(|commit| &commit.changes) {
-        match change {
-            Change::Put { object, .. } => set.push(object.clone()),
-            Change::Removed(object) => removed.extend([object.uid]),
+    for commit in batch {
+        let mut enforced = commit.enforced.iter().peekable();
+        for change in &commit.changes {
+            match change {
+                Change::Put { object, .. } => {
+                    set.push(enforced.next_if(|it| it.uid == object.uid).unwrap_or(object).clone());
+                }
+                Change::Removed(object) => removed.extend([object.uid]),
+            }
         }
     }
     set.retain(|object| !removed.contains(&object.uid));
@@ -98,7 +109,7 @@ async fn apply(options: &FeedOptions, batch: &[Arc<Commit>]) {
 /// nothing.
 async fn reread(options: &FeedOptions) {
     let all = read(&*options.quorum, Consistency::Stale, |store| {
-        let objects = store.objects().cloned().collect::<Vec<Arc<Object>>>();
+        let objects = store.objects().map(|it| store.enforced(it)).collect::<Vec<Arc<Object>>>();
         (store.catalog().clone(), store.revision(), objects)
     });
     let Ok((catalog, revision, objects)) = all.await else { return };
@@ -255,6 +266,7 @@ async fn peer(toward: &Name, address: String, options: &FeedOptions) -> Peer {
         reconciler: None,
         orders: options.orders.clone(),
         calls: None,
+        shell: options.shell.clone(),
         toward: Some(toward.clone()),
         manifests: None,
         keep: None,

@@ -36,6 +36,7 @@ use crate::{
     orders::{self, DriverOptions, Orders},
     quorum::Quorum,
     reconciler::{ANSWERS_MAX, ReconcilerHandle, ReconcilerOptions},
+    shell::Shell,
     spans::Spans,
     state::StateHandle,
     task,
@@ -129,6 +130,7 @@ pub struct Node {
     handles: Handles,
     stop: CancellationToken,
     reaches: Vec<Reach>,
+    shell: Shell,
 }
 
 #[derive(Clone)]
@@ -168,6 +170,7 @@ impl Node {
             Role::Leaf { .. } | Role::Relay { .. } => None,
         };
         let (orders, inputs) = Orders::new();
+        let shell = Shell::new(name.clone(), &options.data, state.clone(), &orders, stop.clone());
         let (updates, updated) = mpsc::channel(ANSWERS_MAX);
         let (own_ends, own_ended) = mpsc::channel(ENDS_MAX);
         let driver = DriverOptions {
@@ -208,9 +211,10 @@ impl Node {
             stop: &stop,
             upstream,
             calls,
+            shell: shell.clone(),
         };
         let side = start_side(options, parts).await?;
-        Ok(Self { handles: Handles { state, host, reconciler, side }, stop, reaches })
+        Ok(Self { handles: Handles { state, host, reconciler, side }, stop, reaches, shell })
     }
 
     /// What the node knows.
@@ -226,6 +230,11 @@ impl Node {
     /// The reach of those that are compiled in.
     pub fn reaches(&self) -> &[Reach] {
         &self.reaches
+    }
+
+    /// Runs commands and reads logs on any node that this one can reach.
+    pub fn shell(&self) -> &Shell {
+        &self.shell
     }
 
     /// Where children reach it; `None` on a leaf.
@@ -289,8 +298,15 @@ fn upstream(options: &NodeOptions, state: &StateHandle) -> (Upstream, Option<Cal
         .map(|it| (it.manifest().module.clone(), it.reach().clone()))
         .collect();
     (
-        Server { node, quorum: quorum.clone(), state: state.clone(), clock, compiled }
-            .into_upstream(),
+        Server {
+            node,
+            quorum: quorum.clone(),
+            state: state.clone(),
+            clock,
+            compiled,
+            inventory: <_>::default(),
+        }
+        .into_upstream(),
         None,
     )
 }
@@ -376,6 +392,7 @@ struct Parts<'a> {
     stop: &'a CancellationToken,
     upstream: Upstream,
     calls: Option<Calls>,
+    shell: Shell,
 }
 
 /// Starts the uplink of a node that is below another one.
@@ -395,6 +412,7 @@ async fn start_uplink(
         reconciler: Some(reconciler.clone()),
         orders,
         toward: None,
+        shell: parts.shell,
         calls,
         tls: options.tls.clone(),
         manifests: Some(manifests),
@@ -424,6 +442,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                 upstream: parts.upstream.clone(),
                 orders: parts.orders.clone(),
                 clashes: Clashes::new(options.clock),
+                shell: parts.shell.clone(),
                 tls: options.tls.clone(),
                 clock: options.clock,
                 stop: parts.stop.clone(),
@@ -441,6 +460,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                 node: options.name.clone(),
                 labels: options.labels,
                 manifests,
+                shell: parts.shell.clone(),
                 state: state.clone(),
                 quorum: quorum.clone(),
                 orders: orders.clone(),
@@ -459,6 +479,7 @@ async fn start_side(options: NodeOptions, parts: Parts<'_>) -> Result<Side, Star
                     upstream,
                     orders,
                     clashes: Clashes::new(options.clock),
+                    shell: parts.shell.clone(),
                     tls: options.tls.clone(),
                     clock: options.clock,
                     stop: stop.clone(),

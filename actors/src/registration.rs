@@ -4,6 +4,7 @@
 use kraken_engine::model::{
     command::{Command, Condition, Op, Outcome, Precondition, Proposal, Refusal, Txn},
     id::Name,
+    inherit,
     manifest::NODE_KIND,
     object::{Labels, ObjectRef},
     security::By,
@@ -56,7 +57,7 @@ impl Registration<'_> {
                 owner: None,
                 cfg: State::new(),
             }],
-            note: Some("registered when it first attached".to_owned()),
+            note: Some(inherit::REGISTRATION_NOTE.to_owned()),
         };
         let command = Command::Txn(txn);
         let proposal = Proposal {

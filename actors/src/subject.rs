@@ -14,6 +14,9 @@ use kraken_engine::{
         mutation::Context,
         object::Object,
         path::Path,
+        resource,
+        schema::Schema,
+        value::Value,
         workload::is_resource_id,
     },
     plan::catalog::Catalog,
@@ -110,15 +113,15 @@ impl ObjectSnapshot {
     /// The object as modules see it.
     pub(crate) fn view(&self, catalog: &Catalog, lookers: &'static [Looker]) -> Arc<ObjectView> {
         let kind = catalog.kind(&self.object.key.kind);
-        let shown = |path: &Path| {
-            // Which resource a machine has does not go stale with a restart, and a listing may
-            // omit it.
-            if kind.is_some_and(|it| it.schema.is_workload()) && is_resource_id(path) {
-                return self.dsc.value(path.as_str()).cloned();
-            }
-            kind.and_then(|kind| kraken_engine::plan::view::seen(kind, &self.dsc, path)).cloned()
-        };
-        let dsc = self.dsc.iter().filter_map(|(path, _)| Some((path.clone(), shown(path)?)));
+        let dsc = self.dsc.iter().filter_map(|(path, seen)| {
+            let (value, schema) = (seen.value.as_ref()?, &kind?.schema);
+            // Which resource a machine has survives a restart, and a listing may omit it.
+            let is_shown = schema.is_workload() && is_resource_id(path)
+                || !seen.is_remembered() && !schema.is_hidden(&self.dsc, path);
+            is_shown.then(|| (path.clone(), value.clone()))
+        });
+        let is_own = self.object.key.is_node() && lookers.contains(&Looker::Host);
+        let dsc = dsc.chain(kind.filter(|_| is_own).and_then(|it| displaced(&it.schema)));
         Arc::new(ObjectView {
             uid: self.object.uid,
             key: self.object.key.clone(),
@@ -136,6 +139,17 @@ pub(super) fn looks_as_parent(fleet: &Fleet, object: &Object, members: Option<&S
     let Some(members) = members else { return object.is_reached_via(fleet.me()) };
     let Some(kind) = fleet.catalog().kind(&object.key.kind) else { return false };
     parent_lookers(kind, object, members).contains(fleet.me())
+}
+
+/// The value of [`resource::DISPLACED`], if there is one.
+fn displaced(schema: &Schema) -> Option<(Path, Value)> {
+    let types = resource::TYPES.iter().filter(|it| {
+        let prefix = format!("/{}/", it.top);
+        let is_declared = || schema.rules().any(|rule| rule.pattern.as_str().starts_with(&prefix));
+        it.is_system() && schema.resource_type(&prefix).is_none() && is_declared()
+    });
+    let tops: Vec<Value> = types.map(|it| it.top.into()).collect();
+    (!tops.is_empty()).then(|| (Path::constant(resource::DISPLACED), tops.into_iter().collect()))
 }
 
 #[cfg(test)]

@@ -38,8 +38,8 @@ use self::{
     line::Traffic,
 };
 use crate::{
-    above::AboveEnd, clock::Clock, orders::Orders, reconciler::ReconcilerHandle, spans::Spans,
-    state::StateHandle, upstream::Calls,
+    above::AboveEnd, clock::Clock, orders::Orders, reconciler::ReconcilerHandle, shell::Shell,
+    spans::Spans, state::StateHandle, upstream::Calls,
 };
 
 /// What an uplink is made of.
@@ -57,6 +57,7 @@ pub struct UplinkOptions {
     pub reconciler: Option<ReconcilerHandle>,
     /// Orders that come down, and answers that go up.
     pub(crate) orders: Orders,
+    pub(crate) shell: Shell,
     /// The member that is attached to; `None` on a leaf, which has one uplink.
     pub toward: Option<Name>,
     /// The manifests that are declared here; `None` on a member, which has them of the quorum.

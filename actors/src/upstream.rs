@@ -21,6 +21,7 @@ use tokio::{
 
 use crate::{
     clock::Clock,
+    inventory::Inventory,
     quorum::{Consistency, Quorum, read},
     state::StateHandle,
     task,
@@ -110,6 +111,7 @@ pub(crate) struct Server {
     pub(crate) clock: Clock,
     /// The reach of the modules that are compiled in.
     pub(crate) compiled: BTreeMap<String, Reach>,
+    pub(crate) inventory: Inventory,
 }
 
 impl Server {
@@ -133,6 +135,9 @@ impl Server {
     }
 
     async fn serve(self: Arc<Self>, call: Arc<Call>) -> Answer {
+        if let Request::Nodes { file, template, known } = &call.request {
+            return self.inventory.serve(&self.state, (&call.node, file), *template, *known).await;
+        }
         if matches!(call.request, Request::Package(..) | Request::Changes(..))
             && let Ok(Served::Answer(response)) =
                 self.decide(call.clone(), Consistency::Stale).await

@@ -18,6 +18,7 @@ use actix::Addr;
 use kraken_engine::{
     fleet::{
         node::downlink::{Action, Down, Downlink, Parent},
+        order::in_flight::Connection,
         sync::{
             ORDERS_FRAME_MAX,
             admission::Decided,
@@ -73,6 +74,7 @@ struct Driver {
     asked: Arc<Notify>,
     /// Each call that is not answered yet holds a copy.
     calls: Rc<()>,
+    connection: Connection,
 }
 
 /// Serves one connection until it ends. Each leaf costs the size of this future, so the steps in it
@@ -85,7 +87,8 @@ pub(super) fn run(
     let (peer, keys) =
         (stream.peer().address, identity::Keys::new(stream.peer().clone(), &options.tls));
     let (mut reader, writer) = wire::split(stream);
-    let downlink = Downlink::new(options.orders.connections().number(), options.clock.steady());
+    let connection = options.orders.connections().number();
+    let downlink = Downlink::new(connection, options.clock.steady());
     let mut driver = Driver {
         downlink: Arc::new(Mutex::new(downlink)),
         peer,
@@ -101,10 +104,12 @@ pub(super) fn run(
         heard: watch::Sender::default(),
         asked: Arc::default(),
         calls: Rc::default(),
+        connection,
     };
     async move {
         let over = driver.serve(&mut reader, &writer).await;
         // What is still done concerns the child no more, and takes a while.
+        driver.options.shell.detach(connection);
         drop((reader, writer));
         Box::pin(driver.ended(over)).await;
     }
@@ -144,6 +149,10 @@ impl Driver {
             let actions = tokio::select! {
                 () = self.close.cancelled() => return "a newer session has begun".to_owned(),
                 frame = reader.next() => match frame {
+                    Ok(Some((Frame::ShellReply(number, reply), _))) => {
+                        self.options.shell.replied(self.connection, number, *reply);
+                        continue;
+                    }
                     Ok(Some((Frame::Call(number, call), _))) => self.call(number, *call, writer),
                     Ok(Some((frame, _))) => Box::pin(self.receive(frame, &mut tick, writer)).await,
                     Ok(None) => return "the child closed the connection".to_owned(),
@@ -235,6 +244,9 @@ impl Driver {
                     sent.map_err(|error| error.to_string())?;
                     if let (Frame::Welcome(_), Some(writer)) = (frame, writer) {
                         self.keep_alive(self.ticks_every(), writer);
+                        if self.downlink().session().child().is_some_and(|it| it.level.is_some()) {
+                            self.options.shell.attach(self.connection, writer.clone());
+                        }
                     }
                 }
                 Action::Close(why) => return Err(why),

@@ -49,11 +49,16 @@ pub fn manifest() -> Manifest {
     super::programs::declare(own)
 }
 
+/// The name of a module, its state, its restarts and its error.
+type Summary = (Name, ModuleState, u64, Option<String>);
+
 /// Finds what is new in the states of modules since they were last told.
 #[derive(Debug, Default)]
 pub(crate) struct States {
     node: Option<Uid>,
     told: BTreeMap<Path, Option<Value>>,
+    /// The modules and panels from which `told` was made. The host asks after each attempt.
+    basis: Option<(Vec<Summary>, Values)>,
     /// Modules that ran in an earlier life and are not here any more.
     gone: Vec<Name>,
     /// What the panels of modules showed when they were last read.
@@ -82,6 +87,14 @@ impl States {
     ) -> Values {
         if self.node.replace(node) != Some(node) {
             self.told.clear();
+            self.basis = None;
+        }
+        let modules: Vec<_> = modules.into_iter().collect();
+        let summaries = modules.iter().map(|&(name, it)| {
+            (name.clone(), it.state(), it.restarts(), it.error().map(str::to_owned))
+        });
+        if self.basis.replace((summaries.collect(), self.panels.clone())) == self.basis {
+            return Values::new();
         }
         let gone = self.gone.iter().flat_map(|module| values(module, [None, None, None]));
         let facts =

@@ -71,6 +71,19 @@ impl Members {
         Ok(watch)
     }
 
+    /// Asks what a template of this node needs for `nodes()`.
+    #[doc(hidden)]
+    pub async fn nodes(
+        &self,
+        file: &str,
+        template: u64,
+        known: Option<u64>,
+    ) -> Result<Response, ReachError> {
+        self.upstream
+            .ask(&self.module, Request::Nodes { file: file.to_owned(), template, known })
+            .await
+    }
+
     async fn written(&self, request: Request) -> Result<Revision, ReachError> {
         match self.upstream.ask(&self.module, request).await? {
             Response::Written(revision) => Ok(revision),

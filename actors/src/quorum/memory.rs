@@ -137,6 +137,7 @@ impl MemoryQuorum {
             }
             // Without watchers nobody has to know.
             drop(self.commits.send(Arc::new(Commit {
+                enforced: store.enforced_changes(&applied.changes),
                 revision: store.revision(),
                 author: proposal.author.clone(),
                 by: proposal.by.as_ref().map(|by| by.subject.clone()),
@@ -167,6 +168,7 @@ impl MemoryQuorum {
             changes: Vec::new(),
             declared: false,
             reset: true,
+            enforced: Vec::new(),
         })));
     }
 

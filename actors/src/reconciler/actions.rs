@@ -36,10 +36,16 @@ impl Decided {
         members: Option<&Seen<'_>>,
         leads: bool,
     ) -> Self {
+        // The attempts of a node's resources follow each other, and share one view.
+        let mut last: Option<(_, Arc<ObjectView>)> = None;
         let handed = |action: &Action| {
             let Action::Dispatch(_, dispatch, Way::Here) = action else { return None };
-            let known = ObjectSnapshot::read(fleet, dispatch.uid, members)?;
-            let view = known.handed(dispatch.instance.mutation.context, fleet, leads);
+            let key = (dispatch.uid, dispatch.instance.mutation.context);
+            let view = match last.take() {
+                Some((of, view)) if of == key => view,
+                _ => ObjectSnapshot::read(fleet, key.0, members)?.handed(key.1, fleet, leads),
+            };
+            last = Some((key, view.clone()));
             Some((dispatch.attempt.clone(), view))
         };
         Self { handed: actions.iter().filter_map(handed).collect(), actions }

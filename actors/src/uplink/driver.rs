@@ -66,9 +66,11 @@ pub(super) async fn spawn(
         options,
     };
     let (tls, calls) = (driver.options.tls.clone(), driver.options.calls.take());
+    let shell = driver.options.shell.clone();
     let line = Line::new(driver, Destination { node, parents, from: None }, traffic)
         .with_tls(tls)
-        .with_calls(calls);
+        .with_calls(calls)
+        .with_shell(shell);
     task::spawn_local(async move {
         tokio::select! {
             () = stop.cancelled() => {}

@@ -29,6 +29,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::{calls::Caller, input::Input};
 use crate::{
+    shell::Shell,
     state::Stopped,
     upstream::Calls,
     wire::{self, FrameReader, FrameWriter},
@@ -107,6 +108,7 @@ pub struct Line<O> {
     traffic: Arc<Traffic>,
     tls: Tls,
     caller: Caller,
+    shell: Option<Shell>,
 }
 
 /// Why a connection is over.
@@ -136,6 +138,7 @@ impl<O: Owner> Line<O> {
             traffic,
             tls: Tls::default(),
             caller: Caller::default(),
+            shell: None,
         }
     }
 
@@ -147,6 +150,10 @@ impl<O: Owner> Line<O> {
     pub(super) fn with_calls(mut self, calls: Option<Calls>) -> Self {
         self.caller.queue = calls;
         self
+    }
+
+    pub(super) fn with_shell(self, shell: Shell) -> Self {
+        Self { shell: Some(shell), ..self }
     }
 
     /// Who has the line.
@@ -230,6 +237,12 @@ impl<O: Owner> Line<O> {
             }
             let effects = tokio::select! {
                 frame = reader.next() => match frame {
+                    Ok(Some((Frame::Shell(number, call), _))) if is_welcome => {
+                        if let Some(shell) = &self.shell {
+                            shell.serve(number, *call, writer.clone());
+                        }
+                        continue;
+                    }
                     Ok(Some((frame, size))) => {
                         self.traffic.received.fetch_add(size, Ordering::Relaxed);
                         if matches!(frame, Frame::Welcome(_)) {

@@ -1,0 +1,159 @@
+//! Carries the requests of `kraken run` and `kraken logs` down the sync connections to their node.
+//!
+//! Each request has one prompt reply, so no node on the way keeps anything about a command.
+
+mod jobs;
+mod logs;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kraken_engine::{
+    fleet::{
+        order::in_flight::Connection,
+        route::{Seen, first_to},
+        sync::frame::Frame,
+    },
+    model::{
+        id::Name,
+        mutex::lock,
+        shell::{ShellCall, ShellReply, ShellRequest},
+    },
+};
+use tokio::{sync::oneshot, task, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::jobs::Jobs;
+use crate::{
+    orders::{Connections, Orders},
+    state::StateHandle,
+    wire::FrameWriter,
+};
+
+/// How long a reply is waited for.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// How often a request is forwarded at most.
+const FORWARDS_MAX: u32 = 16;
+
+/// A node's part in remote commands. Cheap to clone.
+#[derive(Clone)]
+pub struct Shell(Arc<Inner>);
+
+struct Inner {
+    node: Name,
+    data: PathBuf,
+    state: StateHandle,
+    connections: Connections,
+    children: Mutex<BTreeMap<Connection, Child>>,
+    jobs: Jobs,
+}
+
+/// The connection of a child that takes requests.
+struct Child {
+    writer: FrameWriter,
+    count: u64,
+    waiting: BTreeMap<u64, oneshot::Sender<ShellReply>>,
+}
+
+impl Shell {
+    pub(crate) fn new(
+        node: Name,
+        data: &Path,
+        state: StateHandle,
+        orders: &Orders,
+        stop: CancellationToken,
+    ) -> Self {
+        let (connections, children) = (orders.connections().clone(), Mutex::default());
+        let jobs = Jobs::new(node.clone(), stop);
+        Self(Arc::new(Inner { node, data: data.to_owned(), state, connections, children, jobs }))
+    }
+
+    /// Sends a request from this member to a node, once.
+    pub async fn ask(&self, to: &Name, request: ShellRequest) -> ShellReply {
+        let (members, node) = (self.0.connections.members(), to.clone());
+        match self.0.state.read(move |fleet| first_to(&node, &Seen::new(fleet, &members))).await {
+            Ok(Ok(None)) => self.execute(request).await,
+            Ok(Ok(Some(first))) => {
+                self.forward(&first, ShellCall { to: to.clone(), hops: 0, request }).await
+            }
+            Ok(Err(_)) | Err(_) => not_connected(),
+        }
+    }
+
+    /// Answers a parent's request in a task of its own.
+    pub(crate) fn serve(&self, number: u64, call: ShellCall, parent: FrameWriter) {
+        let shell = self.clone();
+        task::spawn_local(async move {
+            let reply = if call.to == shell.0.node {
+                shell.execute(call.request).await
+            } else {
+                shell.forward(&call.to.clone(), call).await
+            };
+            // If the connection has ended, the parent counts the request as lost.
+            drop(parent.send_in_turn(&Frame::ShellReply(number, Box::new(reply))).await);
+        });
+    }
+
+    async fn execute(&self, request: ShellRequest) -> ShellReply {
+        let Inner { jobs, data, .. } = &*self.0;
+        match request {
+            ShellRequest::Start { job, command, timeout_ms } => {
+                jobs.start(job, command, Duration::from_millis(timeout_ms)).await
+            }
+            ShellRequest::Wait(job) => jobs.wait(job).await,
+            ShellRequest::Cancel(job) => jobs.cancel(job),
+            ShellRequest::Read { source, cursor, lines } => {
+                logs::read(data, source, cursor, lines).await
+            }
+        }
+    }
+
+    async fn forward(&self, next: &Name, call: ShellCall) -> ShellReply {
+        let connection = self.0.connections.with_children(|it| Some(it.via(next)?.connection));
+        let Some(connection) = connection.filter(|_| call.hops < FORWARDS_MAX) else {
+            return not_connected();
+        };
+        let (sender, reply) = oneshot::channel();
+        let registered = lock(&self.0.children).get_mut(&connection).map(|child| {
+            child.count += 1;
+            child.waiting.retain(|_, it| !it.is_closed());
+            child.waiting.insert(child.count, sender);
+            (child.writer.clone(), child.count)
+        });
+        let Some((writer, number)) = registered else {
+            return ShellReply::Unreachable(
+                "its agent, or a node on the way, needs an upgrade".to_owned(),
+            );
+        };
+        let frame = Frame::Shell(number, Box::new(ShellCall { hops: call.hops + 1, ..call }));
+        let exchange = async {
+            writer.send_in_turn(&frame).await.ok()?;
+            reply.await.ok()
+        };
+        timeout(REPLY_TIMEOUT, exchange).await.ok().flatten().unwrap_or(ShellReply::Lost)
+    }
+
+    pub(crate) fn attach(&self, connection: Connection, writer: FrameWriter) {
+        lock(&self.0.children)
+            .insert(connection, Child { writer, count: 0, waiting: BTreeMap::new() });
+    }
+
+    pub(crate) fn detach(&self, connection: Connection) {
+        lock(&self.0.children).remove(&connection);
+    }
+
+    /// A child can only answer what was sent to it.
+    pub(crate) fn replied(&self, connection: Connection, number: u64, reply: ShellReply) {
+        let waiting =
+            lock(&self.0.children).get_mut(&connection).and_then(|it| it.waiting.remove(&number));
+        drop(waiting.map(|sender| sender.send(reply)));
+    }
+}
+
+fn not_connected() -> ShellReply {
+    ShellReply::Unreachable("not connected".to_owned())
+}
