@@ -1,6 +1,7 @@
 //! What the built-in modules share: processes, files, secrets, HTTP and the tracker actor.
 
 pub(crate) mod atomic_file;
+pub(crate) mod batcher;
 pub(crate) mod cgroup;
 pub(crate) mod command;
 pub(crate) mod limits;
@@ -10,5 +11,6 @@ pub(crate) mod secrets;
 pub(crate) mod shim;
 pub(crate) mod spec_reader;
 pub(crate) mod steps;
+pub(crate) mod tool;
 pub mod tracker;
 pub(crate) mod web;

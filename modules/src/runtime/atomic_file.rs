@@ -16,6 +16,12 @@ static NEXT: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug)]
 pub(crate) struct Fresh {
     file: File,
+    name: Temporary,
+}
+
+/// The name of a finished new file, which is removed unless it is renamed.
+#[derive(Debug)]
+pub(crate) struct Temporary {
     at: PathBuf,
     placed: bool,
 }
@@ -39,10 +45,35 @@ pub(crate) fn replace(
 impl Fresh {
     /// Makes a file of these bytes beside `path`.
     pub(crate) fn beside(path: &Path, bytes: &[u8]) -> io::Result<Self> {
-        let at = fresh_name(path)?;
+        let tag = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        Self::create(fresh_name(path, &tag)?, bytes)
+    }
+
+    /// The same for a writer that has a tag to itself: it replaces what it left behind in a crash.
+    pub(crate) fn tagged(path: &Path, tag: &str, bytes: &[u8]) -> io::Result<Self> {
+        let at = fresh_name(path, tag)?;
+        match Self::create(at.clone(), bytes) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                fs::remove_file(&at).and_then(|()| Self::create(at, bytes))
+            }
+            created => created,
+        }
+    }
+
+    /// Closes the file. If it is not synced here, the caller syncs its file system.
+    pub(crate) fn close(self, syncs: bool) -> io::Result<Temporary> {
+        if syncs {
+            self.file.sync_all()?;
+        }
+        // NFS reports a failed write here.
+        nix::unistd::close(self.file)?;
+        Ok(self.name)
+    }
+
+    fn create(at: PathBuf, bytes: &[u8]) -> io::Result<Self> {
         // `create_new` neither follows a link nor opens what somebody else has put there.
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&at)?;
-        let mut fresh = Self { file, at, placed: false };
+        let mut fresh = Self { file, name: Temporary { at, placed: false } };
         fresh.file.write_all(bytes)?;
         Ok(fresh)
     }
@@ -53,15 +84,32 @@ impl Fresh {
     }
 
     /// Takes the place of what is at `path`, durably.
-    pub(crate) fn place(mut self, path: &Path) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.at, path)?;
-        self.placed = true;
-        sync_folder(path)
+    pub(crate) fn place(self, path: &Path) -> io::Result<()> {
+        self.close(true)?.rename(path, true)
     }
 }
 
-impl Drop for Fresh {
+impl Temporary {
+    /// Makes a symbolic link beside `path`; see [`Fresh::tagged`].
+    pub(crate) fn link(path: &Path, tag: &str, target: &str) -> io::Result<Self> {
+        let at = fresh_name(path, tag)?;
+        drop(fs::remove_file(&at));
+        std::os::unix::fs::symlink(target, &at).map(|()| Self { at, placed: false })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.at
+    }
+
+    /// Takes the place of what is at `path`.
+    pub(crate) fn rename(mut self, path: &Path, syncs: bool) -> io::Result<()> {
+        fs::rename(&self.at, path)?;
+        self.placed = true;
+        if syncs { sync_folder(path) } else { Ok(()) }
+    }
+}
+
+impl Drop for Temporary {
     fn drop(&mut self) {
         if !self.placed {
             // The first error is the one to tell; a file left over has a name that is never used
@@ -71,14 +119,14 @@ impl Drop for Fresh {
     }
 }
 
-fn fresh_name(path: &Path) -> io::Result<PathBuf> {
+fn fresh_name(path: &Path, tag: &str) -> io::Result<PathBuf> {
     let Some(name) = path.file_name() else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path names no file"));
     };
-    let count = NEXT.fetch_add(1, Ordering::Relaxed);
+
     // A name may have 255 bytes.
     let kept: String = name.to_string_lossy().chars().take(48).collect();
-    Ok(path.with_file_name(format!(".{kept}.{}-{count}.kraken", std::process::id())))
+    Ok(path.with_file_name(format!(".{kept}.{tag}.kraken")))
 }
 
 fn sync_folder(path: &Path) -> io::Result<()> {

@@ -4,6 +4,7 @@
 //! for nothing ends it; but nobody waits for it any more, and until it comes back nothing else is
 //! begun on that mount, so that as many threads hang as mounts do, or little more.
 
+mod each;
 pub(crate) mod table;
 
 use std::{
@@ -161,6 +162,10 @@ impl Own {
     /// Goes to a path link by link, so that it is known which file system does not answer, and
     /// none is touched that is known not to.
     fn reach(&self, path: &Path, follows: bool) -> Result<(), Unanswered> {
+        self.resolve(path, follows).map(drop)
+    }
+
+    fn resolve(&self, path: &Path, follows: bool) -> Result<PathBuf, Unanswered> {
         let parts = |path: &Path| -> Vec<OsString> {
             path.components().rev().map(|part| part.as_os_str().to_owned()).collect()
         };
@@ -185,7 +190,7 @@ impl Own {
                 Some(Component::CurDir | Component::Prefix(_)) | None => {}
             }
         }
-        Ok(())
+        Ok(at)
     }
 
     /// Notes what is touched next; refuses it where something hangs already.

@@ -1,9 +1,13 @@
 //! Reading what Cfg asks of the things that a module keeps by name below one path, such as
 //! `/files/motd/content`. What the schema would have refused counts as absent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
-use kraken_engine::model::{path::Path, state::State, value::Value};
+use kraken_actors::module::ObjectView;
+use kraken_engine::model::{path::Path, resource, state::State, value::Value};
 
 /// A variable that is not ours to give.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,12 +59,10 @@ impl<'a> SpecReader<'a> {
             return Vec::new();
         };
         let depth = top.segments().count();
-        let found = self
-            .cfg
-            .iter()
-            .filter(|(path, _)| path.is_under(&top))
-            .filter_map(|(path, value)| Some((path.segments().nth(depth)?, value.as_str()?)));
-        found.collect()
+        let found = self.cfg.starting_with(top.as_str()).filter(|(path, _)| path.is_under(&top));
+        found
+            .filter_map(|(path, value)| Some((path.segments().nth(depth)?, value.as_str()?)))
+            .collect()
     }
 
     /// The names of secrets by the variables that are to hold them.
@@ -142,6 +144,33 @@ impl<'a> SpecReader<'a> {
             known: known.join(", "),
         })
     }
+}
+
+/// Whether a built-in resource type belongs to a user's module in this fleet.
+pub(crate) fn is_displaced(object: &ObjectView, top: &str) -> bool {
+    object.dsc.get(resource::DISPLACED).is_some_and(|tops| tops.texts().any(|it| it == top))
+}
+
+/// The names of the files that references such as `files/motd` stand for.
+pub(crate) fn referenced_files<'a>(
+    cfg: &State,
+    references: impl Iterator<Item = &'a str>,
+) -> Vec<String> {
+    let prefixes = references.flat_map(|reference| resource::resolve(cfg, reference));
+    prefixes
+        .filter_map(|it| Some(it.strip_prefix("/files/")?.strip_suffix('/')?.to_owned()))
+        .collect()
+}
+
+/// The report that withdraws the resources below a path which Cfg no longer has.
+pub(crate) fn withdrawn(object: &ObjectView, top: &str) -> Vec<(Path, Option<Value>)> {
+    let top = format!("{top}/");
+    let below = object.dsc.range::<str, _>((Bound::Included(top.as_str()), Bound::Unbounded));
+    let paths = below.map(|(path, _)| path).take_while(|path| path.as_str().starts_with(&top));
+    let is_gone = |path: &&Path| {
+        resource::split(path.as_str()).is_some_and(|it| !resource::exists(&object.cfg, it.0))
+    };
+    paths.filter(is_gone).map(|path| (path.clone(), None)).collect()
 }
 
 #[cfg(test)]

@@ -18,6 +18,10 @@ pub(crate) struct Mount {
     pub(crate) point: PathBuf,
     /// What kind of file system it is.
     pub(crate) fs_type: String,
+    /// The options of the mount point, such as `ro,nosuid`.
+    pub(crate) options: String,
+    /// What is mounted, such as `server:/export`.
+    pub(crate) source: String,
 }
 
 impl Mount {
@@ -46,7 +50,14 @@ fn mount(line: &[u8]) -> Option<Mount> {
     let dash = fields.iter().skip(6).position(|field| *field == b"-")?;
     let text = |place: usize| Some(String::from_utf8_lossy(fields.get(place)?).into_owned());
     let point = OsString::from_vec(unescaped(fields.get(4)?));
-    Some(Mount { id: text(0)?, device: text(2)?, point: point.into(), fs_type: text(dash + 7)? })
+    Some(Mount {
+        id: text(0)?,
+        device: text(2)?,
+        point: point.into(),
+        fs_type: text(dash + 7)?,
+        options: text(5)?,
+        source: text(dash + 8).unwrap_or_default(),
+    })
 }
 
 /// A path in which space, tab, newline and backslash are written as `\040`.

@@ -1,0 +1,61 @@
+//! Runs the system's own tools, without a shell and with untranslated messages.
+
+use std::{fs, time::Duration};
+
+use super::{
+    command::{self, Finished, PATH_DEFAULT, after_colon},
+    shim::call::Call,
+};
+
+/// How long a tool may take to answer a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a tool may take to make a change, by default.
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(1);
+/// How much of the end of a tool's output an error quotes, in bytes.
+const QUOTED_BYTES_MAX: usize = 600;
+
+fn call(words: &[impl AsRef<str>]) -> Call {
+    let words: Vec<String> = words.iter().map(|word| word.as_ref().to_owned()).collect();
+    let fixed = [("PATH", PATH_DEFAULT), ("LC_ALL", "C"), ("DEBIAN_FRONTEND", "noninteractive")];
+    let proxies = ["http_proxy", "https_proxy", "no_proxy"].into_iter();
+    let proxies = proxies.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
+    let env =
+        fixed.into_iter().map(|(name, value)| (name.into(), value.into())).chain(proxies).collect();
+    Call { env, folder: "/".into(), ..Call::new(&words) }
+}
+
+fn failure(call: &Call, Finished { status, output }: &Finished) -> String {
+    let end = &output[output.ceil_char_boundary(output.len().saturating_sub(QUOTED_BYTES_MAX))..];
+    format!(
+        "{} failed ({status}){}",
+        call.program,
+        after_colon(&end.lines().collect::<Vec<_>>().join(" "))
+    )
+}
+
+/// Runs a command that must succeed.
+pub(crate) async fn run(words: &[impl AsRef<str>]) -> Result<(), String> {
+    run_within(words, CHANGE_TIMEOUT).await
+}
+
+/// The same with another time limit.
+pub(crate) async fn run_within(words: &[impl AsRef<str>], limit: Duration) -> Result<(), String> {
+    let call = call(words);
+    let finished =
+        Box::pin(command::run(&call, None, limit)).await.map_err(|error| error.to_string())?;
+    if finished.status.success() { Ok(()) } else { Err(failure(&call, &finished)) }
+}
+
+/// The standard output of a command that must succeed.
+pub(crate) async fn query(words: &[impl AsRef<str>]) -> Result<String, String> {
+    let (call, input) =
+        (call(words), fs::File::open("/dev/null").map_err(|error| error.to_string())?);
+    let (finished, output) = Box::pin(command::capture(&call, input, QUERY_TIMEOUT))
+        .await
+        .map_err(|it| it.to_string())?;
+    if finished.status.success() {
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    } else {
+        Err(failure(&call, &finished))
+    }
+}

@@ -1,0 +1,47 @@
+//! Reads and replaces small configuration files. Everything here blocks.
+
+use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
+
+use crate::runtime::atomic_file;
+
+/// The content of a file; `None` if there is none.
+pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, String> {
+    match fs::read(&path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("cannot read {}: {error}", path.as_ref().display())),
+    }
+}
+
+/// The content as a string, not to be written back; empty if there is no file.
+pub(super) fn text(path: impl AsRef<Path>) -> Result<String, String> {
+    Ok(String::from_utf8_lossy(&read(path)?.unwrap_or_default()).into_owned())
+}
+
+/// Says so if a file does not have this content. `None` stands for no file.
+pub(super) fn drift(path: &str, content: Option<&str>) -> Result<Option<String>, String> {
+    Ok((read(path)?.as_deref() != content.map(str::as_bytes)).then(|| format!("{path} differs")))
+}
+
+/// Gives a file this content, or removes it. An existing file keeps its mode.
+pub(super) fn write(
+    path: impl AsRef<Path>,
+    content: Option<impl AsRef<[u8]>>,
+) -> Result<(), String> {
+    let (path, content) = (path.as_ref(), content.as_ref().map(AsRef::as_ref));
+    if read(path)?.as_deref() == content {
+        return Ok(());
+    }
+    let replace = |bytes| {
+        let mode = fs::metadata(path).map_or(0o644, |it| it.mode());
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        atomic_file::replace(
+            &path.canonicalize().unwrap_or_else(|_| path.into()),
+            bytes,
+            mode,
+            |_| Ok(()),
+        )
+    };
+    let written = content.map_or_else(|| fs::remove_file(path), replace);
+    written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
