@@ -12,6 +12,7 @@ pub mod providers;
 mod registry;
 mod runtime;
 pub mod sim;
+mod system;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +30,7 @@ pub use self::{
     external::installer,
     node::{exec, file, host, service, thermal},
     plugins::Plugins,
-    registry::{beside, builtin, on_request, workloads},
+    registry::{beside, builtin, on_request, with_system, workloads},
     runtime::tracker,
     sim::ladder,
 };
@@ -48,6 +49,7 @@ pub fn check(kind: &Name, path: &Path, value: &Value) -> Result<(), String> {
     }
     if kind.as_str() == NODE_KIND {
         check_boot(path.as_str(), value.as_str().unwrap_or_default())?;
+        system::check(path, value)?;
     }
     let mut segments = path.segments();
     let (top, name, key) = (segments.next(), segments.next(), segments.next());

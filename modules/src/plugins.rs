@@ -3,7 +3,13 @@
 use std::sync::Arc;
 
 use kraken_actors::module::Factory;
-use kraken_engine::model::manifest::{Manifest, Type};
+use kraken_engine::{
+    model::{
+        inherit,
+        manifest::{Manifest, Type},
+    },
+    plan::catalog::yielding::without_displaced,
+};
 
 use crate::{
     base::DRIVER,
@@ -11,6 +17,7 @@ use crate::{
     providers::{Provider, machines::Machines},
     registry::{beside, builtin, on_request, workloads},
     runtime::tracker::Tracker,
+    with_system,
 };
 
 /// The modules, power drivers and providers that a custom binary adds to Kraken.
@@ -66,7 +73,9 @@ impl Plugins {
         let (mut workloads, groups) = workloads(&factories);
         replace(&mut workloads, machines.declaring(manifest));
         factories.extend(workloads);
-        Ok((factories, [base].into_iter().chain(groups).collect()))
+        let others: Vec<_> = factories.iter().map(Factory::manifest).collect();
+        let profiles = without_displaced(&[inherit::manifest()], &others);
+        Ok((with_system(factories), [base].into_iter().chain(groups).chain(profiles).collect()))
     }
 }
 

@@ -3,7 +3,9 @@
 use kraken_actors::module::{Factory, Module};
 use kraken_engine::{
     model::{manifest::Manifest, workload::kinds},
-    plan::catalog::yielding::{displaces, displaces_workloads, without_machines},
+    plan::catalog::yielding::{
+        displaces, displaces_workloads, without_displaced, without_machines,
+    },
 };
 
 use crate::{
@@ -77,4 +79,21 @@ pub fn beside(ours: Vec<Factory>, theirs: Vec<Factory>) -> (Manifest, Vec<Factor
         Some(factory.declaring(manifest.clone()))
     });
     (base, ours.chain(theirs).collect())
+}
+
+/// Adds the operating system modules, except those whose name or paths another module has.
+pub fn with_system(mut factories: Vec<Factory>) -> Vec<Factory> {
+    let others = factories.len();
+    factories.extend(crate::system::factories());
+    let mut manifests: Vec<Manifest> = factories.iter().map(|it| it.manifest().clone()).collect();
+    if let Some(files) = manifests.iter_mut().find(|it| **it == file::Files::manifest()) {
+        files.discovers.push("/units/*/spec".to_owned());
+    }
+    let kept = without_displaced(&manifests, &manifests[..others].iter().collect::<Vec<_>>());
+    let mut kept = kept.into_iter().peekable();
+    let declare = |factory: Factory| {
+        let manifest = kept.next_if(|it| it.module == factory.manifest().module)?;
+        Some(factory.declaring(manifest))
+    };
+    factories.into_iter().filter_map(declare).collect()
 }

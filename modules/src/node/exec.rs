@@ -61,6 +61,7 @@ use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Po
 use kraken_engine::model::{
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
+    resource,
     state::State,
 };
 use serde::Deserialize;
@@ -114,6 +115,7 @@ impl Module for Exec {
             .doc("Runs commands once, or whenever a check fails.")
             .extension(inputs())
             .extension(discoveries)
+            .extension(resource::extension("execs"))
             .mutation(apply)
             .poll(POLL_INTERVAL)
     }

@@ -30,49 +30,48 @@ use std::{
     collections::BTreeMap,
     io,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    rc::Rc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use actix::{Actor, Context, Handler, ResponseFuture};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use futures_util::StreamExt;
-use kraken_actors::module::{
-    ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Poll, Reporter,
-};
+use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Reporter};
 use kraken_engine::model::{
     id::Name,
-    manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
-    path::Path as StatePath,
+    manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SetBy, To, Type},
+    resource,
     state::State,
-    value::Value,
 };
 use serde::Deserialize;
 
-pub(crate) use self::disk::digest_in_place;
+pub(crate) use self::disk::{digest_in_place, was_written};
 use self::{
-    disk::{Folder, remove_unchanged},
-    observation::{Observation, State as FileState},
-    wanted::place,
+    changes::Change, content::Rendering, disk::Folder, observation::State as FileState,
+    polling::Index,
 };
-use super::service::followers;
-use crate::runtime::{
-    mounts::{Mounts, Touched},
-    secrets::AGE_FOR_LOOKS,
-    spec_reader::names,
-};
+use crate::runtime::{batcher::Batcher, mounts::Mounts, spec_reader::names};
 
 /// How often all files are looked at.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// How many are looked at at a time.
-const LOOKS_MAX: usize = 8;
+
 /// How long a look at one file is waited for.
 const LOOK_MAX: Duration = Duration::from_secs(3);
-/// How long it is waited until one is written or removed: less than its attempt may take, in which
-/// nothing else is done on the node.
+/// How long each step of writing or removing a file is waited for.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 /// What a file is written from, below `/files/*`: the inputs of `spec`.
-const SPEC_INPUTS: [&str; 5] = ["path", "content", "mode", "owner", "secret"];
+const SPEC_INPUTS: [&str; 10] = [
+    "path",
+    "content",
+    "mode",
+    "owner",
+    "secret",
+    "template",
+    "context",
+    "base64",
+    "link",
+    "directory",
+];
 const TOP: &str = "/files";
 /// Where an opened secret is passed along as base64, in a copy of Cfg private to this module.
 const OPENED: &str = "opened";
@@ -83,6 +82,18 @@ const SERVICE_STATES: &str = "/services/*/state";
 /// The actor.
 pub struct Files {
     keeper: Arc<Keeper>,
+    /// Started with the first mutation.
+    batcher: Option<Rc<Batcher<Change>>>,
+}
+
+/// One file, ready to be observed or written.
+struct Target {
+    name: Name,
+    at: Arc<std::path::Path>,
+    /// Its own paths of Cfg, and [`OPENED`].
+    cfg: State,
+    /// Whether it has left the node's profiles.
+    is_released: bool,
 }
 
 /// The table `[modules.file]` of a node's configuration.
@@ -102,6 +113,8 @@ struct Keeper {
     told: Mutex<BTreeMap<String, Option<String>>>,
     /// The digest of what each file that services follow held when it was told last.
     held: Mutex<BTreeMap<String, String>>,
+    renderings: Mutex<BTreeMap<Name, Rendering>>,
+    index: Mutex<Index>,
 }
 
 impl Module for Files {
@@ -118,6 +131,7 @@ impl Module for Files {
             .discovers(SERVICE_STATES)
             .doc("File contents, mode and owner as Cfg says.")
             .extension(extension())
+            .extension(sources())
             .mutation(write("Create").changes("/files/*/state", "ABSENT", "PRESENT"))
             .mutation(write("Update").requires("/files/*/state = PRESENT"))
             .mutation(
@@ -148,9 +162,9 @@ impl Module for Files {
         let folder = Folder::open(&data, root.map_err(start)?).map_err(start)?;
         let (node, reporter) = (kit.node, kit.reporter);
         let mounts = Mounts::of_process();
-        let (told, held) = (Mutex::default(), Mutex::default());
-        let keeper = Keeper { node, folder, mounts, reporter, told, held };
-        Ok(Self { keeper: Arc::new(keeper) })
+        let (told, held, renderings, index) = <_>::default();
+        let keeper = Keeper { node, folder, mounts, reporter, told, held, renderings, index };
+        Ok(Self { keeper: Arc::new(keeper), batcher: None })
     }
 }
 
@@ -159,8 +173,10 @@ impl Module for Files {
 pub fn lay(node: &Name, cfg: &State, data: &std::path::Path) -> io::Result<()> {
     let folder = Folder::open(data, data.join("files"))?;
     for name in names(cfg, TOP).into_iter().flat_map(Name::new) {
-        if cfg.get(&format!("{TOP}/{name}/state")) == Some(&"PRESENT".into()) {
-            drop(folder.write(node, &name, cfg));
+        if cfg.get(&format!("{TOP}/{name}/state")) == Some(&"PRESENT".into())
+            && let Ok(Some(staged)) = folder.stage(node, &name, cfg, true)
+        {
+            drop(folder.commit(staged, true));
         }
     }
     Ok(())
@@ -168,6 +184,7 @@ pub fn lay(node: &Name, cfg: &State, data: &std::path::Path) -> io::Result<()> {
 
 /// Checks what is asked of a file, as far as that can be told on any machine.
 pub(crate) fn check(name: &Name, cfg: &State) -> Result<(), String> {
+    content::check(name, cfg)?;
     wanted::check(name, cfg).map_err(|error| error.to_string())
 }
 
@@ -179,8 +196,14 @@ impl Handler<Mutate> for Files {
     type Result = ResponseFuture<Result<(), MutateError>>;
 
     fn handle(&mut self, ask: Mutate, _: &mut Self::Context) -> Self::Result {
-        let keeper = self.keeper.clone();
-        Box::pin(async move { keeper.mutate(ask).await })
+        let (keeper, shared) = (self.keeper.clone(), self.keeper.clone());
+        let start =
+            || Rc::new(Batcher::start(Duration::ZERO, async move |all| shared.change(all).await));
+        let batcher = self.batcher.get_or_insert_with(start).clone();
+        Box::pin(async move {
+            let done = ask.cancel.run_until_cancelled(keeper.mutate(&ask, &batcher));
+            done.await.unwrap_or(Err(MutateError::Cancelled))
+        })
     }
 }
 
@@ -198,179 +221,29 @@ impl Handler<Poll> for Files {
     }
 }
 
-impl Keeper {
-    async fn mutate(self: &Arc<Self>, ask: Mutate) -> Result<(), MutateError> {
-        let name = Name::new(ask.bindings.first().map_or("", |name| name));
-        let name = name.map_err(MutateError::permanent)?;
-        let outcome = tokio::select! {
-            biased;
-            // What is begun on the disk is not cut in two by a cancelled token.
-            outcome = self.carry_out(ask.mutation.as_str(), &name, &ask.object) => outcome,
-            () = ask.cancel.cancelled() => return Err(MutateError::Cancelled),
-        };
-        let error = self.report(&ask.object, name.as_str()).await;
-        match error.filter(|_| ask.mutation.as_str() == "Look") {
-            Some(error) => Err(MutateError::transient(error)),
-            None => outcome,
-        }
-    }
-
-    async fn carry_out(
-        self: &Arc<Self>,
-        mutation: &str,
-        name: &Name,
-        object: &Arc<ObjectView>,
-    ) -> Result<(), MutateError> {
-        let writes = match mutation {
-            "Create" | "Update" | "Repair" => true,
-            "Remove" | "Discard" => false,
-            "Look" => return Ok(()),
-            other => {
-                return Err(MutateError::permanent(format!("module file has no mutation {other}")));
-            }
-        };
-        let at = place(&self.node, name, &object.cfg, self.folder.root());
-        let at = at.map_err(MutateError::permanent)?;
-        let object =
-            self.opened(name, object, Duration::ZERO).await.map_err(MutateError::transient)?;
-        let (keeper, name) = (self.clone(), name.clone());
-        let work = move || {
-            let Keeper { folder, node, .. } = &*keeper;
-            if writes {
-                folder.write(node, &name, &object.cfg)
-            } else {
-                folder.remove(node, &name, &object.cfg).map(|()| None)
-            }
-        };
-        let done = self.mounts.run(&[Touched::Itself(&at)], WRITE_MAX, work).await;
-        if let Some(left) = done.map_err(MutateError::transient)?? {
-            let old = left.at.clone();
-            let removed = move || remove_unchanged(&left);
-            if let Err(error) = self.mounts.run(&[Touched::Itself(&old)], WRITE_MAX, removed).await
-            {
-                tracing::warn!(path = ?old, %error, "a file is left at its old place");
-            }
-        }
-        Ok(())
-    }
-
-    async fn poll(self: &Arc<Self>, object: Arc<ObjectView>) {
-        let asked = names(&object.cfg, TOP);
-        let gone = object.dsc.keys().filter(|path| {
-            let mut segments = path.segments();
-            segments.next() == Some("files") && segments.next().is_some_and(|n| !asked.contains(n))
-        });
-        let gone: Vec<_> = gone.map(|path| (path.clone(), None)).collect();
-        if !gone.is_empty() {
-            self.reporter.look().saw(object.uid, gone).await;
-        }
-        let (looks, object) = (futures_util::stream::iter(asked), &object);
-        let look = |name: String| async move { drop(self.report(object, &name).await) };
-        looks.for_each_concurrent(LOOKS_MAX, look).await;
-    }
-
-    /// Looks at a file and tells what is seen, and once of each drift that it has begun. Returns
-    /// why it cannot be looked at.
-    async fn report(self: &Arc<Self>, object: &Arc<ObjectView>, name: &str) -> Option<String> {
-        let look = self.reporter.look();
-        let observation = self.see(name, object).await;
-        let mut values = values(name, &observation, object);
-        values.extend(self.outdated(name, object));
-        look.saw(object.uid, values).await;
-        if observation.error.is_some() {
-            return observation.error;
-        }
-        let before = self.tell(name, observation.drift.clone());
-        if let Some(drift) = observation.drift.filter(|drift| before.as_ref() != Some(drift)) {
-            self.reporter.event(object.uid, format!("file {name} has drifted: {drift}")).await;
-        }
-        None
-    }
-
-    async fn see(self: &Arc<Self>, name: &str, object: &Arc<ObjectView>) -> Observation {
-        let name = match Name::new(name) {
-            Ok(name) => name,
-            Err(error) => return Observation::drifted(String::new(), error.to_string()),
-        };
-        let at = match place(&self.node, &name, &object.cfg, self.folder.root()) {
-            Ok(at) => at,
-            Err(error) => return Observation::drifted(String::new(), error.to_string()),
-        };
-        let (keeper, object) = match self.opened(&name, object, AGE_FOR_LOOKS).await {
-            Ok(object) => (self.clone(), object),
-            Err(why) => return Observation::unknown(at.display().to_string(), why),
-        };
-        let work = move || keeper.folder.see(&keeper.node, &name, &object.cfg);
-        let looked = self.mounts.run(&[Touched::Itself(&at)], LOOK_MAX, work).await;
-        let unknown = |error| Observation::unknown(at.display().to_string(), format!("{error}"));
-        looked.unwrap_or_else(unknown)
-    }
-
-    /// The object, with the secret of a file at [`OPENED`] if it has one.
-    async fn opened(
-        &self,
-        name: &Name,
-        object: &Arc<ObjectView>,
-        age: Duration,
-    ) -> Result<Arc<ObjectView>, String> {
-        let asked = |key: &str| object.cfg_text(&format!("{TOP}/{name}/{key}"));
-        let Some(secret) = asked("secret") else { return Ok(object.clone()) };
-        let text = match self.reporter.secrets().open(secret, age).await {
-            // A file can be removed after its secret was.
-            Err(_) if asked("state") == Some("ABSENT") => String::new(),
-            opened => STANDARD.encode(opened.map_err(|error| error.to_string())?.bytes()),
-        };
-        let mut object = (**object).clone();
-        let path =
-            StatePath::new(format!("{TOP}/{name}/{OPENED}")).map_err(|error| error.to_string())?;
-        object.cfg.set(path, Value::Str(text.into())).map_err(|error| error.to_string())?;
-        Ok(Arc::new(object))
-    }
-
-    /// The services that run and follow a file, if it holds something else than when this was asked
-    /// last.
-    fn outdated(&self, name: &str, object: &ObjectView) -> Vec<(StatePath, Option<Value>)> {
-        let followers = followers(&object.cfg, name);
-        let digest = (!followers.is_empty()).then(|| self.folder.digest_in_place(name)).flatten();
-        let Some(digest) = digest else { return Vec::new() };
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = held.insert(name.to_owned(), digest.clone());
-        if before.is_none_or(|before| before == digest) {
-            return Vec::new();
-        }
-        let states = followers.iter().map(|service| format!("/services/{service}/state"));
-        let states = states.filter_map(|path| StatePath::new(path).ok());
-        let running = states.filter(|path| object.dsc.get(path) == Some(&"RUN".into()));
-        running.map(|path| (path, Some("OUTDATED".into()))).collect()
-    }
-
-    fn tell(&self, name: &str, drift: Option<String>) -> Option<String> {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.insert(name.to_owned(), drift).flatten()
-    }
-}
-
-/// What is seen of a file, by path; what it no longer has turns unknown.
-fn values(
-    name: &str,
-    observation: &Observation,
-    object: &ObjectView,
-) -> Vec<(StatePath, Option<Value>)> {
-    let path = |key: &str| StatePath::new(format!("{TOP}/{name}/{key}")).ok();
-    let state = observation.state.map(FileState::as_str);
-    let texts = [
-        ("state", state),
-        ("at", Some(observation.at.as_str())),
-        ("spec", observation.spec.as_deref()),
-        ("drift", observation.drift.as_deref()),
-        ("error", observation.error.as_deref()),
-    ];
-    let values = texts.into_iter().filter_map(|(key, text)| {
-        let path = path(key)?;
-        let is_news = text.is_some() || object.dsc.contains_key(&path);
-        is_news.then(|| (path, text.map(Value::from)))
-    });
-    values.collect()
+/// The paths of feature level 3.
+fn sources() -> Extension {
+    let spec = |key, of, doc| PathSpec::input(&format!("/files/*/{key}"), of).doc(doc);
+    let derived = |key, of, doc| spec(key, of, doc).set_by(SetBy::Nobody);
+    resource::extension("files")
+        .path(spec("template", Type::Text, "A Jinja template of the content."))
+        .path(spec(
+            "templateFile",
+            Type::Text,
+            "The local file from which apply reads the template.",
+        ))
+        .path(spec("source", Type::Text, "The local file or directory from which apply reads it."))
+        .path(spec("base64", Type::Texts, "Binary content in Base64; the strings are joined."))
+        .path(spec("directory", Type::Bool, "Whether it is a directory."))
+        .path(spec("link", Type::Text, "Makes it a symbolic link to this target."))
+        .path(spec("check", Type::Texts, "A command that must accept the new content, at ${file}."))
+        .path(derived(
+            "context",
+            Type::Texts,
+            "A digest of a template's variables, and its labels.",
+        ))
+        .path(derived("secrets/*", Type::Text, "A secret that its template names."))
+        .path(derived("released", Type::Bool, "Whether it has left the node's profiles."))
 }
 
 fn extension() -> Extension {
@@ -410,5 +283,9 @@ fn extension() -> Extension {
         .path(PathSpec::fact("/files/*/error", Type::Text).doc("Why it cannot be looked at."))
 }
 
+mod changes;
+mod content;
+mod polling;
+mod reporting;
 #[cfg(test)]
 mod tests;

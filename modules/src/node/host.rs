@@ -177,6 +177,7 @@ fn paths() -> Vec<PathSpec> {
     let [thermal_state, hot_sensors] = Assessor::paths("/host");
     vec![
         text("name", "The machine's host name."),
+        fact("addresses", Type::Texts, "Its IPv4 addresses, without loopback and link-local ones."),
         text("arch", "The processor architecture that the agent is built for."),
         text("serial", "The machine's serial number, where the agent is root."),
         text("vendor", "Who made the machine."),

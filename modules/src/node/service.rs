@@ -72,13 +72,13 @@ use kraken_actors::{
 use kraken_engine::model::{
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
+    resource,
     state::State,
 };
 use serde::Deserialize;
 
 pub(crate) use self::{
     begin::begin,
-    taken::followers,
     writer::{LOG_VARIABLE, write_log},
 };
 pub use self::{
@@ -192,6 +192,7 @@ impl Module for Service {
             .doc("Keeps processes running as Cfg says.")
             .extension(inputs())
             .extension(discoveries())
+            .extension(resource::extension("services"))
             .mutation(start)
             .mutation(restart)
             .mutation(refresh)

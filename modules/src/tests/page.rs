@@ -21,7 +21,7 @@ const IN_A_SENTENCE: &str = "ladder";
 #[test]
 fn pages_tell_the_paths_of_all_modules() {
     hold("paths.md", &base());
-    for factory in [builtin(), on_request()].concat() {
+    for factory in crate::with_system([builtin(), on_request()].concat()) {
         let manifest = factory.manifest();
         let page = format!("modules/{}.md", manifest.module);
         if manifest.module == IN_A_SENTENCE {

@@ -2,6 +2,8 @@
 //!
 //! `records/<name>.json` in the module's folder holds what was written last of each file.
 
+mod staged;
+
 use std::{
     fs::{self, OpenOptions},
     io::{self, Read},
@@ -10,19 +12,18 @@ use std::{
 };
 
 use kraken_actors::module::MutateError;
-use kraken_engine::model::{id::Name, state::State, value::STRING_BYTES_MAX};
+use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, state::State};
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+pub(super) use self::staged::Staged;
 use super::{
     attributes::{Access, Attributes, Extended},
     observation::{self, Observation, State as Seen},
-    parents,
     wanted::{self, Wanted, only_reports, place, wanted},
-    writing::{self, Ownership},
 };
-use crate::runtime::atomic_file;
+use crate::{node::file::wanted::Form, runtime::atomic_file::Fresh};
 
 /// The version of the record's format.
 const RECORD_VERSION: u32 = 1;
@@ -35,6 +36,9 @@ const RECORDS: &str = "records";
 pub(super) enum Found {
     Nothing,
     File(Contents),
+    Directory(Contents),
+    /// A symbolic link, whose bytes are its target.
+    Link(Contents),
     /// Something that is no regular file, in words.
     Other(String),
 }
@@ -103,6 +107,19 @@ struct Record {
     /// Whether it is being written to where it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     unfinished: bool,
+    #[serde(default)]
+    origin: Origin,
+}
+
+/// How a file came to be managed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Origin {
+    /// It was already as desired, or an earlier release wrote it.
+    #[default]
+    Adopted,
+    Replaced,
+    Created,
 }
 
 impl From<Error> for MutateError {
@@ -150,6 +167,10 @@ impl Folder {
             }
             Err(error) => return Observation::drifted(String::new(), error.to_string()),
         };
+        self.compare(name, wanted)
+    }
+
+    fn compare(&self, name: &Name, wanted: Wanted) -> Observation {
         let found = match look(&wanted.at) {
             Ok(found) => found,
             Err(error) => Found::Other(format!("not to be read: {error}")),
@@ -157,7 +178,9 @@ impl Folder {
         let record = self.record(name).filter(|record| record.written.at == wanted.at);
         let observation =
             Observation::of(&found, &wanted, record.as_ref().map(|record| &record.written));
-        let Found::File(Contents { access, .. }) = found else { return observation };
+        let (Found::File(file) | Found::Directory(file) | Found::Link(file)) = found else {
+            return observation;
+        };
         let is_as_wanted = observation.spec.as_ref() == Some(&wanted.spec);
         if record.as_ref().is_some_and(|record| record.unfinished) && !is_as_wanted {
             return Observation::unfinished(observation.at);
@@ -165,61 +188,34 @@ impl Folder {
         if observation.state == Some(Seen::Present) {
             let held = record.as_ref().map(|record| record.written.clone());
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
-            let now = Record::new(written, Some(access));
+            let origin = record.as_ref().map(|it| it.origin).unwrap_or_default();
+            let now = Record::new(written, Some(file.access), origin);
             if record.as_ref() != Some(&now) {
-                self.put_record(name, &now);
+                // If a crash loses this, the next observation records it again.
+                self.put_record(name, &now, false);
             }
         }
         observation
     }
 
-    /// Writes a file as Cfg asks. Tells what was written at another place before.
-    pub(super) fn write(
-        &self,
-        node: &Name,
-        name: &Name,
-        cfg: &State,
-    ) -> Result<Option<Wanted>, Error> {
-        let wanted = wanted(node, name, cfg, &self.root)?;
-        let path = wanted.at.clone();
-        let io_at = |what| {
-            let path = path.clone();
-            move |source| Error::Io { what, path, source }
-        };
-        let observation = self.see(node, name, cfg);
-        if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
-            return Err(Error::OnlyReported { path, drift });
-        }
-        if fs::symlink_metadata(&wanted.at).is_ok_and(|found| found.is_dir()) {
-            return Err(Error::InTheWay { path, what: "a folder".to_owned() });
-        }
-        if let Some(parent) = wanted.at.parent() {
-            parents::create(parent, wanted.uid).map_err(io_at("make the folder of"))?;
-        }
-        let before = self.record(name);
-        self.put(name, &wanted, before.as_ref().and_then(|before| before.had))
-            .map_err(io_at("write"))?;
-        let access = fs::symlink_metadata(&wanted.at).ok().map(|found| Access::of(&found));
-        self.put_record(name, &Record::new(wanted.clone(), access));
-        Ok(before.map(|before| before.written).filter(|before| before.at != wanted.at))
+    /// Where a file was written, if it is on record.
+    pub(super) fn recorded_place(&self, name: &Name) -> Option<PathBuf> {
+        Some(self.record(name)?.written.at)
     }
 
-    /// Puts what is wanted into its place; `had` is what the file had beside its bytes before it
-    /// was gone, or at another place.
-    fn put(&self, name: &Name, wanted: &Wanted, had: Option<Access>) -> io::Result<()> {
-        let (path, bytes) = (&wanted.at, &*wanted.bytes());
-        let replaced = attributes(wanted, had).and_then(|has| writing::replace(path, bytes, &has));
-        let Err(error) = replaced else { return Ok(()) };
-        if !writing::is_only_in_the_way(&error) {
-            return Err(error);
+    /// The directory of the records.
+    pub(super) fn records(&self) -> &Path {
+        &self.records
+    }
+
+    /// Stops managing a file. It is removed if it was created here, is unchanged and not kept.
+    pub(super) fn release(&self, name: &Name, is_kept: bool) -> Result<(), Error> {
+        if let Some(record) =
+            self.record(name).filter(|it| it.origin == Origin::Created && !is_kept)
+        {
+            remove_unchanged(&record.written);
         }
-        let Some(mut file) = writing::open(path) else { return Err(error) };
-        // If this does not come to its end, what is then found there is nobody's change.
-        let begun = Record { unfinished: true, ..Record::new(wanted.clone(), had) };
-        self.put_record(name, &begun);
-        let mode = wanted.mode_asked.then_some(wanted.mode);
-        let asked = Ownership { mode, owner: (wanted.uid, wanted.gid) };
-        writing::overwrite(&mut file, bytes, asked)
+        self.remove_record(name)
     }
 
     /// Removes a file, whatever it holds.
@@ -231,14 +227,22 @@ impl Folder {
         {
             return Err(Error::OnlyReported { path, drift });
         }
-        match fs::remove_file(&path) {
+        let is_directory = Form::of(name, cfg) == Form::Directory;
+        match if is_directory { fs::remove_dir(&path) } else { fs::remove_file(&path) } {
             Ok(()) => {}
             Err(error) if is_nothing(&error) => {}
-            Err(_) if fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) => {
+            Err(_)
+                if !is_directory
+                    && fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) =>
+            {
                 return Err(Error::InTheWay { path, what: "a folder".to_owned() });
             }
             Err(source) => return Err(Error::Io { what: "remove", path, source }),
         }
+        self.remove_record(name)
+    }
+
+    fn remove_record(&self, name: &Name) -> Result<(), Error> {
         match fs::remove_file(self.record_path(name)) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
                 Err(Error::Io { what: "remove", path: self.record_path(name), source })
@@ -260,10 +264,12 @@ impl Folder {
         (record.version == RECORD_VERSION).then_some(record)
     }
 
-    fn put_record(&self, name: &Name, record: &Record) {
+    fn put_record(&self, name: &Name, record: &Record, syncs: bool) {
         let bytes = serde_json::to_vec(record).unwrap_or_default();
         let path = self.record_path(name);
-        if let Err(error) = atomic_file::replace(&path, &bytes, 0o600, |_| Ok(())) {
+        if let Err(error) =
+            Fresh::beside(&path, &bytes).and_then(|it| it.close(syncs)?.rename(&path, syncs))
+        {
             // The file itself is as asked; the next look puts that on record.
             tracing::warn!(?path, %error, "cannot write a record");
         }
@@ -280,6 +286,12 @@ pub(crate) fn digest_in_place(data: &Path, name: &str) -> Option<String> {
     digest_of_record(&data.join(RECORDS).join(format!("{name}.json")))
 }
 
+/// Whether this module has written a file, and not only found it as desired.
+pub(crate) fn was_written(data: &Path, name: &str) -> bool {
+    let bytes = fs::read(data.join(RECORDS).join(format!("{name}.json"))).unwrap_or_default();
+    serde_json::from_slice::<Record>(&bytes).is_ok_and(|it| it.origin != Origin::Adopted)
+}
+
 fn digest_of_record(path: &Path) -> Option<String> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -291,8 +303,14 @@ fn digest_of_record(path: &Path) -> Option<String> {
 }
 
 impl Record {
-    fn new(written: Wanted, had: Option<Access>) -> Self {
-        Self { version: RECORD_VERSION, written: written.for_record(), had, unfinished: false }
+    fn new(written: Wanted, had: Option<Access>, origin: Origin) -> Self {
+        Self {
+            version: RECORD_VERSION,
+            written: written.for_record(),
+            had,
+            unfinished: false,
+            origin,
+        }
     }
 }
 
@@ -317,19 +335,28 @@ pub(super) fn look(path: &Path) -> io::Result<Found> {
         Ok(file) => file,
         Err(error) if is_nothing(&error) => return Ok(Found::Nothing),
         Err(error) if error.raw_os_error() == Some(Errno::ELOOP as i32) => {
-            return Ok(Found::Other("a symbolic link".to_owned()));
+            let bytes = fs::read_link(path)?.into_os_string().into_encoded_bytes();
+            return Ok(Found::Link(Contents {
+                bytes,
+                length: 0,
+                access: Access::of(&fs::symlink_metadata(path)?),
+            }));
         }
         Err(error) => return Err(error),
     };
     let metadata = file.metadata()?;
     if metadata.is_dir() {
-        return Ok(Found::Other("a folder".to_owned()));
+        return Ok(Found::Directory(Contents {
+            bytes: Vec::new(),
+            length: 0,
+            access: Access::of(&metadata),
+        }));
     }
     if !metadata.is_file() {
         return Ok(Found::Other("not a regular file".to_owned()));
     }
     let mut bytes = Vec::new();
-    file.take(STRING_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    file.take(PROPOSAL_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(Found::File(Contents { bytes, length: metadata.len(), access: Access::of(&metadata) }))
 }
 
@@ -344,7 +371,8 @@ pub(super) fn remove_unchanged(written: &Wanted) {
     if !unchanged {
         return;
     }
-    if let Err(error) = fs::remove_file(&written.at) {
+    let remove = if written.form == Form::Directory { fs::remove_dir } else { fs::remove_file };
+    if let Err(error) = remove(&written.at) {
         tracing::warn!(path = ?written.at, %error, "cannot remove a file from its old place");
     }
 }

@@ -2,6 +2,7 @@
 //! function.
 
 use super::{attributes::Access, disk::Found, wanted::Wanted};
+use crate::node::file::wanted::Form;
 
 /// The state of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl Observation {
         Self::of_state(State::Present, at)
     }
 
-    fn of_state(state: State, at: String) -> Self {
+    pub(super) fn of_state(state: State, at: String) -> Self {
         Self { state: Some(state), spec: None, drift: None, at, error: None }
     }
 
@@ -92,11 +93,20 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
     let file = match found {
         Found::Nothing => return Some("it was removed".to_owned()),
         Found::Other(what) => return Some(format!("it is {what}")),
-        Found::File(file) => file,
+        Found::File(file) if matches!(wanted.form, Form::Literal | Form::Derived) => file,
+        Found::Directory(file) if wanted.form == Form::Directory => file,
+        Found::Link(file) if wanted.form == Form::Link => file,
+        Found::File(_) => return Some("it is a regular file".to_owned()),
+        Found::Directory(_) => return Some("it is a folder".to_owned()),
+        Found::Link(_) => return Some("it is a symbolic link".to_owned()),
     };
     let mut differences = Vec::new();
     let differs = !wanted.is_content(&file.bytes);
-    if differs && wanted.secret.is_some() {
+    if differs && wanted.form == Form::Link {
+        differences.push(format!("it points to {:?}", String::from_utf8_lossy(&file.bytes)));
+    } else if differs && wanted.form == Form::Derived {
+        differences.push("its content differs".to_owned());
+    } else if differs && wanted.secret.is_some() {
         differences.push("its content is not its secret".to_owned());
     } else if differs {
         let (has, should) = (file.length, wanted.content.len());
@@ -126,6 +136,7 @@ mod tests {
             mode: 0o644,
             secret: None,
             mode_asked: true,
+            form: Form::Literal,
             uid: None,
             gid: Some(0),
             spec: spec.to_owned(),

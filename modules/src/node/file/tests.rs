@@ -6,11 +6,15 @@ use std::{
 };
 
 use kraken_actors::module::{
+    ObjectView,
     conformance::{self, Case},
     fake,
     harness::{self, Harness, Time},
 };
-use kraken_engine::plan::catalog::Catalog;
+use kraken_engine::{
+    model::{path::Path as StatePath, value::Value},
+    plan::catalog::Catalog,
+};
 use kraken_needs::{is_root, needs};
 use serde_json::json;
 

@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     path::{Component, Path, PathBuf},
+    sync::LazyLock,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -21,6 +22,7 @@ use crate::runtime::{
 const MODE_DEFAULT: u32 = 0o644;
 /// The mode of one that holds a secret.
 const MODE_OF_SECRETS: u32 = 0o600;
+const MODE_OF_DIRECTORIES: u32 = 0o755;
 
 /// What Cfg asks for cannot be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -85,6 +87,40 @@ pub(super) struct Wanted {
     pub(super) gid: Option<u32>,
     /// The digest of the Cfg that asks for it.
     pub(super) spec: String,
+    #[serde(default, skip_serializing_if = "Form::is_literal")]
+    pub(super) form: Form,
+}
+
+/// What a managed file is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Form {
+    /// A regular file with `content` or `secret`.
+    #[default]
+    Literal,
+    /// A regular file with `template` or `base64`. As with a secret, only its hash is recorded.
+    Derived,
+    Directory,
+    /// A symbolic link. The content is its target.
+    Link,
+}
+
+impl Form {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+    fn is_literal(&self) -> bool {
+        *self == Self::Literal
+    }
+
+    pub(super) fn of(name: &Name, cfg: &State) -> Self {
+        let has = |key| asked(name, cfg).value(key).is_some_and(|it| *it != false.into());
+        let forms = [
+            ("template", Self::Derived),
+            ("base64", Self::Derived),
+            ("directory", Self::Directory),
+            ("link", Self::Link),
+        ];
+        forms.into_iter().find(|(key, _)| has(key)).map_or(Self::Literal, |(_, form)| form)
+    }
 }
 
 /// How a secret stands in the content.
@@ -123,7 +159,13 @@ impl Wanted {
     }
 
     fn hash(&self, bytes: &[u8]) -> String {
-        format!("{:x}", Sha256::new_with_prefix(&self.spec).chain_update(bytes).finalize())
+        // A template's spec changes with any variable, which alone must not restart a service.
+        let salt =
+            if self.form == Form::Derived { self.at.as_os_str() } else { self.spec.as_ref() };
+        format!(
+            "{:x}",
+            Sha256::new_with_prefix(salt.as_encoded_bytes()).chain_update(bytes).finalize()
+        )
     }
 }
 
@@ -140,9 +182,16 @@ fn is_so(asked: &bool) -> bool {
 pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<Wanted, Error> {
     let asked = asked(name, cfg);
     let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
-    let secret = asked.text("secret").map(|_| SecretAs::Base64);
+    let form = Form::of(name, cfg);
+    let is_secret = asked.text("secret").is_some() || !asked.secrets().is_empty();
+    let secret = (is_secret || form == Form::Derived).then_some(SecretAs::Base64);
+    let default_mode = match form {
+        Form::Directory => MODE_OF_DIRECTORIES,
+        _ if is_secret => MODE_OF_SECRETS,
+        _ => MODE_DEFAULT,
+    };
     let content = match (secret, asked.text("content")) {
-        (None, content) => content.unwrap_or_default(),
+        (None, content) => content.or(asked.text("link")).unwrap_or_default(),
         (Some(_), None) => asked.text(OPENED).ok_or(Error::Sealed)?,
         (Some(_), Some(_)) => return Err(Error::Both),
     };
@@ -150,10 +199,9 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
         at: place(node, name, cfg, root)?,
         content: content.to_owned(),
         secret,
-        mode: asked
-            .text("mode")
-            .map_or(Ok(secret.map_or(MODE_DEFAULT, |_| MODE_OF_SECRETS)), mode)?,
-        mode_asked: asked.text("mode").is_some() || secret.is_some(),
+        mode: asked.text("mode").map_or(Ok(default_mode), mode)?,
+        mode_asked: form != Form::Link && (asked.text("mode").is_some() || is_secret),
+        form,
         uid,
         gid,
         spec: spec(name, cfg),
@@ -193,9 +241,10 @@ fn asked<'a>(name: &'a Name, cfg: &'a State) -> SpecReader<'a> {
 }
 
 fn spec(name: &Name, cfg: &State) -> String {
-    let patterns = SPEC_INPUTS.map(|key| Pattern::new(format!("{TOP}/*/{key}")));
-    let patterns: Vec<Pattern> = patterns.into_iter().flatten().collect();
-    let digest = digest_of(cfg, &patterns, &vec![name.as_str().into()]);
+    static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
+        SPEC_INPUTS.iter().flat_map(|key| Pattern::new(format!("{TOP}/*/{key}"))).collect()
+    });
+    let digest = digest_of(cfg, &PATTERNS, &vec![name.as_str().into()]);
     digest.as_str().unwrap_or_default().to_owned()
 }
 

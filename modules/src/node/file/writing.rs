@@ -7,9 +7,9 @@
 //! a crash may leave one, which the next look finds.
 
 use std::{
-    fs::{File, OpenOptions, Permissions},
+    fs::{self, File, OpenOptions, Permissions},
     io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt, PermissionsExt},
     path::Path,
 };
 
@@ -19,8 +19,8 @@ use rustix::{
     io::Errno,
 };
 
-use super::attributes::{Access, Attributes, give_owner};
-use crate::runtime::atomic_file::Fresh;
+use super::attributes::{Access, give_owner};
+use crate::node::file::wanted::Wanted;
 
 /// What is asked of an existing file beside its bytes; absent: left as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,11 +31,19 @@ pub(super) struct Ownership {
     pub(super) owner: (Option<u32>, Option<u32>),
 }
 
-/// Puts a new file into a place.
-pub(super) fn replace(path: &Path, bytes: &[u8], has: &Attributes) -> io::Result<()> {
-    let fresh = Fresh::beside(path, bytes)?;
-    has.give(fresh.file())?;
-    fresh.place(path)
+/// Creates a directory, or corrects its owner and mode.
+pub(super) fn make_directory(wanted: &Wanted) -> io::Result<()> {
+    let is_new = match fs::DirBuilder::new().mode(0o700).create(&wanted.at) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
+        made => made.map(|()| true)?,
+    };
+    let flags = (OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY).bits();
+    let directory = OpenOptions::new().read(true).custom_flags(flags).open(&wanted.at)?;
+    give_owner(&directory, (wanted.uid, wanted.gid), Access::of(&directory.metadata()?))?;
+    if is_new || wanted.mode_asked {
+        directory.set_permissions(Permissions::from_mode(wanted.mode))?;
+    }
+    Ok(())
 }
 
 /// Whether a file that could not be replaced may still be written to.

@@ -64,6 +64,7 @@ impl Machine {
 
     fn system(&self, shown: &Shown, facts: &mut Facts) {
         facts.put("name", self.name());
+        facts.put("addresses", self.is_ours().then(addresses).flatten());
         for path in ["arch", "/arch"] {
             facts.put(path, Some(std::env::consts::ARCH));
         }
@@ -269,6 +270,14 @@ fn shown_load(shown: &Shown) -> Option<i64> {
     // As it is shown: two digits after the point and never negative.
     let text = format!("{load:.2}");
     parse::load(&text)
+}
+
+/// The IPv4 addresses by which others can reach this machine, in the order of its interfaces.
+fn addresses() -> Option<Value> {
+    let all =
+        nix::ifaddrs::getifaddrs().ok()?.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
+    let routable = all.filter(|ip| !ip.is_loopback() && !ip.is_link_local());
+    crate::runtime::tracker::list(routable.take(16).map(|ip| ip.to_string()).collect())
 }
 
 #[cfg(test)]

@@ -181,17 +181,6 @@ fn path(folder: &Path) -> PathBuf {
     folder.join("taken.json")
 }
 
-/// The services that follow a managed file.
-pub(crate) fn followers(cfg: &State, file: &str) -> Vec<Name> {
-    let services = crate::runtime::spec_reader::names(cfg, "/services").into_iter();
-    let services = services.filter_map(|service| Name::new(&service).ok());
-    let follows = |service: &Name| {
-        let follows = Follows::read(service, cfg);
-        follows.restarting.iter().chain(&follows.reloading).any(|name| name == file)
-    };
-    services.filter(follows).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,244 @@
+//! Executes the mutations of files in batches. A large batch is made durable by two syncs of each
+//! file system, one before and one after its files are renamed into place.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use kraken_actors::module::{Mutate, MutateError, ObjectView};
+use kraken_engine::model::{id::Name, resource};
+
+use super::{
+    Keeper, TOP, Target, WRITE_MAX,
+    disk::{Staged, remove_unchanged},
+    polling::Busy,
+    wanted::place,
+};
+use crate::runtime::{
+    batcher::Batcher, mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool,
+};
+
+/// From this number of files, syncing their file systems is faster than syncing each.
+const SYNC_TOGETHER_MIN: usize = 32;
+/// How long a check command may take.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+
+type Outcome = Result<(), MutateError>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Write,
+    Remove,
+    Look,
+}
+
+/// One mutation that waits for its batch.
+pub(super) struct Change {
+    action: Action,
+    target: Arc<Target>,
+    object: Arc<ObjectView>,
+    _busy: Busy,
+}
+
+fn flatten<T, E: Into<MutateError>>(
+    result: Result<Result<T, E>, Unanswered>,
+) -> Result<T, MutateError> {
+    result.map_err(MutateError::transient)?.map_err(E::into)
+}
+
+fn check_command(target: &Target) -> Vec<&str> {
+    target.cfg.texts(&format!("{TOP}/{}/check", target.name)).collect()
+}
+
+impl Keeper {
+    pub(super) async fn mutate(
+        self: &Arc<Self>,
+        ask: &Mutate,
+        batcher: &Batcher<Change>,
+    ) -> Outcome {
+        let action = match ask.mutation.as_str() {
+            "Create" | "Update" | "Repair" => Action::Write,
+            "Remove" | "Discard" => Action::Remove,
+            "Look" => Action::Look,
+            other => {
+                return Err(MutateError::permanent(format!("module file has no mutation {other}")));
+            }
+        };
+        let name = Name::new(ask.bindings.first().map_or("", |name| name))
+            .map_err(MutateError::permanent)?;
+        let busy = Busy::new(self.clone(), name.clone());
+        let age = if action == Action::Look { AGE_FOR_LOOKS } else { Duration::ZERO };
+        let target = match self.target(name.as_str(), &ask.object, age).await {
+            Ok(target) => target,
+            Err(seen) => {
+                let invalid = seen
+                    .drift
+                    .as_ref()
+                    .filter(|_| action != Action::Look)
+                    .map(MutateError::permanent);
+                let error = seen.error.as_ref().map(MutateError::transient).or(invalid);
+                Box::pin(self.report(
+                    self.reporter.look(),
+                    &ask.object,
+                    vec![(name.as_str(), *seen)],
+                ))
+                .await;
+                return error.map_or(Ok(()), Err);
+            }
+        };
+        let is_checked = action == Action::Write && !check_command(&target).is_empty();
+        let change = Change { action, target, object: ask.object.clone(), _busy: busy };
+        // A slow check must not hold up other files.
+        if is_checked {
+            Box::pin(self.change(vec![change])).await.swap_remove(0)
+        } else {
+            batcher.submit(change).await
+        }
+    }
+
+    /// Executes a batch, and reports all of its files at once.
+    pub(super) async fn change(self: &Arc<Self>, changes: Vec<Change>) -> Vec<Outcome> {
+        let mut outcomes = vec![Ok(()); changes.len()];
+        let Some(object) = changes.last().map(|it| &it.object) else { return outcomes };
+        let of = |action| {
+            let chosen = changes.iter().enumerate().filter(|(_, it)| it.action == action);
+            let mut chosen: Vec<_> = chosen.map(|(index, it)| (index, it.target.clone())).collect();
+            // A directory is created before its files, and removed after them.
+            chosen.sort_by(|a, b| a.1.at.as_os_str().cmp(b.1.at.as_os_str()));
+            chosen
+        };
+        self.remove(of(Action::Remove), object, &mut outcomes).await;
+        self.write(of(Action::Write), &mut outcomes).await;
+        let look = self.reporter.look();
+        let seen = self.see(changes.iter().map(|it| it.target.clone()).collect()).await;
+        for ((change, seen), outcome) in changes.iter().zip(&seen).zip(&mut outcomes) {
+            if let Some(error) = seen.error.as_ref().filter(|_| change.action == Action::Look) {
+                *outcome = Err(MutateError::transient(error));
+            }
+        }
+        self.report(
+            look,
+            object,
+            changes.iter().map(|it| it.target.name.as_str()).zip(seen).collect(),
+        )
+        .await;
+        outcomes
+    }
+
+    async fn remove(
+        self: &Arc<Self>,
+        mut targets: Vec<(usize, Arc<Target>)>,
+        object: &ObjectView,
+        outcomes: &mut [Outcome],
+    ) {
+        targets.reverse();
+        // A file that has only got another name in Cfg stays.
+        let mut wanted = BTreeSet::new();
+        if targets.iter().any(|(_, it)| it.is_released) {
+            let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
+            let present =
+                all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"));
+            wanted.extend(
+                present.flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root())),
+            );
+        }
+        let items =
+            targets.iter().map(|(_, it)| (it.at.clone(), (it.clone(), wanted.contains(&*it.at))));
+        let keeper = self.clone();
+        let work = move |_: &Path, (it, is_kept): (Arc<Target>, bool)| {
+            if it.is_released {
+                keeper.folder.release(&it.name, is_kept)
+            } else {
+                keeper.folder.remove(&keeper.node, &it.name, &it.cfg)
+            }
+        };
+        for (result, (index, _)) in
+            self.mounts.run_each(items, WRITE_MAX, work).await.into_iter().zip(&targets)
+        {
+            outcomes[*index] = flatten(result);
+        }
+    }
+
+    async fn write(self: &Arc<Self>, targets: Vec<(usize, Arc<Target>)>, outcomes: &mut [Outcome]) {
+        let (keeper, syncs) = (self.clone(), targets.len() < SYNC_TOGETHER_MIN);
+        let stage = move |_: &Path, it: Arc<Target>| {
+            keeper.folder.stage(&keeper.node, &it.name, &it.cfg, syncs)
+        };
+        let results = self
+            .mounts
+            .run_each(targets.iter().map(|(_, it)| (it.at.clone(), it.clone())), WRITE_MAX, stage)
+            .await;
+        let (mut indexes, mut files, mut systems) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (result, (index, target)) in results.into_iter().zip(targets) {
+            match check(flatten(result), &target).await {
+                Ok(Some(staged)) => {
+                    systems
+                        .extend(staged.device.filter(|_| !syncs).map(|it| (it, target.at.clone())));
+                    indexes.push((index, staged.device));
+                    files.push((target.at.clone(), staged));
+                }
+                other => outcomes[index] = other.map(drop),
+            }
+        }
+        let (keeper, unsynced) = (self.clone(), Arc::new(self.sync(&systems).await));
+        let commit =
+            move |_: &Path, staged: Staged| match staged.device.and_then(|it| unsynced.get(&it)) {
+                Some(error) => Err(error.clone()),
+                None => Ok(keeper.folder.commit(staged, syncs)?),
+            };
+        let results = self.mounts.run_each(files, WRITE_MAX, commit).await;
+        let (unsynced, mut moved) = (self.sync(&systems).await, Vec::new());
+        for (result, (index, device)) in results.into_iter().zip(indexes) {
+            let result =
+                device.and_then(|it| unsynced.get(&it).cloned()).map_or(flatten(result), Err);
+            outcomes[index] =
+                result.map(|old| moved.extend(old.map(|it| (it.at.as_path().into(), it))));
+        }
+        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| remove_unchanged(&old)).await;
+        for error in removed.into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "a file is left at its old place");
+        }
+    }
+
+    /// Syncs file systems, each given by a file on it, and that of the records. Returns the errors.
+    async fn sync(&self, systems: &BTreeMap<u64, Arc<Path>>) -> BTreeMap<u64, MutateError> {
+        let records = (!systems.is_empty()).then(|| self.folder.records().into());
+        let sync = |path: &Path, ()| {
+            let synced = fs::File::open(path.parent().unwrap_or(path))
+                .and_then(|it| Ok(rustix::fs::syncfs(it)?));
+            synced.map_err(|error| {
+                MutateError::transient(format!("cannot sync {}: {error}", path.display()))
+            })
+        };
+        let paths = systems.values().cloned().chain(records).map(|path| (path, ()));
+        let results = self.mounts.run_each(paths, WRITE_MAX, sync).await;
+        systems
+            .keys()
+            .zip(results)
+            .filter_map(|(device, it)| Some((*device, flatten(it).err()?)))
+            .collect()
+    }
+}
+
+/// Runs the check command of a staged file, if it has one.
+async fn check(
+    staged: Result<Option<Staged>, MutateError>,
+    target: &Target,
+) -> Result<Option<Staged>, MutateError> {
+    let (staged, command) = (staged?, check_command(target));
+    let Some(file) = staged.as_ref().filter(|_| !command.is_empty()) else { return Ok(staged) };
+    let path = file
+        .path()
+        .ok_or_else(|| MutateError::transient("check needs a temporary file beside the file"))?;
+    let words: Vec<String> =
+        command.iter().map(|it| it.replace("${file}", &path.to_string_lossy())).collect();
+    let Err(mut why) = tool::run_within(&words, CHECK_TIMEOUT).await else { return Ok(staged) };
+    if resource::exists(&target.cfg, &format!("{TOP}/{}/secret", target.name)) {
+        "its output is hidden because the file contains a secret".clone_into(&mut why);
+    }
+    Err(MutateError::transient(format!("the check failed, so the file is unchanged: {why}")))
+}

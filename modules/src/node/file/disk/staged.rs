@@ -1,0 +1,153 @@
+//! Writes a file in two steps, between which it can be checked, and many can be synced at once.
+//! Everything here blocks.
+
+use std::{
+    fs, io,
+    os::unix::fs::{MetadataExt as _, lchown},
+    path::Path,
+};
+
+use kraken_engine::model::{id::Name, state::State};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Error, Folder, Origin, Record, attributes};
+use crate::{
+    node::file::{
+        attributes::Access,
+        parents,
+        wanted::{Form, Wanted, only_reports, wanted},
+        writing::{self, Ownership},
+    },
+    runtime::atomic_file::{Fresh, Temporary},
+};
+
+/// A new file and its record, both under temporary names.
+pub(in crate::node::file) struct Staged {
+    name: Name,
+    wanted: Wanted,
+    before: Option<Record>,
+    origin: Origin,
+    /// An error if the file can only be overwritten in place. `None` for a directory.
+    file: io::Result<Option<Temporary>>,
+    record: Option<Temporary>,
+    /// The file system of the temporary file.
+    pub(in crate::node::file) device: Option<u64>,
+}
+
+impl Staged {
+    /// The new file.
+    pub(in crate::node::file) fn path(&self) -> Option<&Path> {
+        Some(self.file.as_ref().ok()?.as_ref()?.path())
+    }
+}
+
+impl Folder {
+    /// The first step. `None` if the file is already as desired. Unless `syncs` is set, the caller
+    /// syncs the file systems after each step.
+    pub(in crate::node::file) fn stage(
+        &self,
+        node: &Name,
+        name: &Name,
+        cfg: &State,
+        syncs: bool,
+    ) -> Result<Option<Staged>, Error> {
+        let wanted = wanted(node, name, cfg, &self.root)?;
+        let (path, existing) = (wanted.at.clone(), fs::symlink_metadata(&wanted.at).ok());
+        if existing.is_some() || only_reports(name, cfg) {
+            let observation = self.compare(name, wanted.clone());
+            if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
+                return Err(Error::OnlyReported { path, drift });
+            }
+            if observation.spec.as_ref() == Some(&wanted.spec) {
+                return Ok(None);
+            }
+        }
+        if let Some(found) =
+            existing.as_ref().filter(|it| it.is_dir() != (wanted.form == Form::Directory))
+        {
+            let what = if found.is_dir() { "a folder" } else { "not a folder" }.to_owned();
+            return Err(Error::InTheWay { path, what });
+        }
+        let failed = |what, source| Error::Io { what, path: path.clone(), source };
+        if let Some(parent) = path.parent().filter(|it| existing.is_none() && !it.is_dir()) {
+            parents::create(parent, wanted.uid).map_err(|it| failed("make the folder of", it))?;
+        }
+        let before = self.record(name);
+        let origin = match before.as_ref().filter(|it| it.written.at == path) {
+            Some(record) => record.origin.max(Origin::Replaced),
+            None if existing.is_none() => Origin::Created,
+            None => Origin::Replaced,
+        };
+        let record_path = self.record_path(name);
+        let tag = format!("{:016x}", xxh3_64(record_path.as_os_str().as_encoded_bytes()));
+        let regular =
+            before.as_ref().filter(|it| matches!(it.written.form, Form::Literal | Form::Derived));
+        let file = match create(&wanted, &tag, regular.and_then(|it| it.had), syncs) {
+            Err(error) if !writing::is_only_in_the_way(&error) => {
+                return Err(failed("write", error));
+            }
+            file => file,
+        };
+        let mut staged =
+            Staged { name: name.clone(), wanted, before, origin, file, record: None, device: None };
+        let metadata = fs::symlink_metadata(staged.path().unwrap_or(&path)).ok();
+        let record = Record::new(staged.wanted.clone(), metadata.as_ref().map(Access::of), origin);
+        let fresh =
+            Fresh::tagged(&record_path, &tag, &serde_json::to_vec(&record).unwrap_or_default());
+        // Without it, the next observation records the file.
+        staged.record = fresh.and_then(|it| it.close(syncs)).ok();
+        staged.device = metadata.map(|it| it.dev());
+        Ok(Some(staged))
+    }
+
+    /// The second step. Returns what was written at another path before.
+    pub(in crate::node::file) fn commit(
+        &self,
+        staged: Staged,
+        syncs: bool,
+    ) -> Result<Option<Wanted>, Error> {
+        let Staged { name, wanted, before, origin, file, record, .. } = staged;
+        let renamed = file.and_then(|file| file.map_or(Ok(()), |it| it.rename(&wanted.at, syncs)));
+        let written = renamed.or_else(|error| {
+            let may_overwrite = wanted.form != Form::Link && writing::is_only_in_the_way(&error);
+            let mut file =
+                may_overwrite.then(|| writing::open(&wanted.at)).flatten().ok_or(error)?;
+            // If this does not come to its end, what is then found there is nobody's change.
+            let begun = Record::new(wanted.clone(), before.as_ref().and_then(|it| it.had), origin);
+            self.put_record(&name, &Record { unfinished: true, ..begun }, true);
+            let mode = wanted.mode_asked.then_some(wanted.mode);
+            writing::overwrite(
+                &mut file,
+                &wanted.bytes(),
+                Ownership { mode, owner: (wanted.uid, wanted.gid) },
+            )
+        });
+        written.map_err(|source| Error::Io { what: "write", path: wanted.at.clone(), source })?;
+        if let Some(Err(error)) = record.map(|it| it.rename(&self.record_path(&name), syncs)) {
+            tracing::warn!(%name, %error, "cannot write a record");
+        }
+        Ok(before.map(|before| before.written).filter(|before| before.at != wanted.at))
+    }
+}
+
+/// `had` is the owner and mode of the file before it was removed or moved.
+fn create(
+    wanted: &Wanted,
+    tag: &str,
+    had: Option<Access>,
+    syncs: bool,
+) -> io::Result<Option<Temporary>> {
+    match wanted.form {
+        Form::Directory => writing::make_directory(wanted).map(|()| None),
+        Form::Link => {
+            let link = Temporary::link(&wanted.at, tag, &wanted.content)?;
+            lchown(link.path(), wanted.uid, wanted.gid).map(|()| Some(link))
+        }
+        Form::Literal | Form::Derived => {
+            let has = attributes(wanted, had)?;
+            let fresh = Fresh::tagged(&wanted.at, tag, &wanted.bytes())?;
+            has.give(fresh.file())?;
+            fresh.close(syncs).map(Some)
+        }
+    }
+}

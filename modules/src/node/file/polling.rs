@@ -1,0 +1,171 @@
+//! Finds drift at the cost of one `lstat` a file. A file is read only if its metadata or its Cfg
+//! has changed, if its content comes from elsewhere, or if it is its turn.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io, mem,
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use futures_util::future::join_all;
+use kraken_actors::module::ObjectView;
+use kraken_engine::model::{id::Name, mutex::lock, state::State};
+
+use super::{Keeper, LOOK_MAX, TOP, wanted::place};
+use crate::runtime::{
+    secrets::AGE_FOR_LOOKS,
+    spec_reader::{names, withdrawn},
+};
+
+/// How many files each poll reads although their metadata is unchanged.
+const VERIFIED_PER_POLL: usize = 64;
+/// A file that changed more recently could change again without getting another timestamp.
+const TIMESTAMP_GRANULARITY: Duration = Duration::from_millis(20);
+
+/// Inode, size and time of the last change. All zero for a missing file.
+type Fingerprint = (u64, u64, Duration);
+
+struct Entry {
+    name: String,
+    cfg: State,
+    /// `None` for a file that each poll reads.
+    at: Option<Arc<Path>>,
+    /// As of its last report.
+    fingerprint: Option<Fingerprint>,
+}
+
+/// What polls remember.
+#[derive(Default)]
+pub(super) struct Index {
+    object: Option<Arc<ObjectView>>,
+    /// In order of name.
+    entries: Vec<Entry>,
+    /// The entry from which the next poll verifies.
+    turn: usize,
+    /// The files that mutations work on.
+    busy: BTreeSet<String>,
+    /// Those, and the ones that they have worked on since the last poll began.
+    touched: BTreeSet<String>,
+}
+
+/// Keeps polls away from a file while a mutation works on it.
+pub(super) struct Busy(Arc<Keeper>, Name);
+
+impl Busy {
+    pub(super) fn new(keeper: Arc<Keeper>, name: Name) -> Self {
+        let mut index = lock(&keeper.index);
+        index.busy.insert(name.to_string());
+        index.touched.insert(name.to_string());
+        drop(index);
+        Self(keeper, name)
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        lock(&self.0.index).busy.remove(self.1.as_str());
+    }
+}
+
+fn fingerprint(path: &Path, now: Duration) -> Option<Fingerprint> {
+    match fs::symlink_metadata(path) {
+        Ok(it) => {
+            let changed =
+                Duration::new(it.ctime().try_into().ok()?, it.ctime_nsec().try_into().ok()?);
+            (changed.abs_diff(now) > TIMESTAMP_GRANULARITY).then(|| (it.ino(), it.len(), changed))
+        }
+        Err(error) => (error.kind() == io::ErrorKind::NotFound).then(Fingerprint::default),
+    }
+}
+
+impl Keeper {
+    pub(super) async fn poll(self: &Arc<Self>, object: Arc<ObjectView>) {
+        let look = self.reporter.look();
+        let last = lock(&self.index).object.take().filter(|last| last.uid == object.uid);
+        let is_same =
+            last.as_ref().is_some_and(|it| Arc::ptr_eq(it, &object) || it.cfg == object.cfg);
+        if !is_same || last.as_ref().is_some_and(|it| it.dsc.len() != object.dsc.len()) {
+            look.saw(object.uid, withdrawn(&object, TOP)).await;
+        }
+        let mut entries = mem::take(&mut lock(&self.index).entries);
+        if !is_same {
+            entries = self.entries(&object.cfg, if last.is_some() { entries } else { Vec::new() });
+        }
+        let due = self.due(&mut entries).await;
+        let targets =
+            join_all(due.iter().map(|it| self.target(&entries[*it].name, &object, AGE_FOR_LOOKS)))
+                .await;
+        let mut seen = self.see(targets.iter().flatten().cloned().collect()).await.into_iter();
+        let seen =
+            targets.into_iter().filter_map(|it| it.map_or_else(|it| Some(*it), |_| seen.next()));
+        let mut seen: Vec<_> = due.into_iter().zip(seen).collect();
+        seen.retain(|(place, seen)| {
+            let entry = &mut entries[*place];
+            let is_current = !lock(&self.index).touched.contains(&entry.name);
+            entry
+                .fingerprint
+                .take_if(|_| !is_current || seen.error.is_some() || seen.drift.is_some());
+            is_current
+        });
+        self.report(
+            look,
+            &object,
+            seen.into_iter().map(|(it, seen)| (&*entries[it].name, seen)).collect(),
+        )
+        .await;
+        let mut index = lock(&self.index);
+        (index.entries, index.object) = (entries, Some(object));
+    }
+
+    /// The entries for a new Cfg. Those of unchanged files are kept.
+    fn entries(&self, all: &State, old: Vec<Entry>) -> Vec<Entry> {
+        let mut old: BTreeMap<_, _> = old.into_iter().map(|it| (it.name.clone(), it)).collect();
+        let names = names(all, TOP);
+        lock(&self.renderings).retain(|name, _| names.contains(name.as_str()));
+        lock(&self.told).retain(|name, _| names.contains(name));
+        let entry = |name: String| {
+            let prefix = format!("{TOP}/{name}/");
+            let cfg = all.section(&prefix);
+            old.remove(&name).filter(|it| it.cfg == cfg).unwrap_or_else(|| {
+                let is_fixed = !cfg
+                    .below(&prefix)
+                    .any(|it| matches!(it.0, "secret" | "template" | "released"));
+                let valid = Name::new(&name).ok().filter(|_| is_fixed);
+                let at = valid.and_then(|it| place(&self.node, &it, &cfg, self.folder.root()).ok());
+                Entry { name, cfg, at: at.map(Arc::from), fingerprint: None }
+            })
+        };
+        names.into_iter().map(entry).collect()
+    }
+
+    /// Takes new fingerprints, and returns the indexes of the entries to read.
+    async fn due(&self, entries: &mut [Entry]) -> Vec<usize> {
+        let (busy, turn) = {
+            let mut index = lock(&self.index);
+            let Index { touched, busy, .. } = &mut *index;
+            touched.clone_from(busy);
+            index.turn =
+                Some(index.turn + VERIFIED_PER_POLL).filter(|it| *it < entries.len()).unwrap_or(0);
+            (index.busy.clone(), index.turn..index.turn + VERIFIED_PER_POLL)
+        };
+        // Mutations trigger polls in quick succession, so those do not go through all files.
+        let is_watched = |place: &usize| busy.len() <= VERIFIED_PER_POLL || turn.contains(place);
+        let places: Vec<usize> = (0..entries.len())
+            .filter(|it| is_watched(it) && !busy.contains(&entries[*it].name))
+            .collect();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let paths = places.iter().filter_map(|it| Some((entries[*it].at.clone()?, now)));
+        let mut found = self.mounts.run_each(paths, LOOK_MAX, fingerprint).await.into_iter();
+        let is_due = |place: &usize| {
+            let entry = &mut entries[*place];
+            let new = entry.at.as_ref().and_then(|_| found.next()?.ok()?);
+            mem::replace(&mut entry.fingerprint, new) != new
+                || new.is_none()
+                || turn.contains(place)
+        };
+        places.into_iter().filter(is_due).collect()
+    }
+}
