@@ -1,6 +1,7 @@
 //! Manifests of operators: YAML or JSON, many documents, each declares objects. What is wrong is
 //! said with document, line and key, all of it at once, and before anything is proposed.
 
+mod implied;
 mod join;
 mod manifest;
 pub mod nested;
@@ -19,6 +20,7 @@ use kraken_engine::{
         object::{Labels, ObjectRef, OnDelete},
         path::Path,
         state::State,
+        value::Value,
         workload::FLAVOUR,
     },
     plan::{catalog::Catalog, check::Source},
@@ -94,6 +96,8 @@ pub struct Document {
     pub empty: BTreeMap<Path, Place>,
     /// Paths that hold `null` or `{}`: nothing is set there, but the key must be known.
     pub null: BTreeMap<Path, Place>,
+    /// What [`add_implied`](Self::add_implied) may add.
+    pub implied: BTreeMap<Path, Value>,
 }
 
 /// A value as somebody typed it.
@@ -149,9 +153,7 @@ impl Document {
         let wrong = self.cfg.iter().filter_map(|(path, value)| {
             let typed = self.typed.get(path);
             let text = typed.and_then(|typed| typed.text.as_deref());
-            let inner = kind
-                .schema
-                .is_workload()
+            let inner = (kind.schema.is_workload() || kind.schema.is_profile())
                 .then(|| nested::resolve(catalog, &self.kind, &self.cfg, path))
                 .flatten()
                 .filter(|_| self.kind.as_str() != FLAVOUR);
@@ -165,8 +167,10 @@ impl Document {
             Some(self.fault(&object, path, typed.map(|typed| typed.place), why))
         });
         let empty = self.empty.iter().filter(|(path, _)| {
-            nested::resolve(catalog, &self.kind, &self.cfg, path)
-                .is_some_and(|(schema, path)| schema.rule_at(&path).is_some())
+            nested::resolve(catalog, &self.kind, &self.cfg, path).is_some_and(|(schema, path)| {
+                schema.rule_at(&path).is_some()
+                    || schema.is_variable(&path) && path.parent().is_some()
+            })
         });
         let empty = empty.map(|(path, place)| {
             let why = "a value is missing; write one, or leave the key out";

@@ -4,6 +4,8 @@
 pub mod declaration;
 pub mod document;
 pub mod error;
+pub mod folder;
+pub mod offline;
 pub mod parse;
 pub mod schema;
 pub mod state_file;

@@ -54,7 +54,10 @@ const PART_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 /// Reads a file as several, each small enough for one write, to be applied in their order.
 /// Declarations stand in the first.
 pub fn parts(text: &str) -> Result<Vec<String>, String> {
-    let StateFile { sources, documents, .. } = read(text)?;
+    let StateFile { sources, mut documents, .. } = read(text)?;
+    for document in &mut documents {
+        document.add_implied(None);
+    }
     if sources.iter().any(|source| source.program.is_some()) {
         return Err("add its programs first, with kraken module add".to_owned());
     }

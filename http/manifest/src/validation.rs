@@ -7,8 +7,11 @@ use kraken_engine::{
     model::{
         command::{Op, Target, Txn},
         id::Name,
+        inherit,
+        manifest::NODE_KIND,
         object::{Labels, Object, ObjectRef},
         path::Path,
+        resource::{self, ResourceType},
         schema::Schema,
         state::State,
         value::Value,
@@ -39,6 +42,17 @@ impl Sense<'_> {
         if let (POLICY_KIND, "/kind", Some(named)) = (kind.as_str(), path.as_str(), value.as_str())
         {
             policy::check_kind(named, self.catalog)?;
+        }
+        if self.catalog.is_profile(kind)
+            && let Some(inner) = inherit::node_path(path)
+        {
+            return self.check(&Name::constant(NODE_KIND), &inner, value);
+        }
+        let is_users = |schema: &Schema| schema.resource_type(path.as_str()).is_none();
+        if ResourceType::of(path.as_str()).is_some_and(ResourceType::is_system)
+            && self.catalog.node_schema().is_some_and(is_users)
+        {
+            return Ok(());
         }
         let is_workload = self.catalog.kind(kind).is_some_and(|it| it.schema.is_workload());
         // A user's kind of that name means something else.
@@ -74,6 +88,19 @@ impl Sense<'_> {
         txn.ops.iter().flat_map(|op| self.faults_of(op)).take(FAULTS_MAX).collect()
     }
 
+    /// Refuses the name of a local file, which only `kraken apply` reads.
+    fn local_source(&self, kind: &Name, path: &Path) -> Option<String> {
+        let inner = if self.catalog.is_profile(kind) {
+            inherit::node_path(path)?
+        } else {
+            (kind.as_str() == NODE_KIND).then(|| path.clone())?
+        };
+        let schema = self.catalog.node_schema()?;
+        let (prefix, key) = resource::split(inner.as_str())?;
+        (matches!(key, "source" | "templateFile") && schema.resource_type(prefix)?.top == "files")
+            .then(|| "a local file is read only from a manifest; use `kraken apply -f`".to_owned())
+    }
+
     fn faults_of(&self, op: &Op) -> Vec<Fault> {
         let (target, set, labels) = match op {
             Op::Put { object, cfg, labels, .. } => {
@@ -93,7 +120,11 @@ impl Sense<'_> {
             },
         };
         let values = set.into_iter().flat_map(State::iter).filter_map(|(path, value)| {
-            let why = self.check(kind, path, value).err()?;
+            let is_merge = matches!(op, Op::Merge { .. });
+            let why = self
+                .check(kind, path, value)
+                .err()
+                .or_else(|| self.local_source(kind, path).filter(|_| is_merge))?;
             let is_new = key.is_none_or(|key| !self.has_value(key, path, value));
             is_new.then(|| Fault { object: key.map(ToString::to_string), ..Fault::at(path, why) })
         });
@@ -110,7 +141,7 @@ pub fn check_key(schema: &Schema, path: &Path) -> Result<(), String> {
     // The paths of a template begin up to two levels further down.
     let is_template =
         || Path::new(format!("{path}/cfg/cfg")).is_ok_and(|it| schema.nested(&it).is_some());
-    if is_declared || is_template() {
+    if is_declared || is_template() || schema.is_variable(path) {
         return Ok(());
     }
     check_stray_digits(path)?;

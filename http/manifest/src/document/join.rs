@@ -122,6 +122,7 @@ impl Document {
             }
         }
         self.null.extend(other.null.clone());
+        self.implied.extend(other.implied.clone());
         self.empty.extend(other.empty.iter().map(|(path, place)| (path.clone(), *place)));
     }
 }

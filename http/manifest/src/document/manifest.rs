@@ -9,6 +9,7 @@ use kraken_engine::model::{
     object::{LABEL_BYTES_MAX, Labels, ObjectRef, OnDelete},
     path::Path,
     state::{STATE_PATHS_MAX, ShapeError, State},
+    value::Value,
 };
 use kraken_types::problem::{FAULTS_MAX, Fault};
 
@@ -23,6 +24,8 @@ use crate::{
 
 /// Keys of a manifest that say what is to be.
 const KEYS: [&str; 7] = ["kind", "namespace", "name", "labels", "owner", "onDelete", "cfg"];
+/// A longer mapping is read in order of key, because a state grows cheaply only at its end.
+const SORTED_FROM: usize = 256;
 
 /// Reads the manifest at a place among others; nothing where something is wrong with it.
 pub(super) fn read(
@@ -48,6 +51,7 @@ struct TypedSpec {
     typed: BTreeMap<Path, Typed>,
     empty: BTreeMap<Path, Place>,
     null: BTreeMap<Path, Place>,
+    implied: BTreeMap<Path, Value>,
 }
 
 /// Says of a key that is not known what may have been meant.
@@ -125,7 +129,7 @@ impl Reader<'_> {
             }
             return None;
         };
-        let TypedSpec { cfg, typed, empty, null } = asked;
+        let TypedSpec { cfg, typed, empty, null, implied } = asked;
         let (index, names) = (self.index, names?);
         Some(Document {
             index,
@@ -140,6 +144,7 @@ impl Reader<'_> {
             typed,
             empty,
             null,
+            implied,
         })
     }
 
@@ -248,11 +253,15 @@ impl Reader<'_> {
             None => "cfg".to_owned(),
         };
         let place = tree.place;
+        asked.implied.extend(at.and_then(|path| super::implied::of(path, &tree.node)));
         match (tree.node, at) {
             (Node::Map(entries), Some(path)) if entries.is_empty() => {
                 asked.null.insert(path.clone(), place);
             }
-            (Node::Map(entries), _) => {
+            (Node::Map(mut entries), _) => {
+                if entries.len() > SORTED_FROM {
+                    entries.sort_by(|a, b| a.0.text.cmp(&b.0.text));
+                }
                 for (key, value) in entries {
                     let path = match at {
                         Some(path) => path.join(&key.text),

@@ -3,7 +3,8 @@
 use kraken_engine::{
     model::{
         id::Name,
-        manifest::Type,
+        inherit::PROFILE_KIND,
+        manifest::{NODE_KIND, Type},
         path::Path,
         schema::Schema,
         state::State,
@@ -36,6 +37,7 @@ pub fn resolve<'a>(
         let above = path.as_str().strip_suffix(inner.as_str())?;
         kind = match kind.as_str() {
             APPLICATION => Name::constant(TASK),
+            PROFILE_KIND => Name::constant(NODE_KIND),
             GROUP => Name::new(cfg.text(&format!("{above}/template/kind"))?).ok()?,
             // A flavour is for whichever kind has its paths.
             _ => catalog
@@ -51,6 +53,9 @@ pub fn resolve<'a>(
 
 /// A text of the command line as the value at a path. A list is `[a, b]`; in a group also `a,b`.
 pub fn read(schema: &Schema, path: &Path, text: &str) -> Option<Value> {
+    if schema.is_variable(path) {
+        return Some(super::implied::variable(Value::from_text(text), text));
+    }
     let of = &schema.rule_at(path)?.value_type;
     let list = || {
         let is_words = schema.is_workload()

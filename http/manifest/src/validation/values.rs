@@ -37,6 +37,7 @@ pub fn check(catalog: &Catalog, kind: &Name, path: &Path, value: &Value) -> Resu
     let selector = || text.parse::<Selector>().map_or(Ok(()), |it| it.check_separators());
     match (kind.as_str(), rule.pattern.as_str()) {
         (POLICY_KIND, "/selector") | (PROGRAM_KIND, ON_PATH) => selector(),
+        (_, "/selector") if declared.schema.is_profile() => selector(),
         (QUOTA, "/nodes" | "/clusters") if declared.schema.is_workload() => selector(),
         (GROUP, "/template/labels/*") if declared.schema.is_workload() => check_label(text),
         (NODE_KIND, "/ipv4/ifaces/*/eth/mac") => check_mac(text),

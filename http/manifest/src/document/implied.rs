@@ -1,0 +1,83 @@
+//! Values that a manifest means without spelling them out: the state of a resource written as
+//! `chrony: {}`, and variables such as `0644` or `1.10`, which as numbers would lose digits.
+
+use std::mem;
+
+use kraken_engine::{
+    model::{
+        inherit::{self, PROFILE_KIND},
+        manifest::NODE_KIND,
+        path::Path,
+        resource::{self, ResourceType},
+        schema::Schema,
+        value::Value,
+    },
+    plan::catalog::Catalog,
+};
+
+use super::Document;
+use crate::parse::tree::Node;
+
+/// What a node of the tree implies, if its path turns out to be a built-in one.
+pub(super) fn of(path: &Path, node: &Node) -> Option<(Path, Value)> {
+    let inner = path.as_str().strip_prefix("/node").unwrap_or(path.as_str());
+    match node {
+        Node::Map(entries) if !entries.is_empty() => None,
+        Node::Map(_) | Node::Empty => {
+            let of = ResourceType::of(inner)
+                .filter(|it| it.is_system() && resource::split(inner).is_none())?;
+            Some((path.join("state").ok()?, of.default_state.into()))
+        }
+        Node::Scalar(scalar) if is_string(inner) => Some((path.clone(), scalar.as_typed().into())),
+        _ if inner.starts_with("/vars/") => Some((path.clone(), verbatim(node)?)),
+        _ => None,
+    }
+}
+
+/// Whether a path takes strings that often look like numbers.
+fn is_string(path: &str) -> bool {
+    path.starts_with("/sysctl/") && path.ends_with("/value")
+        || path.starts_with("/packages/") && path.ends_with("/version")
+}
+
+fn verbatim(node: &Node) -> Option<Value> {
+    match node {
+        Node::Scalar(scalar) => Some(variable(scalar.value.clone(), scalar.as_typed())),
+        Node::List(items) => items.iter().map(|item| verbatim(&item.node)).collect(),
+        Node::Empty | Node::Null | Node::Map(_) => None,
+    }
+}
+
+/// A number stays one only if a template would print it as it was typed.
+pub(super) fn variable(value: Value, typed: &str) -> Value {
+    match value {
+        Value::Int(number) if number.to_string() != typed => typed.into(),
+        Value::Float(number) if format!("{:?}", number.get()) != typed => typed.into(),
+        value => value,
+    }
+}
+
+impl Document {
+    /// Adds the implied values. Without a catalog, the paths are taken to be the built-in ones.
+    pub fn add_implied(&mut self, catalog: Option<&Catalog>) {
+        for (path, value) in mem::take(&mut self.implied) {
+            let inner = match self.kind.as_str() {
+                NODE_KIND => Some(path.clone()),
+                PROFILE_KIND if catalog.is_none_or(|it| it.is_profile(&self.kind)) => {
+                    inherit::node_path(&path)
+                }
+                _ => None,
+            };
+            let Some(inner) = inner else { continue };
+            let is_ours = |schema: &Schema| {
+                schema.is_variable(&inner) || schema.resource_type(inner.as_str()).is_some()
+            };
+            let is_stated = inner.as_str().ends_with("/state")
+                && !inner.as_str().starts_with("/vars/")
+                && self.cfg.get(path.as_str()).is_some();
+            if !is_stated && catalog.and_then(Catalog::node_schema).is_none_or(is_ours) {
+                self.cfg.put(path.as_str(), Some(value));
+            }
+        }
+    }
+}
