@@ -31,6 +31,8 @@ pub struct Api {
     pub quorum: Arc<dyn Quorum>,
     /// What this member knows of the fleet.
     pub state: StateHandle,
+    /// The way to run commands on nodes and to read their logs.
+    pub shell: Option<kraken_actors::shell::Shell>,
     /// Its keys, its CA and its audit.
     pub registrar: Arc<Registrar>,
     /// The images of machines, and their files.

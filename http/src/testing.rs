@@ -107,6 +107,7 @@ impl Fixture {
             clock,
         });
         let api = Api {
+            shell: None,
             registrar,
             node: name,
             version,

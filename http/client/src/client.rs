@@ -12,6 +12,7 @@ mod images;
 mod past;
 mod plans;
 mod quorum;
+mod site;
 mod snapshot;
 mod typed;
 mod url;
@@ -41,15 +42,15 @@ use kraken_types::{
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-pub use self::url::with_tls;
 pub use self::{
     credentials::Credentials,
     error::{Error, Failure, Trouble, UNTRUSTED},
     follow::{Events, Watch, WatchKind, WatchLine},
     plans::{PlanPart, Plans},
+    site::{ApplyQuery, LineStream},
     snapshot::{Backup, Restored},
     typed::{EventsQuery, ListQuery, Ready, TargetsQuery, WatchQuery, WriteQuery},
-    url::encode,
+    url::{encode, with_tls},
 };
 use self::{error::Broken, url::Base};
 

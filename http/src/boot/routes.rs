@@ -12,6 +12,7 @@ use kraken_engine::{
         id::Name,
         object::Object,
         path::Path,
+        resource,
     },
     store::Store,
 };
@@ -117,7 +118,7 @@ impl Boot {
         node: &Arc<Object>,
         script: &Script<'_>,
     ) -> Result<String, String> {
-        let node = store.object(node.uid).unwrap_or(node);
+        let node = &store.object(node.uid).map_or_else(|| node.clone(), |it| store.enforced(it));
         let record = store.find(&record::key(node)).map(Arc::as_ref);
         let Some(system) = System::of(node, record) else {
             return match node.cfg.get(IMAGE) {
@@ -197,7 +198,14 @@ impl Boot {
         self.reached(node.uid, "IMAGE", None).await;
         // Nothing is changed on a frozen node.
         let files = Path::constant("/files");
-        let mut answer = nest(node.cfg.under(&files).filter(|_| node.frozen.is_none()));
+        // An image's first process may be of an earlier release, and it renders no templates.
+        let catalog = self.read(Consistency::Stale, |store| store.catalog().clone()).await?;
+        let later = catalog
+            .node_schema()
+            .map(|it| resource::needing_upgrade(it, &node.cfg))
+            .unwrap_or_default();
+        let cfg = resource::without(&node.cfg, |prefix| later.contains(prefix));
+        let mut answer = nest(cfg.under(&files).filter(|_| node.frozen.is_none()));
         if let Some(ca) = ca {
             answer[CA_FIELD] = ca.to_string().into();
         }

@@ -78,7 +78,7 @@ class NodeView {
   async #ask() {
     const path = `/v1/nodes/${encodeURIComponent(this.name)}`;
     const [object, why, picture] = await Promise.all([
-      get(`${path}?consistency=stale`), get(`${path}/why?consistency=stale`), graph(this.name)]);
+      get(`${path}?view=effective&consistency=stale`), get(`${path}/why?consistency=stale`), graph(this.name)]);
     if (this.closed) return;
     Object.assign(this, { object, explained: why });
     if (this.revision !== object.revision) {
@@ -156,7 +156,7 @@ class NodeView {
   #state() {
     const { object, explained } = this;
     if (!object) return;
-    const [wanted, seen] = [flatten(object.cfg), flatten(object.dsc)];
+    const [wanted, seen] = [flatten(object.state), flatten(object.dsc)];
     const differs = new Set(explained.differences.map(({ path }) => path));
     const stale = new Set(object.stale ?? []);
     const paths = [...new Set([...wanted.keys(), ...seen.keys()])].sort().filter((path) => !this.only.checked || differs.has(path));
@@ -168,7 +168,8 @@ class NodeView {
       const differ = differs.has(path);
       const mark = differ ? el('span', { class: 'badge bad' }, 'differs') : stale.has(path) ? el('span', { class: 'badge' }, 'stale') : '';
       const change = wanted.has(path) && button('Set…', () => act.set(this.#nodes(), { path, value: typed(wanted.get(path)) }), { class: 'quiet small', 'aria-label': `Set ${path}` });
-      return [el('code', {}, path), wanted.has(path) ? show(wanted.get(path)) : el('span', { class: 'muted' }, '—'),
+      const origin = object.origins[path]?.startsWith('profile/') ? el('span', { class: 'muted' }, ` from ${object.origins[path]}`) : '';
+      return [el('code', {}, path), wanted.has(path) ? el('span', {}, show(wanted.get(path)), origin) : el('span', { class: 'muted' }, '—'),
         seen.has(path) ? show(seen.get(path)) : el('span', { class: 'muted' }, differ ? 'unknown' : '—'), mark, change || ''];
     });
     const heads = ['Path', 'Asked (Cfg)', 'Seen (Dsc)', '', ''];

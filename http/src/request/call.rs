@@ -100,9 +100,25 @@ impl Call {
         consistency: Consistency,
         answer: impl FnOnce(&Store) -> R + Send,
     ) -> Result<R, Problem> {
+        self.read_store(consistency, self.line.starts_with("GET "), answer).await
+    }
+
+    /// Reads the store for a check of other permissions than `read`.
+    pub(crate) async fn read_as_caller<R: Send>(
+        &self,
+        answer: impl FnOnce(&Store) -> R + Send,
+    ) -> Result<R, Problem> {
+        self.read_store(Consistency::Linearizable, false, answer).await
+    }
+
+    async fn read_store<R: Send>(
+        &self,
+        consistency: Consistency,
+        only_reads: bool,
+        answer: impl FnOnce(&Store) -> R + Send,
+    ) -> Result<R, Problem> {
         let quorum = &self.shared.api.quorum;
         let (caller, clock) = (&self.caller, self.shared.api.clock);
-        let only_reads = self.line.starts_with("GET ");
         let reading = read(quorum.as_ref(), consistency, |store| {
             // A plan is judged by the view too. Who only reads, and may read all, needs no copy.
             Ok(match caller.view(store.security(), clock.wall())? {

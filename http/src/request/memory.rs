@@ -8,6 +8,7 @@ use kraken_engine::{
     model::{
         command::{Op, Txn},
         footprint::EXPANDED_BYTES_MAX,
+        state::SMALL_STATE_PATHS_MAX,
     },
     store::{
         Store,
@@ -105,7 +106,7 @@ impl From<Oversize> for Problem {
     fn from(oversize: Oversize) -> Self {
         match oversize {
             Oversize::Write => Self::BodyTooLarge { limit: EXPANDED_BYTES_MAX },
-            Oversize::Object(_) | Oversize::Replicas(_) => {
+            Oversize::Object(_) | Oversize::Paths | Oversize::Replicas(_) => {
                 Self::Invalid(vec![Fault::new(oversize)])
             }
         }
@@ -145,7 +146,9 @@ impl Call {
             self.take_turn().await?;
             return Ok(offload(move || store.check_expansion(&txn).map(|()| txn)).await??);
         }
-        if txn.ops.iter().any(|op| matches!(op, Op::Merge { .. })) {
+        let is_large =
+            |op: &Op| matches!(op, Op::Put { cfg, .. } if cfg.len() > SMALL_STATE_PATHS_MAX);
+        if txn.ops.iter().any(|op| matches!(op, Op::Merge { .. }) || is_large(op)) {
             self.read(Consistency::Stale, |store| store.check_expansion(&txn)).await??;
         }
         Ok(txn)

@@ -218,6 +218,7 @@ mod tests {
 
     fn commit(revision: u64, reset: bool) -> Arc<Commit> {
         Arc::new(Commit {
+            enforced: Vec::new(),
             by: None,
             revision: Revision::new(revision),
             author: String::new(),

@@ -17,7 +17,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::kit::{BOUND, Said, exchange, fleet, member_with, see};
+use super::kit::{BOUND, Said, exchange, fleet, manifests, member_with, see};
 use crate::{
     problem::Problem,
     request::limits::Limits,
@@ -436,8 +436,29 @@ async fn ask_security(contract: &mut Contract) {
     contract.ask_with(&fixture, (line, &[("host", "evil.example")]), &none, 421).await;
 }
 
+async fn ask_site(contract: &mut Contract) {
+    let ((fixture, _client), none) = (fleet().await, Json::Null);
+    fixture.quorum.apply(&proposal(Command::Raise { level: 3 }));
+    fixture.declare([manifests(), vec![kraken_engine::store::policy::manifest()]].concat()).await;
+    let content = json!({ "path": "/files/*/content", "type": "text", "seenBy": "nobody" });
+    for (line, body) in [
+        ("POST /v1/modules", json!({ "kind": "extension", "name": "files", "paths": [content] })),
+        ("POST /v1/apply", json!({ "kind": "policy", "name": "p", "cfg": { "scope": "all" } })),
+        ("PATCH /v1/nodes/n1", json!({ "files": { "a": { "content": "x" } } })),
+        ("GET /v1/nodes/n1?view=effective&fields=origins", none.clone()),
+        ("GET /v1/render/n1?file=a", none.clone()),
+        ("GET /v1/rollouts", none.clone()),
+        ("POST /v1/rollouts/p/pause", none.clone()),
+        ("POST /v1/rollouts/p/resume", none.clone()),
+        ("POST /v1/rollouts/p/undo", none),
+    ] {
+        contract.ask(&fixture, line, &body, 200).await;
+    }
+}
+
 /// What takes an issuer or a second machine; `tests/cluster` has them.
-const NEEDS_A_PEER: [&str; 4] = ["login.begin", "login.callback", "login.key", "keys.accept"];
+const NEEDS_A_PEER: [&str; 6] =
+    ["run", "logs", "login.begin", "login.callback", "login.key", "keys.accept"];
 
 /// What takes two members; `tests/cluster` has them.
 const NEEDS_TWO_MEMBERS: [&str; 2] = ["cluster.join", "cluster.remove"];
@@ -467,6 +488,7 @@ async fn every_operation_and_every_error_is_as_the_document_says() {
     ask_slowly(&mut contract).await;
     ask_at_the_beginning(&mut contract).await;
     ask_security(&mut contract).await;
+    ask_site(&mut contract).await;
     check_covered(&contract);
 }
 

@@ -3,6 +3,7 @@
 //! of how far it is.
 
 mod moves;
+mod resources;
 
 use std::{
     collections::BTreeMap,
@@ -22,6 +23,7 @@ use kraken_engine::{
         command::Txn,
         footprint::Footprint as _,
         id::{Name, Revision},
+        inherit,
         object::{Object, ObjectRef},
         program::Declarations,
     },
@@ -82,7 +84,8 @@ pub(crate) async fn answer(
     let work = move || {
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
-        let moves = moves::of(&store, &plan, &members, now);
+        let mut moves = moves::of(&store, &plan, &members, now);
+        resources::describe(&store, &plan, &mut moves);
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
         Ok(Foreseen { moves, plan, declares, warnings })
     };
@@ -245,7 +248,8 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
 fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Planned {
     let ObjectChange { before, object, removed, owners, .. } = change;
     let after = Some(&**object).filter(|_| !removed);
-    let Alteration { paths, labels, .. } = Alteration::between(before.as_deref(), after);
+    let Alteration { mut paths, labels, .. } = Alteration::between(before.as_deref(), after);
+    paths.retain(|it| !object.key.is_node() || !resources::is_bookkeeping(&it.path));
     let hold = forecast.held.get(&object.uid);
     let hold = hold.map(|hold| format!("{}: {}", hold.waits_for(), hold.reason()));
     let frozen = object.frozen.as_ref().filter(|_| !removed);
@@ -265,7 +269,9 @@ fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Planned
             ..PlanView::of(&change.plan())
         },
         wave: forecast.wave_of.get(&object.uid).map(|wave| wave + 1),
-        held: frozen.or(hold),
+        held: frozen.or(hold).or_else(|| {
+            Some(format!("until its turn under policy {}", object.cfg.text(inherit::HELD_BY)?))
+        }),
     }
 }
 

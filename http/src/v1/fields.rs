@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::model::nearest::nearest;
+use kraken_engine::model::path::Path;
 use kraken_types::view::{ObjectView, Shown};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -20,7 +21,7 @@ pub(crate) const IDENTITY: [&str; 4] = ["kind", "name", "uid", "revision"];
 const NAMESPACE: &str = "namespace";
 
 /// Members that can be asked for, each with whether paths below it can be.
-const MEMBERS: [(&str, bool); 18] = [
+const MEMBERS: [(&str, bool); 19] = [
     ("kind", false),
     ("namespace", false),
     ("name", false),
@@ -36,6 +37,7 @@ const MEMBERS: [(&str, bool); 18] = [
     ("cfg", true),
     ("dsc", true),
     ("state", true),
+    ("origins", false),
     ("stale", false),
     ("status", false),
     ("dscAgeMs", false),
@@ -97,6 +99,17 @@ impl Fields {
     pub(crate) fn narrow(&self, shown: Shown) -> Shown {
         let is_seen = SEEN.iter().any(|member| self.0.contains_key(*member));
         if is_seen { shown } else { Shown::Cfg }
+    }
+
+    /// Whether a field is wanted, or a part of it.
+    pub(crate) fn has(&self, field: &str) -> bool {
+        self.0.contains_key(field)
+    }
+
+    /// Whether a path of a field may be wanted, judging by its first segment.
+    pub(crate) fn may_want(&self, field: &str, path: &Path) -> bool {
+        let matches = |wanted: &Vec<String>| path.as_str()[1..].starts_with(&wanted[0]);
+        self.0.get(field).is_some_and(|paths| paths.is_empty() || paths.iter().any(matches))
     }
 
     /// As much of an object as is wanted.

@@ -20,7 +20,10 @@ mod modules;
 mod objects;
 mod operations;
 mod page;
+mod render;
+mod rollouts;
 mod security;
+mod shell;
 mod snapshot;
 mod txn;
 mod watch;
@@ -83,6 +86,9 @@ pub(crate) fn handlers() -> Handlers {
         modules::routes,
         images::routes,
         console::routes,
+        render::routes,
+        rollouts::routes,
+        shell::routes,
         cluster::routes,
         snapshot::routes,
         security::routes,

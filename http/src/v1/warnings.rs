@@ -9,6 +9,7 @@ mod groups;
 mod network;
 mod policies;
 mod power;
+mod profiles;
 mod quorum;
 mod removals;
 mod report;
@@ -35,6 +36,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     applications::ignored,
     settings::ignored,
     settings::invalid,
+    profiles::references,
     network::interfaces,
     network::boot,
     groups::ineffective,
@@ -55,6 +57,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::redeclared,
     removals::omitted,
     removals::left_behind,
+    profiles::inherited,
 ];
 
 /// A warning about one object.
@@ -125,7 +128,11 @@ impl Write<'_> {
 fn findings(source: ObjectSource, store: &Store, object: Option<&Object>) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(object) = object.filter(|object| !object.deleting) {
-        source(store, object, &mut found);
+        source(
+            store,
+            profiles::with_inherited(store, object).as_ref().unwrap_or(object),
+            &mut found,
+        );
     }
     found
 }
@@ -141,10 +148,13 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
     let lines = |found: Vec<Finding>| {
         Report::collect(|report| found.into_iter().for_each(|it| report.general(it.text)))
     };
+    let effective = store.effective_cfg(object).map(|cfg| object.with_cfg(cfg));
+    let object = effective.as_ref().unwrap_or(object);
     let standing = [removals::unsupervised(object, dsc), policies::unprotected(store, object)];
     found
         .flat_map(lines)
         .chain(standing.into_iter().flatten())
         .chain(power::reported(object, dsc))
+        .chain(profiles::old_agent(dsc))
         .collect()
 }

@@ -7,6 +7,7 @@ pub mod machines;
 pub mod plan;
 mod rest;
 pub mod security;
+pub mod site;
 mod why;
 pub mod write;
 
@@ -63,7 +64,7 @@ pub struct List<T> {
 /// One object.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(rename = "Object")]
+#[schemars(rename = "Object", transform = site::document_origins)]
 pub struct ObjectView {
     /// Its kind.
     pub kind: String,
@@ -189,6 +190,17 @@ pub struct Setting<'a> {
 impl ObjectView {
     /// An object with its owner and what was seen of it.
     pub fn of(object: &Object, owner: Option<&ObjectRef>, dsc: &Dsc, setting: Setting<'_>) -> Self {
+        Self::filtered(object, owner, dsc, setting, |_, _| true)
+    }
+
+    /// The same with only those paths of `dsc` and `stale` that `keeps` accepts for the field.
+    pub fn filtered(
+        object: &Object,
+        owner: Option<&ObjectRef>,
+        dsc: &Dsc,
+        setting: Setting<'_>,
+        keeps: impl Fn(&str, &Path) -> bool,
+    ) -> Self {
         let Setting { catalog, shown, now } = setting;
         let shows_cfg = matches!(shown, Shown::Both | Shown::Cfg);
         let shows_dsc = matches!(shown, Shown::Both | Shown::Dsc);
@@ -205,10 +217,10 @@ impl ObjectView {
             created: time::format(object.created),
             deleting: object.deleting,
             frozen: object.frozen.as_ref().map(FrozenView::of),
-            cfg: shows_cfg.then(|| nest(object.cfg.iter())),
-            dsc: shows_dsc.then(|| nest(seen.values())),
+            cfg: shows_cfg.then(|| nest(object.own_values())),
+            dsc: shows_dsc.then(|| nest(seen.values(|it| keeps("dsc", it)))),
             state: (shown == Shown::Merged).then(|| nest(seen.merged())),
-            stale: (shown != Shown::Cfg).then(|| seen.stale()),
+            stale: (shown != Shown::Cfg).then(|| seen.stale(|it| keeps("stale", it))),
             status: explain::status(object, dsc, catalog, now)
                 .as_ref()
                 .map(StatusView::of)
@@ -228,10 +240,13 @@ struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    fn values(&self) -> impl Iterator<Item = (&'a Path, &'a Value)> {
+    fn values(&self, keeps: impl Fn(&Path) -> bool) -> impl Iterator<Item = (&'a Path, &'a Value)> {
         let kind = self.catalog.kind(&self.object.key.kind);
         let dsc = self.dsc;
-        let paths = dsc.iter().map(|(path, _)| path).filter(|path| !is_engine_path(path));
+        let paths = dsc
+            .iter()
+            .map(|(path, _)| path)
+            .filter(move |path| keeps(path) && !is_engine_path(path));
         paths.filter_map(move |path| {
             let value = match kind {
                 Some(kind) => shown(kind, dsc, path),
@@ -247,13 +262,13 @@ impl<'a> Seen<'a> {
             let rule = kind.and_then(|kind| kind.schema.rule(path));
             rule.is_some_and(|(rule, _)| rule.discovered)
         };
-        let asked = self.object.cfg.iter().filter(|(path, _)| !is_seen(path));
-        asked.chain(self.values()).collect()
+        let asked = self.object.own_values().filter(|(path, _)| !is_seen(path));
+        asked.chain(self.values(|_| true)).collect()
     }
 
-    fn stale(&self) -> Vec<String> {
+    fn stale(&self, keeps: impl Fn(&Path) -> bool) -> Vec<String> {
         let Some(kind) = self.catalog.kind(&self.object.key.kind) else { return Vec::new() };
-        let stale = self.values().filter(|(path, _)| is_stale(kind, self.dsc, path, self.now));
+        let stale = self.values(keeps).filter(|(path, _)| is_stale(kind, self.dsc, path, self.now));
         stale.map(|(path, _)| path.to_string()).collect()
     }
 

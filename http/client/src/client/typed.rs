@@ -151,9 +151,19 @@ impl Client {
         kind: &str,
         wanted: &ListQuery,
     ) -> Result<List<ObjectView>, Error> {
-        let mut all = self.page(kind, wanted, None).await?;
+        self.get_fields(kind, wanted, None).await
+    }
+
+    /// The same with only some fields, such as `status,dsc/link`.
+    pub async fn get_fields(
+        &self,
+        kind: &str,
+        wanted: &ListQuery,
+        fields: Option<&str>,
+    ) -> Result<List<ObjectView>, Error> {
+        let mut all = self.page(kind, wanted, fields, None).await?;
         while let Some(next) = all.r#continue.take() {
-            let page = self.page(kind, wanted, Some(next)).await?;
+            let page = self.page(kind, wanted, fields, Some(next)).await?;
             all.items.extend(page.items);
             all.r#continue = page.r#continue;
         }
@@ -167,19 +177,21 @@ impl Client {
         wanted: &ListQuery,
     ) -> Result<Option<ObjectView>, Error> {
         let wanted = ListQuery { limit: Some(1), ..wanted.clone() };
-        Ok(self.page(kind, &wanted, None).await?.items.pop())
+        Ok(self.page(kind, &wanted, None, None).await?.items.pop())
     }
 
     async fn page(
         &self,
         kind: &str,
         wanted: &ListQuery,
+        fields: Option<&str>,
         next: Option<String>,
     ) -> Result<List<ObjectView>, Error> {
         let query = query(&[
             ("selector", wanted.selector.clone()),
             ("names", wanted.names.clone()),
             ("view", wanted.view.clone()),
+            ("fields", fields.map(str::to_owned)),
             ("consistency", wanted.consistency.clone()),
             ("limit", wanted.limit.map(|limit| limit.to_string())),
             ("continue", next),

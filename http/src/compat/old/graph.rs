@@ -112,7 +112,11 @@ async fn graph_of_one(id: String, call: Call) -> Result<Response, Problem> {
         let events = events.iter().map(|(_, event)| event.as_ref());
         let done = steps_done(events, object.uid, object.revision);
         let scene = Scene::new(store, dsc);
-        let graph = explain::graph(scene.subject(&object), &mut Planner::new(), &done);
+        let graph = explain::graph(
+            scene.subject(&scene.store.effective(&object)),
+            &mut Planner::new(),
+            &done,
+        );
         json(&Drawing::of_graph(&graph))
     };
     Ok(with_revision(offload(draw).await??, revision))

@@ -42,7 +42,8 @@ impl Need {
             | ("login", "ways" | "open" | "begin" | "callback") => Self::Nothing,
             (
                 "objects" | "watch" | "events" | "apply" | "txn" | "revisions" | "diff"
-                | "rollback" | "freezes" | "freeze" | "thaw" | "retry",
+                | "rollback" | "freezes" | "freeze" | "thaw" | "retry" | "render" | "rollouts"
+                | "run" | "logs",
                 _,
             ) => Self::Objects,
             ("whoami" | "can" | "login" | "secrets" | "tokens" | "consoles", _)
@@ -103,7 +104,7 @@ impl Need {
 /// Whether the audit notes a route's success. Changes of objects are in their history.
 pub(super) fn is_audited(route: &str, method: &Method) -> bool {
     match route {
-        "cluster.save" | "freeze" | "thaw" => true,
+        "cluster.save" | "freeze" | "thaw" | "rollouts.pause" | "rollouts.resume" => true,
         "blobs.add" | "graph.check" | "login.key" => false,
         name => !method.is_safe() && Need::of(name) != Need::Objects,
     }

@@ -1,6 +1,9 @@
 //! What requests take beside their bodies: query parameters, headers and parts of the path.
 
-use kraken_types::headers::{AUTHOR_HEADER, REQUEST_HEADER};
+use kraken_types::{
+    headers::{AUTHOR_HEADER, REQUEST_HEADER},
+    view::site::LOG_LINES_MAX,
+};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -139,8 +142,9 @@ pub(super) const CONSISTENCY: Parameter = Parameter::query(
 );
 pub(super) const VIEW: Parameter = Parameter::query(
     "view",
-    Form::OneOf(&["both", "cfg", "dsc", "merged"]),
-    "Which states are shown; `both` where absent.",
+    Form::OneOf(&["both", "cfg", "dsc", "merged", "effective"]),
+    "Which states are shown; `both` where absent. `effective` adds `state`, which is Cfg with \
+     the values of profiles, and `origins`.",
 );
 pub(super) const SELECTOR: Parameter = Parameter::query(
     "selector",
@@ -204,6 +208,24 @@ pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A word to those who read the history.");
 pub(super) const FORCE: Parameter =
     Parameter::query("force", Form::Flag, "Removes at once, whatever still stands.");
+pub(super) const SET: Parameter =
+    Parameter::query("set", Form::Text, "Marks the objects that are created as part of this set.");
+pub(super) const PRUNE: Parameter =
+    Parameter::query("prune", Form::Flag, "Deletes the set's objects that the body does not have.");
+pub(super) const DELETE: Parameter =
+    Parameter::query("delete", Form::Flag, "Deletes the objects of the body instead.");
+pub(super) const ALL_NODES: Parameter = Parameter::query("all", Form::Flag, "Selects all nodes.");
+pub(super) const FILE: Parameter =
+    Parameter::query("file", Form::Text, "A name below /files.").like("motd").needed();
+pub(super) const SERVICE: Parameter =
+    Parameter::query("service", Form::Text, "A service of the node, or a systemd unit.")
+        .like("web")
+        .needed();
+pub(super) const LINES: Parameter = Parameter::query(
+    "lines",
+    Form::UpTo(LOG_LINES_MAX),
+    "How many of the last lines; 100 by default.",
+);
 pub(super) const TYPED: Parameter = Parameter::query(
     "typed",
     Form::Flag,

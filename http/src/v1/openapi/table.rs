@@ -7,6 +7,7 @@ mod images;
 mod objects;
 mod quorum;
 mod security;
+mod site;
 
 use std::collections::BTreeSet;
 
@@ -155,7 +156,7 @@ pub(super) const fn write(
 /// Every route.
 pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
     let rest = fleet::OPERATIONS.iter().chain(images::OPERATIONS).chain(quorum::OPERATIONS);
-    objects::OPERATIONS.iter().chain(rest).chain(security::OPERATIONS)
+    objects::OPERATIONS.iter().chain(rest).chain(security::OPERATIONS).chain(site::OPERATIONS)
 }
 
 /// The routes at a path of a request, one for each method; all of them for `*`, by which a request

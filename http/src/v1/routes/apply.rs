@@ -1,6 +1,8 @@
 //! Apply: manifests of any kinds, many documents, created or updated in one transaction or not at
 //! all. Declarations of modules among them are committed first, once everything is known to fit.
 
+mod sets;
+
 use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
@@ -23,6 +25,7 @@ use kraken_types::{
 };
 use warp::{http::StatusCode, reply::Response};
 
+use self::sets::SetOptions;
 use super::{
     handlers::Handlers,
     modules::{declare, vet},
@@ -41,10 +44,12 @@ pub(super) fn routes(handlers: &mut Handlers) {
 
 async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let mut options = WriteOptions::of_many(&mut call).await?;
+    let sets = SetOptions::take(&mut call.query)?;
     std::mem::take(&mut call.query).done()?;
     let trees = offload(move || parse::trees(&body)).await??;
     if let [tree] = trees.as_slice()
         && document::is_old_list(tree)
+        && sets == SetOptions::default()
     {
         let txn = (call.shared.translate_legacy_list)(&call, tree.clone()).await?;
         judge(&call, |sense| sense.faults(&txn)).await?;
@@ -52,13 +57,19 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     }
     let Whole { sources, mut documents } =
         offload(move || document::read_all(trees, EXPANDED_BYTES_MAX)).await??;
-    if sources.is_empty() {
-        check(&call, &documents).await?;
+    if sources.is_empty() || sets.deletes() {
+        if !sets.deletes() {
+            check(&call, &mut documents).await?;
+        }
+        options.warnings.extend(sources.iter().map(|it| {
+            format!("module {} stays declared; see `kraken module`", it.manifest.module)
+        }));
         let catalog = call.read(Consistency::Stale, |store| store.catalog().clone()).await?;
         for document in &mut documents {
             document.default_namespace(&catalog);
         }
         let txn = txn(documents, options.is_dry()).await?;
+        let txn = sets.adjust(&call, txn, &mut options.warnings).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
     let catalog = vet(&call, &sources).await?;
@@ -66,12 +77,14 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning, store: Some(&store) };
     for document in &mut documents {
         document.default_namespace(&catalog);
+        document.add_implied(Some(&catalog));
     }
     let faults = faults(sense, &documents);
     if !faults.is_empty() {
         return Err(Problem::Invalid(faults));
     }
-    let mut txn = txn(documents, options.is_dry()).await?;
+    let txn = txn(documents, options.is_dry()).await?;
+    let mut txn = sets.adjust(&call, txn, &mut options.warnings).await?;
     let modules = declarations(sources)?;
     let manifests = &modules.manifests;
     if options.is_dry() {
@@ -91,7 +104,7 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         options.declared = news.into_iter().map(|news| news.module).collect();
     }
     let (declared, warnings) = declare(&call, modules).await?;
-    options.warnings = warnings;
+    options.warnings.extend(warnings);
     if txn.ops.is_empty() {
         return options.written(declared, StatusCode::OK);
     }
@@ -120,7 +133,13 @@ pub(super) async fn read(body: &Bytes, defaults: &Defaults) -> Result<Vec<Docume
 
 /// Checks documents against what is declared, and says all that is wrong with the places where it
 /// stands. The store checks again; this is for people.
-pub(super) async fn check(call: &Call, documents: &[Document]) -> Result<(), Problem> {
+pub(super) async fn check(call: &Call, documents: &mut [Document]) -> Result<(), Problem> {
+    if documents.iter().any(|document| !document.implied.is_empty()) {
+        let catalog = call.read(Consistency::Linearizable, |store| store.catalog().clone()).await?;
+        for document in documents.iter_mut() {
+            document.add_implied(Some(&catalog));
+        }
+    }
     judge(call, |sense| faults(sense, documents)).await
 }
 

@@ -51,7 +51,11 @@ async fn why(mut call: Call) -> Result<Response, Problem> {
     let now = call.shared.api.clock.moment();
     let revision = scene.store.revision();
     let explain = move || Warned {
-        reply: WhyView::of(&explain::why(scene.subject(&object), &mut Planner::new(), now)),
+        reply: WhyView::of(&explain::why(
+            scene.subject(&scene.store.effective(&object)),
+            &mut Planner::new(),
+            now,
+        )),
         warnings: [
             warnings::of_object(&scene.store, &object, scene.subject(&object).dsc),
             warnings::applications::observed(&scene, &object),
@@ -75,7 +79,10 @@ async fn plan(mut call: Call) -> Result<Response, Problem> {
                 .into_values()
                 .flatten()
                 .collect(),
-            ..PlanView::of(&explain::plan(scene.subject(&object), &mut Planner::new()))
+            ..PlanView::of(&explain::plan(
+                scene.subject(&scene.store.effective(&object)),
+                &mut Planner::new(),
+            ))
         },
     };
     Ok(with_revision(json(&offload(plan).await?)?, revision))

@@ -5,7 +5,10 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{command::Command, manifest::Manifest, program::Declarations, workload::is_workload},
     plan::{
-        catalog::{Catalog, yielding::displaces_workloads},
+        catalog::{
+            Catalog,
+            yielding::{displaces_workloads, without_displaced},
+        },
         check::{Finding, Severity, Source, check},
     },
     store::Store,
@@ -50,6 +53,8 @@ impl Declared {
 
     fn make_way(&mut self, sources: &[Source]) {
         let held: Vec<Manifest> = self.0.iter().map(|it| it.manifest.clone()).collect();
+        let theirs: Vec<&Manifest> = sources.iter().map(|it| &it.manifest).collect();
+        self.0 = without_displaced(&held, &theirs).into_iter().map(Source::from).collect();
         let yields = sources.iter().any(|it| displaces_workloads(&it.manifest, &held));
         self.0.retain(|held| {
             !(yields && is_workload(&held.manifest)

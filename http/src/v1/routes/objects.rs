@@ -1,23 +1,21 @@
 //! Objects: list, create, read, replace, patch, delete. Nodes are objects of kind `node` under a
 //! shorter path.
 
-use std::{collections::BTreeMap, sync::Arc};
+mod views;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    fleet::Fleet,
     model::{
         command::{Condition, OPS_MAX, Op, Precondition, Target, Txn},
-        dsc::Dsc,
         footprint::Footprint as _,
         id::{Name, Revision, Uid},
         object::{Object, ObjectRef},
         state::State,
-        time::Moment,
         value::Value,
     },
-    plan::catalog::Catalog,
     store::Store,
 };
 use kraken_manifest::{
@@ -26,11 +24,13 @@ use kraken_manifest::{
 };
 use kraken_types::{
     json::{Patch, flatten},
-    view::{List, ObjectView, Setting, Shown, owner_in, write::Warned},
+    view::{List, Shown, write::Warned},
 };
 use serde_json::value::to_raw_value;
 use warp::{http::StatusCode, reply::Response};
 
+pub(super) use self::views::Found;
+use self::views::{Inheritance, footprint};
 use super::{
     family::Family,
     handlers::Handlers,
@@ -43,9 +43,8 @@ use crate::{
         call::{Call, Done},
         memory,
     },
-    v1::fields::{Chosen, Fields},
+    v1::fields::Fields,
     wire::{
-        offload::offload,
         query::Which,
         reply::{digest, json, tag_of, tagged, unchanged, with_revision},
         tags::are_held,
@@ -58,9 +57,6 @@ pub(crate) const LIST_ITEMS_MAX: usize = 20_000;
 /// A page ends once its objects have this footprint, in bytes.
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
-/// So many objects are shown at once.
-const OBJECTS_FEW: usize = 256;
-
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("objects.list", list);
     handlers.write("objects.create", create);
@@ -71,73 +67,13 @@ pub(super) fn routes(handlers: &mut Handlers) {
     handlers.write("objects.delete", |call, _| delete(call));
 }
 
-/// Objects as they were read, with all that it takes to show them.
-pub(super) struct Found {
-    pub(super) revision: Revision,
-    pub(super) catalog: Arc<Catalog>,
-    pub(super) objects: Vec<Arc<Object>>,
-    pub(super) owners: BTreeMap<Uid, ObjectRef>,
-}
-
-impl Found {
-    pub(super) fn of(store: &Store, objects: Vec<Arc<Object>>) -> Self {
-        let owners = objects.iter().filter_map(|object| owner_in(store, object.owner?));
-        Self {
-            revision: store.revision(),
-            catalog: store.catalog().clone(),
-            owners: owners.collect(),
-            objects,
-        }
-    }
-
-    /// Shows the objects, or some of their fields, with what this member has seen of them.
-    /// `keep` takes each view as it is made: a tree of JSON is many times larger than its text.
-    pub(super) async fn show<T: Send + 'static>(
-        self,
-        call: &Call,
-        (shown, fields): (Shown, Option<Fields>),
-        keep: fn(Chosen) -> T,
-    ) -> Result<Vec<T>, Problem> {
-        let shown = fields.as_ref().map_or(shown, |fields| fields.narrow(shown));
-        call.admit_bytes(self.objects.footprint()).await?;
-        let api = &call.shared.api;
-        let uids: Vec<Uid> = self.objects.iter().map(|object| object.uid).collect();
-        let seen: Vec<Arc<Dsc>> = match shown {
-            Shown::Cfg => vec![Arc::default(); uids.len()],
-            Shown::Both | Shown::Dsc | Shown::Merged => {
-                let look = move |fleet: &Fleet| uids.iter().map(|uid| fleet.dsc(*uid)).collect();
-                api.state.read(look).await?
-            }
-        };
-        let now = api.clock.moment();
-        if seen.len() <= OBJECTS_FEW && !call.turn.initialized() {
-            return Ok(self.views(&seen, (shown, fields.as_ref()), now, keep));
-        }
-        offload(move || self.views(&seen, (shown, fields.as_ref()), now, keep)).await
-    }
-
-    fn views<T>(
-        &self,
-        seen: &[Arc<Dsc>],
-        (shown, fields): (Shown, Option<&Fields>),
-        now: Moment,
-        keep: fn(Chosen) -> T,
-    ) -> Vec<T> {
-        let setting = Setting { catalog: &self.catalog, shown, now };
-        let view = |(object, dsc): (&Arc<Object>, &Arc<Dsc>)| {
-            let owner = object.owner.and_then(|owner| self.owners.get(&owner));
-            Chosen::of(ObjectView::of(object, owner, dsc, setting), fields)
-        };
-        self.objects.iter().zip(seen).map(view).map(keep).collect()
-    }
-}
-
 fn shown(call: &mut Call) -> Result<Shown, Problem> {
     let words = [
         ("both", Shown::Both),
         ("cfg", Shown::Cfg),
         ("dsc", Shown::Dsc),
         ("merged", Shown::Merged),
+        ("effective", Shown::Both),
     ];
     Ok(call.query.one_of("view", &words)?.unwrap_or_default())
 }
@@ -158,6 +94,7 @@ fn shown_at(call: &mut Call) -> Result<(Option<Revision>, Shown), Problem> {
 async fn list(mut call: Call) -> Result<Response, Problem> {
     let family = Family::of(&call)?;
     let consistency = call.consistency()?;
+    let inheritance = Inheritance::of(&call);
     let (at, shown) = shown_at(&mut call)?;
     let fields = Fields::take(&mut call.query)?;
     let which = call.query.which()?;
@@ -176,7 +113,7 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
                 if after.is_none() && chosen.peek().is_some() {
                     warnings.extend(family.warning(store, &which));
                 }
-                page(store, chosen, limit)
+                page(store, chosen, limit, inheritance)
             };
             call.read(consistency, read).await?
         }
@@ -186,7 +123,7 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
                 let past = time.past(at)?.of_kind(family.kind.as_str(), &time.store);
                 let rest = past.iter().filter(|object| Some(&object.key) > after.as_ref());
                 let chosen = rest.filter(|object| family.chooses(&which, object));
-                let (found, next) = page(&time.store, chosen, limit);
+                let (found, next) = page(&time.store, chosen, limit, None);
                 Ok::<_, Problem>((Found { revision: at, ..found }, next))
             };
             time.offload(read).await??
@@ -226,31 +163,36 @@ fn page<'a>(
     store: &Store,
     mut rest: impl Iterator<Item = &'a Arc<Object>>,
     limit: usize,
+    inheritance: Option<Inheritance>,
 ) -> (Found, Option<String>) {
     let (mut objects, mut bytes) = (Vec::new(), 0);
     while objects.len() < limit
         && bytes < PAGE_BYTES_MAX
         && let Some(object) = rest.next()
     {
-        bytes += object.footprint();
+        bytes += footprint(object, inheritance.map(|_| store));
         objects.push(object.clone());
     }
     let is_more = rest.next().is_some();
     let last = objects.last().filter(|_| is_more);
     let next = last.map(|object| kraken_types::view::reference(&object.key));
-    (Found::of(store, objects), next)
+    (Found::of(store, objects).inheriting(store, inheritance), next)
 }
 
 async fn get(mut call: Call) -> Result<Response, Problem> {
     let (family, name) = Family::with_object(&call)?;
     let consistency = call.consistency()?;
+    let inheritance = Inheritance::of(&call);
     let (at, shown) = shown_at(&mut call)?;
     let fields = Fields::take(&mut call.query)?;
     std::mem::take(&mut call.query).done()?;
     let found = match at {
         None => {
             let read = |store: &Store| {
-                Ok::<_, Problem>(Found::of(store, vec![family.get(store, &name)?.clone()]))
+                Ok::<_, Problem>(
+                    Found::of(store, vec![family.get(store, &name)?.clone()])
+                        .inheriting(store, inheritance),
+                )
             };
             call.read(consistency, read).await??
         }
@@ -290,11 +232,12 @@ async fn create(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let options = WriteOptions::of_many(&mut call).await?;
     std::mem::take(&mut call.query).done()?;
     let defaults = Defaults { kind: Some(family.kind), namespace: family.namespace, name: None };
-    let documents = super::apply::read(&body, &defaults).await?;
+    let mut documents = super::apply::read(&body, &defaults).await?;
+    check_count(&documents, OPS_MAX)?;
+    super::apply::check(&call, &mut documents).await?;
     let ops = puts(&documents)?;
     let absent = |object| Precondition { object, is: Condition::Absent };
     let preconditions = documents.iter().flat_map(Document::keys).map(absent).collect();
-    super::apply::check(&call, &documents).await?;
     let txn = Txn { preconditions, ops, note: None };
     options.write(&call, txn, StatusCode::CREATED).await
 }
@@ -306,11 +249,15 @@ pub(super) fn puts(documents: &[Document]) -> Result<Vec<Op>, Problem> {
 
 /// The same for at most `limit` objects.
 pub(super) fn puts_within(documents: &[Document], limit: usize) -> Result<Vec<Op>, Problem> {
-    let count: usize = documents.iter().map(|document| document.names.len()).sum();
-    if count > limit {
+    check_count(documents, limit)?;
+    Ok(documents.iter().flat_map(Document::puts).collect())
+}
+
+fn check_count(documents: &[Document], limit: usize) -> Result<(), Problem> {
+    if documents.iter().map(|document| document.names.len()).sum::<usize>() > limit {
         return Err(Problem::TooMany { what: "objects".to_owned(), limit: limit as u64 });
     }
-    Ok(documents.iter().flat_map(Document::puts).collect())
+    Ok(())
 }
 
 async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
@@ -323,11 +270,11 @@ async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         namespace: key.namespace.clone(),
         name: Some(key.name.clone()),
     };
-    let documents = super::apply::read(&body, &defaults).await?;
+    let mut documents = super::apply::read(&body, &defaults).await?;
     if documents.len() != 1 {
         return Err(Problem::body("send exactly one manifest"));
     }
-    super::apply::check(&call, &documents).await?;
+    super::apply::check(&call, &mut documents).await?;
     let mut preconditions = matched(&call, &key).await?;
     let is_new = call.if_absent()?;
     if is_new {

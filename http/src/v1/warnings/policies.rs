@@ -22,7 +22,7 @@ pub(super) fn ignored(store: &Store, object: &Object, found: &mut Vec<Finding>) 
     let mut section = Section { cfg: &object.cfg, prefix: "/".to_owned(), found };
     let counted = ["maxInFlight", "ratePerMinute", "startsPerSecond", "maxLost"];
     let counts = counted.into_iter().any(|key| section.has(key));
-    if limits.canary.is_empty() {
+    if limits.canary.is_empty() && limits.staged.is_none() {
         section.ignores("resume", "the policy has no canary");
     }
     let is_known =
@@ -36,7 +36,7 @@ pub(super) fn ignored(store: &Store, object: &Object, found: &mut Vec<Finding>) 
     });
     if !counts && !limits_changes(&limits) && limits.cycle_unreachable.is_none() {
         found.push(Finding::new("/", "it has no effect: it sets no limit, such as maxInFlight"));
-    } else if is_undisturbed && limits_changes(&limits) {
+    } else if is_undisturbed && limits_changes(&limits) && limits.staged.is_none() {
         let text = format!("it has no effect: no step of the kind {kind} is disruptive");
         found.push(Finding::new("/", text));
     }
@@ -47,11 +47,15 @@ fn limits_changes(limits: &Limits) -> bool {
     limits.max_in_flight.or(limits.max_failed).or(limits.min_healthy).is_some()
         || limits.rate_per_minute.is_some()
         || !limits.canary.is_empty()
+        || limits.staged.is_some()
         || !limits.windows.is_empty()
 }
 
 /// The names of the policies that select an object and that the caller may read.
 fn selecting(store: &Store, object: &Object) -> Option<String> {
+    if store.staging_policies().any(|policy| policy.covers(object)) {
+        return None;
+    }
     let policies = store.rules().policies().filter(|policy| {
         policy.covers(object)
             && limits_changes(&policy.limits)
@@ -102,7 +106,7 @@ pub(super) fn unprotected(store: &Store, object: &Object) -> Option<String> {
 fn not_covered(policies: &str, tops: BTreeSet<&str>) -> String {
     format!(
         "policy {policies} does not cover changes of {}: they apply at once, because policies \
-         limit only disruptive steps such as reboots",
+         limit only disruptive steps such as reboots unless they have `scope: all`",
         list(tops.into_iter().map(|top| format!("/{top}")))
     )
 }

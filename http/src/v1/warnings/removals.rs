@@ -57,10 +57,12 @@ pub(super) fn left_behind(write: &Write<'_>, report: &mut Report) {
     ];
     for edit in write.edits {
         let Edit { before: Some(before), after: Some(after), .. } = edit else { continue };
+        let inherited = write.after.effective_cfg(after);
+        let remaining = inherited.as_ref().unwrap_or(&after.cfg);
         for (top, active, outcome, remedy) in kinds.into_iter().filter(|_| after.key.is_node()) {
             let states = before.cfg.below(top).filter(|(_, value)| value.as_str() == Some(active));
             for (name, key) in states.filter_map(|(rest, _)| rest.split_once('/')) {
-                if key == "state" && after.cfg.get(&format!("{top}{name}/state")).is_none() {
+                if key == "state" && remaining.get(&format!("{top}{name}/state")).is_none() {
                     let text = format!("{top}{name} {outcome}; to remove it, set state {remedy}");
                     report.object(&after.key, text);
                 }

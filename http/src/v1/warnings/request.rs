@@ -11,10 +11,11 @@ use kraken_engine::{
         command::{Command, Op, Target},
         id::{Revision, Uid},
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
+        shared_values::PackedTxn,
         state::State,
         time::Millis,
     },
-    store::{Store, concerns_others},
+    store::{SITE_LEVEL, Store, concerns_others},
 };
 use tokio::time::timeout;
 
@@ -64,6 +65,14 @@ async fn propose_and_compare(
         None => read(Consistency::Stale).await,
         current => current,
     };
+    let command = match command {
+        Command::Txn(txn)
+            if txn.ops.len() > 1 && before.as_ref().is_some_and(|it| it.level() >= SITE_LEVEL) =>
+        {
+            offload(move || PackedTxn::pack(txn)).await?
+        }
+        command => command,
+    };
     let done = call.propose(command).await?;
     let after = match read(Consistency::Stale).await {
         Some(store) if store.revision() >= done.revision => Some(store),
@@ -85,7 +94,10 @@ fn preview(store: &Store, command: &Command, scope: &Scope) -> Option<Vec<String
     };
     let before: Option<&Object> = store.find(key).map(AsRef::as_ref);
     let paths = set.len() + unset.map_or(0, Vec::len) + before.map_or(0, |it| it.cfg.len());
-    if paths > PREVIEW_PATHS_MAX || concerns_others(&key.kind) || store.workload_kind(key).is_some()
+    if paths > PREVIEW_PATHS_MAX
+        || key.is_node() && store.has_profiles()
+        || concerns_others(&key.kind)
+        || store.workload_kind(key).is_some()
     {
         return None;
     }

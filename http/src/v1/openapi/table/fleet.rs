@@ -18,10 +18,10 @@ use super::{
 use crate::{
     v1::{
         openapi::parameter::{
-            AFTER, AUTHOR, CONSISTENCY, DIFF_FROM, DIFF_TO, DRY_RUN, EPOCH, EVENT_KIND,
+            AFTER, AUTHOR, CONSISTENCY, DELETE, DIFF_FROM, DIFF_TO, DRY_RUN, EPOCH, EVENT_KIND,
             EVENTS_LIMIT, EXPECT, FIELDS, FOLLOW, FORCE, FROM, GRAPH_FORMAT, GRAPH_KIND,
-            GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID, NAMES, NOTE, OBJECT,
-            REQUEST_ID, REVISION_CONTINUE, SELECTOR, STATES,
+            GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID, NAMES, NOTE, OBJECT, PRUNE,
+            REQUEST_ID, REVISION_CONTINUE, SELECTOR, SET, STATES,
         },
         routes::{RollbackBody, TargetsBody, TxnBody, WatchLine},
     },
@@ -84,7 +84,7 @@ const fn operate(name: &'static str, path: &'static str, text: &'static str) -> 
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOTE, SET, PRUNE, DELETE, FORCE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body {
             required: true,
             contents: &DOCUMENTS,

@@ -1,0 +1,114 @@
+//! Sets of manifests, remote commands and logs.
+
+use std::{marker::PhantomData, time::Duration};
+
+use hyper::Method;
+use kraken_types::view::{
+    site::{ContentView, RunBody, RunLine},
+    write::Written,
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::{Call, Client, Error, Plans, TargetsQuery, encode, follow::Lines, typed::YAML};
+use crate::client::Settings;
+
+/// How manifests are applied.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ApplyQuery {
+    /// Marks the objects that are created as belonging to this set.
+    pub set: Option<String>,
+    /// Deletes the objects of the set that the manifests do not have.
+    pub prune: bool,
+    /// Deletes the objects of the manifests.
+    pub delete: bool,
+    /// Deletes without waiting for nodes to clean up.
+    pub force: bool,
+    /// Only if Cfg is at this revision.
+    pub expect: Option<u64>,
+}
+
+impl ApplyQuery {
+    fn call(&self, manifests: &str, is_dry: bool) -> Call {
+        let flags = [
+            ("prune=true", self.prune),
+            ("delete=true", self.delete),
+            ("force=true", self.force),
+            ("dryRun=plan", is_dry),
+        ];
+        let mut query: Vec<String> =
+            flags.into_iter().filter(|it| it.1).map(|it| it.0.to_owned()).collect();
+        query.extend(self.set.as_deref().map(|set| format!("set={}", encode(set))));
+        query.extend(self.expect.filter(|_| !is_dry).map(|revision| format!("expect={revision}")));
+        let path = format!("/v1/apply?{}", query.join("&"));
+        Call::new(Method::POST, path.trim_end_matches('?')).body(YAML, manifests.to_owned())
+    }
+}
+
+/// A response of JSON lines. Dropping it ends the request.
+pub struct LineStream<T>(Lines, PhantomData<T>);
+
+impl<T: DeserializeOwned> LineStream<T> {
+    /// The next line; `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<T>, Error> {
+        self.0.next().await
+    }
+}
+
+impl Client {
+    /// Applies or deletes what manifests declare.
+    pub async fn apply_set(&self, manifests: &str, how: &ApplyQuery) -> Result<Written, Error> {
+        self.send(how.call(manifests, false)).await?.json()
+    }
+
+    /// What [`apply_set`](Self::apply_set) would do.
+    pub async fn plan_set(&self, manifests: &str, how: &ApplyQuery) -> Result<Plans, Error> {
+        self.plans(how.call(manifests, true)).await
+    }
+
+    /// Runs a command on nodes. The request goes to one member, once.
+    pub async fn run(
+        &self,
+        targets: &TargetsQuery,
+        body: &RunBody,
+    ) -> Result<LineStream<RunLine>, Error> {
+        let query = match targets {
+            TargetsQuery::All => "all=true".to_owned(),
+            TargetsQuery::Selector(selector) => format!("selector={}", encode(selector)),
+            TargetsQuery::Names(names) => format!("names={}", encode(names)),
+        };
+        let ready = self.raw_get("/readyz").await?.server;
+        let once = self.like(
+            &[ready],
+            Settings {
+                patience: Duration::ZERO,
+                unreachable_patience: Duration::ZERO,
+                ..self.settings().clone()
+            },
+        )?;
+        once.line_stream(Call::new(Method::POST, format!("/v1/run?{query}")).json(&json!(body)))
+            .await
+    }
+
+    /// Reads the last lines of a service's log or a unit's journal, and perhaps follows it.
+    pub async fn logs(
+        &self,
+        node: &str,
+        service: &str,
+        lines: usize,
+        follow: bool,
+    ) -> Result<LineStream<ContentView>, Error> {
+        let path = format!(
+            "/v1/logs/{}?service={}&lines={lines}&follow={follow}",
+            encode(node),
+            encode(service)
+        );
+        self.line_stream(Call::new(Method::GET, path)).await
+    }
+
+    async fn line_stream<T>(&self, call: Call) -> Result<LineStream<T>, Error> {
+        let call = call.header("accept", "application/x-ndjson");
+        Ok(LineStream(self.persist(&call, Self::try_lines).await?, PhantomData))
+    }
+}

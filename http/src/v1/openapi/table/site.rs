@@ -1,0 +1,96 @@
+//! The routes of templates, staged rollouts, remote commands and logs.
+
+use kraken_types::{
+    headers::JSON,
+    view::{
+        List,
+        site::{ContentView, RolloutView, RunBody, RunLine},
+        write::Written,
+    },
+};
+
+use super::{
+    ANY, ASKED, Answer, At::Path, Body, NAMED, Operation, SENT, Verb, WRITTEN, objects::DONE, of,
+    read, write,
+};
+use crate::{
+    v1::openapi::{
+        parameter::{
+            ALL_NODES, AUTHOR, DRY_RUN, EXPECT, FILE, FOLLOW, LINES, NAMES, NOTE, REQUEST_ID,
+            SELECTOR, SERVICE,
+        },
+        table::objects::{content, found},
+    },
+    wire::media::NDJSON,
+};
+
+const NODE: &[&str] = &["no_such_object", "no_such_thing"];
+const STEERED: &[Answer] =
+    &[Answer { text: "It was done.", contents: &[content(JSON, of::<Written>)], ..DONE }];
+
+const fn steer(name: &'static str, path: &'static str, text: &'static str) -> Operation {
+    Operation {
+        takes: &[AUTHOR, REQUEST_ID],
+        fails: &[ANY, ASKED, SENT, NAMED],
+        ..write(name, (Verb::Post, Path(path)), text, STEERED)
+    }
+}
+
+pub(super) const OPERATIONS: &[Operation] = &[
+    Operation {
+        takes: &[FILE],
+        fails: &[ANY, ASKED, NODE, &["invalid"]],
+        ..read(
+            "render",
+            Path("/v1/render/{name}"),
+            "The content that a node's file is to have, with secrets masked.",
+            &[Answer { headers: &[], ..found(&[content(JSON, of::<ContentView>)]) }],
+        )
+    },
+    Operation {
+        fails: &[ANY, ASKED],
+        ..read(
+            "rollouts.list",
+            Path("/v1/rollouts"),
+            "The latest rollout of each policy with scope all.",
+            &[found(&[content(JSON, of::<List<RolloutView>>)])],
+        )
+    },
+    steer("rollouts.pause", "/v1/rollouts/{name}/pause", "Starts no further node of a policy."),
+    steer("rollouts.resume", "/v1/rollouts/{name}/resume", "Continues a paused rollout."),
+    Operation {
+        takes: &[DRY_RUN, EXPECT, NOTE, AUTHOR, REQUEST_ID],
+        fails: &[ANY, ASKED, SENT, WRITTEN, NAMED],
+        ..write(
+            "rollouts.undo",
+            (Verb::Post, Path("/v1/rollouts/{name}/undo")),
+            "Restores the profiles and nodes that a rollout has changed.",
+            &[DONE],
+        )
+    },
+    Operation {
+        takes: &[NAMES, SELECTOR, ALL_NODES],
+        body: Some(Body {
+            required: true,
+            contents: &[content(JSON, of::<RunBody>)],
+            example: r#"{"command": ["uptime"]}"#,
+        }),
+        fails: &[ANY, ASKED, SENT, NODE],
+        ..write(
+            "run",
+            (Verb::Post, Path("/v1/run")),
+            "Runs a command at most once on each node. Closing the connection ends the commands.",
+            &[Answer { headers: &[], ..found(&[content(NDJSON, of::<RunLine>)]) }],
+        )
+    },
+    Operation {
+        takes: &[SERVICE, LINES, FOLLOW],
+        fails: &[ANY, ASKED, NODE],
+        ..read(
+            "logs",
+            Path("/v1/logs/{name}"),
+            "The log of a node's service, or the journal of a unit.",
+            &[Answer { headers: &[], ..found(&[content(NDJSON, of::<ContentView>)]) }],
+        )
+    },
+];

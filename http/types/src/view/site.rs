@@ -1,0 +1,95 @@
+//! The JSON of rollouts, rendered files, remote commands and logs.
+
+use std::collections::BTreeMap;
+
+use schemars::{JsonSchema, Schema};
+use serde::{Deserialize, Serialize};
+
+/// Most nodes on which one request runs a command at the same time.
+pub const FANOUT_MAX: usize = 1_024;
+/// Most lines of a log that a request starts with.
+pub const LOG_LINES_MAX: usize = 10_000;
+
+/// The latest staged rollout of a policy. Nodes are given as node sets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Rollout")]
+pub struct RolloutView {
+    /// The policy.
+    pub policy: String,
+    /// Running, Baking, Paused, Scheduled, Stopped or Done.
+    pub state: String,
+    /// The revision of its latest change.
+    pub revision: u64,
+    /// The nodes that have converged on the change.
+    pub updated: String,
+    /// The nodes that are applying it.
+    pub in_flight: String,
+    /// The nodes that keep their previous state.
+    pub waiting: String,
+    /// The nodes that keep it because they are frozen or disconnected.
+    pub skipped: String,
+    /// The error of each node on which the change fails.
+    pub failed: BTreeMap<String, String>,
+}
+
+/// The content of a file, or a part of a log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Content")]
+pub struct ContentView {
+    /// The content. A log that is followed also has empty parts.
+    pub content: String,
+    /// Why a log ends here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// A command to run on nodes.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RunBody {
+    /// The program and its arguments. No shell is involved.
+    pub command: Vec<String>,
+    /// When it is killed on a node; 60000 by default, a day at most.
+    pub timeout_ms: Option<u64>,
+    /// On how many nodes it runs at the same time; 64 by default.
+    pub fanout: Option<usize>,
+}
+
+/// One line of the response to a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "camelCase")]
+pub enum RunLine {
+    /// Sent first, every second, and last.
+    Progress {
+        /// The nodes that have a result.
+        done: usize,
+        /// All nodes.
+        of: usize,
+    },
+    /// The result of one node.
+    #[serde(rename_all = "camelCase")]
+    Result {
+        /// The node.
+        node: String,
+        /// The command's exit status.
+        exit_code: Option<i32>,
+        /// Why there is none.
+        error: Option<String>,
+        /// Standard output and standard error.
+        output: String,
+        /// Whether there was more output.
+        truncated: bool,
+    },
+}
+
+pub(super) fn document_origins(schema: &mut Schema) {
+    if let Some(properties) = schema.get_mut("properties") {
+        properties["origins"] = serde_json::json!({
+            "description": "With view=effective: `node`, `profile/NAME` or `default` \
+                for each path of `state`.",
+            "type": "object",
+            "additionalProperties": { "type": "string" },
+        });
+    }
+}
