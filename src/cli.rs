@@ -3,6 +3,7 @@
 pub(crate) mod args;
 mod commands;
 mod complete;
+mod manifests;
 
 use std::process::ExitCode;
 
@@ -30,6 +31,9 @@ pub fn run_with(plugins: Plugins) -> ExitCode {
     // Before anything else: the process is about to become a service.
     if std::env::args_os().nth(1).is_some_and(|first| first == SHIM_ARGUMENT) {
         return exec_shim();
+    }
+    if let Some(status) = kraken_template::isolated::serve_if_asked() {
+        return status;
     }
     offer_shim();
     let arguments = || std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());

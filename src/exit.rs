@@ -16,6 +16,8 @@ pub(crate) enum Exit {
     TimedOut = 3,
     /// It may not be done as things are: a precondition, a freeze, a limit of the quorum.
     Refused = 4,
+    /// `plan --exit-code` has found changes.
+    Differs = 5,
 }
 
 impl From<Exit> for ExitCode {
@@ -34,6 +36,11 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// An exit status without a message: the output has said it all.
+    pub(crate) fn silent(exit: Exit) -> Self {
+        Self { exit, error: None, hint: None }
+    }
+
     /// A failure of its sort in words.
     pub(crate) fn new(exit: Exit, words: impl fmt::Display) -> Self {
         Self { exit, error: Some(anyhow::anyhow!("{words}")), hint: None }

@@ -22,18 +22,23 @@ mod graph;
 mod history;
 pub(crate) mod image;
 mod label;
+mod logs;
 pub(crate) mod man;
 mod module;
 mod plan;
 mod reboot;
+mod render;
 mod restart;
 mod retry;
 mod rollback;
+mod rollout;
+mod run;
 mod security;
 mod set;
 pub(crate) mod sim;
 mod thaw;
 mod top;
+mod validate;
 mod wait;
 mod why;
 
@@ -48,6 +53,11 @@ pub(crate) enum Verb {
     Get(get::Args),
     Describe(describe::Args),
     Apply(apply::Args),
+    Validate(validate::Args),
+    Render(render::Args),
+    Rollout(rollout::Args),
+    Run(run::Args),
+    Logs(logs::Args),
     Set(set::Args),
     Edit(edit::Args),
     Label(label::Args),
@@ -85,6 +95,11 @@ impl Verb {
             Self::Get(args) => args.run(client, console).await,
             Self::Describe(args) => args.run(client, console).await,
             Self::Apply(args) => args.run(client, console).await,
+            Self::Validate(args) => args.run(console),
+            Self::Render(args) => args.run(client, console).await,
+            Self::Rollout(args) => args.run(client, console).await,
+            Self::Run(args) => args.run(client, console).await,
+            Self::Logs(args) => args.run(client, console).await,
             Self::Set(args) => args.run(client, console).await,
             Self::Edit(args) => args.run(client, console).await,
             Self::Label(args) => args.run(client, console).await,

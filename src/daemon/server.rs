@@ -164,6 +164,7 @@ fn api(daemon: &Daemon, node: &Node, quorum: Arc<RaftQuorum>, spans: Spans, tls:
         node: daemon.name.clone(),
         version: env!("CARGO_PKG_VERSION"),
         quorum,
+        shell: Some(node.shell().clone()),
         state: node.state().clone(),
         registrar,
         images: Images::new(Blobs::at(daemon.config.node.data.join(BLOBS_FOLDER))),

@@ -1,9 +1,14 @@
 //! Which objects of a kind a verb means: nodes as everywhere, and those of kinds with namespaces as
 //! `NAMESPACE/NAME`; and what is said where they are not there, or where there is no such kind.
 
-use std::{collections::BTreeSet, fmt, path::Path, str::FromStr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::Path,
+    str::FromStr,
+};
 
-use kraken_client::{Client, Error, ListQuery};
+use kraken_client::{Client, Error, ListQuery, encode};
 use kraken_engine::model::{
     id::Name, manifest::NODE_KIND, nearest::nearest, nodeset, selector::Selector,
 };
@@ -248,6 +253,41 @@ fn undeclared(kind: &str, kinds: &BTreeSet<&str>) -> Failure {
         None => words,
     })
     .hint(known)
+}
+
+/// Nodes whose `cfg` includes what they inherit. Of that, only `paths` are fetched.
+pub(crate) async fn effective_nodes(
+    client: &Client,
+    nodes: &Nodes,
+    paths: &[&str],
+) -> Result<List<ObjectView>, Failure> {
+    let wanted = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(nodes)) };
+    let mut found = client.get_nodes(&wanted).await?;
+    let fields: Vec<String> = paths.iter().map(|path| format!("state/{path}")).collect();
+    let filter = match (&wanted.selector, &wanted.names) {
+        (Some(selector), _) => format!("selector={}", encode(selector)),
+        (_, names) => format!("names={}", encode(names.as_deref().unwrap_or_default())),
+    };
+    let (mut states, mut next) = (BTreeMap::new(), Some(String::new()));
+    while let Some(from) = next {
+        let page: List<ObjectView> = match client
+            .raw_get(&format!(
+                "/v1/nodes?view=effective&fields={}&{filter}{from}",
+                fields.join(",")
+            ))
+            .await
+        {
+            // A member of an earlier release has no profiles.
+            Err(error) if error.code() == Some("bad_query") => return Ok(found),
+            page => page?.json()?,
+        };
+        next = page.r#continue.map(|it| format!("&continue={}", encode(&it)));
+        states.extend(page.items.into_iter().map(|it| (it.uid, it.state)));
+    }
+    for node in &mut found.items {
+        node.cfg = states.remove(&node.uid).flatten();
+    }
+    Ok(found)
 }
 
 #[cfg(test)]

@@ -102,6 +102,15 @@ impl Console {
         }
     }
 
+    /// Writes the content of a file: unchanged, unless it goes to a terminal.
+    pub(crate) fn print_verbatim(&self, text: &str) -> Result<(), Failure> {
+        if self.is_terminal() {
+            return self.print(guarded(text, false));
+        }
+        let data = &mut self.inner().data;
+        data.write_all(text.as_bytes()).and_then(|()| data.flush()).map_err(unwritten)
+    }
+
     /// Writes orders to the terminal, then data and a line end.
     fn write(&self, orders: &str, text: &str) -> Result<(), Failure> {
         let end = if text.ends_with('\n') { "" } else { "\n" };
@@ -109,10 +118,7 @@ impl Console {
         let (bar, text) = (inner.bar.clone(), guarded(text, inner.has_colour));
         let write = || write!(inner.data, "{orders}{text}{end}").and_then(|()| inner.data.flush());
         let written = suspended(bar, write);
-        written.map_err(|error| match error.kind() {
-            ErrorKind::BrokenPipe => Failure::reader_gone(),
-            _ => Failure::failed(format!("cannot write to standard output: {error}")),
-        })
+        written.map_err(unwritten)
     }
 
     /// Tells something that is no data. What cannot be told is not worth failing for.
@@ -211,6 +217,13 @@ impl Drop for Progress {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
+    }
+}
+
+fn unwritten(error: std::io::Error) -> Failure {
+    match error.kind() {
+        ErrorKind::BrokenPipe => Failure::reader_gone(),
+        _ => Failure::failed(format!("cannot write to standard output: {error}")),
     }
 }
 

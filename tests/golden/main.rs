@@ -25,6 +25,7 @@ mod programs;
 mod quorum;
 mod security;
 mod singletons;
+mod site;
 mod steady;
 mod table;
 mod transcript;

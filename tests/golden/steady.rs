@@ -24,6 +24,7 @@ const RULES: &[(&str, &str)] = &[
     (r"kraken-edit-[0-9A-Za-z]{6}", "kraken-edit-<random>"),
     (r"(?m)^revision:  [0-9]+$", "revision:  <revision>"),
     (r"revision [0-9]+", "revision <revision>"),
+    (r"base@[0-9]+", "base@<revision>"),
     (r"(diff|rollback) [0-9]+", "$1 <revision>"),
     (r#"(?m)(["]?)(from|to|continue)(["]?): [0-9]+(,?)$"#, "$1$2$3: <revision>$4"),
     (r"--expect [0-9]{2,}", "--expect <revision>"),

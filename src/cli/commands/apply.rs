@@ -1,106 +1,110 @@
 //! `kraken apply`: creates or updates what manifests declare, all of it or nothing.
 
-use std::path::PathBuf;
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+};
 
-use kraken_client::{Client, Error, WriteQuery};
+use kraken_client::{ApplyQuery, Client, Error, WriteQuery};
 use kraken_manifest::state_file;
-use kraken_types::view::write::Written;
+use kraken_types::view::{
+    plan::{DryRun, Kind},
+    write::Written,
+};
 
 use super::{plan, set::report};
 use crate::{
+    cli::manifests::{Manifests, SetArgs},
     exit::Failure,
-    package::Package,
-    paths,
     terminal::{console::Console, output::Output},
 };
 
-/// Creates or updates what a file declares, all of it or nothing
+/// Creates or updates what files and folders declare, all of it or nothing
 ///
 /// A path of an object that the file leaves out is no longer asked for: what runs goes on, and is
 /// no longer watched over. To see beforehand what a file would add, change and take away: --plan.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    /// A YAML or JSON file, a folder of them, or - for standard input; may be repeated
+    #[arg(short, long, value_name = "FILE", required = true)]
+    file: Vec<PathBuf>,
+    /// Only if Cfg is still at this revision
+    #[arg(long, value_name = "REVISION")]
+    expect: Option<u64>,
     #[command(flatten)]
-    source: Source,
+    set: SetArgs,
+    /// Prunes without asking
+    #[arg(short, long)]
+    yes: bool,
     /// Shows what would be done, and does nothing
     #[arg(long)]
     plan: bool,
     /// Writes what is too much for one write in several: each is all or nothing
-    #[arg(long, conflicts_with_all = ["plan", "expect"])]
+    #[arg(long, conflicts_with_all = ["plan", "expect", "set_name"])]
     parts: bool,
 }
 
-/// Where manifests come from.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Source {
-    /// The file, YAML or JSON; - is standard input
-    #[arg(short, long, value_name = "FILE")]
-    pub(super) file: PathBuf,
-    /// Only if Cfg is still at this revision
-    #[arg(long, value_name = "REVISION")]
-    pub(super) expect: Option<u64>,
-}
-
-impl Source {
-    /// Reads them.
-    pub(super) fn read(&self) -> Result<String, Failure> {
-        self.package()?.body(None)
+/// Lists what would be pruned, and asks unless `yes` is given. What was confirmed is then only
+/// written if Cfg has not moved.
+fn confirm(
+    plan: &DryRun,
+    yes: bool,
+    how: &mut ApplyQuery,
+    console: &Console,
+) -> Result<(), Failure> {
+    let pruned: Vec<_> = plan.objects.iter().filter(|it| it.change == Kind::Delete).collect();
+    for object in &pruned {
+        console.note(format!("prune {}", object.object));
     }
-
-    /// The file, with the programs that it declares.
-    pub(super) fn package(&self) -> Result<Package, Failure> {
-        let text =
-            if self.file.to_str() == Some("-") { paths::input() } else { paths::text(&self.file) };
-        Ok(Package::among(text?, &self.file))
+    how.prune = !pruned.is_empty();
+    if yes || !how.prune {
+        return Ok(());
     }
-
-    /// Puts the file's name before what is wrong in it.
-    pub(super) fn named(&self, error: Error) -> Failure {
-        let is_of_file = matches!(error.code(), Some("bad_body" | "invalid"));
-        let is_too_much = matches!(error.code(), Some("too_many" | "body_too_large"));
-        let mut failure = Failure::from(error);
-        if is_too_much {
-            failure =
-                failure.hint("`kraken apply --parts` writes it in several, one after the other");
-        }
-        if is_of_file { failure.within(self.file.display()) } else { failure }
+    if !io::stdin().is_terminal() {
+        return Err(
+            Failure::failed("nothing was changed").hint("to prune without a terminal, add --yes")
+        );
     }
+    how.expect.get_or_insert(plan.revision);
+    super::adopt::agree("Delete them?", console)
 }
 
 impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let package = self.source.package()?;
-        let manifests = package.body(None)?;
+        let (manifests, mut how) = (Manifests::read(&self.file)?, self.set.query());
+        let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
+        how.expect = self.expect;
         if self.plan {
-            let named = |error| self.source.named(error);
-            let plans = client.plan(manifests).await.map_err(named)?;
-            let output = Output::default();
-            return plan::show(plans, output, "kraken apply -f FILE", console, named).await;
+            let plans = client.plan_set(text, &how).await.map_err(named)?;
+            return plan::show(plans, Output::default(), "kraken apply -f FILE", console, named)
+                .await;
         }
         if self.parts {
-            return self.in_parts(&manifests, client, console).await;
+            return Self::in_parts(&manifests, client, console).await;
         }
-        let versions = package.versions(client).await;
-        let how = WriteQuery { expect: self.source.expect, ..WriteQuery::default() };
-        let written =
-            client.apply(manifests, &how).await.map_err(|error| self.source.named(error))?;
+        if how.prune {
+            let plan =
+                client.plan_set(text, &how).await.map_err(named)?.whole().await.map_err(named)?;
+            confirm(&plan, self.yes, &mut how, console)?;
+        }
+        let versions = manifests.versions(client).await;
+        let written = client.apply_set(text, &how).await.map_err(named)?;
         versions.iter().try_for_each(|line| console.print(line))?;
         console.print(told(&written))
     }
 
     async fn in_parts(
-        &self,
-        manifests: &str,
+        manifests: &Manifests,
         client: &Client,
         console: &Console,
     ) -> Result<(), Failure> {
-        let parts = state_file::parts(manifests);
-        let parts = parts.map_err(|why| Failure::usage(why).within(self.source.file.display()))?;
+        let parts = state_file::parts(&manifests.bundle.text);
+        let parts = parts.map_err(|why| manifests.within(Failure::usage(why)))?;
         let of = parts.len();
         for (number, part) in (1..).zip(parts) {
-            let named = |error| {
-                let failure = Failure::from(error).within(self.source.file.display());
+            let named = |error: Error| {
+                let failure = manifests.within(error.into());
                 failure.hint(format!("{} of {of} parts are written; the rest is not", number - 1))
             };
             let written = client.apply(part, &WriteQuery::default()).await.map_err(named)?;

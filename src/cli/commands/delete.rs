@@ -1,6 +1,8 @@
 //! `kraken delete`: takes objects out of the fleet, all or nothing.
 
-use kraken_client::Client;
+use std::path::PathBuf;
+
+use kraken_client::{ApplyQuery, Client};
 use kraken_engine::model::{
     id::Name,
     manifest::NODE_KIND,
@@ -11,7 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::set::report;
 use crate::{
-    cli::complete,
+    cli::{complete, manifests::Manifests},
     exit::Failure,
     remote::{fleet, objects::Objects},
     terminal::{console::Console, output::quoted},
@@ -21,15 +23,18 @@ use crate::{
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Which: n1, 'n[1-64,70]', @rack=r1 or NAMESPACE/NAME
-    #[arg(required = true, add = complete::nodes())]
+    #[arg(required_unless_present = "file", add = complete::nodes())]
     names: Vec<Objects>,
+    /// Deletes the objects that this file or folder declares; may be repeated
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["names", "kind"])]
+    file: Vec<PathBuf>,
     /// The kind
     #[arg(short, long, default_value = "node", add = complete::kinds())]
     kind: String,
     /// Removes them at once, whatever is left of them
     #[arg(long)]
     force: bool,
-    /// Does not ask before the members of a group or an application go
+    /// Does not ask before deleting a file's objects, or the replicas of a group or an application
     #[arg(short, long)]
     yes: bool,
     /// Shows what would be deleted and what would be kept, and deletes nothing
@@ -38,8 +43,29 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    async fn delete_declared(&self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let (manifests, mut how) = (Manifests::read(&self.file)?, ApplyQuery::default());
+        let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
+        (how.delete, how.force) = (true, self.force);
+        let plan =
+            client.plan_set(text, &how).await.map_err(named)?.whole().await.map_err(named)?;
+        if self.plan {
+            return console.print(super::plan::told(&plan));
+        }
+        for object in plan.objects.iter().filter(|it| it.change == Kind::Delete) {
+            console.note(format!("delete {}", object.object));
+        }
+        if !self.yes && !plan.objects.is_empty() {
+            super::adopt::agree("Delete them?", console)?;
+        }
+        console.print(report(&client.apply_set(text, &how).await.map_err(named)?))
+    }
+
     /// Deletes.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        if !self.file.is_empty() {
+            return self.delete_declared(client, console).await;
+        }
         let kind = fleet::kind(&self.kind);
         let Some(which) = Objects::together(kind, &self.names)? else { return Ok(()) };
         let operation = |namespace: Option<&str>, name: &str| {

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use kraken_client::Client;
+use kraken_engine::model::manifest::NODE_KIND;
 use kraken_types::view::{ObjectView, StatusView};
+use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::{
@@ -51,9 +53,11 @@ impl Args {
                 Format::Name => format!("{}\n", fleet::reference(object)),
                 Format::Table | Format::Wide => {
                     let gap = if index == 0 { "" } else { "\n" };
+                    let (look, inherited) =
+                        (console.look_of(self.output.output), inherited(object, client).await?);
                     format!(
                         "{gap}{}",
-                        describe(object, SystemTime::now(), console.look_of(self.output.output))
+                        describe(object, inherited.as_ref(), SystemTime::now(), look)
                     )
                 }
             };
@@ -66,7 +70,12 @@ impl Args {
     }
 }
 
-fn describe(object: &ObjectView, now: SystemTime, look: Look) -> String {
+fn describe(
+    object: &ObjectView,
+    inherited: Option<&Effective>,
+    now: SystemTime,
+    look: Look,
+) -> String {
     let mut lines = vec![
         ("kind", object.kind.clone()),
         ("name", called(object)),
@@ -88,7 +97,7 @@ fn describe(object: &ObjectView, now: SystemTime, look: Look) -> String {
         lines.push(("frozen", format!("by {} ({}), {ago} ago", frozen.by, frozen.scope)));
     }
     lines.extend(object.status.iter().flat_map(|status| status_lines(status, now)));
-    let (head, paths) = (named(lines), paths(object, look));
+    let (head, paths) = (named(lines), paths(object, inherited, look));
     if paths.is_empty() { head } else { format!("{head}\n{}", paths.render(look)) }
 }
 
@@ -116,9 +125,9 @@ pub(crate) fn status_lines(status: &StatusView, now: SystemTime) -> Vec<(&'stati
     ]
 }
 
-fn paths(object: &ObjectView, look: Look) -> table::Rows<4> {
-    let mut rows = table::table(["PATH", "CFG", "DSC", ""]);
-    let cfg = object.cfg.as_ref().map(flat).unwrap_or_default();
+fn paths(object: &ObjectView, inherited: Option<&Effective>, look: Look) -> table::Rows<4> {
+    let mut rows = table::table(["PATH", "CFG", "DSC", inherited.map_or("", |_| "FROM")]);
+    let cfg = inherited.map(|it| &it.state).or(object.cfg.as_ref()).map(flat).unwrap_or_default();
     let dsc = object.dsc.as_ref().map(flat).unwrap_or_default();
     let all: std::collections::BTreeSet<&String> = cfg.keys().chain(dsc.keys()).collect();
     let stale = object.stale.clone().unwrap_or_default();
@@ -127,7 +136,10 @@ fn paths(object: &ObjectView, look: Look) -> table::Rows<4> {
             values.get(path).map(|value| look.short(value, VALUE_CHARS_MAX)).unwrap_or_default()
         };
         let mark = if stale.contains(path) { "stale" } else { " " };
-        rows.row([path.clone(), shown(&cfg), shown(&dsc), mark.to_owned()].map(table::text));
+        let origin = inherited.and_then(|it| it.origins.get(path));
+        let mark = origin
+            .map_or_else(|| mark.to_owned(), |it| format!("{it} {mark}").trim_end().to_owned());
+        rows.row([path.clone(), shown(&cfg), shown(&dsc), mark].map(table::text));
     }
     rows
 }
@@ -157,6 +169,29 @@ fn flat(state: &Json) -> BTreeMap<String, String> {
     paths
 }
 
+/// A node's effective Cfg, and where each value comes from.
+#[derive(Deserialize)]
+struct Effective {
+    state: Json,
+    origins: BTreeMap<String, String>,
+}
+
+/// The effective Cfg of a node that has more than its own values.
+async fn inherited(object: &ObjectView, client: &Client) -> Result<Option<Effective>, Failure> {
+    if object.kind != NODE_KIND {
+        return Ok(None);
+    }
+    let effective: Effective =
+        match client.raw_get(&format!("/v1/nodes/{}?view=effective", object.name)).await {
+            // A member of an earlier release has no profiles.
+            Err(error) if matches!(error.code(), Some("bad_query" | "no_such_object")) => {
+                return Ok(None);
+            }
+            response => response?.json()?,
+        };
+    Ok(effective.origins.values().any(|origin| origin != "node").then_some(effective))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -183,7 +218,7 @@ mod tests {
         }))
         .unwrap();
         let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(30);
-        insta::assert_snapshot!(describe(&object, now, Look::default()), @r#"
+        insta::assert_snapshot!(describe(&object, None, now, Look::default()), @r#"
         kind:      node
         name:      n1
         uid:       u1
@@ -213,7 +248,7 @@ mod tests {
         }))
         .unwrap();
         let look = Look { columns: Some(60), ..Look::default() };
-        insta::assert_snapshot!(paths(&object, look).render(look), @r"
+        insta::assert_snapshot!(paths(&object, None, look).render(look), @r"
         PATH                        CFG   DSC
         /host/interfaces/eth0/mac   -     the address of an int…
         /host/interfaces/eth0/mtu   -     1500

@@ -14,7 +14,8 @@ use kraken_client::Client;
 use kraken_engine::model::program::kind_manifest;
 use serde_json::Value as Json;
 
-use super::{apply::Source, graph::Check};
+use super::graph::Check;
+use crate::cli::manifests::Manifests;
 use crate::{
     cli::complete,
     exit::Failure,
@@ -93,13 +94,11 @@ impl Args {
             Verb::Logs(args) => args.run(client, console).await,
             Verb::Convert(args) => args.run(console),
             Verb::Add { folder, file } => {
-                let source =
-                    Source { file: file_of(&folder.or(file).unwrap_or_default()), expect: None };
-                let package = source.package()?;
-                package.build().await?;
-                let (body, versions) = (package.body(None)?, package.versions(client).await);
-                let written =
-                    client.add_modules(body).await.map_err(|error| source.named(error))?;
+                let manifests =
+                    Manifests::build(&file_of(&folder.or(file).unwrap_or_default())).await?;
+                let versions = manifests.versions(client).await;
+                let written = client.add_modules(manifests.bundle.text.clone()).await;
+                let written = written.map_err(|error| manifests.failure(error))?;
                 versions.iter().try_for_each(|line| console.print(line))?;
                 console.print(format!("declared at revision {}", written.revision))
             }

@@ -10,10 +10,13 @@ use kraken_types::view::{
     plan::{Declares, DryRun, Kind, ObjectPlan, Outlook, Planned},
 };
 
-use super::{apply::Source, diff};
+use super::diff;
 use crate::{
-    cli::complete,
-    exit::Failure,
+    cli::{
+        complete,
+        manifests::{Manifests, SetArgs},
+    },
+    exit::{Exit, Failure},
     remote::{fleet, objects},
     terminal::{
         age,
@@ -33,9 +36,14 @@ pub(crate) struct Args {
     /// The kind, where it is no node
     #[arg(short, long, default_value = NODE_KIND, add = complete::kinds())]
     kind: String,
-    /// The file, YAML or JSON, that would be applied; - is standard input
+    /// The file or folder that would be applied, or - for standard input; may be repeated
     #[arg(short, long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    file: Vec<PathBuf>,
+    #[command(flatten)]
+    set: SetArgs,
+    /// Exits with status 5 if anything would change
+    #[arg(long)]
+    exit_code: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -46,16 +54,22 @@ impl Args {
         if let Some(node) = &self.node {
             let kind = fleet::kind(&self.kind);
             let plan = objects::about(client, (kind, node), client.plan_of(kind, node)).await?;
-            return console.print(match self.output.output {
+            console.print(match self.output.output {
                 Format::Json => json(&plan)?,
                 Format::Yaml => yaml(&plan)?,
                 Format::Table | Format::Wide | Format::Name => object_plan(&plan),
-            });
+            })?;
+            return self.exit(!steps(&plan.plan).is_empty());
         }
-        let source = Source { file: self.file.unwrap_or_default(), expect: None };
-        let plans = client.plan(source.read()?).await.map_err(|error| source.named(error))?;
-        let named = |error| source.named(error);
-        show(plans, self.output, "kraken apply -f FILE", console, named).await
+        let manifests = Manifests::read(&self.file)?;
+        let named = |error| manifests.failure(error);
+        let plans =
+            client.plan_set(&manifests.bundle.text, &self.set.query()).await.map_err(named)?;
+        self.exit(print(plans, self.output, "kraken apply -f FILE", console, named).await?)
+    }
+
+    fn exit(&self, differs: bool) -> Result<(), Failure> {
+        if self.exit_code && differs { Err(Failure::silent(Exit::Differs)) } else { Ok(()) }
     }
 }
 
@@ -66,22 +80,30 @@ const ROWS_BYTES: usize = 16 << 10;
 
 /// Shows what a write would do: each object as it comes, with how far planning is.
 pub(super) async fn show(
-    mut plans: Plans,
+    plans: Plans,
     output: Output,
     command: &str,
     console: &Console,
     named: impl Fn(Error) -> Failure,
 ) -> Result<(), Failure> {
+    print(plans, output, command, console, named).await.map(drop)
+}
+
+/// The same; returns whether anything would change.
+async fn print(
+    mut plans: Plans,
+    output: Output,
+    command: &str,
+    console: &Console,
+    named: impl Fn(Error) -> Failure,
+) -> Result<bool, Failure> {
     let format = output.output;
     if matches!(format, Format::Json | Format::Yaml) {
         let mut bar = PlanProgress::new(console);
         let planned = plans.whole_with(|done, of| bar.set(done, of)).await.map_err(named)?;
         drop(bar);
-        return console.print(if format == Format::Json {
-            json(&planned)
-        } else {
-            yaml(&planned)
-        }?);
+        console.print(if format == Format::Json { json(&planned) } else { yaml(&planned) }?)?;
+        return Ok(!planned.objects.is_empty() || !planned.outlook.declares.is_empty());
     }
     let (mut bar, mut rows, mut count) = (PlanProgress::new(console), String::new(), 0);
     while let Some(part) = plans.next().await.map_err(&named)? {
@@ -100,13 +122,15 @@ pub(super) async fn show(
                     console.print(std::mem::take(&mut rows))?;
                 }
             }
-            PlanPart::End { .. } if format == Format::Name && rows.is_empty() => return Ok(()),
-            PlanPart::End { .. } if format == Format::Name => return console.print(rows),
             PlanPart::End { revision, outlook } => {
                 bar.clear();
-                console.print(rows + &lines(end(count, revision, &outlook)))?;
-                console.note(advice(revision, &outlook, command));
-                return Ok(());
+                if format != Format::Name {
+                    console.print(rows + &lines(end(count, revision, &outlook)))?;
+                    console.note(advice(revision, &outlook, command));
+                } else if !rows.is_empty() {
+                    console.print(rows)?;
+                }
+                return Ok(count > 0 || !outlook.declares.is_empty());
             }
         }
     }
@@ -170,7 +194,7 @@ fn row(object: &Planned) -> Vec<String> {
             match manifest_titles(&change.path, value).as_deref() {
                 Some([_]) => "1 object".to_owned(),
                 Some(titles) => format!("{} objects", titles.len()),
-                None => shown(value),
+                None => summary(&change.path, value).unwrap_or_else(|| shown(value)),
             }
         });
         format!("  {}: {from} -> {to}", change.path)
@@ -291,6 +315,19 @@ fn shown(value: &serde_json::Value) -> String {
         serde_json::Value::Null => "nothing".to_owned(),
         serde_json::Value::String(text) => text.clone(),
         value => value.to_string(),
+    }
+}
+
+/// Stands for the content of a file that is too long for a line. The plan has its diff.
+fn summary(path: &str, value: &serde_json::Value) -> Option<String> {
+    let (_, key) =
+        path.strip_prefix("/node").unwrap_or(path).strip_prefix("/files/")?.split_once('/')?;
+    match key {
+        "base64" => value.as_array().map(|_| "(binary)".to_owned()),
+        "content" | "template" => Some(value.as_str()?.lines().count())
+            .filter(|it| *it > 1)
+            .map(|it| format!("({it} lines)")),
+        _ => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! `kraken reboot`: has machines boot again. It is a write of Cfg, as a restart is, so that
 //! policies and freezes hold for it.
 
-use kraken_client::{Client, ListQuery};
+use kraken_client::Client;
 use kraken_engine::model::{manifest::NODE_KIND, nodeset};
 use kraken_types::view::ObjectView;
 use serde_json::json;
@@ -10,7 +10,10 @@ use super::restart::Request;
 use crate::{
     cli::complete,
     exit::Failure,
-    remote::{nodes::Nodes, objects::somebody},
+    remote::{
+        nodes::Nodes,
+        objects::{effective_nodes, somebody},
+    },
     terminal::console::Console,
 };
 
@@ -27,8 +30,7 @@ pub(crate) struct Args {
 impl Args {
     /// Reboots.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let wanted = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(&self.nodes)) };
-        let found = client.get_nodes(&wanted).await?;
+        let found = effective_nodes(client, &self.nodes, &["power", "image", "physState"]).await?;
         self.nodes.require(NODE_KIND, &found)?;
         somebody(client, &self.nodes).await?;
         let others = found.items.iter().filter(|node| !is_booted(node));

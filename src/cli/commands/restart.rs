@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use kraken_client::{Client, ListQuery, WriteQuery};
+use kraken_client::{Client, WriteQuery};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, nearest::nearest, nodeset};
 use kraken_types::view::ObjectView;
 use serde_json::{Value as Json, json};
@@ -13,7 +13,10 @@ use super::{plan, set::report};
 use crate::{
     cli::complete,
     exit::Failure,
-    remote::{nodes::Nodes, objects::nobody},
+    remote::{
+        nodes::Nodes,
+        objects::{effective_nodes, nobody},
+    },
     terminal::{console::Console, output::Output},
 };
 
@@ -44,8 +47,7 @@ pub(super) struct Request {
 impl Args {
     /// Restarts.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let wanted = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(&self.nodes)) };
-        let found = client.get_nodes(&wanted).await?;
+        let found = effective_nodes(client, &self.nodes, &["services"]).await?;
         self.nodes.require(NODE_KIND, &found)?;
         let running = running(&self.nodes, &self.service, &found.items)?;
         let patch = |at| json!({ "services": { self.service.as_str(): { "restartedAt": at } } });

@@ -22,6 +22,10 @@ use crate::{
 /// How often is looked at least, whatever the watch says.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The pause between polls at first. It grows with the time waited.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The fields that a poll needs. A node can have tens of thousands of paths.
+const FIELDS: &str = "status,frozen,labels,dsc/link";
 /// How long one look may take, where nothing is waited for.
 const LOOK_MAX: Duration = Duration::from_secs(1);
 
@@ -76,7 +80,8 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let Some(nodes) = Objects::together(self.kind(), &self.nodes)? else { return Ok(()) };
         // Who waits for no time wants to know how it is now, and to ask takes a moment.
-        let deadline = Instant::now() + self.timeout.max(LOOK_MAX);
+        let start = Instant::now();
+        let deadline = start + self.timeout.max(LOOK_MAX);
         let mut progress = console.progress();
         let mut standing = None;
         let mut client = client.clone();
@@ -94,7 +99,8 @@ impl Args {
                 if standing.replace(now).is_none() {
                     client = patient(&client)?;
                 }
-                sleep_until(begun + LOOK_INTERVAL).await;
+                let pause = (start.elapsed() / 10).max(begun.elapsed()).max(PAUSE_MIN);
+                sleep_until((begun + LOOK_INTERVAL).min(Instant::now() + pause)).await;
             }
         };
         let waited = tokio::time::timeout_at(deadline, waited).await;
@@ -117,7 +123,8 @@ impl Args {
         nodes: &Objects,
         before: usize,
     ) -> Result<Standing, Failure> {
-        let found = client.get_objects(self.kind(), &Objects::listed(Some(nodes))).await?;
+        let found =
+            client.get_fields(self.kind(), &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
         let mut standing = Standing::of(&found.items, |node| self.r#for.holds(node));
         if self.r#for == Condition::Deleted {
             standing.gone(nodes.names().map_or(before, <[_]>::len));

@@ -1,0 +1,26 @@
+//! `kraken render`.
+
+use kraken_client::{Client, encode};
+use kraken_engine::model::id::Name;
+use kraken_types::view::site::ContentView;
+
+use crate::{cli::complete, exit::Failure, terminal::console::Console};
+
+/// Prints the content that a node's file is to have, with secrets masked
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The node
+    #[arg(add = complete::nodes())]
+    node: Name,
+    /// The file, as files/NAME
+    file: String,
+}
+
+impl Args {
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let file = encode(self.file.trim_start_matches('/').trim_start_matches("files/"));
+        let view: ContentView =
+            client.raw_get(&format!("/v1/render/{}?file={file}", self.node)).await?.json()?;
+        console.print_verbatim(&view.content)
+    }
+}

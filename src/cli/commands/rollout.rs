@@ -1,0 +1,143 @@
+//! `kraken rollout`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use hyper::Method;
+use kraken_client::{Call, Client};
+use kraken_engine::model::{id::Name, nodeset};
+use kraken_types::view::{List, plan::DryRun, site::RolloutView};
+use tokio::time::sleep;
+
+use crate::{
+    exit::{Exit, Failure},
+    terminal::{
+        console::Console,
+        output::{Format, Output, json, lines, named, yaml},
+    },
+};
+
+/// Shows and steers the staged rollouts of policies with scope all
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Shows which nodes have the latest change
+    Status {
+        /// The policy; all by default
+        policy: Option<Name>,
+        /// Waits until no rollout advances by itself; exits with status 1 unless all are done
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Starts no further node until resume
+    Pause(Target),
+    /// Continues after a pause
+    Resume(Target),
+    /// Restores the profiles and nodes that the latest rollout has changed
+    Undo {
+        #[command(flatten)]
+        target: Target,
+        /// Shows what would be done, and does nothing
+        #[arg(long)]
+        plan: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Target {
+    /// The policy; not needed if there is only one
+    policy: Option<Name>,
+}
+
+impl Args {
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let (target, action) = match self.action {
+            Action::Status { policy, wait, output } => {
+                return status(policy.as_ref(), wait, output, client, console).await;
+            }
+            Action::Pause(target) => (target, "pause"),
+            Action::Resume(target) => (target, "resume"),
+            Action::Undo { target, plan } => {
+                (target, if plan { "undo?dryRun=plan" } else { "undo" })
+            }
+        };
+        let all = rollouts(target.policy.as_ref(), client).await?;
+        let [RolloutView { policy, .. }] = &all[..] else {
+            let names: Vec<&str> = all.iter().map(|it| it.policy.as_str()).collect();
+            return Err(Failure::usage(format!("name one of the policies {}", names.join(", "))));
+        };
+        let response =
+            client.send(Call::new(Method::POST, format!("/v1/rollouts/{policy}/{action}"))).await?;
+        console.print(match action {
+            "pause" | "resume" => format!("the rollout of policy {policy} is {action}d"),
+            "undo" => super::set::report(&response.json()?),
+            _ => super::plan::told(&response.json::<DryRun>()?),
+        })
+    }
+}
+
+async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutView>, Failure> {
+    let mut all = client.raw_get("/v1/rollouts").await?.json::<List<RolloutView>>()?.items;
+    all.retain(|it| policy.is_none_or(|name| name.as_str() == it.policy));
+    if all.is_empty() {
+        let name = policy.map(|name| format!(" {name}")).unwrap_or_default();
+        return Err(Failure::failed(format!("there is no policy{name} with scope all"))
+            .hint("see kraken get policy"));
+    }
+    Ok(all)
+}
+
+async fn status(
+    policy: Option<&Name>,
+    waits: bool,
+    output: Output,
+    client: &Client,
+    console: &Console,
+) -> Result<(), Failure> {
+    let mut all = rollouts(policy, client).await?;
+    while waits
+        && all.iter().any(|it| matches!(it.state.as_str(), "Running" | "Baking" | "Scheduled"))
+    {
+        sleep(Duration::from_millis(250)).await;
+        all = rollouts(policy, client).await?;
+    }
+    console.print(match output.output {
+        Format::Json => json(&all)?,
+        Format::Yaml => yaml(&all)?,
+        Format::Name => lines(all.iter().map(|it| &it.policy)),
+        Format::Table | Format::Wide => all.iter().map(describe).collect::<Vec<_>>().join("\n"),
+    })?;
+    if waits && all.iter().any(|it| it.state != "Done") {
+        Err(Failure::silent(Exit::Failed))
+    } else {
+        Ok(())
+    }
+}
+
+fn describe(rollout: &RolloutView) -> String {
+    let RolloutView { policy, state, updated, in_flight, waiting, skipped, .. } = rollout.clone();
+    let mut rows = vec![
+        ("policy", policy),
+        ("state", state),
+        ("updated", updated),
+        ("in flight", in_flight),
+        ("waiting", waiting),
+        ("skipped", skipped),
+    ];
+    let mut errors: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (node, error) in &rollout.failed {
+        errors.entry(error).or_default().push(node);
+    }
+    rows.extend(
+        errors
+            .into_iter()
+            .map(|(error, nodes)| ("failed", format!("{}: {error}", nodeset::fold(nodes)))),
+    );
+    named(rows)
+}

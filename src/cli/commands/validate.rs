@@ -1,0 +1,40 @@
+//! `kraken validate`.
+
+use std::path::PathBuf;
+
+use kraken_manifest::offline;
+use kraken_modules::Plugins;
+
+use crate::{cli::manifests::Manifests, exit::Failure, terminal::console::Console};
+
+/// Checks manifests, their sources and their templates without a server
+///
+/// It knows the built-in modules, and those that the manifests declare.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// YAML or JSON files, or folders of them
+    #[arg(required_unless_present = "file")]
+    paths: Vec<PathBuf>,
+    /// The same, as apply takes them
+    #[arg(short, long, value_name = "FILE")]
+    file: Vec<PathBuf>,
+}
+
+impl Args {
+    pub(crate) fn run(self, console: &Console) -> Result<(), Failure> {
+        let bundle = Manifests::read(&[self.paths, self.file].concat())?.bundle;
+        let (factories, mut modules) =
+            Plugins::default().assemble(|_| false).map_err(Failure::failed)?;
+        modules.extend(factories.iter().map(|factory| factory.manifest().clone()));
+        modules.extend([
+            kraken_engine::store::policy::manifest(),
+            kraken_actors::host::manifest(),
+            kraken_http::old::manifest(),
+        ]);
+        match offline::validate(&bundle.text, modules, kraken_modules::check) {
+            Ok(1) => console.print("1 object is valid"),
+            Ok(count) => console.print(format!("{count} objects are valid")),
+            Err(faults) => Err(Failure::failed(bundle.describe(&faults))),
+        }
+    }
+}
