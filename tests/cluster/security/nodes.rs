@@ -171,7 +171,8 @@ async fn a_relay_cannot_pass_for_its_leaf() -> Result<()> {
 
     shell.run("mkdir liar; cp -a r1/data/identity liar/").await?;
     let _liar = agent(&cluster, "n1", "liar", "")?;
-    shell.soon("cat liar.err", "no certificate from").await?;
-    assert!(!shell.run("cat liar.err").await?.contains("attached"));
+    // On a member's machine it may take the name once n1 is away, but only with a new key.
+    shell.soon("cat liar.err", "attached").await?;
+    shell.fails("cmp liar/identity/key.pem r1/data/identity/key.pem", "differ").await?;
     cluster.pass()
 }
