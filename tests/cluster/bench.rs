@@ -142,3 +142,20 @@ async fn reaction_times_are_measured() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn the_site_benchmark_has_all_rows() -> Result<()> {
+    if needs("python3 and pgrep", tool::has("python3") && tool::has("pgrep"))? {
+        let _lock = Lock::share()?;
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/site/run.py");
+        let options = ["--kraken", KRAKEN, "--quick", "--runs", "1"];
+        let output = std::process::Command::new(script).args(options).output()?;
+        for row in ["files.100", "idle", "change", "profile.log", "profile.memory"] {
+            assert!(
+                str::from_utf8(&output.stdout)?.contains(&format!("site.{row}:")),
+                "{output:?}"
+            );
+        }
+    }
+    Ok(())
+}
