@@ -28,7 +28,7 @@ use self::{
 use crate::KRAKEN;
 
 /// Pages that have their reader type something.
-const READ: [&str; 29] = [
+const READ: [&str; 31] = [
     "README.md",
     "docs/access.md",
     "docs/applications.md",
@@ -52,11 +52,13 @@ const READ: [&str; 29] = [
     "docs/operations.md",
     "docs/policies.md",
     "docs/protocol.md",
+    "docs/rollouts.md",
     "docs/secrets.md",
     "docs/security.md",
     "docs/shipping.md",
     "docs/simulation.md",
     "docs/singletons.md",
+    "docs/site.md",
     "docs/tutorial.md",
 ];
 
@@ -116,6 +118,11 @@ async fn operations_do_what_they_say() -> Result<()> {
 async fn pages_without_a_fleet_do_what_they_say() -> Result<()> {
     let pages = ["docs/concepts.md", "docs/configuration.md", "docs/simulation.md"];
     read(&mut Terminal::set(false)?, &pages).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_is_managed_as_its_pages_say() -> Result<()> {
+    read(&mut Terminal::set(true)?, &["docs/site.md", "docs/rollouts.md"]).await.map(drop)
 }
 
 /// Pages that one fleet will do for.

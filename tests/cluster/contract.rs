@@ -53,6 +53,8 @@ fn program() -> Option<PathBuf> {
 fn ending(mut document: Json) -> Result<Json> {
     let paths = document["paths"].as_object_mut().context("the document has paths")?;
     paths.remove("/v1/watch").context("a watch is among them")?;
+    // Generated commands must not run on this machine.
+    paths.remove("/v1/run").context("remote commands are among them")?;
     for operation in paths.values_mut().filter_map(Json::as_object_mut).flat_map(Map::values_mut) {
         let parameters = operation.get_mut("parameters").and_then(Json::as_array_mut);
         let follows = |parameter: &Json| {

@@ -51,6 +51,7 @@ mod releases;
 mod reload;
 mod rollout;
 mod security;
+mod site;
 mod terminal;
 mod three_nodes;
 mod traces;

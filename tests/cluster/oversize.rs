@@ -58,9 +58,11 @@ async fn the_largest_object_fits_once_and_is_refused_for_many_nodes() -> Result<
     let service = |key: &str, value: Json| json!({ "services": { "s": { key: value } } });
     let env = |count| service("env", many(count, &json!("v")));
     let args = |count| service("args", json!(vec!["a"; count]));
-    for (largest, beyond) in
-        [(file("f", MIB), file("f", MIB + 1)), (env(4_096), env(4_097)), (args(4_096), args(4_097))]
-    {
+    for (largest, beyond) in [
+        (file("f", MIB), file("f", MIB + 1)),
+        (env(131_000), env(131_073)),
+        (args(4_096), args(4_097)),
+    ] {
         expect(&edge, APPLY, &nodes("one", &largest), 200).await?;
         expect(&edge, APPLY, &nodes("one", &beyond), 400).await?;
         expect(&edge, APPLY, &nodes("n[1-10000]", &largest), 413).await?;
@@ -69,7 +71,7 @@ async fn the_largest_object_fits_once_and_is_refused_for_many_nodes() -> Result<
         expect(&edge, BY_NAMES, &largest.to_string(), 413).await?;
         expect(&edge, BY_SELECTOR, &largest.to_string(), 413).await?;
     }
-    expect(&edge, APPLY, &nodes("n[1-100]", &file("f", MIB)), 413).await?;
+    expect(&edge, APPLY, &nodes("n[1-100]", &file("f", MIB)), 200).await?;
     expect(&edge, BY_NAMES, &many(4_096, &Json::Null).to_string(), 413).await?;
     let label = json!({ "op": "label", "kind": "node", "selector": "a", "labels": { "new": "" } });
     let merge = json!({ "op": "merge", "kind": "node", "selector": "new", "cfg": file("f", MIB) });

@@ -99,6 +99,9 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
             ("m1", "m3", new),
             ("m3", "n1", new),
         ] {
+            if node == "n1" {
+                crate::site::scenario(&cluster, "old_agent").await?;
+            }
             cluster.cli().hand_lead_to(leader).await?;
             cluster.terminate(node, PATIENCE).await?;
             writers.progress(400, PATIENCE).await?;
@@ -107,6 +110,7 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
             cluster.start_node(node)?;
             cluster.ready().await?;
         }
+        crate::site::scenario(&cluster, "upgraded_agent").await?;
         assert_eq!(writers.lost(), 0, "{release:?}");
         let history = writers.stop().await?;
         for member in cluster.members() {

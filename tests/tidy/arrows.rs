@@ -21,21 +21,22 @@ const ARROWS: &[(&str, &str)] = &[
     ("sim", "engine"),
     ("identity", "engine"),
     ("types", "engine"),
-    ("manifest", "engine types"),
+    ("template", "engine"),
+    ("manifest", "engine template types"),
     ("tls", "engine identity"),
     ("raft", "engine tls"),
     ("outbound", "engine tls"),
-    ("actors", "engine identity tls"),
+    ("actors", "engine template identity tls"),
     ("client", "engine tls types outbound"),
     ("provision", "engine identity types client"),
-    ("modules", "engine module outbound actors needs"),
-    ("http", "engine identity tls actors types manifest outbound client provision"),
+    ("modules", "engine template module outbound actors needs"),
+    ("http", "engine template identity tls actors types manifest outbound client provision"),
     ("testkit", "engine figure sim identity tls actors http needs"),
     ("contract", "engine actors http modules kraken"),
     (
         "kraken",
         "engine figure sim identity tls raft actors module modules types manifest outbound client \
-         provision http testkit",
+         provision template http testkit",
     ),
 ];
 

@@ -43,10 +43,11 @@ const MACHINES: &str = "tests/cluster/machines.rs";
 const MANUAL: &str = "packaging/manual";
 const RACK: &str = "tests/cluster/book/rack.rs";
 /// Why no test types a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 19] = [
+const NOT_RUN: [(&str, &str); 20] = [
     (".ci/run", "it runs this test"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
+    ("benches/site/run.py", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench edge", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench quorum", "tests/cluster/bench.rs runs it in small"),
     ("cargo bench --bench kube", "tests/cluster/bench.rs runs it in small"),
@@ -67,9 +68,10 @@ const NOT_RUN: [(&str, &str); 19] = [
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
 /// Programs whose options are not checked.
-const FOREIGN: [&str; 16] = [
+const FOREIGN: [&str; 17] = [
     ".ci/run",
     "apt-get",
+    "benches/site/run.py",
     "export",
     "git",
     "head",

@@ -1,0 +1,115 @@
+//! A site from a folder: profiles, templates, staged rollouts, remote commands, and the operating
+//! system modules. The scenarios are the functions of the scripts in `site/`.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use kraken_testkit::{
+    cluster::{Shape, TestCluster},
+    is_root, needs,
+    shell::Shell,
+};
+
+use crate::KRAKEN;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+pub(crate) async fn scenario(cluster: &TestCluster, name: &str) -> Result<()> {
+    let shell: Shell = cluster.shell()?.with("ROOT", ROOT).with("URL", cluster.url("m1")?);
+    shell.run(&format!("bash \"$ROOT/tests/cluster/site/fleet.sh\" {name}")).await.map(drop)
+}
+
+async fn on_a_fleet(shape: Shape, name: &str) -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &shape).await?;
+    scenario(&cluster, name).await?;
+    cluster.pass()
+}
+
+fn behind_a_relay(members: usize) -> Shape {
+    Shape { relays: 1, ..Shape::of(members, 3) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_inherit_from_layered_profiles_and_clean_up_after_them() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "profiles").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_come_from_templates_sources_and_trees() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "files").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_resources_converge_in_order_beside_a_hanging_one() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "order").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_and_logs_pass_through_members_and_relays() -> Result<()> {
+    on_a_fleet(behind_a_relay(3), "remote").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_users_module_keeps_the_name_of_a_built_in_one() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "names").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn profiles_labels_and_commands_need_permissions() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    cluster.require_security().await?;
+    scenario(&cluster, "permissions").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_node_keeps_its_previous_state_over_restarts() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 3)).await?;
+    scenario(&cluster, "rollout_stops").await?;
+    cluster.kill9("m1")?;
+    cluster.kill9("n2")?;
+    cluster.start_node("n2")?;
+    scenario(&cluster, "rollout_holds").await?;
+    cluster.start_node("m1")?;
+    cluster.ready().await?;
+    scenario(&cluster, "rollout_goes_on").await?;
+    cluster.pass()
+}
+
+/// Runs a scenario of `machines.sh` in namespaces of its own.
+async fn on_machines(name: &str) -> Result<()> {
+    let debian = Path::new(ROOT).join("target/site/debian");
+    if !needs("root, and target/site from .ci/run", is_root() && debian.is_dir())? {
+        return Ok(());
+    }
+    // For its lock and its folder.
+    let cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 0))?;
+    let mut command = tokio::process::Command::new("timeout");
+    command.args(["20m", "unshare", "--net", "--mount", "bash"]).current_dir(cluster.folder());
+    let output = command
+        .arg(format!("{ROOT}/tests/cluster/site/machines.sh"))
+        .args([KRAKEN, name])
+        .output()
+        .await?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_site_configures_debian_machines() -> Result<()> {
+    on_machines("example").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operating_system_modules_change_a_container() -> Result<()> {
+    on_machines("modules").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
+    on_machines("kernel").await
+}

@@ -1,0 +1,277 @@
+#!/usr/bin/env bash
+# Scenarios for a test cluster, run in its folder: fleet.sh SCENARIO
+# shellcheck disable=SC2016 source-path=SCRIPTDIR
+source "$(dirname "$0")/checks.sh"
+
+trap '(($? == 0)) || kraken why n1 --request-timeout 5s' EXIT
+FILES=data/modules/file/files
+# holds NODE FILE CONTENT
+holds() { diff <(echo "$(<"$1/$FILES/$2")") - <<<"$3"; }
+revision() { curl -fsS "$URL/v1/nodes" | jq -e .revision; }
+is_running() { [[ -s $1 ]] && grep -qs '^State:.[RSD]' "/proc/$(<"$1")/status"; }
+
+profiles() {
+  kraken label 'n[1-2]' role=compute
+  kraken label n2 gpu=yes
+  echo mine >"n1/$FILES/old"
+  profile base role=compute 'vars: {ntp: one}, files: {ntp: {template: "{{ vars.ntp }}"}, old: {content: x}},
+    services: {idle: {command: sh, args: [-c, "echo $$ >'"$PWD"'/${node.name}.pid; exec sleep 600"]}}'
+  profile gpu gpu=yes 'vars: {ntp: two}' 10
+  converged 'n[1-3]'
+  holds n1 ntp one
+  holds n2 ntp two
+  [[ ! -e n3/$FILES/ntp ]]
+  says '/vars/ntp*two*profile/gpu' kraken describe n2
+  fails '/vars/ntp*base and other' profile other role=compute 'vars: {ntp: three}'
+
+  kraken get nodes n2 -o yaml >n2.yaml
+  says 'nothing to change' kraken apply -f n2.yaml
+  curl -fsS "$URL/v1/nodes/n2?view=effective" |
+    jq -e '.cfg.vars == null and .state.vars.ntp == "two" and .origins["/vars/ntp"] == "profile/gpu"'
+
+  local before
+  before=$(revision)
+  kraken set n2 vars/ntp=own
+  kraken set profile/base node/vars/ntp=four
+  converged 'n[1-2]'
+  holds n1 ntp four
+  holds n2 ntp own
+  kraken rollback "$before" --all
+  kraken label n3 role=compute
+  converged 'n[1-3]'
+  holds n2 ntp two
+  holds n3 ntp one
+
+  soon is_running n1.pid
+  kraken freeze n3
+  kraken delete -k profile base
+  converged 'n[1-2]'
+  not is_running n1.pid
+  [[ ! -e n1/$FILES/ntp && -e n1/$FILES/old && -e n3/$FILES/ntp ]]
+  kraken thaw n3
+  soon test ! -e "n3/$FILES/ntp"
+}
+
+files() {
+  mkdir -p 'site/tree/sub dir' site/.git empty
+  head -c 1500000 /dev/urandom >site/tree/blob
+  echo 'not: a manifest' | tee 'site/tree/sub dir/data.yaml' >site/.git/hidden.yaml
+  install /dev/null site/tree/tool
+  printf 'one\n{{ nodes("role=web") | fold }}\n' >site/peers.j2
+  cat >site/web.yaml <<'END'
+kind: profile
+name: web
+cfg:
+  selector: role=web
+  node:
+    vars: { text: "{{ 1 + 1 }}" }
+    files:
+      tree: { source: tree }
+      peers: { templateFile: peers.j2, check: [grep, -q, one, "${file}"] }
+      literal: { template: "{% block a %}{{ vars.text }}{% endblock %} {{ node.labels.role }}" }
+      password: { template: 'is {{ secret("db") }}' }
+      spool: { directory: true, mode: "1777" }
+      current: { link: peers }
+END
+  printf hush | kraken secret set db
+  kraken label 'n[1-2]' role=web
+  kraken validate site
+  exits 5 '+is (secret db)' kraken plan -f site --exit-code
+  kraken apply -f site --set-name lab
+  converged 'n[1-2]'
+  diff -r site/tree "n1/$FILES/tree"
+  [[ -x n1/$FILES/tree/tool && -k n1/$FILES/spool && -L n1/$FILES/current ]]
+  holds n1 literal '{{ 1 + 1 }} web'
+  holds n1 password 'is hush'
+  says 600 stat -c %a "n1/$FILES/password"
+  says 'is (secret db)' kraken render n1 files/password
+  says 'nothing to change' kraken apply -f site --set-name lab --prune
+  kraken plan -f site --set-name lab --prune --exit-code
+
+  kraken label n3 role=web
+  printf quiet | kraken secret set db
+  soon holds n1 current $'one\nn[1-3]'
+
+  sed -i s/one/two/ site/peers.j2
+  rm site/tree/blob
+  says '-one*+two' kraken plan -f site
+  kraken apply -f site --set-name lab
+  soon says grep kraken why n1
+  soon test ! -e "n1/$FILES/tree/blob"
+  echo 'one {{ vars.missing }}' >site/peers.j2
+  kraken apply -f site --set-name lab
+  soon says 'peers.j2*line 1*undefined' kraken why n1
+  holds n1 peers $'one\nn[1-3]'
+  PATIENCE=150 soon holds n1 password 'is quiet'
+
+  fails 'no manifest' kraken apply -f empty --set-name lab --prune --yes
+  touch empty/lost.yaml
+  fails 'lost.yaml is empty' kraken apply -f empty --set-name lab --prune --yes
+  echo '{kind: profile, name: spare, cfg: {node: {vars: {a: b}}}}' >spare.yaml
+  fails 'prune profile/web*--yes' kraken apply -f spare.yaml --set-name lab --prune
+  kraken apply -f site -f spare.yaml --set-name lab --prune
+  curl -fsS -H 'content-type: application/yaml' --data-binary @spare.yaml "$URL/v1/apply?set=lab&prune=true"
+  converged 'n[1-3]'
+  [[ -z $(ls "n1/$FILES") ]]
+  kraken delete -f spare.yaml
+  [[ -z $(kraken get profile -o name) ]]
+}
+
+order() {
+  kraken label n1 role=big
+  fails cycle profile big role=big 'files: {a: {after: [files/b]}, b: {after: [files/a]}}'
+  profile big role=big "execs: {gate: {apply: [sh, -c, 'until test -e $PWD/open; do sleep 0.2; done']},
+      next: {apply: [cp, $PWD/open, $PWD/next], after: [files/late]}},
+    services: {last: {command: sh, args: [-c, 'touch $PWD/last; exec sleep 600'], after: [execs/next]}},
+    files: {late: {content: x, after: [execs/gate]}, broken: {path: /dev/null/x},
+      $(seq -f 'f%g: {content: x, mode: "0640"},' 1500)}"
+  soon says 1500 sh -c "ls n1/$FILES | grep -c ^f"
+  [[ ! -e n1/$FILES/late && ! -e last ]]
+  touch open
+  soon ls "n1/$FILES/late" next last
+  soon says broken kraken why n1
+  kraken set profile/big node/files/broken/path=mended
+  converged n1
+  echo drift >"n1/$FILES/f777"
+  soon holds n1 f777 x
+}
+
+remote() {
+  local before url client
+  kraken set n1 services/talk/state=RUN services/talk/command=sh \
+    'services/talk/args=["-c", "echo first; until test -e '"$PWD"'/more; do sleep 0.2; done; echo second; exec sleep 600"]'
+  kraken apply -f - <<<'{kind: node, name: n9}'
+  converged 'n[1-3]'
+  before=$(revision)
+  for url in ${KRAKEN_SERVER//,/ }; do
+    says 'n?1-3? (6)*same' kraken --server "$url" run 'm[1-3],n[1-3]' -- "echo >>$PWD/count; echo same"
+  done
+  [[ $(wc -l <count) = 18 ]]
+  says 'a b; $HOME' kraken run n1 -- echo 'a b;' '$HOME'
+  fails 'n1: exited with status 3' kraken run n1 -- 'exit 3'
+  fails 'n9: *unreachable' kraken run n1,n9 -- true
+  fails 'n1: *time' kraken run n1 --timeout 1s -- sleep 600
+  says 'was dropped' sh -c 'kraken run n1 -- seq 1000000 >/dev/null'
+  [[ $(kraken run n1 -- printf 'a\033[2J') != *$'\033'* ]]
+  kraken run 'n[1-3]' --fanout 1 -- "mkdir $PWD/lock && sleep 0.3 && rmdir $PWD/lock"
+
+  kraken run n2 --timeout 10m -- "sleep 600 & echo \$! >$PWD/run.pid; wait" &>run.log &
+  client=$!
+  soon is_running run.pid
+  kill -INT "$client"
+  not wait "$client"
+  soon not is_running run.pid
+
+  timeout 200 kraken logs n1 talk -f &>talk.log &
+  client=$!
+  soon grep first talk.log
+  touch more
+  soon grep second talk.log
+  kill "$client"
+  [[ $(kraken logs n1 talk -n 1) = second ]]
+  [[ $(revision) = "$before" ]]
+}
+
+names() {
+  kraken apply -f - <<'END'
+kind: module
+name: users
+extensions: [{ name: users, kind: node, paths: [{ path: /users/*/shell, type: int }] }]
+END
+  kraken set n1 users/kraken-test/shell=7 files/a/state=PRESENT 'files/a/template={{ 6 * 7 }}'
+  converged n1
+  holds n1 a 42
+  fails authorizedKeys kraken set n1 users/kraken-test/authorizedKeys=key
+  profile unused role=none 'packages: {jq: {}}'
+}
+
+permissions() {
+  local deployer operator
+  kraken label n1 team=web
+  printf hush | kraken secret set db
+  kraken role set deployer -f - <<'END'
+rules:
+  - { verbs: [read, update, run], kinds: [node], selector: team=web }
+  - { verbs: [read, create, update], kinds: [profile] }
+END
+  deployer=$(kraken token create --for program --name deployer --role deployer)
+  operator=$(kraken token create --for program --name operator --role operator)
+  profile db role=db 'files: {password: {secret: db}}'
+  as() { KRAKEN_TOKEN=$1 KRAKEN_CA=$CURL_CA_BUNDLE KRAKEN_SERVER=${URL/http:/https:} "${@:2}"; }
+
+  as "$deployer" profile web team=web 'files: {a: {content: mine}}'
+  soon holds n1 a mine
+  exits 4 'all nodes that it can select' as "$deployer" profile wide later=yes 'files: {a: {content: x}}'
+  exits 4 'secret db' as "$deployer" profile web team=web "files: {a: {template: \"{{ secret('db') }}\"}}"
+  exits 4 'secret db' as "$deployer" kraken label n1 role=db
+  exits 4 run as "$operator" kraken label n2 team=web
+  as "$operator" kraken label n2 rack=r2
+
+  says allowed as "$deployer" kraken run n1 -- echo allowed
+  not as "$deployer" kraken run n2 -- touch "$PWD/ran"
+  exits 4 run as "$operator" kraken run n1 -- touch "$PWD/ran"
+  exits 4 run as "$operator" kraken logs n1 sshd
+  [[ ! -e ran ]]
+  soon says 'token/deployer*allowed' kraken audit
+}
+
+version() { profile app role=app "files: {conf: {content: $1}}, services: {app: {command: $2, args: ['600']}}"; }
+
+rollout_stops() {
+  kraken label 'n[1-3]' role=app
+  version good sleep
+  converged 'n[1-3]'
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 pause}}'
+  version bad /no/such/program
+  fails 'Stopped*n?2-3?*n1: ' kraken rollout status --wait
+  soon holds n1 conf bad
+  says 'policy app' kraken why n2
+}
+
+rollout_holds() {
+  rm "n2/$FILES/conf"
+  soon holds n2 conf good
+}
+
+rollout_goes_on() {
+  soon says Stopped kraken rollout status
+  holds n3 conf good
+  kraken rollout undo
+  converged 'n[1-3]'
+  holds n1 conf good
+  soon says Done kraken rollout status
+  version better sleep
+  fails Paused kraken rollout status --wait
+  holds n1 conf better
+  holds n2 conf good
+  kraken rollout resume
+  converged 'n[1-3]'
+  holds n3 conf better
+
+  kraken set policy/app "windows=$(LC_ALL=C date -ud '3 days' +%a) 02:00-03:00 UTC"
+  kraken set n3 files/conf/content=own
+  says Scheduled kraken rollout status
+  holds n3 conf better
+  kraken delete -k policy app
+  soon holds n3 conf own
+}
+
+# The agent of n1 is of an earlier release.
+old_agent() {
+  kraken label n1 role=old
+  soon profile plain role=old 'files: {plain: {content: one}}'
+  converged n1
+  holds n1 plain one
+  profile plain role=old 'files: {plain: {content: two}, new: {template: "{{ node.name }}"}}'
+  soon holds n1 plain two
+  soon says upgrade kraken why n1
+  [[ ! -e n1/$FILES/new ]]
+  fails upgrade kraken run n1 -- true
+}
+
+upgraded_agent() {
+  converged n1
+  holds n1 new n1
+}
+
+"$1"
