@@ -13,7 +13,8 @@ if [[ -e /configured ]]; then
   exec systemctl poweroff --force --force
 fi
 kraken server --config /etc/kraken/server.toml &>/server.log &
-soon kraken cluster init
+# Under emulation the request can time out although it founds the cluster.
+soon sh -c 'kraken cluster init || kraken get nodes vm'
 soon profile kernel '!spare' 'sysctl: {vm.swappiness: {value: 17},
     forward: {name: net.ipv4.conf.dummy2.forwarding, value: 1, after: [kernelModules/dummy]}},
   kernelModules: {dummy: {options: numdummies=3, after: [sysctl/vm.swappiness]}}'
