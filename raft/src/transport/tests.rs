@@ -101,7 +101,12 @@ async fn a_handshake_that_takes_longer_than_its_request_serves_the_next() {
 async fn a_connection_carries_only_what_it_is_for() {
     let (_folder, handle) = founder().await;
     let stranger = Hello { cluster: 0, to: 0, ..hello(&handle, 0, Channel::Membership) };
-    let peer = Peer { name: "m1".to_owned(), address: "nowhere:1".to_owned(), ..Peer::default() };
+    let peer = Peer {
+        name: "m1".to_owned(),
+        address: "nowhere:1".to_owned(),
+        level: kraken_engine::store::LEVEL,
+        ..Peer::default()
+    };
     let vote = || Request::SnapshotBegin {
         vote: Vote::new_committed(9, 9),
         meta: openraft::SnapshotMeta::default(),

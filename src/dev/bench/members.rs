@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How long three members may take to be ready.
-const READY_WITHIN: Duration = Duration::from_mins(1);
+const READY_WITHIN: Duration = Duration::from_mins(3);
 /// How long a member may take to end before it is killed.
 const END_WITHIN: Duration = Duration::from_secs(10);
 /// How often, and how many times, is looked whether a killed member has ended.
