@@ -169,7 +169,7 @@ pub(crate) fn lock(data: &Path) -> Result<File, Failure> {
                 "the data folder {} is in use by another process",
                 data.display()
             ))
-            .hint("end that process first, or take another folder with --data"));
+            .hint("stop that process first, or choose another folder with --data"));
         }
         Err(TryLockError::Error(error)) => {
             return Err(anyhow::Error::new(error).context(named()).into());
@@ -256,8 +256,8 @@ impl Endings {
             Some(gone)
         };
         Ok(Self {
-            terminate: signal(SignalKind::terminate()).context("cannot take SIGTERM")?,
-            interrupt: signal(SignalKind::interrupt()).context("cannot take SIGINT")?,
+            terminate: signal(SignalKind::terminate()).context("cannot handle SIGTERM")?,
+            interrupt: signal(SignalKind::interrupt()).context("cannot handle SIGINT")?,
             orphaned,
             first: None,
             _unraised: unraised,
@@ -288,7 +288,7 @@ impl Endings {
     pub(crate) async fn within<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
         tokio::select! {
             done = work => Ok(done),
-            why = self.next() => Err(Failure::failed(format!("ended at once: {why} again"))),
+            why = self.next() => Err(Failure::failed(format!("exiting at once: {why} again"))),
         }
     }
 }
@@ -361,6 +361,6 @@ mod tests {
         endings.first = Instant::now().checked_sub(SAME_REQUEST);
         raise(SIGTERM).unwrap();
         let failure = endings.within(std::future::pending::<()>()).await.unwrap_err();
-        assert_eq!(failure.words().as_deref(), Some("ended at once: SIGTERM again"));
+        assert_eq!(failure.words().as_deref(), Some("exiting at once: SIGTERM again"));
     }
 }

@@ -158,9 +158,8 @@ fn check_command(
     if first.starts_with(b"#!") && first.ends_with(b"\r")
         || first.starts_with("\u{feff}#!".as_bytes())
     {
-        return Err(
-            wrong("was saved as on Windows").hint("save it with LF line ends, and without a BOM")
-        );
+        return Err(wrong("has Windows line ends or a BOM")
+            .hint("save it with LF line ends, and without a BOM"));
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ fn read(path: &Path, home: impl Fn() -> Option<PathBuf>) -> Result<PathBuf, Stri
     }
     let text = path.to_string_lossy();
     if text.contains(char::is_control) || text.trim() != text {
-        let why = "has a space at an end, or a control character";
+        let why = "starts or ends with a space, or has a control character";
         return Err(format!("{text:?} {why}; write the path without it"));
     }
     let is_variable = |part: &&str| {
@@ -117,8 +117,11 @@ mod tests {
             ("~bob/kraken", Err("~bob is not expanded here; write the whole path, or ./~bob")),
             ("$HOME/kraken", Err("$HOME is not expanded here; write the whole path, or ~/")),
             ("/srv/${NAME}/kraken", Err("${NAME} is not expanded here")),
-            ("/srv/kraken\r", Err("\"/srv/kraken\\r\" has a space at an end, or a control")),
-            ("/srv/kraken ", Err("\"/srv/kraken \" has a space at an end")),
+            (
+                "/srv/kraken\r",
+                Err("\"/srv/kraken\\r\" starts or ends with a space, or has a control"),
+            ),
+            ("/srv/kraken ", Err("\"/srv/kraken \" starts or ends with a space")),
         ] {
             match (read(Path::new(text), home), expected) {
                 (Ok(path), Ok(expected)) => assert_eq!(path, Path::new(expected), "{text}"),

@@ -75,7 +75,7 @@ impl Above {
     /// Tells that a node has left.
     pub(crate) async fn leaves(&self, left: Left) {
         if self.asks.send(Ask::Leaves(left)).await.is_err() {
-            tracing::debug!("told of a node after the relay has stopped");
+            tracing::debug!("a node was reported after the relay stopped");
         }
     }
 }

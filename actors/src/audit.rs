@@ -69,7 +69,7 @@ impl Audit {
             let ring = if entry.refused.is_some() { &self.refused } else { &self.done }.clone();
             let write = move || {
                 if let Err(error) = ring.append(&entry) {
-                    tracing::warn!(%error, ?entry, "the audit cannot be written");
+                    tracing::warn!(%error, ?entry, "cannot write the audit log");
                 }
             };
             task::spawn_blocking(write).await.unwrap_or_default();
@@ -84,7 +84,7 @@ impl Audit {
             let (then, count) = std::mem::replace(&mut *refusals, (second, 0));
             if count > REFUSALS_PER_S_MAX {
                 let action = format!("{} more refusals", count - REFUSALS_PER_S_MAX);
-                let (at_ms, refused) = (then * 1_000 + 999, Some("too many to note".to_owned()));
+                let (at_ms, refused) = (then * 1_000 + 999, Some("too many to record".to_owned()));
                 entries.push(Entry { at_ms, action, refused, ..Entry::default() });
             }
         }

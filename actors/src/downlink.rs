@@ -192,7 +192,7 @@ async fn accept(
             }
             Err(error) => {
                 // Out of files, mostly: those who wait keep waiting, and the next round may do.
-                tracing::warn!(%error, "cannot take a child's connection");
+                tracing::warn!(%error, "cannot accept a child's connection");
                 tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             }
         }

@@ -163,7 +163,8 @@ async fn upkeep(options: FeedOptions, peers: Peers) {
         if status.leader.is_some() {
             if !leads && let Err(error) = declare(&options, Store::to_add_beside).await {
                 // A leader of an earlier release may not have what they build on.
-                tracing::debug!(%error, "the manifests of modules here alone are not declared");
+                tracing::debug!(%error, "the manifests of this member's own modules are not \
+                    declared");
             }
             register(&options).await;
         }

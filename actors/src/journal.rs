@@ -111,13 +111,14 @@ impl Book {
         match journal::read(&bytes) {
             Ok((remembered, lost)) => {
                 if lost > 0 {
-                    tracing::warn!(lost, path = %path.display(), "the end of it was not whole");
+                    tracing::warn!(lost, path = %path.display(), "its last record was incomplete");
                 }
                 tracing::info!(objects = remembered.len(), "loaded the saved actual state");
                 remembered
             }
             Err(error) => {
-                tracing::warn!(%error, path = %path.display(), "nothing is remembered");
+                tracing::warn!(%error, path = %path.display(), "starting without saved actual \
+                    state");
                 self.set_aside();
                 Remembered::new()
             }
@@ -128,8 +129,8 @@ impl Book {
     fn set_aside(&self) {
         let (path, aside) = (self.folder.join(NAME), self.folder.join(ASIDE));
         match fs::rename(&path, &aside) {
-            Ok(()) => tracing::warn!(path = %aside.display(), "it is kept there"),
-            Err(error) => tracing::warn!(%error, "nor can it be set aside"),
+            Ok(()) => tracing::warn!(path = %aside.display(), "the file is kept there"),
+            Err(error) => tracing::warn!(%error, "cannot move the file aside"),
         }
     }
 

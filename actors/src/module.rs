@@ -53,7 +53,7 @@ pub trait Module: Actor<Context = Context<Self>> + Handler<Mutate> + Handler<Pol
     /// Cleans up before an orderly stop, within five seconds. Running attempts are already
     /// cancelled. On [`Stopping::Module`], leave managed resources in place for the next instance.
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
-        tracing::debug!(?why, "the module ends");
+        tracing::debug!(?why, "the module is stopping");
         Box::pin(async {})
     }
 

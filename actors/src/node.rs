@@ -111,7 +111,7 @@ pub enum Role {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The manifests do not fit together.
-    #[error("the modules' manifests do not fit together: {}", list(.0))]
+    #[error("the modules' manifests conflict: {}", list(.0))]
     Manifests(Vec<Finding>),
     /// The modules cannot be hosted.
     #[error("the module host cannot start")]

@@ -66,7 +66,7 @@ impl Orders {
     /// Tells the task; waits while it has too much to do.
     pub(crate) async fn tell(&self, message: impl Into<Message>) {
         if self.messages.send(message.into()).await.is_err() {
-            tracing::debug!("told of an order after the node has stopped");
+            tracing::debug!("an order arrived after the node stopped");
         }
     }
 

@@ -48,7 +48,7 @@ fn reserve() -> io::Result<(UnixDatagram, Range<u16>)> {
         let name = UnixAddress::from_abstract_name(format!("kraken-ports-{start}")).ok()?;
         Some((UnixDatagram::bind_addr(&name).ok()?, start..start + BLOCK_PORTS))
     });
-    reserved.ok_or_else(|| io::Error::new(io::ErrorKind::AddrInUse, "all ports are taken"))
+    reserved.ok_or_else(|| io::Error::new(io::ErrorKind::AddrInUse, "all ports are in use"))
 }
 
 fn kernel_lowest() -> Option<u16> {

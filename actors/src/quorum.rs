@@ -123,7 +123,7 @@ pub async fn read<R: Send>(
     let mut answer = None;
     let fill = Box::new(|store: &Store| answer = Some(read(store)));
     quorum.with_store(consistency, fill).await?;
-    answer.ok_or(QuorumError::Unavailable("the read was not carried out".to_owned()))
+    answer.ok_or(QuorumError::Unavailable("the read was not executed".to_owned()))
 }
 
 /// How the quorum is, seen from one member.
@@ -182,7 +182,7 @@ pub enum QuorumError {
     Unavailable(String),
     /// The answer did not come in time: whether it was done is not known. Repeating the same
     /// request id is safe.
-    #[error("the quorum did not answer in time; whether the write was done is not known")]
+    #[error("the quorum did not answer in time; the write may or may not have been applied")]
     Timeout,
     /// Too many requests wait; trying again later helps.
     #[error("the quorum is overloaded")]

@@ -142,7 +142,7 @@ impl StateHandle {
             state.announce();
         });
         if told.await.is_err() {
-            tracing::debug!("told the state after the node has stopped");
+            tracing::debug!("a state update arrived after the node stopped");
         }
     }
 

@@ -23,7 +23,7 @@ pub enum Problem {
     #[error("there is nothing at {0}; docs/http.md lists the routes")]
     NoSuchRoute(String),
     /// The route does not answer that method.
-    #[error("{method} is not answered at {path}")]
+    #[error("{method} is not allowed at {path}")]
     MethodNotAllowed {
         /// The method.
         method: String,
@@ -31,13 +31,13 @@ pub enum Problem {
         path: String,
     },
     /// None of the media types that the route answers with is wanted.
-    #[error("this route answers {offered}; ask for one of these, or for anything")]
+    #[error("this route returns {offered}; accept one of these, or any type")]
     NotAcceptable {
         /// The media types.
         offered: String,
     },
     /// A body of a media type, or in a coding, that the route does not read.
-    #[error("a body of {found} is not read here; send {readable}")]
+    #[error("a body of type {found} is not supported here; send {readable}")]
     UnsupportedMediaType {
         /// What it is said to be.
         found: String,
@@ -45,7 +45,7 @@ pub enum Problem {
         readable: String,
     },
     /// A path whose escapes stand for no text.
-    #[error("the path {0} has an escape that stands for no text; write a `%` itself as %25")]
+    #[error("the path {0} has an invalid escape; write a literal `%` as %25")]
     BadPath(String),
     /// A query parameter that is not known, or whose value is wrong.
     #[error("query parameter {name}: {why}")]
@@ -101,7 +101,7 @@ pub enum Problem {
     #[error("there is no {0}")]
     NoSuchThing(String),
     /// Objects that were to be created are there already.
-    #[error("already there: {}; to change them use PUT, PATCH or apply", .0.join(", "))]
+    #[error("already exists: {}; to change them use PUT, PATCH or apply", .0.join(", "))]
     Exists(Vec<String>),
     /// The object is being deleted.
     #[error("{0} is being deleted; wait until it is gone, or delete it with force=true")]
@@ -134,7 +134,7 @@ pub enum Problem {
     #[error("{0}; declare what you need under another name")]
     BuiltIn(String),
     /// A thaw of what is not frozen in these words.
-    #[error("not frozen by that name: {0}; thaw it in the words in which it was frozen")]
+    #[error("not frozen by that name: {0}; thaw it with the same selection that froze it")]
     NotFrozen(String),
     /// A request from a page of another site.
     #[error(
@@ -151,7 +151,7 @@ pub enum Problem {
     #[error("{0} is not a name of this server; use its address, or add the name to http.hosts")]
     WrongHost(String),
     /// Plain HTTP from where it is not taken.
-    #[error("this server takes only TLS from your address; write https://")]
+    #[error("this server accepts only TLS from your address; write https://")]
     TlsRequired,
     /// Too many wrong credentials from one address.
     #[error("there were too many logins from your address; try again in a moment")]
@@ -161,8 +161,8 @@ pub enum Problem {
     SecurityRefused(String),
     /// What is asked for is no longer held.
     #[error(
-        "revision {from} is no longer held, the oldest is {oldest}; ask for a later one, or list again \
-         and watch from there"
+        "revision {from} is no longer stored, the oldest is {oldest}; request a later one, or \
+         list again and watch from there"
     )]
     Gone {
         /// The revision asked for.
@@ -174,10 +174,10 @@ pub enum Problem {
     #[error("{0}")]
     ClusterRefused(String),
     /// What a quorum was to begin with is no backup, or not whole.
-    #[error("{0}; nothing was begun")]
+    #[error("{0}; nothing was started")]
     BadBackup(String),
     /// The write belongs to an older term.
-    #[error("{0}; it was decided by a leader that no longer leads")]
+    #[error("{0}; it was decided by a former leader")]
     StaleTerm(String),
     /// Nothing was done, and trying again may help.
     #[error("{0}; try again, or ask another member")]
@@ -189,7 +189,7 @@ pub enum Problem {
     #[error("{0}{repeat}", repeat = REPEAT)]
     Timeout(String),
     /// A defect of ours.
-    #[error("{0}; this is a defect of the server")]
+    #[error("{0}; this is a bug in the server")]
     Internal(String),
 }
 

@@ -192,14 +192,14 @@ async fn accept(listener: TcpListener, local: Option<unix::Socket>, acceptor: Ac
         };
         if let Err(error) = accepted {
             // Of one connection, or out of descriptors: those that end give theirs back.
-            tracing::warn!(%error, "a connection was not accepted");
+            tracing::warn!(%error, "cannot accept a connection");
             tokio::time::sleep(ACCEPT_PAUSE).await;
         }
     }
     drop((listener, local));
     acceptor.connections.close();
     if tokio::time::timeout(DRAIN_TIMEOUT, acceptor.connections.wait()).await.is_err() {
-        tracing::info!("requests were cut off because the server stops");
+        tracing::info!("requests were cut off because the server is stopping");
     }
     acceptor.cut.cancel();
 }
@@ -355,6 +355,6 @@ fn refuse(stream: &TcpStream) {
         body.len()
     );
     if let Err(error) = stream.try_write(format!("{head}{body}").as_bytes()) {
-        tracing::debug!(%error, "a client was refused without a word");
+        tracing::debug!(%error, "a client was refused without a response");
     }
 }

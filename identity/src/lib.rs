@@ -26,7 +26,7 @@ pub enum Error {
     #[error("a key or certificate is not usable: {0}")]
     Certificate(#[from] rcgen::Error),
     /// A signature or a seal does not hold, or the system gives no random numbers.
-    #[error("it is damaged, or was made with another key")]
+    #[error("it is damaged, or was created with another key")]
     Crypto,
 }
 

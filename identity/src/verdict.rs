@@ -38,10 +38,10 @@ pub struct Node {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Distrust {
     /// It cannot be read, or is of no node.
-    #[error("its certificate is not that of a node")]
+    #[error("its certificate is not a node certificate")]
     Malformed,
     /// Its key has ended, or was never enrolled.
-    #[error("revoked: its key does not count in this cluster")]
+    #[error("revoked: its key is not valid in this cluster")]
     Revoked,
     /// Another CA has signed it.
     #[error("wrong_ca: its certificate is not from the CA that is pinned here")]

@@ -69,7 +69,7 @@ pub fn base() -> Manifest {
                 .doc("Whether work from outside Kraken occupies the node."),
         );
     Manifest::new("node")
-        .doc("What every node has, whatever modules run on it.")
+        .doc("The paths that every node has, whichever modules run on it.")
         .extension(extension)
         .extension(machine())
         .extension(boot::nodes())
@@ -120,8 +120,8 @@ fn ipv4() -> Extension {
     let mtu = Type::Int { min: 0, max: u32::MAX.into() };
     Extension::new("ipv4")
         .path(of("eth/iface", Type::Text, "The interface's name on the machine."))
-        .path(of("eth/mac", Type::Text, "Its address of Ethernet, as aa:bb:cc:00:11:22."))
-        .path(of("eth/mtu", mtu, "The largest packet.").unit("bytes"))
+        .path(of("eth/mac", Type::Text, "Its MAC address, as aa:bb:cc:00:11:22."))
+        .path(of("eth/mtu", mtu, "The MTU.").unit("bytes"))
         .path(of("eth/control", Type::Bool, "Whether agents communicate over it."))
         .path(of("ip/ip", Type::Text, "Its address, as 10.0.0.1."))
         .path(of("ip/subnet", Type::Text, "The mask of its network, as 255.255.0.0."))

@@ -101,7 +101,7 @@ fn add_choices(manifest: &mut Manifest, paths: &[&str], names: &[&str]) -> Resul
         for &name in names {
             if choices.iter().any(|choice| choice == name) {
                 return Err(format!(
-                    "{name} is a value of {} already; rename the plugin",
+                    "{name} is already a value of {}; rename the plugin",
                     spec.path
                 ));
             }

@@ -273,7 +273,7 @@ fn measured() -> Extension {
     let [state, hot] = Assessor::paths("/bmc").map(|spec| spec.seen_by(SeenBy::Parent));
     Extension::new("bmc")
         .path(fact(temperature, celsius, "The temperature at a sensor, to 5 °C.").unit("°C"))
-        .path(fact(fan, count.clone(), "The speed of a fan, to 500 turns a minute.").unit("rpm"))
+        .path(fact(fan, count.clone(), "The speed of a fan, rounded to 500 rpm.").unit("rpm"))
         .path(
             fact(
                 "/bmc/fanPercent/*",

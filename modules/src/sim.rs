@@ -79,14 +79,14 @@ impl Module for Sim {
 
     fn manifest() -> Manifest {
         let serving = GoalSpec::new("serving")
-            .doc("The machine is up and takes work.")
+            .doc("The machine is up and accepts work.")
             .value(PHYS, "POWER_ON")
             .value(RUN, "SYNC")
             .value(DRAIN, "ACTIVE");
         mutations()
             .into_iter()
             .fold(Manifest::new("sim"), Manifest::mutation)
-            .doc("Machines that do not exist, for trying and for tests.")
+            .doc("Simulated machines, for trials and tests.")
             .goal(serving)
             .discovers(PHYS)
             .discovers(RUN)
@@ -184,7 +184,7 @@ impl Simulation {
             Fate::Hangs => std::future::pending().await,
             Fate::Fails => {
                 self.change(name, |machine| change.fail(machine))?;
-                Err(MutateError::transient("the simulated machine did not do it"))
+                Err(MutateError::transient("the simulated step failed"))
             }
             Fate::Lies => self.change(name, |_| {}),
             Fate::Succeeds => self.change(name, |machine| change.apply(machine)),

@@ -75,7 +75,7 @@ pub struct Parts {
 
 /// The names of packages that are missing, as one command that installs them.
 pub fn missing_here(packages: &[&str]) -> Error {
-    let words = format!("this host lacks what machines boot: {}", packages.join(", "));
+    let words = format!("this host lacks the files that machines boot: {}", packages.join(", "));
     Error::msg(words).hint(format!("apt-get install {}", packages.join(" ")))
 }
 

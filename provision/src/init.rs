@@ -187,7 +187,7 @@ fn mount_all() -> Result<()> {
         if has_systemd() && matches!(place, "/sys/fs/cgroup" | "/dev/pts" | "/tmp") {
             continue;
         }
-        fs::create_dir_all(place).with_context(|| format!("cannot make {place}"))?;
+        fs::create_dir_all(place).with_context(|| format!("cannot create {place}"))?;
         match busybox(&["mount", "-t", kind, "-o", options, kind, place]) {
             // The kernel may have mounted it by itself.
             Err(_) if kind == "devtmpfs" => {}

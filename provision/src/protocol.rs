@@ -155,11 +155,11 @@ impl Mirrors {
                     return Ok(Fetched { bytes: answer.body, detour });
                 }
                 Ok(_) => {
-                    failures.push(format!("a chunk from {server} was wrong"));
+                    failures.push(format!("a chunk from {server} was corrupt"));
                     // If this is lost, the next machine says it.
                     drop(self.client.send_to(index, &Call::new(Method::POST, &path)).await);
                 }
-                Err(_) => failures.push(format!("a chunk did not come from {server}")),
+                Err(_) => failures.push(format!("cannot fetch a chunk from {server}")),
             }
         }
         Err(failures.join(", "))

@@ -33,7 +33,7 @@ fn stand_back() {
         _ => Ok(()),
     };
     if let Err(error) = stand_back() {
-        tracing::debug!(%error, "the priority of a thread stays as it is");
+        tracing::debug!(%error, "cannot change the priority of a thread");
     }
 }
 

@@ -40,19 +40,21 @@ pub enum BackupError {
     #[error("this is not a cluster backup; give a file written by `kraken cluster snapshot save`")]
     Stranger,
     /// It is of a release that writes it in another way.
-    #[error("the backup has format {found}, this release reads {VERSION}; use the release of it")]
+    #[error(
+        "the backup has format {found}, this release reads {VERSION}; use the release that wrote it"
+    )]
     Version {
         /// Its format.
         found: u32,
     },
     /// It ends too early.
-    #[error("the backup ends at byte {offset}, before its end is written; take another copy of it")]
+    #[error("the backup is truncated at byte {offset}; use another copy")]
     Torn {
         /// Where it ends.
         offset: u64,
     },
     /// Bytes are not what was written.
-    #[error("the backup is damaged at byte {offset}: {why}; take another copy of it")]
+    #[error("the backup is damaged at byte {offset}: {why}; use another copy")]
     Damaged {
         /// Where what is wrong begins.
         offset: u64,
@@ -195,7 +197,7 @@ pub(crate) fn read(backup: &mut dyn Read) -> Result<(BackupHeader, Store, u64), 
     let damaged = |why: String| BackupError::Damaged { offset, why };
     let store = store.map_err(|error| damaged(error.to_string()))?;
     if !body.is_over()? {
-        return Err(damaged("more follows than belongs to it".to_owned()));
+        return Err(damaged("data follows its end".to_owned()));
     }
     Ok((header, store, body.source.offset))
 }
@@ -231,7 +233,11 @@ impl<R: Read> Source<R> {
         let (length, sum) = (number(length) as usize, number(sum));
         if length == 0 {
             let whole = self.sum.clone().finalize();
-            return if sum == whole { Ok(None) } else { Err(damaged("the sum of all is wrong")) };
+            return if sum == whole {
+                Ok(None)
+            } else {
+                Err(damaged("the overall checksum is wrong"))
+            };
         }
         if length > BLOCK_BYTES_MAX {
             return Err(damaged("the length of a block is wrong"));
@@ -239,7 +245,7 @@ impl<R: Read> Source<R> {
         let mut bytes = vec![0; length];
         self.fill(&mut bytes)?;
         if crc32fast::hash(&bytes) != sum {
-            return Err(damaged("the sum of a block is wrong"));
+            return Err(damaged("the checksum of a block is wrong"));
         }
         self.sum.update(&head);
         self.sum.update(&bytes);

@@ -9,15 +9,17 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {
     /// The log could not be written or synced.
-    #[error("the log cannot be written: {why}; make room or replace the disk, then start again")]
+    #[error(
+        "the log cannot be written: {why}; free some space or replace the disk, then start again"
+    )]
     Log {
         /// What the file system said.
         why: String,
     },
     /// What this member holds is not what a majority holds.
     #[error(
-        "after entry {index} this member holds something else than a majority of the members: it \
-         steps out; remove it from the cluster and let it join again with an empty data folder"
+        "after entry {index} the data of this member differs from that of the majority, so it \
+         stops; remove it from the cluster and let it join again with an empty data folder"
     )]
     Diverged {
         /// The entry after which it was seen.
@@ -46,7 +48,7 @@ impl Fatal {
         self.0.send_if_modified(|raised| {
             let first = raised.is_none();
             if first {
-                tracing::error!(%error, "this process must end");
+                tracing::error!(%error, "this process must exit");
                 *raised = Some(error);
             }
             first

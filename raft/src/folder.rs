@@ -18,8 +18,8 @@ const FORMAT: u32 = 1;
 pub enum FolderError {
     /// It is of a member that held something else than the others.
     #[error(
-        "the member of {path} held something else than a majority after entry {index}: remove it \
-         from the cluster and let it join again with an empty data folder"
+        "the data in {path} differed from that of the majority after entry {index}: remove the \
+         member from the cluster and let it join again with an empty data folder"
     )]
     Diverged {
         /// The mark.
@@ -46,8 +46,8 @@ pub enum FolderError {
     },
     /// The file that says who this member is cannot be read.
     #[error(
-        "{path} is damaged or of another release ({why}); remove this member from the cluster and \
-         let it join again with an empty data folder"
+        "{path} is damaged or from another release ({why}); remove this member from the cluster \
+         and let it join again with an empty data folder"
     )]
     Identity {
         /// The file.

@@ -155,7 +155,7 @@ impl History {
         }
         // Only after a panic; what it would have told is missing then, and `read` says so.
         if !is_taken {
-            tracing::error!("the thread that keeps the history has ended");
+            tracing::error!("the history thread has exited");
         }
     }
 
@@ -193,7 +193,7 @@ impl Drop for History {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that keeps the history panicked");
+            tracing::error!("the history thread panicked");
         }
     }
 }
@@ -271,7 +271,8 @@ impl Keeper {
         if let Err(error) = result
             && !self.in_trouble
         {
-            tracing::error!(%error, "the history cannot be written; make room, or it begins anew");
+            tracing::error!(%error, "the history cannot be written; free some space, or it starts \
+                over");
         }
         self.in_trouble = is_bad;
     }

@@ -88,7 +88,10 @@ impl Log {
         }
         if recovered.cut_bytes > 0 {
             let bytes = recovered.cut_bytes;
-            tracing::warn!(bytes, "cut the torn end of a write that was never answered");
+            tracing::warn!(
+                bytes,
+                "removed the incomplete end of a write that was never acknowledged"
+            );
         }
         let writer = Writer::new(site, recovered, fatal);
         let (jobs, waiting) = mpsc::channel(JOBS_MAX);

@@ -268,7 +268,7 @@ impl Shared {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "feature level {held} is in use and this release knows {known}; start a newer one"
+            "feature level {held} is in use and this release supports {known}; start a newer one"
         )))
     }
 
@@ -405,7 +405,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let is_tight = !force && !self.snapshots.room();
         if is_tight && !self.is_tight {
-            tracing::warn!("no room for a snapshot; the log grows until there is");
+            tracing::warn!("no disk space for a snapshot; the log grows until there is some");
         }
         self.is_tight = is_tight;
         if is_tight {

@@ -88,8 +88,9 @@ impl Manifests {
             }
             (_, Some("bad_body" | "invalid")) => self.within(error.into()),
             (_, Some("too_many")) if !error.to_string().contains("in parts") => error.into(),
-            (_, Some("too_many" | "body_too_large")) => Failure::from(error)
-                .hint("`kraken apply --parts` writes it in several, one after the other"),
+            (_, Some("too_many" | "body_too_large")) => {
+                Failure::from(error).hint("`kraken apply --parts` splits it into several writes")
+            }
             _ => error.into(),
         }
     }

@@ -31,7 +31,7 @@ pub(super) fn check(config: &Config) -> Result<(), Fault> {
     check_raft(&config.raft)?;
     check_labels(&config.node.labels)?;
     if config.cluster.init && !config.cluster.join.is_empty() {
-        let why = "a member founds a cluster or joins one; give one of init and join";
+        let why = "a member either creates a cluster or joins one; set only one of init and join";
         return Err(Fault::at("cluster.join", why));
     }
     if config.cluster.learner && config.cluster.join.is_empty() {
@@ -71,7 +71,7 @@ fn check_boot(boot: &Boot) -> Result<(), Fault> {
         _ => "boot.dhcp",
     };
     let Some(listen) = boot.listen else {
-        let why = "machines ask at boot.listen; set it, such as 10.1.0.1:3145";
+        let why = "machines boot from boot.listen; set it, such as 10.1.0.1:3145";
         return Err(Fault::at(key, why));
     };
     if boot.dhcp == Dhcp::Off {
@@ -100,7 +100,7 @@ fn check_pool(boot: &Boot) -> Result<(), Fault> {
             Err(Fault::at("boot.discover", why))
         }
         (Some(_), _) if boot.dhcp != Dhcp::Serve => {
-            Err(Fault::at("boot.pool", "members give addresses only with boot.dhcp = \"serve\""))
+            Err(Fault::at("boot.pool", "members assign addresses only with boot.dhcp = \"serve\""))
         }
         (Some(pool), Some(IpAddr::V4(own))) if pool.contains(own) || !pool.subnet().holds(own) => {
             let why = format!("{own} of boot.listen must be in its network, and not in its range");
@@ -129,7 +129,7 @@ fn check_names(http: &Http) -> Result<(), Fault> {
 
 fn check_origins(origins: &[Origin]) -> Result<(), Fault> {
     if origins.len() > ORIGINS_MAX {
-        let why = format!("there are {}, and may be {ORIGINS_MAX}", origins.len());
+        let why = format!("there are {}, and the limit is {ORIGINS_MAX}", origins.len());
         return Err(Fault::at("http.cors_origins", why));
     }
     Ok(())
@@ -152,7 +152,7 @@ fn check_raft(raft: &Raft) -> Result<(), Fault> {
     }
     let sizes = kraken_raft::SEGMENT_BYTES_MIN..=kraken_raft::SEGMENT_BYTES_MAX;
     if !sizes.contains(&raft.segment_bytes) {
-        let why = format!("a file of the log has {} to {} bytes", sizes.start(), sizes.end());
+        let why = format!("a log segment must have {} to {} bytes", sizes.start(), sizes.end());
         return Err(Fault::at("raft.segment_bytes", why));
     }
     Ok(())

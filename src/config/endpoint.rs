@@ -30,8 +30,8 @@ impl FromStr for Endpoint {
         let uri: Uri = text.parse().map_err(|_| no("it cannot be read"))?;
         let authority = match (uri.scheme_str(), uri.authority()) {
             (Some("http"), Some(authority)) => authority,
-            (Some("https"), _) => return Err(no("only http is spoken, to a collector nearby")),
-            _ => return Err(no("only http is spoken")),
+            (Some("https"), _) => return Err(no("only http is supported; use a local collector")),
+            _ => return Err(no("only http is supported")),
         };
         if uri.query().is_some() {
             return Err(no("it has a query"));
@@ -75,9 +75,9 @@ mod tests {
             assert_eq!(text.parse::<Endpoint>().unwrap().to_string(), read, "{text}");
         }
         for (text, why) in [
-            ("https://collector:4318", "only http is spoken, to a collector nearby"),
-            ("127.0.0.1:4318", "only http is spoken"),
-            ("collector", "only http is spoken"),
+            ("https://collector:4318", "only http is supported; use a local collector"),
+            ("127.0.0.1:4318", "only http is supported"),
+            ("collector", "only http is supported"),
             ("http://a b", "it cannot be read"),
             ("http://collector:4318/?x", "it has a query"),
         ] {

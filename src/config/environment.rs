@@ -66,7 +66,7 @@ impl Environment {
             }
             match rest.split_once('_').filter(|(table, _)| tables.contains_key(*table)) {
                 Some((MODULES, _)) => read.strange.push(format!(
-                    "{name} is passed over: modules are configured in the file, or by --set \
+                    "{name} is ignored: modules are configured in the file, or by --set \
                      modules.NAME.KEY=VALUE"
                 )),
                 Some((table, key)) => {
@@ -78,7 +78,7 @@ impl Environment {
                 }
                 None => read.strange.extend(meant(&rest, &keys).map(|key| {
                     let right = key.to_uppercase().replace('.', "_");
-                    format!("{name} is passed over (did you mean {PREFIX}{right}?)")
+                    format!("{name} is ignored (did you mean {PREFIX}{right}?)")
                 })),
             }
         }
@@ -216,7 +216,7 @@ mod tests {
             ("HTTP_LISTEN", None),
         ] {
             let read = read(&[(name, b"x")]).unwrap();
-            let told = right.map(|right| format!("{name} is passed over (did you mean {right}?)"));
+            let told = right.map(|right| format!("{name} is ignored (did you mean {right}?)"));
             assert_eq!(read.strange, Vec::from_iter(told));
             assert!(read.overrides.is_empty());
         }

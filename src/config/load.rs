@@ -283,7 +283,7 @@ mod tests {
             ),
             (
                 "[node]\nname = \"a\"\nname = \"b\"\n",
-                "k.toml:3: name is there twice; leave one of them out",
+                "k.toml:3: name appears twice; remove one of them",
             ),
         ] {
             assert_eq!(read(text, Overrides::default()).unwrap_err(), expected);
@@ -300,7 +300,7 @@ mod tests {
             ),
             (
                 "[raft]\nsegment_bytes = 4095\n",
-                "k.toml:2: raft.segment_bytes: a file of the log has 4096 to 2147483648 bytes",
+                "k.toml:2: raft.segment_bytes: a log segment must have 4096 to 2147483648 bytes",
             ),
             (
                 "[raft]\nkeep_entries = -1\n",
@@ -313,7 +313,8 @@ mod tests {
             ),
             (
                 "[boot]\ndhcp = \"serve\"\n",
-                "k.toml:2: boot.dhcp: machines ask at boot.listen; set it, such as 10.1.0.1:3145",
+                "k.toml:2: boot.dhcp: machines boot from boot.listen; set it, such as \
+                 10.1.0.1:3145",
             ),
             (
                 "[boot]\nlisten = \"10.1.0.1:1\"\ndhcp = \"proxy\"\n",
@@ -330,8 +331,8 @@ mod tests {
             ),
             (
                 "[cluster]\ninit = true\njoin = [\"m1:3143\"]\n",
-                "k.toml:3: cluster.join: a member founds a cluster or joins one; give one of init \
-                 and join",
+                "k.toml:3: cluster.join: a member either creates a cluster or joins one; set only \
+                 one of init and join",
             ),
         ] {
             assert_eq!(read(text, Overrides::default()).unwrap_err(), expected);

@@ -143,7 +143,7 @@ fn syntax(message: &str, line: &str) -> String {
     let what = message.split(", expected ").next().unwrap_or_default();
     let missing = |sign: &str| format!("a {sign} is missing");
     match what {
-        "duplicate key" => format!("{} is there twice; leave one of them out", key.trim()),
+        "duplicate key" => format!("{} appears twice; remove one of them", key.trim()),
         "unclosed table" | "unclosed array table" | "unclosed array" => missing("]"),
         "unclosed inline table" => missing("}"),
         "missing comma between array elements" | "missing comma between key-value pairs" => {
@@ -218,8 +218,8 @@ mod tests {
             ("a = 1\nlisten = 127.0.0.1:1 # here\n", format!("127.0.0.1:1 {bare} \"127.0.0.1:1\"")),
             ("init = True\n", format!("True {bare} \"True\"")),
             ("size = 0500\n", format!("0500 {bare} \"0500\"")),
-            ("name = \"a\"\nname = 'b'\n", "name is there twice; leave one of them out".into()),
-            ("[a]\n[b]\n[a]\n", "[a] is there twice; leave one of them out".into()),
+            ("name = \"a\"\nname = 'b'\n", "name appears twice; remove one of them".into()),
+            ("[a]\n[b]\n[a]\n", "[a] appears twice; remove one of them".into()),
             ("[node\n", "a ] is missing".into()),
             ("list = [\"a\"\n", "a ] is missing".into()),
             ("list = [\"a\" \"b\"]\n", "a comma is missing".into()),

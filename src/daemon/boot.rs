@@ -42,8 +42,8 @@ impl Ports {
         let sockets = network(boot, listen).open().map_err(|error| {
             let hint = match error.source.kind() {
                 ErrorKind::PermissionDenied => "it needs root, or CAP_NET_BIND_SERVICE",
-                ErrorKind::AddrInUse => "`ss -lunp` shows who has the port",
-                _ => "are boot.listen and boot.interface of one network card?",
+                ErrorKind::AddrInUse => "`ss -lunp` shows which process uses the port",
+                _ => "check that boot.listen is an address of boot.interface",
             };
             Failure::from(anyhow::Error::new(error)).hint(hint)
         });
@@ -85,7 +85,7 @@ pub(crate) fn serve(
 pub(crate) fn open_relay(config: &Config) -> Result<Option<TcpListener>, Failure> {
     let boot = &config.boot;
     if boot.dhcp != config::Dhcp::Off || boot.files.is_some() || boot.discover {
-        let words = "a relay serves the files of images, and nothing else of a boot";
+        let words = "a relay serves only image files, and cannot boot machines";
         return Err(Failure::usage(words).hint("set boot.dhcp, files and discover on members"));
     }
     boot.listen.map(|listen| bind(&Listener::at(listen), "boot")).transpose()

@@ -34,7 +34,7 @@ pub(crate) fn on_hangup(daemon: &Daemon, node: &Node) -> Result<(), Failure> {
     if io::stderr().is_terminal() {
         return Ok(());
     }
-    let mut hangups = signal(SignalKind::hangup()).context("cannot take SIGHUP")?;
+    let mut hangups = signal(SignalKind::hangup()).context("cannot handle SIGHUP")?;
     let mut reload = Reload {
         args: daemon.args.clone(),
         host: node.host().clone(),
@@ -59,7 +59,7 @@ impl Reload {
             let table = modules.get(&module).cloned().unwrap_or_default();
             match self.configure(&module, &table).await {
                 Ok(()) => {
-                    tracing::info!(module, "the module has taken its new configuration");
+                    tracing::info!(module, "the module has applied its new configuration");
                     self.modules.insert(module, table);
                 }
                 Err(error) => {
@@ -68,7 +68,7 @@ impl Reload {
             }
         }
         if others(config) != self.others {
-            tracing::warn!("settings outside of [modules] are taken when the process starts again");
+            tracing::warn!("settings outside of [modules] take effect when the process restarts");
         }
         Ok(())
     }

@@ -269,7 +269,7 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result
     let scheme = if takes_plain { "http" } else { "https" };
     options.http = format!("{scheme}://{}", http.listener.advertised(address(&listeners.http)?));
     options.sync = sync.advertised(address(&listeners.sync)?);
-    Ok(Handle::start(options).await.context("cannot start the quorum's part")?)
+    Ok(Handle::start(options).await.context("cannot start Raft")?)
 }
 
 /// Founds or joins as the configuration says, unless this is a member already. Tells a refusal;

@@ -61,7 +61,7 @@ async fn until_told_to_end(
     tokio::select! {
         done = measuring => done,
         why = endings.next() => {
-            Err(Failure::failed(format!("{why}: ended before the measurement was")))
+            Err(Failure::failed(format!("{why}: the measurement was interrupted")))
         }
     }
 }

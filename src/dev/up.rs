@@ -90,7 +90,7 @@ impl Home {
     fn open(data: Option<PathBuf>) -> Result<Self, Failure> {
         let Some(data) = data else {
             let folder = tempfile::Builder::new().prefix("kraken-").tempdir();
-            return Ok(Self::Temporary(folder.context("cannot make a temporary folder")?));
+            return Ok(Self::Temporary(folder.context("cannot create a temporary folder")?));
         };
         let named = format!("cannot use the folder {}", data.display());
         std::fs::create_dir_all(&data).with_context(|| named.clone())?;
@@ -151,7 +151,7 @@ impl Args {
         let switched_off = machines::end(home.path()).await;
         ended.and(cleared).and(switched_off)?;
         home.close()?;
-        console.note("everything has ended");
+        console.note("all processes have exited");
         Ok(())
     }
 
@@ -247,8 +247,8 @@ impl Processes {
         endings: &mut Endings,
     ) -> Result<(), Failure> {
         match &why {
-            Ok(why) => self.console.note(format!("{why}: ending all processes")),
-            Err(_) => self.console.note("ending all processes"),
+            Ok(why) => self.console.note(format!("{why}: stopping all processes")),
+            Err(_) => self.console.note("stopping all processes"),
         }
         self.keeping.end.cancel();
         let mut forced = None;
@@ -257,7 +257,7 @@ impl Processes {
                 () = self.keepers.wait() => break,
                 Some(_) = self.happened.recv() => {}
                 why = endings.next(), if forced.is_none() => {
-                    forced = Some(format!("{why} again: everything was ended at once"));
+                    forced = Some(format!("{why} again: all processes were killed"));
                     self.keeping.end_now.cancel();
                 }
             }

@@ -118,7 +118,7 @@ impl Contexts {
         let near = kraken_engine::model::nearest::nearest(name.as_str(), known);
         let near = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
         Failure::usage(format!("there is no context {name} in {}{near}", place.shown()))
-            .hint("see which there are: kraken context list")
+            .hint("list them: kraken context list")
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
             ("[contexts.lab]\nservers = 7\n", "line 2"),
             (
                 "[contexts.lab]\nservers = [\"a\"]\n[contexts.lab]\n",
-                "line 3: [contexts.lab] is there twice",
+                "line 3: [contexts.lab] appears twice",
             ),
             (&"#".repeat((1 << 20) + 1), "over the limit"),
         ] {

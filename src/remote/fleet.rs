@@ -123,7 +123,7 @@ impl Servers {
             (Some(typed), None) => return urls(&[typed], VARIABLE),
             // Either could be the fleet that was meant, and the other one may not be touched.
             (Some(_), Some(context)) => {
-                let words = format!("--context {context} and {VARIABLE} both say which fleet");
+                let words = format!("--context {context} and {VARIABLE} both select a fleet");
                 let hint = format!("leave one of them out: unset {VARIABLE}");
                 return Err(Failure::usage(words).hint(hint));
             }
@@ -180,8 +180,8 @@ const UNTRUSTED: &str = "run kraken login, or set KRAKEN_CA to the CA that signe
     if you are logged in to another cluster, run kraken logout";
 
 /// What to do where nobody knows what became of a write.
-const UNKNOWN: &str = "whether it was done is not known; before you repeat it see who leads, and \
-                       what was written:\nkraken cluster status, kraken history, kraken get";
+const UNKNOWN: &str = "it may or may not have been applied; before you repeat it, check the \
+    leader and the history:\nkraken cluster status, kraken history, kraken get";
 
 /// What it means that no server gave an answer, by why they did not.
 fn unanswered(failures: &[kraken_client::Failure], after: Duration) -> Failure {
@@ -207,8 +207,8 @@ fn unanswered(failures: &[kraken_client::Failure], after: Duration) -> Failure {
     }
     if any(Trouble::Slow).is_some() {
         return Failure::new(Exit::TimedOut, said).hint(
-            "see whether the server is stopped or busy, ask another one with --server, or wait \
-             longer with --request-timeout; a write may have been done all the same: see kraken \
+            "check whether the server is stopped or busy, use another one with --server, or wait \
+             longer with --request-timeout; a write may still have been applied: check kraken \
              history before you repeat it",
         );
     }
@@ -222,7 +222,7 @@ impl From<kraken_client::Error> for Failure {
                 return unanswered(failures, *after);
             }
             kraken_client::Error::BadAnswer { server, why } => {
-                let words = format!("what answers at {server} is no Kraken server, or one of ");
+                let words = format!("the server at {server} is not Kraken, or runs ");
                 return Self::failed(format!("{words}another release: {why}")).hint(ADDRESS);
             }
             kraken_client::Error::Exhausted { .. }
@@ -255,18 +255,16 @@ impl From<kraken_client::Error> for Failure {
         };
         let failure = failure.exiting(exit);
         match code.as_str() {
-            "unavailable" => failure.hint("see who votes and who leads: kraken cluster status"),
+            "unavailable" => failure.hint("list the voters and the leader: kraken cluster status"),
             "timeout" => failure.hint(UNKNOWN),
             "forbidden" => failure.hint("see which roles you have: kraken whoami"),
             "no_such_object" => {
                 let words = failure.words().unwrap_or_default();
                 let kind = words.strip_prefix("there is no ").and_then(|of| of.split(' ').next());
                 let kind = typed(kind.unwrap_or(NODE_KIND));
-                failure.hint(format!("see what there is: kraken get {kind}"))
+                failure.hint(format!("list them: kraken get {kind}"))
             }
-            "not_frozen" => {
-                failure.hint("see what is frozen, by whom and how: kraken freeze --list")
-            }
+            "not_frozen" => failure.hint("list the freezes: kraken freeze --list"),
             _ => failure,
         }
     }
@@ -295,7 +293,7 @@ impl Nodes {
         }
         let missing = kraken_engine::model::nodeset::fold(missing);
         Err(Failure::failed(format!("there is no {kind} {missing}"))
-            .hint(format!("see what there is: kraken get {}", typed(kind))))
+            .hint(format!("list them: kraken get {}", typed(kind))))
     }
 }
 
@@ -390,7 +388,7 @@ mod tests {
         assert_eq!(failure.exit(), Exit::TimedOut);
         insta::assert_snapshot!(failure.words().unwrap(), @r"
         the quorum did not answer
-          whether it was done is not known; before you repeat it see who leads, and what was written:
+          it may or may not have been applied; before you repeat it, check the leader and the history:
           kraken cluster status, kraken history, kraken get
         ");
     }
@@ -405,7 +403,7 @@ mod tests {
             let (server, problem) = ("http://s".to_owned(), Box::new(problem));
             let words =
                 Failure::from(kraken_client::Error::Problem { server, problem }).words().unwrap();
-            assert_eq!(words, format!("{detail}\n  see what there is: {hint}"));
+            assert_eq!(words, format!("{detail}\n  list them: {hint}"));
         }
     }
 
@@ -420,7 +418,7 @@ mod tests {
         for (trouble, exit, starts) in [
             (Trouble::Unreachable, Exit::Failed, starts),
             (Trouble::Foreign, Exit::Failed, "http://s: so it is\n  members serve HTTP at"),
-            (Trouble::Slow, Exit::TimedOut, "http://s: so it is\n  see whether the server is"),
+            (Trouble::Slow, Exit::TimedOut, "http://s: so it is\n  check whether the server is"),
             (Trouble::Cut, Exit::Failed, "no server answered within 0.0ns: http://s: so it is\n"),
         ] {
             let failure = failed(trouble);
@@ -444,7 +442,7 @@ mod tests {
             ((None, Some("c")), None, Some("b"), Ok("http://c")),
             ((None, None), None, Some("b"), Ok("http://b")),
             ((None, None), None, None, Ok("http://a")),
-            ((None, Some("c")), Some("http://v"), None, Err("both say which fleet")),
+            ((None, Some("c")), Some("http://v"), None, Err("both select a fleet")),
             ((None, Some("d")), None, None, Err("there is no context d in ")),
             ((None, None), None, Some("?"), Err("KRAKEN_CONTEXT: ")),
         ] {
@@ -490,7 +488,7 @@ mod tests {
         let found = List { revision: 1, items: Vec::new(), r#continue: None };
         let nodes: Nodes = "n[1-3]".parse().unwrap();
         let words = nodes.require("node", &found).unwrap_err().words().unwrap();
-        assert_eq!(words, "there is no node n[1-3]\n  see what there is: kraken get nodes");
+        assert_eq!(words, "there is no node n[1-3]\n  list them: kraken get nodes");
         assert!("@rack".parse::<Nodes>().unwrap().require("node", &found).is_ok());
     }
 }

@@ -59,15 +59,12 @@ async fn upload(client: &Client, path: &Path, console: &Console) -> Result<Blob,
     let bytes = file.metadata().with_context(named)?.len();
     if bytes > BLOB_BYTES_MAX {
         let words = format!("the file system has {} MiB", bytes >> 20);
-        return Err(Failure::failed(format!(
-            "{words}; at most {} are taken",
-            BLOB_BYTES_MAX >> 20
-        )));
+        return Err(Failure::failed(format!("{words}; the limit is {}", BLOB_BYTES_MAX >> 20)));
     }
     let blob = Blob { digest: Digest::of(&file).with_context(named)?, bytes };
     let (mut held, mut tries) = (client.add_to_blob(&blob, 0, <_>::default()).await?, 0);
     let name = path.file_name().unwrap_or_default().display();
-    let what = format!("percent of the {name} are with a member");
+    let what = format!("percent of the {name} are uploaded");
     // In tenths, so that a log has a few lines of it.
     let percent = |held: u64| usize::try_from(held * 10 / bytes.max(1)).unwrap_or(10) * 10;
     let mut progress = console.progress();
@@ -81,7 +78,7 @@ async fn upload(client: &Client, path: &Path, console: &Console) -> Result<Blob,
         tries += u32::from(now <= held);
         if tries > TRIES_MAX {
             let words =
-                format!("members have {now} of {bytes} bytes of the {name}, and take no more");
+                format!("members have {now} of {bytes} bytes of the {name}, and accept no more");
             return Err(Failure::failed(words));
         }
         held = now;

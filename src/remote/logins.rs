@@ -68,7 +68,7 @@ pub(crate) fn keep(login: &Path, servers: &[String]) -> Result<(), Failure> {
     }
     let lines: Vec<String> = servers.iter().filter_map(|url| address(url)).collect();
     Ok(write_private(login, SERVERS, lines.join("\n").as_bytes())
-        .context("cannot keep the login")?)
+        .context("cannot save the login")?)
 }
 
 /// What the environment says.

@@ -167,7 +167,7 @@ pub(crate) async fn is_any(client: &Client, kind: &str, nodes: &Nodes) -> Result
 /// What is said where no object has the labels that were asked for.
 pub(crate) fn nobody(kind: &str, selector: &Selector) -> Failure {
     Failure::failed(format!("no {kind} has {selector}"))
-        .hint(format!("see what labels there are: kraken get {} -o wide", typed(kind)))
+        .hint(format!("list the labels: kraken get {} -o wide", typed(kind)))
 }
 
 /// Asks about one object, `name` or `namespace/name`; of one that is not there it is told what the
@@ -183,8 +183,7 @@ pub(crate) async fn about<T>(
                 name.split_once('/').map_or((None, name), |(of, name)| (Some(of), name));
             let failure = absent(client, kind, namespace, vec![own]).await;
             if Path::new(name).is_file() {
-                let hint =
-                    format!("{name} is a file; a file is given by -f: kraken plan -f {name}");
+                let hint = format!("{name} is a file; pass files with -f: kraken plan -f {name}");
                 return Err(failure.hint(hint));
             }
             Err(failure)
@@ -195,7 +194,7 @@ pub(crate) async fn about<T>(
 
 /// What is said of objects that are not there.
 async fn absent(client: &Client, kind: &str, namespace: Option<&str>, names: Vec<&str>) -> Failure {
-    let hint = format!("see what there is: kraken get {}", typed(kind));
+    let hint = format!("list them: kraken get {}", typed(kind));
     let within = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
     let folded = nodeset::fold(names.iter().copied());
     let failure = Failure::failed(format!("there is no {kind} {within}{folded}"));

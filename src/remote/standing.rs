@@ -144,9 +144,10 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
                  kraken retry {name}"
             ),
         ),
-        (None, _) => {
-            ("unattached", format!("start its agent; see who is attached: kraken get nodes {name}"))
-        }
+        (None, _) => (
+            "unattached",
+            format!("start its agent; check whether it is attached: kraken get nodes {name}"),
+        ),
         (Some(_), _) => {
             ("waiting", format!("what it waits for, and who must act: kraken why {name}"))
         }

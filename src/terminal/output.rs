@@ -47,13 +47,14 @@ pub(crate) fn json_line(data: &impl Serialize) -> Result<String, Failure> {
 fn written(json: serde_json::Result<String>) -> Result<String, Failure> {
     match json {
         Ok(json) => Ok(printable_json(&json).into_owned() + "\n"),
-        Err(error) => Err(Failure::failed(format!("no JSON: {error}"))),
+        Err(error) => Err(Failure::failed(format!("cannot encode as JSON: {error}"))),
     }
 }
 
 /// Data as YAML, with a line end.
 pub(crate) fn yaml(data: &impl Serialize) -> Result<String, Failure> {
-    serde_saphyr::to_string(data).map_err(|error| Failure::failed(format!("no YAML: {error}")))
+    serde_saphyr::to_string(data)
+        .map_err(|error| Failure::failed(format!("cannot encode as YAML: {error}")))
 }
 
 /// Texts as lines, each with its end, and each one line whatever is in it.

@@ -372,5 +372,5 @@ async fn outages(shell: &Shell, kube: &mut Kube) -> Result<()> {
     shell.says("./east get deploy,svc,cm -l kraken/placement", "No resources").await?;
     shell.run("sed s/token:.*}}/'token: old}}'/ east.yaml | kraken secret set old").await?;
     shell.run("kraken set cluster/default/east secret=old").await?;
-    shell.soon("kraken get cluster", "401; set the secret old anew").await
+    shell.soon("kraken get cluster", "401; set the secret old again").await
 }

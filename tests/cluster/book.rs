@@ -110,7 +110,7 @@ async fn verbs_do_what_their_page_says() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn operations_do_what_they_say() -> Result<()> {
     let said = read(&mut Terminal::set(false)?, &["docs/operations.md", "docs/backup.md"]).await?;
-    for told in ["led by m2", "a quorum is begun with monday.backup", "goes on in epoch"] {
+    for told in ["led by m2", "a quorum is restored from monday.backup", "continues in epoch"] {
         ensure!(said.contains(told), "nothing said {told:?}: {said}");
     }
     Ok(())

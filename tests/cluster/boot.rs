@@ -131,7 +131,7 @@ async fn a_token_is_spent_once_among_all_members_and_a_frozen_node_boots_what_it
     let forged = json!({ "token": token, "nonce": "0", "image": "forged", "spec": spec });
     let refusal =
         rack.client("m1")?.raw_post(&format!("/boot/{MAC}/claim"), &forged).await.unwrap_err();
-    assert!(refusal.to_string().contains("attest.command ended"), "{refusal}");
+    assert!(refusal.to_string().contains("attest.command failed"), "{refusal}");
     let claims: [_; 3] = tokio::join!(claim("m1", "1"), claim("m2", "2"), claim("m3", "3")).into();
     let granted: Vec<Json> = claims.into_iter().flatten().map(|it| it["files"].clone()).collect();
     assert_eq!(granted, [json!({ "key": { "state": "PRESENT", "content": "hush" } })]);
@@ -180,7 +180,7 @@ async fn a_damaged_chunk_comes_from_elsewhere_and_a_relay_fetches_each_once() ->
     assert!(fetched.bytes == rack.content[PIECE_BYTES_MAX..2 * PIECE_BYTES_MAX]);
     assert_eq!(
         fetched.detour,
-        Some(format!("a chunk from http://{m1} was wrong, now from http://{m2}"))
+        Some(format!("a chunk from http://{m1} was corrupt, now from http://{m2}"))
     );
     rack.all_hold_it().await?;
     for image in ["a-1", "a-2"] {

@@ -47,7 +47,7 @@ async fn member_with_a_full_disk_ends_and_the_others_go_on() -> Result<()> {
     assert_eq!(code, Some(1), "after {writes} writes");
     let words = cluster.job("m3")?.errors();
     assert!(words.contains("No space left on device"), "{words}");
-    assert!(words.contains("make room"), "it says what to do: {words}");
+    assert!(words.contains("free some space"), "it says what to do: {words}");
     writers.progress(200, PATIENCE).await?;
 
     // Full is full: it does not pretend to be back.

@@ -39,7 +39,7 @@ async fn quorum_restored_from_a_backup_is_followed_by_leaves_and_clients_list_ag
     assert!(said.contains("epoch 1,"), "{said}");
     assert_eq!(cluster.cli().run(&["cluster", "snapshot", "verify", file]).await?, said);
     let again = cluster.cli().try_run(&["cluster", "snapshot", "save", file]).await?;
-    assert!(again.code == 1 && again.err.contains("is there already"), "{again:?}");
+    assert!(again.code == 1 && again.err.contains("already exists"), "{again:?}");
     let lost = cluster.edge()?.apply(&web("n2")).await?;
     let tag = cluster.edge()?.client().raw_get("/v1/nodes/n1").await?.tag.context("a tag")?;
 
@@ -54,7 +54,7 @@ async fn quorum_restored_from_a_backup_is_followed_by_leaves_and_clients_list_ag
     let whole = fs::read(file)?;
     fs::write(&torn, &whole[..whole.len() - 9])?;
     let refused = cli.try_run(&["cluster", "snapshot", "restore", &torn]).await?;
-    assert!(refused.code == 1 && refused.err.contains("ends at byte"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains("is truncated at byte"), "{refused:?}");
     wait_until("the backup is restored", PATIENCE, async || {
         cli.run(&["cluster", "snapshot", "restore", file]).await
     })
@@ -131,7 +131,7 @@ async fn last_member_goes_on_alone_and_others_come_anew() -> Result<()> {
     let guarded = cli.try_run(&recover[..4]).await?;
     assert!(guarded.code == 4 && guarded.err.contains("--others-are-lost"), "{guarded:?}");
     let said = cli.run(&recover).await?;
-    assert!(said.contains("goes on in epoch"), "{said}");
+    assert!(said.contains("continues in epoch"), "{said}");
     cluster.start_node("m2")?;
     rejoin(&mut cluster, "m2")?;
     cluster.ready().await?;

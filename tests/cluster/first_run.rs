@@ -155,7 +155,7 @@ async fn first_run_converges_and_leaves_nothing_behind() -> Result<()> {
     up.job.signal(Signal::SIGINT)?;
     let status = up.job.end_within(PATIENCE).await?;
     assert!(status.success(), "{status}: {}", up.job.tail());
-    measured("Ctrl-C until everything has ended", since.elapsed());
+    measured("Ctrl-C until all processes have exited", since.elapsed());
     for process in up.rows.values().map(|row| row.process).chain(managed.into_values()) {
         assert!(!process.is_alive(), "{process:?} {}", process.command());
     }

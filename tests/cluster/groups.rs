@@ -204,7 +204,7 @@ async fn the_check_of_the_process_before_lets_no_rollout_go_on() -> Result<()> {
         let checks =
             "kraken get task -o json | jq -c '[.items[].dsc.check | values] - [\"PASS\"] | length'";
         shell.soon(checks, "1").await?;
-        shell.says(WHY, "2 of 3 well; 1 of 3 updated").await
+        shell.says(WHY, "2 of 3 healthy; 1 of 3 updated").await
     })
     .await
 }
@@ -220,7 +220,7 @@ async fn a_rollout_is_as_planned_and_on_record_and_a_bad_one_stops_at_one() -> R
         );
         shell.run(&format!("{SET} template/cfg/command=false")).await?;
         shell.soon(WHY, "before it was ready").await?;
-        shell.soon(WHY, "4 of 5 well; 1 of 5 updated").await?;
+        shell.soon(WHY, "4 of 5 healthy; 1 of 5 updated").await?;
         shell.says(&format!("kraken rollback {good} --all; {WAIT}; {RUNNING}"), "<5>").await?;
         let change = format!("{SET} template/cfg/env/V=2");
         shell.says(&format!("{change} update=REPLACE --plan"), "5 replaced, 1 at a time").await?;
@@ -254,7 +254,7 @@ async fn a_provider_that_fails_costs_no_other_and_drift_is_repaired() -> Result<
         shell.run(&format!("{SET} suspend-")).await?;
         shell.soon("jq -sc 'map(.zone + .params.fan) | sort' east/*", r#"["alow","blow"]"#).await?;
         shell.run("echo broken > east/x.json").await?;
-        shell.soon(WHY, "provider east is away").await?;
+        shell.soon(WHY, "provider east is unreachable").await?;
         shell.fails("rm east/x.json; kraken delete -k provider east", "needs it").await?;
         shell.run("kraken delete -k group default/web").await?;
         shell.says(&format!("{WAIT} --for deleted; echo east/*"), "east/*").await
@@ -281,7 +281,7 @@ async fn a_stray_machine_is_told_and_is_adopted_or_deleted_only_if_asked() -> Re
         shell
             .run(r#"echo '{"id": "old"}' > east/old.json; kraken adopt default/web --resource old"#)
             .await?;
-        shell.says(&format!("{WAIT}; {WHY}"), "3 of 3 well").await?;
+        shell.says(&format!("{WAIT}; {WHY}"), "3 of 3 healthy").await?;
         shell.run(&format!("kraken delete -k group default/web; {WAIT} --for deleted")).await?;
         assert_eq!(shell.run("ls east").await?, "old.json\none.json");
         Ok(())

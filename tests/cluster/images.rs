@@ -63,7 +63,7 @@ async fn an_image_comes_to_all_members_and_stays_what_it_is() -> Result<()> {
     let refused = client.patch("image", "lab-1", &other, &how).await.unwrap_err();
     assert_eq!(refused.code(), Some("invalid"), "{refused}");
     let refused = client.put("image", "lab-1", &json!({ "cfg": other }), &how).await.unwrap_err();
-    assert!(refused.to_string().contains("an image never changes"), "{refused}");
+    assert!(refused.to_string().contains("an image cannot be changed"), "{refused}");
     client.put("image", "lab-1", &json!({ "cfg": image["cfg"] }), &how).await?;
     cluster.pass()
 }

@@ -103,7 +103,7 @@ async fn a_program_is_added_configured_and_removed_while_agents_run() -> Result<
     shell.soon("kraken module logs t n1", "Traceback").await?;
     assert_eq!(pids(&cluster, "n1")?, before);
     shell.run("kraken set n1 modules/t/config/warm=13").await?;
-    shell.soon("kraken why n1 || true", "its configuration from before is back").await?;
+    shell.soon("kraken why n1 || true", "its previous configuration is restored").await?;
     shell.run("kraken set n1 modules/t/config/warm=10; kraken wait n1").await?;
     let before = pids(&cluster, "n1")?;
 
@@ -123,7 +123,7 @@ async fn a_program_is_added_configured_and_removed_while_agents_run() -> Result<
     shell.soon("kraken module list", "1.0.0 (STOP) on 1").await?;
     shell.run("kraken set n1 modules/t/state=RUN t=WARM; kraken wait n1").await?;
 
-    shell.says("kraken module remove t", "what it declares stays").await?;
+    shell.says("kraken module remove t", "its declarations stay").await?;
     wait_until("its processes are gone", PATIENCE, async || {
         ensure!(pids(&cluster, "")?.is_empty(), "some run");
         Ok(())
@@ -167,7 +167,7 @@ async fn versions_go_out_in_stages_and_one_that_crashes_gets_no_further() -> Res
     shell.run("sed -i s/1.1.0/1.2.0/ t/module.yaml; sed -i '2i import nothing' t/main.py").await?;
     shell.run("kraken module add t").await?;
     let why = "for node in m1 n1 n2; do kraken why $node || true; done";
-    shell.soon(why, "No module named 'nothing'; 1.1.0 is back").await?;
+    shell.soon(why, "No module named 'nothing'; 1.1.0 is restored").await?;
     // A rollout that wrongly went on would reach the next node meanwhile.
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(shell.run("kraken get nodes").await?.matches("Quarantined").count(), 1);

@@ -36,7 +36,7 @@ async fn a_module_takes_its_new_configuration_and_keeps_the_old_one_where_that_i
     says(&agent, "serving").await?;
     configure(folder.path(), &format!("root = \"{}\"", folder.path().display()))?;
     agent.signal(Signal::SIGHUP)?;
-    says(&agent, "the module has taken its new configuration").await?;
+    says(&agent, "the module has applied its new configuration").await?;
     configure(folder.path(), "colour = 1")?;
     agent.signal(Signal::SIGHUP)?;
     says(&agent, "the module keeps its configuration: unknown field `colour`").await?;

@@ -102,7 +102,7 @@ async fn policies_hold_a_change() -> Result<()> {
     book.ends(cli, page, "why w1", 0).await?;
 
     cli.run(&["apply", "-f", "pause.yaml"]).await?;
-    let paused = one_of(&server, "the rollout pauses").await?;
+    let paused = one_of(&server, "the rollout is paused").await?;
     book.ends(cli, page, &format!("why {paused}"), 0).await?;
     book.ends(cli, page, "set policy/web resume=1", 0).await?;
     cli.run(&["wait", "w[1-4]", "--timeout", "1m"]).await?;

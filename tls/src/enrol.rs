@@ -82,7 +82,7 @@ impl From<Reply> for EnrolError {
             Reply::Refused(why) => Self::Refused(why),
             Reply::Unavailable(why) => io::Error::other(why).into(),
             Reply::Certificate(..) | Reply::Sealed(_) => {
-                io::Error::other("it has answered something else").into()
+                io::Error::other("it sent an unexpected response").into()
             }
         }
     }

@@ -88,7 +88,7 @@ pub(crate) fn at(file: &Path, error: impl std::fmt::Display) -> io::Error {
 fn read<T>(file: &Path, parse: impl Fn(&[u8]) -> Option<T>) -> io::Result<Option<T>> {
     match fs::read(file) {
         Ok(bytes) => parse(&bytes).map(Some).ok_or_else(|| {
-            at(file, "it is damaged; restore it, or remove its folder and enrol anew")
+            at(file, "it is damaged; restore it, or remove its folder and enrol again")
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(at(file, error)),

@@ -94,7 +94,7 @@ impl Tls {
             let probe =
                 async { self.secure(connect(address, None).await?, address, plain.protocol).await };
             match timeout(PROBE_TIMEOUT, probe).await {
-                Ok(Ok(_)) => plain.cut("moving over to TLS"),
+                Ok(Ok(_)) => plain.cut("switching to TLS"),
                 _ => is_done = false,
             }
         }

@@ -41,7 +41,7 @@ fn sections<T: PemObject>(file: &Path, what: &str) -> io::Result<Vec<T>> {
     let text = kraken_engine::model::text::read(bytes).unwrap_or_default();
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let found = found.ok().filter(|found| !found.is_empty());
-    found.ok_or_else(|| at(file, format!("it holds no {what} in PEM")))
+    found.ok_or_else(|| at(file, format!("it contains no {what} in PEM format")))
 }
 
 impl Roots {

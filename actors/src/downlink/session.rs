@@ -147,7 +147,7 @@ impl Driver {
             }
             let is_settled = self.downlink().session().is_settled();
             let actions = tokio::select! {
-                () = self.close.cancelled() => return "a newer session has begun".to_owned(),
+                () = self.close.cancelled() => return "a newer session has started".to_owned(),
                 frame = reader.next() => match frame {
                     Ok(Some((Frame::ShellReply(number, reply), _))) => {
                         self.options.shell.replied(self.connection, number, *reply);
@@ -296,7 +296,7 @@ impl Driver {
         // Members and relays, of which there are few, may always come in.
         if below.hello.role == Role::Leaf {
             self.place = Some(self.gate.pass().map_err(|ms| {
-                let text = format!("too many come at once; come back in {ms} ms");
+                let text = format!("too many nodes are attaching; retry in {ms} ms");
                 Refused { reason: RefusedReason::Busy(ms), text }
             })?);
         }
@@ -333,7 +333,8 @@ impl Driver {
 
     async fn ended(mut self, over: Over) {
         let Some(Attached { node, epoch, .. }) = self.downlink().attached().cloned() else {
-            tracing::debug!(peer = %self.peer, why = %over, "a connection ended unattached");
+            tracing::debug!(peer = %self.peer, why = %over, "a connection closed before the node \
+                attached");
             return;
         };
         // A node that stops says of nobody that it is lost.

@@ -46,7 +46,7 @@ impl ModuleHost {
             Decision::Runs => Admission::Accepted,
             Decision::Ended(ended) => {
                 let told = self.options.ends.try_send(ended);
-                tracing::debug!(attempt = %start.attempt, ?told, "asked for after its end");
+                tracing::debug!(attempt = %start.attempt, ?told, "requested after it had ended");
                 Admission::Accepted
             }
             Decision::Refused(admission) => admission,
@@ -107,7 +107,7 @@ impl ModuleHost {
             }
             let over = over.send(AttemptOver { ended, object, module, generation, conduct });
             if over.await.is_err() {
-                tracing::debug!("an attempt ended after the host that began it");
+                tracing::debug!("an attempt outlived the module host that started it");
             }
         });
         Admission::Accepted

@@ -147,7 +147,7 @@ impl HostHandle {
     /// Ends all modules, with at most `within` for their last work. Nothing is started afterwards.
     pub async fn stop(&self, within: Duration) {
         if self.ask(Stop { within }, within + HOST_TIMEOUT).await.is_none() {
-            tracing::warn!("the module host did not end its modules in time");
+            tracing::warn!("the module host did not stop its modules in time");
         }
     }
 
@@ -185,7 +185,7 @@ async fn keep(options: HostOptions, shared: Arc<Shared>, ready: oneshot::Sender<
             return;
         }
         gone.cancelled().await;
-        tracing::error!("the module host failed and is started again");
+        tracing::error!("the module host failed and is restarting");
         tokio::time::sleep(HOST_RESTART_PAUSE).await;
     }
 }

@@ -112,7 +112,7 @@ impl ModuleHost {
 
     pub(super) fn module_ended(&mut self, name: &Name, generation: u64, ended: Ended) {
         if ended != Ended::InTime {
-            tracing::warn!(module = %name, ?ended, "module did not end in good order");
+            tracing::warn!(module = %name, ?ended, "module did not stop cleanly");
         }
         self.abandoned += u64::from(ended == Ended::Abandoned);
         let now = self.now();

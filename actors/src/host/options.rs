@@ -59,10 +59,10 @@ pub enum HostError {
     #[error("cannot start the thread of the module host")]
     Thread(#[source] std::io::Error),
     /// The host was started outside of an actix system.
-    #[error("no actix system runs here")]
+    #[error("no actix system is running")]
     NoSystem,
     /// A manifest has no valid name.
-    #[error("a module has a bad name")]
+    #[error("a module has an invalid name")]
     Name(#[source] InvalidId),
     /// Two modules have the same name.
     #[error("two modules are named {0}")]

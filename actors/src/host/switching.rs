@@ -98,7 +98,7 @@ impl ModuleHost {
         for Switch { attempt, module, to } in over.collect::<Vec<_>>() {
             let slot = self.slots.get(&module);
             let error = slot.filter(|slot| slot.supervision.state() != to).map(|slot| {
-                let text = slot.supervision.error().unwrap_or("it was given up").to_owned();
+                let text = slot.supervision.error().unwrap_or("it was cancelled").to_owned();
                 AttemptError { fault: Fault::Failed, text, permanent: false }
             });
             self.end_own(attempt, error.map_or(Ok(()), Err));

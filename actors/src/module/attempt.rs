@@ -115,7 +115,7 @@ fn translate(answer: Answer, ends: &Ends) -> (Result<(), AttemptError>, Conduct)
 }
 
 fn module_lost() -> (Result<(), AttemptError>, Conduct) {
-    let text = "the module ended while it carried this out".to_owned();
+    let text = "the module stopped during the attempt".to_owned();
     (Err(error(Fault::ModuleLost, text, false)), Conduct::Lost)
 }
 

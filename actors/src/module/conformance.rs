@@ -233,7 +233,7 @@ async fn looks(trial: &mut Trial<'_>, half: Duration) -> Verdict {
     trial.looks("on its own").await?;
     let begun = trial.begin();
     trial.harness.pass(half).await;
-    trial.looks("while it carries something out").await?;
+    trial.looks("during a mutation").await?;
     // Whether it succeeds is a rule of its own.
     let _ended = trial.harness.end(begun).await;
     Ok(())
@@ -299,8 +299,8 @@ async fn refuses_unknown(trial: &mut Trial<'_>) -> Verdict {
     let bound = trial.case.bound();
     match trial.harness.mutate("NoSuchMutation", &bound, &trial.case.object).await {
         Err(error) if error.permanent => Ok(()),
-        Err(error) => Err(format!("it says {error} and that trying again may help")),
-        Ok(()) => Err("it says that it is done".to_owned()),
+        Err(error) => Err(format!("it reports {error} as a temporary error")),
+        Ok(()) => Err("it reports success".to_owned()),
     }
 }
 
@@ -319,7 +319,7 @@ async fn finds_again(trial: &mut Trial<'_>, crash: bool) -> Verdict {
     trial.harness.forget();
     let after = trial.state().await?;
     if before != after {
-        return Err(format!("it saw {before:?} and sees {after:?} now"));
+        return Err(format!("it reported {before:?} and now reports {after:?}"));
     }
     trial.succeeds("the mutation after the restart").await
 }
@@ -384,8 +384,8 @@ impl<'a> Trial<'a> {
     async fn looks(&mut self, when: &str) -> Verdict {
         match self.harness.poll(std::slice::from_ref(&self.case.object)).await {
             Conduct::Answered => Ok(()),
-            Conduct::Hung => Err(format!("polled {when}, it does not answer")),
-            Conduct::Lost => Err(format!("polled {when}, it ends or drops the request")),
+            Conduct::Hung => Err(format!("it does not answer a poll {when}")),
+            Conduct::Lost => Err(format!("it stops or drops the request when polled {when}")),
         }
     }
 

@@ -249,7 +249,7 @@ impl Drop for Running {
 
 async fn start_on_own_thread(begin: Begin) -> Result<Running, ConfigureError> {
     if System::try_current().is_none() {
-        return Err(ConfigureError::Start("no actix system runs here".to_owned()));
+        return Err(ConfigureError::Start("no actix system is running".to_owned()));
     }
     let thread = Arbiter::try_new().map_err(|error| ConfigureError::Start(error.to_string()))?;
     let thread = Thread(thread);
@@ -266,13 +266,13 @@ async fn start_on_own_thread(begin: Begin) -> Result<Running, ConfigureError> {
     thread.0.spawn_fn(move || {
         task::spawn_local(async move {
             if tx.send(begin(lifeline).await).is_err() {
-                tracing::warn!("a module was built after it had been given up");
+                tracing::warn!("a module was built after its start had timed out");
             }
         });
     });
     let mailboxes = match timeout(START_TIMEOUT, rx).await {
         Ok(Ok(built)) => built?,
-        Ok(Err(_)) => return Err(ConfigureError::Start("its thread ended".to_owned())),
+        Ok(Err(_)) => return Err(ConfigureError::Start("its thread exited".to_owned())),
         Err(_) => return Err(ConfigureError::Start(format!("not built within {START_TIMEOUT:?}"))),
     };
     Ok(Running::new(mailboxes, ask_to_stop, (lost, over), Some(thread)))

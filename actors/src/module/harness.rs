@@ -193,7 +193,7 @@ impl Harness {
     /// Shuts the module down and starts it again with the same data directory.
     pub async fn restart(&mut self) -> Result<(), ConfigureError> {
         if !self.stop(Stopping::Module).await {
-            return Err(ConfigureError::Start("it did not end in time".to_owned()));
+            return Err(ConfigureError::Start("it did not stop in time".to_owned()));
         }
         self.start_again().await
     }

@@ -135,7 +135,7 @@ pub enum ConfigureError {
     #[error("{0}")]
     Invalid(String),
     /// The change needs a restart of the module, which the node then performs.
-    #[error("the module must be restarted to take this configuration")]
+    #[error("the module must be restarted to apply this configuration")]
     NeedsRestart,
     /// The module could not start; tried again with backoff.
     #[error("{0}")]

@@ -52,7 +52,7 @@ impl Panel {
         let (value, metrics) =
             (Finite::new(value).ok_or("a metric must be finite")?, &mut self.shown().metrics);
         if metrics.len() >= METRICS_MAX && !metrics.contains_key(&name) {
-            return Err(format!("a module has up to {METRICS_MAX} metrics"));
+            return Err(format!("a module may have at most {METRICS_MAX} metrics"));
         }
         if metrics.insert(name, value) != Some(value) {
             self.changed.notify_one();

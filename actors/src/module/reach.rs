@@ -87,7 +87,7 @@ impl Members {
     async fn written(&self, request: Request) -> Result<Revision, ReachError> {
         match self.upstream.ask(&self.module, request).await? {
             Response::Written(revision) => Ok(revision),
-            _ => Err(ReachError::Unavailable("a member has answered something else".to_owned())),
+            _ => Err(ReachError::Unavailable("a member sent an unexpected response".to_owned())),
         }
     }
 }

@@ -170,7 +170,7 @@ impl Reporter {
     async fn send(&self, report: Report) {
         // The queue closes only when the node stops; then nobody is left to be told.
         if self.queue.send(report).await.is_err() {
-            tracing::debug!(module = %self.module, "report after the node has stopped");
+            tracing::debug!(module = %self.module, "a report arrived after the node stopped");
         }
     }
 }

@@ -106,7 +106,7 @@ impl Children for Connections {
         let sent = self.down(first, Down::Order(Box::new(order.clone())));
         sent.map_err(|blocked| match blocked {
             Blocked::Gone => Said::Declined(format!("{first} is not attached")),
-            Blocked::Full => Said::Busy(format!("too much waits for {first}")),
+            Blocked::Full => Said::Busy(format!("the send queue for {first} is full")),
         })
     }
 

@@ -166,7 +166,7 @@ impl Driver {
             Leader::Nobody => false,
         };
         if !taken {
-            tracing::debug!(count, "answers that nobody takes");
+            tracing::debug!(count, "results were not collected");
         }
     }
 

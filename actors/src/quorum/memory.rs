@@ -177,7 +177,7 @@ impl MemoryQuorum {
             return Err(fault);
         }
         if lock(&self.founded).is_none() {
-            let why = "this member belongs to no cluster";
+            let why = "this member is not in a cluster";
             return Err(QuorumError::Unavailable(why.to_owned()));
         }
         Ok(())
@@ -315,7 +315,7 @@ impl Quorum for MemoryQuorum {
     fn init(&self) -> BoxFuture<'_, Result<MemberId, QuorumError>> {
         async move {
             if lock(&self.founded).is_some() {
-                let why = "this member belongs to a cluster already";
+                let why = "this member already belongs to a cluster";
                 return Err(QuorumError::Refused(why.to_owned()));
             }
             Ok(self.found())
@@ -339,7 +339,7 @@ impl Quorum for MemoryQuorum {
 
     fn transfer(&self, to: MemberId) -> BoxFuture<'_, Result<(), QuorumError>> {
         let known = lock(&self.founded).as_ref().is_some_and(|member| member.id == to);
-        let refused = QuorumError::Refused(format!("{to} is no voter"));
+        let refused = QuorumError::Refused(format!("{to} is not a voter"));
         let answer = if known { Ok(()) } else { Err(refused) };
         async move { answer }.boxed()
     }

@@ -285,9 +285,9 @@ impl Driver {
             return Ok(());
         }
         if let Some(term) = term {
-            tracing::info!(%term, "leads: decides for all nodes from now on");
+            tracing::info!(%term, "became the leader: deciding for all nodes");
         } else {
-            tracing::info!("leads no longer: decides for itself alone");
+            tracing::info!("no longer the leader: deciding for this node only");
         }
         self.tracing.led();
         self.step(move |core, at| core.lead(term, at)).await?;

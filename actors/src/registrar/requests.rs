@@ -52,7 +52,7 @@ impl Registrar {
         vouched: Option<(String, Authority)>,
     ) -> Reply {
         let Ok(verified) = signed.verify() else {
-            return Reply::Refused("the signature does not hold".to_owned());
+            return Reply::Refused("the signature is invalid".to_owned());
         };
         if self.is_behind() {
             return Reply::Unavailable("this member has not caught up yet".to_owned());
@@ -114,7 +114,7 @@ impl Registrar {
         let is_own = signed.hops == 0 && vouched.is_none();
         let (name, authority) = match (class, vouched) {
             (Class::User, Some((name, authority))) => (name, Some(authority)),
-            (_, Some(_)) => return Err(refused("an issuer vouches only for users")),
+            (_, Some(_)) => return Err(refused("an issuer can authenticate only users")),
             (Class::User, None) => {
                 security = self.current().await?.security().clone();
                 (user_of(&security, key, verified)?, token)

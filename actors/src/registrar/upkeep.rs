@@ -63,7 +63,7 @@ impl Registrar {
         let (mut seen, mut keyrings) = (Seen::default(), self.tls().keyrings());
         loop {
             if let Err(error) = self.look(&mut seen).await {
-                tracing::debug!(%error, "security is not in order here yet");
+                tracing::debug!(%error, "security setup is not complete on this member yet");
             }
             sleep(PAUSE_MIN).await;
             if !self.tls().is_founding() {
@@ -114,7 +114,7 @@ impl Registrar {
         let security = tls.registry();
         let is_plain = security.mode() != Mode::Required && !security.is_recovery_key_shown;
         if self.options.is_local && members.len() == 1 && is_plain && security.secrets.is_empty() {
-            tracing::info!("the root key is not here and seals no secret: making a new CA");
+            tracing::info!("the root key is missing and seals no secret: creating a new CA");
             return self.rotate(&self.engine(), Rotation::Lost).await;
         }
         Err(RegistrarError::NoRootKey)

@@ -98,7 +98,7 @@ async fn read_journal(unit: &str, mut cursor: Option<String>, lines: usize) -> i
     }
     if cursor.is_none() {
         return Err(io::Error::other(format!(
-            "there is no service {unit}, and the journal has nothing of such a unit"
+            "there is no service {unit}, and the journal has no entries for such a unit"
         )));
     }
     Ok((text, cursor))

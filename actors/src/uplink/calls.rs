@@ -36,7 +36,7 @@ impl Caller {
             let frame = Frame::Call(self.count, Box::new(call));
             if !is_taken {
                 drop(
-                    answer.send(Err(unavailable("a parent of this node is of an earlier release"))),
+                    answer.send(Err(unavailable("a parent of this node runs an earlier release"))),
                 );
             } else if let Err(error) = sync::encode(&frame) {
                 // It would end the session.

@@ -32,14 +32,14 @@ impl CfgCache {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => {
-                tracing::warn!(%error, path = %path.display(), "the Cfg that was kept is lost");
+                tracing::warn!(%error, path = %path.display(), "the cached Cfg is lost");
                 return None;
             }
         };
         match CachedCfg::decode(&bytes) {
             Ok(kept) => Some(kept),
             Err(error) => {
-                tracing::warn!(%error, path = %path.display(), "the Cfg that was kept is lost");
+                tracing::warn!(%error, path = %path.display(), "the cached Cfg is lost");
                 self.remove();
                 None
             }
@@ -50,7 +50,8 @@ impl CfgCache {
     pub(super) fn keep(&self, kept: &CachedCfg) {
         if let Err(error) = whole::replace(&self.folder, NAME, &kept.encode()) {
             let path = self.folder.display();
-            tracing::warn!(%error, %path, "cannot keep Cfg: a restart begins without any");
+            tracing::warn!(%error, %path, "cannot cache Cfg: after a restart the node has none \
+                until it attaches");
             self.remove();
         }
     }

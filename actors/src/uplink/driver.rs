@@ -195,7 +195,7 @@ impl Driver {
         let told = self.options.orders.connections().down(&node, Down::Expel(left, newest));
         // Otherwise it has gone, or so much waits for it that its session ends by that.
         if let Err(why) = told {
-            tracing::debug!(%node, ?why, "an outdated session is not told to end");
+            tracing::debug!(%node, ?why, "cannot close an outdated session");
         }
     }
 
@@ -319,7 +319,7 @@ impl Driver {
                 }
             }
             Action::Gone => {
-                tracing::warn!("this node's object was removed: it decides no more");
+                tracing::warn!("this node's object was removed: it no longer makes changes");
                 reconciler.inspect(|reconciler| reconciler.release());
             }
         }

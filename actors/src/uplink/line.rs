@@ -324,7 +324,7 @@ impl<O: Owner> Line<O> {
 
     async fn send(&self, frame: &Frame, writer: &FrameWriter) -> Result<(), Over> {
         let size = timeout(SEND_TIMEOUT, writer.send_in_turn(frame)).await;
-        let size = size.map_err(|_| Over::Redial("the parent does not read".to_owned()))?;
+        let size = size.map_err(|_| Over::Redial("the parent has stopped reading".to_owned()))?;
         let size = size.map_err(|error| Over::Redial(error.to_string()))?;
         self.traffic.sent.fetch_add(size, Ordering::Relaxed);
         Ok(())

@@ -32,13 +32,13 @@ const WRITE_QUEUE_FRAMES: usize = 16_384;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
     /// The other side does not read.
-    #[error("{WRITE_QUEUE_BYTES} bytes wait: the other side does not read")]
+    #[error("{WRITE_QUEUE_BYTES} bytes are queued: the peer has stopped reading")]
     Full,
     /// The connection is gone.
-    #[error("the connection is gone")]
+    #[error("the connection is closed")]
     Closed,
     /// The frame does not encode.
-    #[error("the frame does not encode")]
+    #[error("cannot encode the frame")]
     Frame(#[source] FrameError),
 }
 
@@ -102,7 +102,7 @@ impl Queue {
     /// Ready when all is written, or nothing can be any more.
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if let Err(error) = ready!(self.poll_write(context)) {
-            tracing::debug!(%error, "a sync connection cannot be written");
+            tracing::debug!(%error, "cannot write to a sync connection");
             self.half = None;
             context.waker().wake_by_ref();
         }

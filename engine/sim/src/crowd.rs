@@ -84,7 +84,7 @@ pub struct Faults {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The declared modules do not fit together.
-    #[error("the modules do not fit together: {0}")]
+    #[error("the modules conflict: {0}")]
     Modules(String),
     /// The objects were refused.
     #[error("the objects are refused: {0}")]

@@ -359,7 +359,7 @@ impl<'a> Round<'a> {
                 || self.count() > self.target
                 || new.is_overdue(&self.group.spec, self.now)
             {
-                self.retire(new, Cause::Upkeep, "it is of no use any more");
+                self.retire(new, Cause::Upkeep, "it is no longer needed");
             } else {
                 self.wait(format!("{name} comes first, for {}", old.object.key.name));
             }

@@ -233,10 +233,10 @@ fn somebody_must_act() {
                 "Waiting",
                 &[
                     ("n1", "/engine/self/waitsFor", "policy p: resume"),
-                    ("n1", "/engine/self/reason", "an operator lets it go on"),
+                    ("n1", "/engine/self/reason", "to resume it"),
                 ],
             ),
-            "policy p: resume: an operator lets it go on",
+            "policy p: resume: to resume it",
         ),
         (
             with("Quarantined", &[]),
@@ -303,7 +303,7 @@ fn a_waiting_group_names_who_has_to_do_what() {
         ("no place fits; there is no cluster", "an operator: add a node, provider or cluster"),
         ("suspend: heal is set", "an operator: remove the activity"),
         ("healing resumes in 5 s", "nobody: "),
-        ("p1 is away or frozen", "an operator, if the wait lasts: fix"),
+        ("p1 is unreachable or frozen", "an operator, if the wait lasts: fix"),
     ] {
         assert!(act::for_waiting(reason).starts_with(expected), "{reason}");
     }

@@ -98,7 +98,9 @@ impl Handovers {
                     return None;
                 }
                 let lease_ms = singleton.lease_ms;
-                format!("{former} is away, and stops it after {lease_ms} ms without the quorum")
+                format!(
+                    "{former} is disconnected, and stops it after {lease_ms} ms without the quorum"
+                )
             }
         };
         if watched.proposed_at.is_some_and(|at| now < at.after_ms(PROPOSE_AGAIN_MS)) {
@@ -106,8 +108,8 @@ impl Handovers {
         }
         watched.proposed_at = Some(now);
         let why = match object.heir() {
-            Some(heir) => format!("{why}: {heir} has it now"),
-            None => format!("{why}: nobody has it now"),
+            Some(heir) => format!("{why}: it now belongs to {heir}"),
+            None => format!("{why}: it now has no host"),
         };
         Some(Release { uid, revision: object.revision, why })
     }

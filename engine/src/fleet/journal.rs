@@ -40,7 +40,7 @@ pub enum JournalError {
     #[error("it is not a journal of actual state")]
     Strange,
     /// It was written by another release.
-    #[error("format {0} is not read by this release, which reads {FORMAT}")]
+    #[error("this release cannot read format {0}; it reads {FORMAT}")]
     Format(u32),
 }
 

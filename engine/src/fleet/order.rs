@@ -274,7 +274,7 @@ pub fn recheck(order: &Order, held: Held<'_>) -> Result<Ready, Said> {
     let object = match held.object {
         Some(own) if own.revision > order.object.revision => {
             let (now, then) = (own.revision, order.object.revision);
-            return Err(Said::Moved(format!("its Cfg is of revision {now}, not of {then}")));
+            return Err(Said::Moved(format!("its Cfg is at revision {now}, not {then}")));
         }
         _ => order.object.clone(),
     };
@@ -330,7 +330,7 @@ impl Sights<'_> {
         let moved = |path: &Path, seen: &Observed| {
             let seen =
                 seen.value.as_ref().map_or_else(|| "unknown".to_owned(), ToString::to_string);
-            Some(format!("{path} is {seen} by now"))
+            Some(format!("{path} is now {seen}"))
         };
         for (path, change) in instance.changes() {
             if let Some(seen) = self.differs(&path)

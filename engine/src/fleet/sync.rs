@@ -94,7 +94,7 @@ pub enum FrameError {
         source: rmp_serde::decode::Error,
     },
     /// The frame does not encode.
-    #[error("a frame does not encode")]
+    #[error("cannot encode a frame")]
     Encode(#[source] rmp_serde::encode::Error),
     /// The frame is too large.
     #[error("a frame of {bytes} bytes is over the limit of {FRAME_BYTES_MAX}")]

@@ -57,10 +57,10 @@ pub fn spec(cfg: &State) -> String {
 /// Checks the value of a kernel's argument, which becomes one word in the script of a loader.
 pub fn check_argument(value: &str) -> Result<(), String> {
     if value.contains(|c: char| c.is_whitespace() || c.is_control() || c == '"') {
-        return Err("a kernel's argument holds no spaces and no quotes".to_owned());
+        return Err("a kernel argument cannot contain spaces or quotes".to_owned());
     }
     if value.replace(NODE_VARIABLE, "n").contains("${") {
-        return Err(format!("unknown variable: there is {NODE_VARIABLE}"));
+        return Err(format!("unknown variable; the only one is {NODE_VARIABLE}"));
     }
     Ok(())
 }

@@ -348,7 +348,7 @@ pub enum Refusal {
     #[error("there is no object with uid {0}")]
     NoSuchUid(Uid),
     /// Objects that were to be created exist.
-    #[error("already there: {}", list(.0))]
+    #[error("already exists: {}", list(.0))]
     Exists(Vec<ObjectRef>),
     /// A precondition does not hold.
     #[error("precondition {index} does not hold: {object} {why}")]
@@ -384,7 +384,7 @@ pub enum Refusal {
         guest: ObjectRef,
     },
     /// The owner would own itself.
-    #[error("{0} would come to own itself")]
+    #[error("{0} would own itself")]
     OwnerCycle(ObjectRef),
     /// A limit.
     #[error("{what} is limited to {limit}")]
@@ -409,10 +409,10 @@ pub enum Refusal {
     #[error("{0}")]
     Manifest(String),
     /// The cluster has its identity already.
-    #[error("the cluster was founded before")]
+    #[error("the cluster was already created")]
     Founded,
     /// A declaration that stored objects do not fit.
-    #[error("stored objects would no longer fit: {}", misfits(.objects, *.more))]
+    #[error("stored objects would become invalid: {}", misfits(.objects, *.more))]
     InUse {
         /// The first of them, at most [`MISFITS_MAX`].
         objects: Vec<Misfit>,

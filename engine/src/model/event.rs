@@ -115,7 +115,7 @@ impl EventKind {
 
 /// A text that names no kind of event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no event is a {0:?}; they are {all}", all = all_names())]
+#[error("{0:?} is not an event type; the types are {all}", all = all_names())]
 pub struct NoSuchKind(String);
 
 fn all_names() -> String {

@@ -50,7 +50,7 @@ impl Installation {
 
 /// A text is no installation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} does not say where a node is installed")]
+#[error("{0:?} is not a valid installation id")]
 pub struct NoInstallation(String);
 
 impl fmt::Display for Installation {

@@ -90,7 +90,7 @@ pub fn advise(members: &[Member], leads: bool) -> Advice {
     } else if !leads {
         "no member may be restarted now: there is no leader to report their health".to_owned()
     } else if voters.len() == 1 {
-        format!("while {} restarts nothing can be written: it votes alone", list(&names))
+        format!("while {} restarts nothing can be written: it is the only voter", list(&names))
     } else {
         format!("while one of {} restarts nothing can be written: all are needed", list(&names))
     };
@@ -109,7 +109,7 @@ impl Member {
         let name = &self.name;
         match self.condition {
             Condition::Up => format!("{name} is up"),
-            Condition::Behind(entries) => format!("{name} lacks {entries} entries of the log"),
+            Condition::Behind(entries) => format!("{name} is {entries} log entries behind"),
             Condition::Away(ms) if ms < 120_000 => {
                 format!("{name} has not answered for {} s", ms / 1_000)
             }
@@ -164,7 +164,7 @@ mod tests {
                 &[Up, Behind(5_000), Up],
                 0,
                 true,
-                (false, "no other member may be restarted now: m2 lacks 5000 entries of the log"),
+                (false, "no other member may be restarted now: m2 is 5000 log entries behind"),
             ),
             (
                 &[Up, Up, Up, Up, Away(600_000)],
@@ -191,7 +191,12 @@ mod tests {
                     "no member may be restarted now: there is no leader to report their health",
                 ),
             ),
-            (&[Up], 0, true, (false, "while m1 restarts nothing can be written: it votes alone")),
+            (
+                &[Up],
+                0,
+                true,
+                (false, "while m1 restarts nothing can be written: it is the only voter"),
+            ),
             (
                 &[Up, Up],
                 1,

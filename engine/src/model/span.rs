@@ -151,7 +151,7 @@ impl fmt::Display for SpanContext {
 
 /// A text that is no `traceparent`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not a traceparent; one is 00-, 32 digits, -, 16 digits, - and 2 digits, all of them hex")]
+#[error("not a traceparent; expected 00-, 32 hex digits, -, 16 hex digits, - and 2 hex digits")]
 pub struct NoSpanContext;
 
 impl FromStr for SpanContext {

@@ -278,8 +278,8 @@ impl Status {
         };
         Some(Self {
             phase: PhaseName::Waiting,
-            reason: Some(format!("{former} had it and is sure to have stopped it")),
-            waits_for: Some("the leader to give it to its next host".to_owned()),
+            reason: Some(format!("{former} was its host and has certainly stopped it")),
+            waits_for: Some("the leader to assign it to its next host".to_owned()),
             ..said
         })
     }

@@ -50,7 +50,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     let mut text = String::with_capacity(bytes.len() / 2);
     for char in char::decode_utf16(units) {
         let Ok(char) = char else {
-            let why = "this is UTF-16, of which a character is cut; save the file as UTF-8";
+            let why = "this is UTF-16 with a truncated character; save the file as UTF-8";
             return Err(not_text(&text, why.to_owned()));
         };
         text.push(char);
@@ -119,7 +119,7 @@ mod tests {
             ),
             (
                 [utf16("a\nbc", true, u16::to_le_bytes), vec![b'd']].concat(),
-                "line 2, column 3: this is UTF-16, of which a character is cut; save the file as \
+                "line 2, column 3: this is UTF-16 with a truncated character; save the file as \
                  UTF-8",
             ),
             (

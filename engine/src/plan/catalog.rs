@@ -221,7 +221,7 @@ impl Compiler {
             return self.problems.push(place.problem(Code::Unreadable, error));
         }
         if !self.modules.insert(manifest.module.clone()) {
-            let why = "a second manifest of the same module";
+            let why = "this module already has a manifest";
             self.problems.push(place.problem(Code::Twice, why));
         }
         for (at, extension) in manifest.extensions.iter().enumerate() {
@@ -339,7 +339,7 @@ impl Compiler {
     fn kind(&mut self, spec: &KindSpec, place: &Place<'_>) -> Result<(), Problem> {
         let name = Name::new(&spec.name).map_err(|error| place.problem(Code::Unreadable, error))?;
         if spec.namespaced && spec.name == NODE_KIND {
-            let why = "nodes are of the fleet and in no namespace";
+            let why = "nodes belong to the whole fleet and have no namespace";
             return Err(place.problem_at(&["namespaced"], Code::Reserved, why));
         }
         let Some(kind) = self.kinds.get_mut(&name) else {
@@ -347,7 +347,7 @@ impl Compiler {
             return Err(place.problem(Code::UnknownKind, why));
         };
         if !self.described.insert(name) {
-            return Err(place.problem(Code::Twice, "the kind is described a second time"));
+            return Err(place.problem(Code::Twice, "the kind is declared twice"));
         }
         kind.namespaced = spec.namespaced;
         Ok(())
@@ -397,7 +397,7 @@ impl Compiler {
             }
         }
         match kind.mutations.binary_search_by(|other| other.id.cmp(&mutation.id)) {
-            Ok(_) => Err(place.problem(Code::Twice, "a second mutation of the same name")),
+            Ok(_) => Err(place.problem(Code::Twice, "another mutation has the same name")),
             Err(index) => {
                 kind.mutations.insert(index, Arc::new(mutation));
                 Ok(())
@@ -414,7 +414,7 @@ const DECLARING_KINDS: [&str; 2] = ["module", "extension"];
 
 fn object_kind(kind: &str, place: &Place<'_>) -> Result<Name, Problem> {
     if DECLARING_KINDS.contains(&kind) {
-        let why = format!("{kind} is the kind of a document, and so of no objects");
+        let why = format!("{kind} is a kind of declaration, so objects cannot have it");
         return Err(place.problem(Code::Reserved, why));
     }
     Name::new(kind).map_err(|error| place.problem(Code::Unreadable, error))

@@ -256,7 +256,7 @@ fn costs(catalog: &Catalog, findings: &mut Findings<'_>) {
         for id in manifest.costs.keys().filter(|id| !known.contains(*id)) {
             let keys = vec!["costs".to_owned(), id.clone()];
             let at = (manifest.module.as_str(), format!("cost of {id}"), keys);
-            let text = format!("no module declares {id}; the cost counts once one does");
+            let text = format!("no module declares {id}; the cost applies once one does");
             findings.push(Severity::Warning, Code::UnknownPath, at, text);
         }
     }

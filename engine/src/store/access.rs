@@ -158,7 +158,7 @@ impl Store {
             | Command::Steer(_)
             | Command::Packed(_)
             | Command::Advance(_)
-            | Command::Decide { .. } => Err(forbidden(view, "do what only members do")),
+            | Command::Decide { .. } => Err(forbidden(view, "do what only members may do")),
         }
     }
 

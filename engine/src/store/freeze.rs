@@ -104,7 +104,7 @@ impl Store {
         let new: Vec<Scope> =
             scopes.into_iter().filter(|scope| held.insert(scope.words())).collect();
         if held.len() > FREEZES_MAX {
-            let what = "the number of freezes in force".to_owned();
+            let what = "the number of active freezes".to_owned();
             return Err(Refusal::Limit { what, limit: FREEZES_MAX as u64 });
         }
         let (since, by) = (proposal.at, &proposal.author);

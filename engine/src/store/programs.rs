@@ -134,7 +134,7 @@ impl Store {
         let unknown = || {
             invalid(
                 RELEASE_PATH,
-                "no such release is kept; bring it with kraken module add".to_owned(),
+                "no such release is stored; add it with kraken module add".to_owned(),
             )
         };
         let on = text(ON_PATH).map(str::parse::<Selector>).transpose();

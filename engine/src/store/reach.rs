@@ -36,12 +36,13 @@ impl Store {
     ) -> Result<Served, String> {
         let Call { node, module, request } = call;
         let reach = compiled.cloned().or_else(|| self.reach_on(node, module));
-        let reach = reach.ok_or_else(|| format!("{node} is not to run a module {module}"))?;
+        let reach =
+            reach.ok_or_else(|| format!("{node} is not configured to run the module {module}"))?;
         reach.check(request)?;
         match request {
             Request::Nodes { .. } => Err("the store renders no templates".to_owned()),
             Request::Package(release, from) => {
-                let package = self.package(module, release).ok_or("that release is not kept")?;
+                let package = self.package(module, release).ok_or("that release is not stored")?;
                 let piece =
                     package.archive.get(*from..).and_then(|rest| rest.chunks(PIECE_BYTES).next());
                 let description =
@@ -131,7 +132,7 @@ impl Store {
         if held.is_some_and(|held| {
             held.labels.get(&made_by).map(String::as_str) != Some(module.as_str())
         }) {
-            return Err(format!("{object} was not made by this module"));
+            return Err(format!("{object} was not created by this module"));
         }
         let revision = held.map(|held| held.revision);
         if let Some(expected) = expect.filter(|it| *it != revision.unwrap_or_default()) {

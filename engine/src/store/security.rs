@@ -72,7 +72,7 @@ impl Store {
             Operation::Mode(mode) => next.set_mode(*mode)?,
             Operation::ShowRecoveryKey if next.is_recovery_key_shown => {
                 return Err(conflict(
-                    "the recovery key was shown before; kraken ca rotate --compromised makes a \
+                    "the recovery key was already shown; kraken ca rotate --compromised creates a \
                      new one",
                 ));
             }
@@ -136,7 +136,9 @@ impl Security {
             Operation::Enrol(_)
             | Operation::Claim(_)
             | Operation::Boot(..)
-            | Operation::Retire(_) => unless(by.proof == Proof::Engine, "do what only members do"),
+            | Operation::Retire(_) => {
+                unless(by.proof == Proof::Engine, "do what only members may do")
+            }
             // Join tokens too: a key gets the secrets of its node, or the rights of its user.
             Operation::Ca(_)
             | Operation::Mode(_)
@@ -173,7 +175,7 @@ impl Security {
             }
 
             Operation::Token(_, Some(Token { purpose: Purpose::Api { role, namespace }, .. })) => {
-                unless(!matches!(by.proof, Proof::Token(..)), "make API tokens with a token")?;
+                unless(!matches!(by.proof, Proof::Token(..)), "create API tokens with a token")?;
                 let grants = role.iter().flat_map(|role| self.grants("", role, namespace.as_ref()));
                 may_grant(view, namespace.as_ref(), grants)
             }
@@ -213,7 +215,9 @@ impl Security {
     fn set_mode(&mut self, mode: Mode) -> Result<(), Refusal> {
         match (self.mode(), mode) {
             (held, asked) if held == asked => return Ok(()),
-            (Mode::Required, _) => return Err(conflict("security is required, and stays so")),
+            (Mode::Required, _) => {
+                return Err(conflict("security is required and cannot be turned off"));
+            }
             (Mode::Open, Mode::Required) => {
                 return Err(conflict("run kraken security enable first"));
             }
@@ -230,7 +234,7 @@ impl Security {
 
     fn add_token(&mut self, name: &Name, token: &Token, now: Millis) -> Result<(), Refusal> {
         if token.expires > now.after_ms(TOKEN_MS_MAX) {
-            return Err(Refusal::Unfit("a token lasts at most a year".to_owned()));
+            return Err(Refusal::Unfit("a token is valid for at most a year".to_owned()));
         }
         if self.tokens.get(name).is_some_and(|held| now < held.expires) {
             return Err(conflict(format!("there is a token {name}; delete it first")));
@@ -287,12 +291,12 @@ impl Security {
 
     fn set_role(&mut self, name: &Name, role: Option<Role>) -> Result<(), Refusal> {
         if Role::built_in(name.as_str()).is_some() {
-            return Err(conflict(format!("the role {name} is built in; take another name")));
+            return Err(conflict(format!("the role {name} is built in; choose another name")));
         }
         role.iter().try_for_each(Role::check).map_err(Refusal::Unfit)?;
         let user = self.bindings.iter().find(|(_, binding)| binding.role == *name);
         if let (None, Some((binding, _))) = (&role, user) {
-            return Err(conflict(format!("the binding {binding} gives {name}; delete that first")));
+            return Err(conflict(format!("the binding {binding} grants {name}; delete it first")));
         }
         put("role", &mut self.roles, name, role)
     }
@@ -315,7 +319,7 @@ impl Security {
         put("secret", &mut self.secrets, name, secret.cloned().map(Arc::new))?;
         if self.secrets.values().map(|held| held.sealed.len()).sum::<usize>() > SECRETS_BYTES_MAX {
             return Err(conflict(format!(
-                "all secrets may have {SECRETS_BYTES_MAX} bytes together"
+                "secrets are limited to {SECRETS_BYTES_MAX} bytes in total"
             )));
         }
         Ok(())

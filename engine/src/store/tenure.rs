@@ -72,7 +72,7 @@ impl Staged<'_> {
     ) -> Result<(), Refusal> {
         let mut object = self.current(uid).ok_or(Refusal::NoSuchUid(uid))?.clone();
         let why = match &object.tenure.former {
-            None => "is with no former host".to_owned(),
+            None => "has no former host".to_owned(),
             // It is to be nowhere, and that it is.
             Some(_) if object.deleting => return self.finish(uid, revision),
             Some(_) if object.revision == revision => {

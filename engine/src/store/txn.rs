@@ -275,7 +275,7 @@ impl<'a> Staged<'a> {
                 |rule| matches!(&rule.set_by, SetBy::Module(module) if module == decided.module),
             );
             if !owned {
-                let why = format!("it is no decision of module {}", decided.module);
+                let why = format!("it is not decided by module {}", decided.module);
                 return Err(invalid(&object.key, path, why));
             }
         }

@@ -171,7 +171,7 @@ impl TryFrom<Stored> for Store {
             ));
         }
         let catalog = Catalog::build(&stored.manifests)
-            .map_err(|problems| format!("the snapshot's manifests do not fit: {problems:?}"))?;
+            .map_err(|problems| format!("the snapshot's manifests conflict: {problems:?}"))?;
         for (index, path, value) in stored.values.uses() {
             let object = stored.objects.get_mut(index).ok_or("the snapshot lacks an object")?;
             Arc::make_mut(object).cfg.put(path, Some(value));

@@ -41,7 +41,10 @@ pub fn checked(url: &str) -> Result<Uri, String> {
         Some("http") => is_loopback(uri),
         scheme => scheme == Some("https"),
     };
-    url.parse().ok().filter(is_safe).ok_or(format!("{url:?} is no URL that begins with https://"))
+    url.parse()
+        .ok()
+        .filter(is_safe)
+        .ok_or(format!("{url:?} is not a URL that begins with https://"))
 }
 
 /// Pairs as a query or a form.
@@ -63,8 +66,8 @@ pub async fn fetch(url: &str, posted: Option<String>) -> Result<Json, String> {
     let ask = async {
         let (head, body) = client.send(request?).await?.into_parts();
         let body = read_body(body, ANSWER_BYTES_MAX).await?;
-        let json =
-            serde_json::from_slice(&body).map_err(|_| format!("{} and no JSON", head.status))?;
+        let json = serde_json::from_slice(&body)
+            .map_err(|_| format!("{} and the body is not JSON", head.status))?;
         Ok::<_, BoxError>(json)
     };
     let answer = timeout(TIMEOUT, ask).await.map_err(|_| format!("{url} does not answer"))?;

@@ -86,7 +86,7 @@ fn manifest(kind: &Name, namespaced: bool) -> Json {
         required.push("namespace");
     }
     for key in READ_ONLY_KEYS {
-        keys[key] = json!({ "description": "Written by a server, and passed over here." });
+        keys[key] = json!({ "description": "Written by the server, and ignored here." });
     }
     json!({ "properties": keys, "required": required, "additionalProperties": false })
 }

@@ -133,7 +133,7 @@ fn proxy_failure(outcome: &Outcome, is_tunnel: bool) -> Option<String> {
 pub async fn read_body(body: Incoming, limit: usize) -> Result<Bytes, BoxError> {
     let body = Limited::new(body, limit).collect().await.map_err(|error| {
         if error.is::<http_body_util::LengthLimitError>() {
-            return format!("an answer is limited to {limit} bytes").into();
+            return format!("a response is limited to {limit} bytes").into();
         }
         error
     })?;

@@ -58,7 +58,7 @@ async fn follow(url: &str, mut file: File) -> Result<(), BoxError> {
         }
         return Ok(());
     }
-    Err("it is redirected too often".into())
+    Err("too many redirects".into())
 }
 
 #[cfg(test)]

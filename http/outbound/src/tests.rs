@@ -90,7 +90,7 @@ async fn a_refused_tunnel_names_the_proxy_but_not_its_password() {
 #[tokio::test]
 async fn a_body_over_the_limit_is_refused() {
     let url = format!("http://127.0.0.1:{}/", server(200).await.0);
-    assert_eq!(get(&client(0, ""), &url, 1).await.unwrap_err(), "an answer is limited to 1 bytes");
+    assert_eq!(get(&client(0, ""), &url, 1).await.unwrap_err(), "a response is limited to 1 bytes");
 }
 
 #[tokio::test]

@@ -122,8 +122,8 @@ impl Images {
             *images.known() = known;
             match images.blobs.collect(&files) {
                 Ok(0) => {}
-                Ok(gone) => tracing::info!(gone, "removed files that no image names"),
-                Err(error) => tracing::warn!(%error, "files of images cannot be removed"),
+                Ok(gone) => tracing::info!(gone, "removed files that no image uses"),
+                Err(error) => tracing::warn!(%error, "cannot remove image files"),
             }
             Ok::<_, QuorumError>(())
         });

@@ -66,7 +66,7 @@ impl Service {
                 boot.machines.lent(found).await.ok_or_else(String::new)
             }
             _ => {
-                tracing::debug!(%mac, "no node has this card: it gets no answer");
+                tracing::debug!(%mac, "no node has this MAC address: ignoring the request");
                 return None;
             }
         };
@@ -80,9 +80,8 @@ impl Service {
                 };
                 if let Some(relay) = request.relay.filter(is_elsewhere) {
                     return Err(format!(
-                        "it asks through the relay agent {relay}, \
-                     which is not in the network of {}; \
-                         correct its address, or set boot/gateway",
+                        "its request came through the relay agent {relay}, which is not in the \
+                         network of {}; correct its address, or set boot/gateway",
                         lease.ip
                     ));
                 }
@@ -126,8 +125,8 @@ impl Service {
             Err(why) => why.clone(),
             Ok(Answer::Taken) => format!("another machine on {interface} has its address"),
             Ok(Answer::Elsewhere(other)) => format!(
-                "{other} also gives addresses on {interface}: set boot.dhcp = \"proxy\", or switch \
-                 it off there"
+                "{other} also assigns addresses on {interface}: set boot.dhcp = \"proxy\", or \
+                 switch it off there"
             ),
             Ok(Answer::Reply(message, _)) => {
                 let is_given =

@@ -75,7 +75,8 @@ impl Boot {
                 _ = expiry.tick() => self.expire().await,
             };
             if let Err(error) = done {
-                tracing::debug!(%error, "a discovery was not written; another member may have");
+                tracing::debug!(%error, "a discovery was not written; another member may have \
+                    written it");
             }
         }
     }
@@ -87,14 +88,14 @@ impl Boot {
             Owner::Discovered(found)
                 if pool.is_some() && self.machines.lent(&found).await.is_none() =>
             {
-                return self.commit(forget([&found], "its address is taken")).await;
+                return self.commit(forget([&found], "its address is in use")).await;
             }
             _ => return Ok(()),
         }
         let ip = match self.machines.vacancy(mac, pool).await {
             Ok(ip) => ip,
             Err(why) => {
-                tracing::warn!(%mac, "an unknown machine gets no answer: {why}");
+                tracing::warn!(%mac, "ignoring an unknown machine: {why}");
                 return Ok(());
             }
         };

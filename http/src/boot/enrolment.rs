@@ -47,9 +47,9 @@ pub(super) async fn attest(
     };
     match timeout(ATTEST_WITHIN, run).await {
         Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(format!("attest.command ended with {status}")),
+        Ok(Ok(status)) => Err(format!("attest.command failed: {status}")),
         Ok(Err(error)) => Err(format!("attest.command cannot be run: {error}")),
-        Err(_) => Err(format!("attest.command did not end within {ATTEST_WITHIN:?}")),
+        Err(_) => Err(format!("attest.command did not exit within {ATTEST_WITHIN:?}")),
     }
 }
 

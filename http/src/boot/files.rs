@@ -128,7 +128,7 @@ async fn open(
         opened.seek(SeekFrom::Start(start))?;
         if verifier == Verifier::Sender {
             if Digest::of((&opened).take(bytes))? != chunk.digest {
-                tracing::warn!(file = %path.display(), "damaged on this disk; it is fetched again");
+                tracing::warn!(file = %path.display(), "damaged on this disk; fetching it again");
                 fs::remove_file(&path)?;
                 source.lost();
                 return Err(io::Error::other("it was damaged"));

@@ -45,7 +45,7 @@ pub(super) async fn serve<F: Future<Output = Answer> + Send + 'static>(
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "a machine was not accepted");
+                tracing::warn!(%error, "cannot accept a machine's connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -81,7 +81,7 @@ async fn connection<F: Future<Output = Answer> + Send + 'static>(
         .serve_connection(TokioIo::new(stream), service);
     connection
         .await
-        .inspect_err(|error| tracing::debug!(%error, "a machine went before it was served"))
+        .inspect_err(|error| tracing::debug!(%error, "a machine disconnected before it was served"))
         .map_err(io::Error::other)
 }
 
@@ -89,7 +89,9 @@ async fn received(request: hyper::Request<Incoming>) -> Result<Request, Problem>
     let (head, body) = request.into_parts();
     match timeout(REQUEST_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => Ok(Request::from_parts(head, body.to_bytes())),
-        _ => Err(Problem::body(format!("it broke off, or has more than {BODY_BYTES_MAX} bytes"))),
+        _ => {
+            Err(Problem::body(format!("it is truncated, or has more than {BODY_BYTES_MAX} bytes")))
+        }
     }
 }
 

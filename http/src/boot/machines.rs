@@ -199,7 +199,7 @@ impl Index {
         let free = |pool: Pool| {
             let is_free = |ip: &Ipv4Addr| holders(&self.addresses, *ip).next().is_none();
             let free = pool.addresses(xxh3_64(&mac.0)).find(is_free);
-            free.ok_or_else(|| format!("all addresses of boot.pool {pool} are taken"))
+            free.ok_or_else(|| format!("all addresses of boot.pool {pool} are in use"))
         };
         pool.map(free).transpose()
     }

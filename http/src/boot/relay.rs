@@ -53,7 +53,7 @@ impl Relay {
                 if let Ok(Err(error)) =
                     task::spawn_blocking(move || chunks.collect(&BTreeSet::new())).await
                 {
-                    tracing::warn!(%error, "chunks of images cannot be removed");
+                    tracing::warn!(%error, "cannot remove image chunks");
                 }
                 tokio::time::sleep(COLLECT_INTERVAL).await;
             }
@@ -67,7 +67,7 @@ impl Relay {
     async fn answer(self: Arc<Self>, request: Request) -> Answer {
         match listener::segments(&request).as_slice() {
             ["files", rest @ ..] => files::answer(self, request.method(), rest).await,
-            _ => Err(Problem::NoSuchThing("such thing on a relay: ask a member".to_owned())),
+            _ => Err(Problem::NoSuchThing("such resource on a relay: use a member".to_owned())),
         }
     }
 
@@ -114,7 +114,7 @@ impl Source for Relay {
     ) -> io::Result<(PathBuf, u64)> {
         if !self.holds(chunk).await? {
             let fetched = self.fetch(file, (number, chunk)).await;
-            fetched.inspect_err(|error| tracing::warn!(%error, "a chunk cannot be fetched"))?;
+            fetched.inspect_err(|error| tracing::warn!(%error, "cannot fetch a chunk"))?;
         }
         Ok((self.chunks.path(&chunk.digest), 0))
     }

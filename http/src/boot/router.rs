@@ -58,7 +58,7 @@ pub(super) async fn serve(socket: &UdpSocket, boot: &Boot) {
     let mut packet = [0; PACKET_BYTES_MAX];
     loop {
         if let Err(error) = answer(socket, &mut packet, boot).await {
-            tracing::info!(%error, "a machine is not told that there is no router");
+            tracing::info!(%error, "cannot notify a machine that there is no router");
             tokio::time::sleep(AGAIN_AFTER).await;
         }
     }

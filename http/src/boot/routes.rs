@@ -40,7 +40,7 @@ const PROBLEM_CHARS_MAX: usize = 400;
 
 impl Boot {
     pub(super) async fn answer(self: Arc<Self>, request: Request) -> Answer {
-        let missing = || Problem::NoSuchThing("such thing to boot: write /boot/MAC".to_owned());
+        let missing = || Problem::NoSuchThing("such boot resource: write /boot/MAC".to_owned());
         let segments = listener::segments(&request);
         let (mac, rest) = match segments.as_slice() {
             ["files", rest @ ..] => return files::answer(self, request.method(), rest).await,

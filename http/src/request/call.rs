@@ -285,7 +285,7 @@ impl Call {
     pub(crate) fn if_match(&self) -> Result<Option<IfMatch>, Problem> {
         let wrong = || Problem::BadHeader {
             name: "if-match".to_owned(),
-            why: "it must be `*`, or ETags as reads answered them".to_owned(),
+            why: "it must be `*`, or ETags that reads returned".to_owned(),
         };
         let tags = match Tags::read(&self.headers, &header::IF_MATCH).map_err(|_| wrong())? {
             None => return Ok(None),
@@ -299,7 +299,7 @@ impl Call {
         let ours: BTreeSet<Revision> = ours.map(|(_, revision)| *revision).collect();
         if ours.is_empty() {
             let epoch = first.unwrap_or_default();
-            let why = format!("the tag is of epoch {epoch}, this is epoch {now}");
+            let why = format!("the tag is from epoch {epoch}, and this is epoch {now}");
             return Err(Problem::PreconditionFailed(why));
         }
         Ok(Some(IfMatch::OneOf(ours)))
@@ -327,7 +327,7 @@ impl Call {
             Ok(Some(Tags::Any)) => Ok(true),
             Ok(Some(Tags::These(_))) | Err(_) => Err(Problem::BadHeader {
                 name: "if-none-match".to_owned(),
-                why: "of a write it can only be `*`".to_owned(),
+                why: "for a write it can only be `*`".to_owned(),
             }),
         }
     }

@@ -193,7 +193,7 @@ async fn keep(
                 reached.unwrap_or_default()
             }
             Err(RecvError::Lagged(missed)) => {
-                tracing::warn!(missed, "watchers must list again: commits came too fast");
+                tracing::warn!(missed, "watchers must list again: commits arrived too fast");
                 let read = read(quorum.as_ref(), Consistency::Stale, Store::revision);
                 let floor = read.await.unwrap_or_default();
                 lock(&ring).forget(floor);

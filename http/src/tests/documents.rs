@@ -38,7 +38,7 @@ async fn a_key_that_stands_twice_is_refused_wherever_json_is_read() {
         let (status, answer) = ask(&client, sent(method, path, text)).await;
         assert_eq!((status, &answer["code"]), (400, &json!("bad_body")), "{path}: {answer}");
         let detail = answer["detail"].as_str().unwrap();
-        assert!(detail.contains("slots: this key stands here twice"), "{path}: {detail}");
+        assert!(detail.contains("slots: this key appears twice"), "{path}: {detail}");
     }
     assert_eq!(fixture.quorum.look(Store::revision), before);
 }

@@ -77,7 +77,7 @@ async fn what_exists_is_listed() {
     let (_fixture, client) = fleet().await;
     let body = json!({ "name": "n[4-6]" });
     let error = client.raw_post("/v1/nodes", &body).await.unwrap_err();
-    assert_eq!(error.to_string().split(';').next(), Some("already there: node n4"));
+    assert_eq!(error.to_string().split(';').next(), Some("already exists: node n4"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -296,7 +296,10 @@ async fn events_are_filtered_and_go_on_after_a_cursor() {
     let newest = EventsQuery { kind, limit: Some(1), ..<_>::default() };
     assert_eq!(texts(newest).await, ["n1 converged"]);
     let refused = client.raw_get("/v1/events?kind=convergd").await.unwrap_err().to_string();
-    assert!(refused.contains("no event is a \"convergd\"; they are attemptStarted,"), "{refused}");
+    assert!(
+        refused.contains("\"convergd\" is not an event type; the types are attemptStarted,"),
+        "{refused}"
+    );
     let after = Some(all.items[0].cursor.clone());
     let rest = EventsQuery { after, ..<_>::default() };
     assert_eq!(texts(rest).await, ["n2 converged", "n1 converged"]);

@@ -43,10 +43,10 @@ async fn a_path_is_the_same_with_escapes_and_without() {
     for (line, status, detail) in [
         ("GET /v1/nodes/n1%2Fwhy", 404, "there is no node n1/why"),
         ("GET /v1/modules/a%2fb%20%C3%BC", 404, "there is no module a/b ü"),
-        ("GET /v1/nodes/n%3", 400, "the path /v1/nodes/n%3 has an escape that stands for no text"),
-        ("PATCH /v1/nodes/%FF", 400, "the path /v1/nodes/%FF has an escape"),
+        ("GET /v1/nodes/n%3", 400, "the path /v1/nodes/n%3 has an invalid escape"),
+        ("PATCH /v1/nodes/%FF", 400, "the path /v1/nodes/%FF has an invalid escape"),
         ("GET /v1/nodes?names=%ff", 400, "query parameter query: it is not UTF-8"),
-        ("GET /cfg/node/%", 400, "the path /cfg/node/% has an escape"),
+        ("GET /cfg/node/%", 400, "the path /cfg/node/% has an invalid escape"),
     ] {
         let said = exchange(&fixture, line, &[], "").await;
         let told = said.json()["detail"].as_str().unwrap().to_owned();
@@ -90,7 +90,7 @@ async fn who_has_asked_may_close_its_own_direction() {
         (fixture.address, get("/v1/nodes"), "\"name\":\"n4\""),
         (fixture.address, format!("{head}\r\n\r\n{body}"), "\"changed\":1"),
         (fixture.address, get("/v1/watch"), "BOOKMARK"),
-        (old, get("/ws"), "ask for a WebSocket"),
+        (old, get("/ws"), "request a WebSocket"),
     ] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(ask.as_bytes()).await.unwrap();

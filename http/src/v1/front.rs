@@ -129,7 +129,8 @@ fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
     if is_said {
         return Ok(());
     }
-    let why = "a request has it once, as the host and port that it is sent to".to_owned();
+    let why =
+        "a request needs it exactly once, with the host and port that it is sent to".to_owned();
     Err(Problem::BadHeader { name: HOST.to_string(), why })
 }
 
@@ -178,7 +179,7 @@ fn check(operation: &Operation, headers: &HeaderMap) -> Result<(), Problem> {
         let is_taken =
             operation.takes.iter().any(|p| p.name.eq_ignore_ascii_case(condition.as_str()));
         if headers.contains_key(&condition) && !is_taken {
-            let why = "this write compares nothing; leave it out".to_owned();
+            let why = "this write takes no precondition; leave it out".to_owned();
             return Err(Problem::BadHeader { name: condition.to_string(), why });
         }
     }

@@ -184,7 +184,7 @@ fn headers() -> Json {
     let number = json!({ "type": "integer", "format": "uint64", "minimum": 0 });
     json!({
         "Kraken-Revision": {
-            "description": "The revision at which Cfg was read, or that the write has.",
+            "description": "The revision at which Cfg was read, or that the write created.",
             "schema": number,
         },
         "Kraken-Epoch": {
@@ -197,7 +197,7 @@ fn headers() -> Json {
             "schema": { "type": "string" },
         },
         "Retry-After": {
-            "description": "After how many seconds it may be tried again.",
+            "description": "The number of seconds to wait before a retry.",
             "schema": number,
         },
     })

@@ -166,7 +166,7 @@ async fn recover(rejection: Rejection) -> Result<Response, Infallible> {
 pub(crate) fn named(route: &'static str, answer: Result<Response, Problem>) -> Response {
     let mut response = answer.unwrap_or_else(|problem| {
         if problem.status() == StatusCode::INTERNAL_SERVER_ERROR {
-            tracing::error!(route, %problem, "a request met a defect");
+            tracing::error!(route, %problem, "a request hit a bug");
         }
         problem.into_response()
     });

@@ -48,7 +48,7 @@ pub(crate) fn takes_gzip(headers: &HeaderMap) -> bool {
 pub(crate) fn unreadable(headers: &HeaderMap, readable: &[&str]) -> Option<String> {
     let text = |name: &HeaderName| {
         let value = headers.get(name)?;
-        Some(value.to_str().unwrap_or("what is no text").trim().to_ascii_lowercase())
+        Some(value.to_str().unwrap_or("a value that is not text").trim().to_ascii_lowercase())
     };
     let coding = text(&CONTENT_ENCODING).filter(|coding| coding != "identity");
     if let Some(coding) = coding.filter(|coding| !coding.is_empty()) {

@@ -47,7 +47,7 @@ impl Records for Awaited {
         })?;
         // Nobody may take a part of the history for all of it.
         if self.abandoned.is_cancelled() {
-            return Err(QuorumError::Unavailable("the reading was given up".to_owned()));
+            return Err(QuorumError::Unavailable("the read was cancelled".to_owned()));
         }
         Ok(())
     }

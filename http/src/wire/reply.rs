@@ -21,8 +21,9 @@ pub(crate) const EPOCH_HEADER: HeaderName = HeaderName::from_static("kraken-epoc
 
 /// An answer of JSON.
 pub(crate) fn json(body: &impl Serialize) -> Result<Response, Problem> {
-    let bytes = serde_json::to_vec(body)
-        .map_err(|error| Problem::Internal(format!("the answer has no JSON form: {error}")))?;
+    let bytes = serde_json::to_vec(body).map_err(|error| {
+        Problem::Internal(format!("cannot encode the response as JSON: {error}"))
+    })?;
     Ok(typed(bytes, "application/json"))
 }
 
@@ -65,8 +66,9 @@ pub(crate) fn unchanged() -> Response {
 
 /// What tells one answer from another.
 pub(crate) fn digest(body: &impl Serialize) -> Result<u64, Problem> {
-    let bytes = serde_json::to_vec(body)
-        .map_err(|error| Problem::Internal(format!("the answer has no JSON form: {error}")))?;
+    let bytes = serde_json::to_vec(body).map_err(|error| {
+        Problem::Internal(format!("cannot encode the response as JSON: {error}"))
+    })?;
     Ok(xxh3_64(&bytes))
 }
 

@@ -10,7 +10,7 @@ pub const PROBLEM_JSON: &str = "application/problem+json";
 /// After how long a client may try again what was refused for the load of the moment, in seconds.
 pub const RETRY_AFTER_S: u64 = 1;
 /// How a client of the interface makes sure of a write whose outcome is not known.
-pub const REPEAT: &str = "; to be sure repeat it with the same Kraken-Request-Id";
+pub const REPEAT: &str = "; to be sure, repeat it with the same Kraken-Request-Id";
 /// Most faults of one body that are told at once.
 pub const FAULTS_MAX: usize = 16;
 /// Bytes that are told of the beginning and of the end of a text that is too long for a message.

@@ -48,7 +48,7 @@ _discover() {
     _load "$object" object
     _call discover </dev/null
     if [[ $_code -eq 0 ]]; then jq -s 'add // {}' <<<"$_said"; else
-      echo "cannot look at $NAME: code $_code $_said" >&2
+      echo "cannot poll $NAME: status $_code $_said" >&2
       echo null
     fi
   done < <(jq -c '.params.objects[]' <<<"$1") | jq -cs '{seen: .}'
@@ -59,7 +59,7 @@ _mutate() {
     (.items[0] | @sh "BINDINGS=(\(.bindings))", "TO=\(.to | table)", (.object | object))'
   _call mutate
   jq -cs --argjson code "$_code" '{ended: [if $code == 0 then {}
-    else map(select(.error))[0] // {error: "a command ended with \($code)"} end]}' <<<"$_said"
+    else map(select(.error))[0] // {error: "a command exited with status \($code)"} end]}' <<<"$_said"
 }
 
 serve() {

@@ -170,7 +170,7 @@ class Module:
                 why = f"{look.__name__} has returned None, not values by path"
             except Exception as error:
                 why = _explain(error)
-            self._notify("log", text=f"cannot look at {one.name}: {why}")
+            self._notify("log", text=f"cannot poll {one.name}: {why}")
             return None
 
         self._look = lambda them: [guarded(one) for one in them]

@@ -65,7 +65,7 @@ pub(super) fn nodes() -> Extension {
 pub(super) fn images() -> Extension {
     let files = [
         ("kernel", "the kernel"),
-        ("initrd", "what the kernel unpacks and starts"),
+        ("initrd", "the initial RAM file system"),
         ("root", "the root file system, a squashfs, where the image has one"),
     ];
     files.into_iter().fold(Extension::new("images").kind("image"), |extension, (file, what)| {
@@ -92,8 +92,8 @@ pub(super) fn records() -> Extension {
 pub(super) fn discoveries() -> Extension {
     Extension::new("discoveries")
         .kind(DISCOVERY_KIND)
-        .path(count("/seenMs", "When the machine was last seen, to 12 hours.").unit("ms"))
-        .path(text("/ip/ip", "The address that it has of the pool."))
+        .path(count("/seenMs", "When the machine was last seen, rounded to 12 hours.").unit("ms"))
+        .path(text("/ip/ip", "Its address from the pool."))
         .path(text("/ip/subnet", "The mask of its network."))
         .path(text("/inventory/image", "The image whose kernel its scout runs."))
         .path(text("/inventory/serial", "Its serial number."))
@@ -101,7 +101,7 @@ pub(super) fn discoveries() -> Extension {
         .path(text("/inventory/model", "Its model name."))
         .path(text("/inventory/bmc", "The address of its BMC."))
         .path(text("/inventory/switch", "The switch that it is plugged into, by LLDP."))
-        .path(text("/inventory/port", "The port there."))
+        .path(text("/inventory/port", "The port of that switch."))
         .path(text("/inventory/cpu", "The model of its first processor."))
         .path(count("/inventory/cpus", "Processors that are online."))
         .path(count("/inventory/memoryBytes", "The memory that the kernel manages.").unit("bytes"))

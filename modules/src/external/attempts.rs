@@ -136,7 +136,7 @@ impl Session {
         let late = async {
             sleep_until(*deadline + GRACE).await;
             if attempt.stage.get() == Stage::Sent {
-                self.give_up::<()>(format!("it has not ended {mutation} by its deadline")).await;
+                self.give_up::<()>(format!("it did not finish {mutation} by its deadline")).await;
             }
         };
         tokio::join!(
@@ -168,7 +168,7 @@ impl Session {
                 Ok(Answer { ended }) if ended.len() == batch.len() => ended,
                 Ok(Answer { ended }) => {
                     self.give_up(format!(
-                        "it was given {} attempts, and ended {}",
+                        "it was given {} attempts, and finished {}",
                         batch.len(),
                         ended.len()
                     ))

@@ -112,12 +112,10 @@ impl Session {
         match serde_json::from_str(text) {
             Ok(result) => Ok(result),
             Err(why) => {
-                self.give_up(
-                    self.quote(
-                        &format!("its answer to {method} is wrong ({why})"),
-                        text.as_bytes(),
-                    ),
-                )
+                self.give_up(self.quote(
+                    &format!("its response to {method} is invalid ({why})"),
+                    text.as_bytes(),
+                ))
                 .await
             }
         }

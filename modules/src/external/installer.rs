@@ -95,7 +95,7 @@ impl Entry {
         // What runs is told, even if it cannot be kept.
         let written = self.shelf.write(&record);
         self.record.replace(record);
-        written.map_err(|why| MutateError::transient(format!("cannot keep the program: {why}")))
+        written.map_err(|why| MutateError::transient(format!("cannot store the program: {why}")))
     }
 }
 
@@ -206,7 +206,7 @@ impl Installer {
         {
             self.node.set(module, entry.shelf.module_of(&before), Duration::ZERO).await;
             return Err(MutateError::permanent(format!(
-                "{why}; its configuration from before is back"
+                "{why}; its previous configuration is restored"
             )));
         }
         match taken {
@@ -261,8 +261,8 @@ impl Installer {
         self.node.set(module, entry.shelf.module_of(&before), Duration::ZERO).await;
         let version = Some(&*former.program.version).filter(|it| *it != failed.program.version);
         Err(MutateError::Permanent(format!(
-            "{why}; {} is back",
-            version.unwrap_or("the one before")
+            "{why}; {} is restored",
+            version.unwrap_or("the previous version")
         )))
     }
 }

@@ -150,7 +150,7 @@ impl Session {
                 .map(|(_, declared)| declared.check(value))
                 .reduce(Result::or)
                 .unwrap_or(Ok(()));
-            let secret = self.log.is_betrayed_by(value).then(|| "it holds a secret".to_owned());
+            let secret = self.log.is_betrayed_by(value).then(|| "it contains a secret".to_owned());
             if let Some(why) = secret.or(fits.err()) {
                 self.log.line(&format!("{path} is not reported: {why}")).await;
                 *held = None;

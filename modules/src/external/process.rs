@@ -217,5 +217,5 @@ async fn ended(
             .to_owned();
     }
     let status = status.map_or_else(|why| why.to_string(), |status| status.to_string());
-    format!("it ended ({status}){}", crate::runtime::command::after_colon(&session.log.last()))
+    format!("it exited ({status}){}", crate::runtime::command::after_colon(&session.log.last()))
 }

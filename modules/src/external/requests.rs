@@ -134,11 +134,15 @@ impl Session {
             Some(Notice::Log { text }) => self.log.line(&text).await,
             Some(Notice::Metric { name, value }) => {
                 if let Err(why) = reporter.metric(&name, value.unwrap_or(f64::NAN)) {
-                    self.log.line(&format!("the metric {name} is not kept: {why}")).await;
+                    self.log.line(&format!("the metric {name} is dropped: {why}")).await;
                 }
             }
             // It may be written for a later release.
-            None => self.log.line(&format!("this agent knows no notification {method}")).await,
+            None => {
+                self.log
+                    .line(&format!("this agent does not support the notification {method}"))
+                    .await;
+            }
         }
         Ok(())
     }
@@ -173,7 +177,8 @@ impl Session {
     /// `None`: a watch, which was answered when it began, is over.
     async fn serve(&self, id: &Json, request: Request) -> Result<Option<Json>, ReachError> {
         let members = self.kit.reporter.reach();
-        let leak = || ReachError::Refused("it holds a secret, which all could read".to_owned());
+        let leak =
+            || ReachError::Refused("it contains a secret, which everyone could read".to_owned());
         let revision = match request {
             Request::Secret { name } if !self.program.reach.has_secret(&name) => {
                 return Err(ReachError::Refused(format!(

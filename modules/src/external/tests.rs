@@ -132,14 +132,14 @@ fn a_program_that_breaks_the_protocol_is_killed_and_the_host_says_why() {
     for (body, expected) in [
         (
             format!("{daemon}; sys.exit('no sensor')").as_str(),
-            "it ended (exit status: 1): no sensor",
+            "it exited (exit status: 1): no sensor",
         ),
         ("os.kill(os.getpid(), signal.SIGSEGV)", "SIGSEGV"),
         ("raw(b'x' * (8 << 20))", "more than 8388608 bytes: xxx"),
         (r#"raw(b'{"hello": 1}\n')"#, r#"{"hello": 1}"#),
         (r#"raw(b'{"jsonrpc": "2.0", "id": 2,\n')"#, "not a protocol message"),
         ("m._send(id=99, result={})", "no request has its id"),
-        ("return {'thermostat': 'WARM'}", "its answer to discover is wrong"),
+        ("return {'thermostat': 'WARM'}", "its response to discover is invalid"),
         ("m._output.close(); time.sleep(600)", "closed its standard output"),
     ] {
         hosted(&looking(body), |_| {}, "error", expected);
@@ -169,12 +169,12 @@ fn what_else_goes_wrong_is_log() {
         ("for _ in range(500): print('chatter')", "lines were dropped"),
         ("return {'/thermostat': 'HOT'}", "HOT is not one of COLD, WARM"),
         ("print('it is', m.secret('db'))", "it is (secret)"),
-        ("return {'/note': m.secret('db')}", "it holds a secret"),
+        ("return {'/note': m.secret('db')}", "it contains a secret"),
         ("m.secret('other')", "other is not in reach.secrets"),
         ("return {'/noet': 'x'}", "/noet is not reported"),
         ("pass", "look has returned None"),
-        ("m.propose(node, '/note', m.secret('db'), '')", "it holds a secret"),
-        ("m._notify('metric', name='x', value=None)", "the metric x is not kept"),
+        ("m.propose(node, '/note', m.secret('db'), '')", "it contains a secret"),
+        ("m._notify('metric', name='x', value=None)", "the metric x is dropped"),
         ("m._ask('fly')", "there is no method fly"),
         (
             "print(os.environ.get('CARGO', 'clean'), \

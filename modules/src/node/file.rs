@@ -129,7 +129,7 @@ impl Module for Files {
                 manifest.discovers(&format!("/files/*/{fact}"))
             })
             .discovers(SERVICE_STATES)
-            .doc("File contents, mode and owner as Cfg says.")
+            .doc("Manages the content, mode and owner of files.")
             .extension(extension())
             .extension(sources())
             .mutation(write("Create").changes("/files/*/state", "ABSENT", "PRESENT"))
@@ -279,7 +279,7 @@ fn extension() -> Extension {
                 .doc("How it differs.")
                 .known_while("/files/*/state = DRIFTED"),
         )
-        .path(PathSpec::fact("/files/*/at", Type::Text).doc("Where it is."))
+        .path(PathSpec::fact("/files/*/at", Type::Text).doc("Its location."))
         .path(PathSpec::fact("/files/*/error", Type::Text).doc("Why it cannot be inspected."))
 }
 

@@ -90,7 +90,7 @@ impl Module for Host {
             .map(|path| path.path.as_str())
             .chain(BASE_PATHS)
             .fold(Manifest::new("host"), Manifest::discovers)
-            .doc("Discovers what a machine is made of and how it is.")
+            .doc("Discovers a machine's hardware and its condition.")
             .extension(Extension { paths, ..Extension::new("host") })
             .poll(POLL_INTERVAL)
     }
@@ -185,7 +185,7 @@ fn paths() -> Vec<PathSpec> {
         text("gpus/*/id", "Vendor and device of a graphics processor, as 10de:20b0."),
         text("kernel", "The kernel's release."),
         text("os", "The distribution's name and version."),
-        text("bootId", "Tells one boot from another."),
+        text("bootId", "An id that changes at each boot."),
         count("bootedMs", "ms", "When it was booted, since the Unix epoch."),
         fact("cpu/count", Type::count(), "Processors that are online."),
         text("cpu/model", "The model of the first processor."),
@@ -200,7 +200,7 @@ fn paths() -> Vec<PathSpec> {
         text("mounts/*/error", "Why a file system is not measured."),
         fact("interfaces/*/state", state, "The link state of an interface."),
         text("interfaces/*/mac", "The hardware address of an interface."),
-        count("interfaces/*/mtu", "bytes", "The largest packet of an interface."),
+        count("interfaces/*/mtu", "bytes", "The MTU of an interface."),
         count("interfaces/*/speedMbps", "Mbit/s", "The speed of an interface's link."),
         fact("temperatures/*/celsius", celsius, "A sensor's temperature, to 5 °C.").unit("°C"),
         thermal_state,
@@ -208,7 +208,7 @@ fn paths() -> Vec<PathSpec> {
         PathSpec::fact(HALT_READING, Type::Float)
             .unit("°C")
             .doc("The reading that has reached thermal/haltCelsius."),
-        fact("skipped", Type::count(), "Things left out: an odd name, or beyond a limit."),
+        fact("skipped", Type::count(), "Items left out because of an invalid name or a limit."),
     ]
 }
 

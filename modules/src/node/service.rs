@@ -189,7 +189,7 @@ impl Module for Service {
             .fold(Manifest::new("service"), |manifest, fact| {
                 manifest.discovers(&format!("/services/*/{fact}"))
             })
-            .doc("Keeps processes running as Cfg says.")
+            .doc("Keeps processes running as configured.")
             .extension(inputs())
             .extension(discoveries())
             .extension(resource::extension("services"))
@@ -301,7 +301,7 @@ fn inputs() -> Extension {
             "The user that it runs as, by name or number; the agent's by default.",
         ))
         .path(PathSpec::input("/services/*/memoryMaxBytes", memory).unit("bytes").doc(
-            "The most memory for all its processes; beyond, one is killed. No limit by default.",
+            "The memory limit for all its processes; above it, one is killed. No limit by default.",
         ))
         .path(
             PathSpec::input("/services/*/cpuWeight", weight)
@@ -309,7 +309,7 @@ fn inputs() -> Extension {
         )
         .path(
             PathSpec::input("/services/*/tasksMax", tasks)
-                .doc("The most processes and threads; no limit by default."),
+                .doc("The maximum number of processes and threads; no limit by default."),
         )
         .path(
             PathSpec::input("/services/*/restart", restart)
@@ -329,8 +329,11 @@ fn with_ends(extension: Extension) -> Extension {
     let files = Type::Int { min: 0, max: 100 };
     extension
         .path(texts("/services/*/ready/exec", "It is ready when this command exits with status 0."))
-        .path(text("/services/*/ready/tcp", "It is ready when this host:port takes connections."))
-        .path(text("/services/*/ready/http", "It is ready when this URL answers below 400."))
+        .path(text("/services/*/ready/tcp", "It is ready when this host:port accepts connections."))
+        .path(text(
+            "/services/*/ready/http",
+            "It is ready when this URL returns a status below 400.",
+        ))
         .path(ms(
             "/services/*/ready/timeoutMs",
             1,

@@ -130,7 +130,7 @@ impl Module for Thermal {
 
     fn manifest() -> Manifest {
         let manifest = Manifest::new("thermal")
-            .doc("Throttles machines that run hot, or has them off until they are cool.")
+            .doc("Throttles machines that run hot, or powers them off until they have cooled.")
             .extension(extension())
             .discovers(STATE)
             .discovers(GOVERNOR)
@@ -156,13 +156,19 @@ fn extension() -> Extension {
                 .seen_by(SeenBy::Parent)
                 .doc("The machine's thermal state; set it to NORMAL to enable cooling."),
         )
-        .path(limit(HIGH, "Any sensor is HIGH from here; 80 for those without own limits."))
-        .path(limit(CRITICAL, "Any sensor is CRITICAL from here; 95 for those without own limits."))
+        .path(limit(
+            HIGH,
+            "A sensor is HIGH from this temperature; 80 for those without their own limits.",
+        ))
+        .path(limit(
+            CRITICAL,
+            "A sensor is CRITICAL from this temperature; 95 for those without their own limits.",
+        ))
         .path(
             PathSpec::input(IGNORE, Type::Text)
-                .doc("Sensors that do not count, separated by commas; a name may end in `*`."),
+                .doc("Sensors to ignore, separated by commas; a name may end in `*`."),
         )
-        .path(limit(HALT, "From which temperature it shuts itself down; never."))
+        .path(limit(HALT, "The temperature at which it shuts itself down; none by default."))
         .path(
             PathSpec::new(GOVERNOR, Type::Text)
                 .doc("The governor of its processors, as the kernel calls it."),

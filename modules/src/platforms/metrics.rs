@@ -72,11 +72,11 @@ impl Samples {
         let mut values = BTreeMap::new();
         for (place, value) in series {
             if place.len() > NAME_BYTES_MAX {
-                return Err(format!("the name of a place is limited to {NAME_BYTES_MAX} bytes"));
+                return Err(format!("the name of a location is limited to {NAME_BYTES_MAX} bytes"));
             }
             if values.insert(place, Some(value).filter(|it| it.is_finite())).is_some() {
                 return Err(
-                    "several series are of one place; aggregate them, or name a label in by"
+                    "several series have the same location; aggregate them, or name a label in by"
                         .to_owned(),
                 );
             }

@@ -61,7 +61,7 @@ impl Command {
         call.env = BTreeMap::from([("PATH".to_owned(), env::var("PATH").unwrap_or_default())]);
         call.folder = "/".into();
         let input = input(machine.secret.as_ref())
-            .map_err(|error| Failure::Failed(format!("cannot hand over the secret: {error}")))?;
+            .map_err(|error| Failure::Failed(format!("cannot pass the secret: {error}")))?;
         let limit = machine.timeout.unwrap_or(REQUEST_TIMEOUT);
         let finished = if word == "measure" {
             // The list of sensors may be longer than the tail that is kept of other output.
@@ -92,7 +92,7 @@ fn input(secret: Option<&Secret>) -> io::Result<File> {
 /// What it printed; the last line of it says what went wrong.
 fn ended(word: &str, (code, printed): (i32, String)) -> Result<String, Failure> {
     let last = printed.lines().next_back().map(|line| line.trim().to_owned());
-    let words = last.unwrap_or_else(|| format!("{word} ended with {code}"));
+    let words = last.unwrap_or_else(|| format!("{word} exited with status {code}"));
     match code {
         0 => Ok(printed),
         NO_SUCH_ORDER => Err(Failure::Permanent(words)),

@@ -101,7 +101,7 @@ struct Conversation<'a> {
 fn random<const N: usize>() -> Result<[u8; N], Failure> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::Failed(format!("cannot draw a random number: {error}")))?;
+        .map_err(|error| Failure::Failed(format!("cannot generate a random number: {error}")))?;
     Ok(bytes)
 }
 
@@ -228,7 +228,7 @@ impl Conversation<'_> {
             (code, _) => {
                 let (address, meaning) = (self.line.address, command::meaning(code));
                 let failure = command::failure(request, code);
-                Err(failure(format!("BMC {address} does not obey: {meaning}")))
+                Err(failure(format!("BMC {address} rejected the command: {meaning}")))
             }
         }
     }
@@ -387,7 +387,7 @@ impl Ipmi {
         if user.len() > USER_MAX || password.len() > PASSWORD_MAX {
             let limits = format!("{USER_MAX} bytes of user and {PASSWORD_MAX} of password");
             return Err(Failure::Refused(format!(
-                "secret {name} is longer than IPMI takes: {limits}"
+                "secret {name} is longer than IPMI allows: {limits}"
             )));
         }
         let latency = lock(&self.latencies).entry(address.to_owned()).or_default().clone();
@@ -431,10 +431,8 @@ fn refused(address: &str, secret: &str, refusal: Refusal) -> Failure {
         _ if refusal.is_of_secret() => {
             Failure::Refused(format!("BMC {address} refuses secret {secret}: {refusal}"))
         }
-        _ if refusal.is_for_now() => {
-            Failure::Busy(format!("BMC {address} has no room for another session"))
-        }
-        _ => Failure::Failed(format!("BMC {address} opens no session: {refusal}")),
+        _ if refusal.is_for_now() => Failure::Busy(format!("BMC {address} has no free session")),
+        _ => Failure::Failed(format!("BMC {address} refused a session: {refusal}")),
     }
 }
 

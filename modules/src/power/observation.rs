@@ -67,13 +67,13 @@ pub(super) fn stage(object: &ObjectView, on_for: Duration) -> Option<String> {
     let fetched = object.dsc.get(FETCHED).and_then(Value::as_int);
     let words = match seen(object, STAGE) {
         Some("ADDRESS") => "it has its address",
-        Some("SCRIPT") => "it asked what to boot",
-        Some("KERNEL") => "it starts its kernel",
+        Some("SCRIPT") => "it requested its boot script",
+        Some("KERNEL") => "it is starting its kernel",
         Some("IMAGE") => match fetched {
-            Some(percent) => &format!("it fetches its image: {percent} %"),
-            None => "it prepares its image",
+            Some(percent) => &format!("it is fetching its image: {percent} %"),
+            None => "it is preparing its image",
         },
-        Some("AGENT") => "it starts its agent",
+        Some("AGENT") => "it is starting its agent",
         _ => return problem.or((on_for >= FIRMWARE_MAX).then_some(NEVER_ASKED)).map(Into::into),
     };
     Some(problem.map_or_else(|| words.to_owned(), |problem| format!("{words}; {problem}")))
@@ -135,7 +135,7 @@ mod tests {
             (
                 &fake::seen(&fetching, PROBLEM, "slow"),
                 FIRMWARE_MAX,
-                Some("it fetches its image: 60 %; slow"),
+                Some("it is fetching its image: 60 %; slow"),
             ),
         ] {
             assert_eq!(stage(node, on_for).as_deref(), expected);

@@ -80,7 +80,7 @@ impl Powerman {
         if is_first {
             task::spawn(run(self.waiting.clone(), address));
         }
-        answered.await.unwrap_or_else(|_| Err(Failure::Failed("the driver has ended".to_owned())))
+        answered.await.unwrap_or_else(|_| Err(Failure::Failed("the driver has stopped".to_owned())))
     }
 }
 
@@ -191,7 +191,7 @@ async fn hear(stream: &mut TcpStream) -> io::Result<Answer> {
             return Ok(answer);
         }
     }
-    Err(io::Error::new(io::ErrorKind::InvalidData, "its answer does not end"))
+    Err(io::Error::new(io::ErrorKind::InvalidData, "its response is incomplete"))
 }
 
 impl Driver for Powerman {
@@ -217,7 +217,7 @@ impl Driver for Powerman {
                 Some(word) => self.say(machine, word).await.map(drop),
                 // A plug does not know what its machine boots from.
                 None if order == Order::BootFromNetwork => Ok(()),
-                None => Err(Failure::Permanent("a plug cannot ask a system to end".to_owned())),
+                None => Err(Failure::Permanent("a plug cannot request a shutdown".to_owned())),
             }
         }
         .boxed()

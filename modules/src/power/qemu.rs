@@ -338,7 +338,7 @@ async fn end(folder: &Path) -> Result<(), Failure> {
     }
     while connect(folder).await?.is_some() {
         if Instant::now() > deadline {
-            return Err(Failure::Silent(format!("QEMU has not ended within {END_MAX:?}")));
+            return Err(Failure::Silent(format!("QEMU has not exited within {END_MAX:?}")));
         }
         sleep(LOOK_INTERVAL).await;
     }
@@ -385,7 +385,7 @@ impl Driver for Hypervisor {
                 }
                 Order::Reset => execute(&guest.folder, "system_reset", limit).await.map(drop),
                 Order::BootFromNetwork => Ok(()),
-                Order::Light(_) => Err(Failure::Permanent("QEMU has no light".to_owned())),
+                Order::Light(_) => Err(Failure::Permanent("QEMU has no identify LED".to_owned())),
             }
         }
         .boxed()

@@ -105,7 +105,7 @@ impl Redfish {
             let secure = address.strip_prefix("https://").unwrap_or(address);
             let authority = address::with_port(secure.trim_end_matches('/'), HTTPS_PORT);
             let tls = pins::config(&authority, &self.pins)
-                .map_err(|error| Failure::Failed(format!("cannot speak TLS: {error}")))?;
+                .map_err(|error| Failure::Failed(format!("cannot set up TLS: {error}")))?;
             Place { authority, tls: Some(tls), pins }
         };
         let service = Arc::new(Service { place, memory: Mutex::default() });
@@ -317,7 +317,8 @@ impl<'a> Visit<'a> {
             (200..=299, _) => Ok(()),
             (status, _) => {
                 let words = service::words(&reply.body);
-                let text = self.failed(&format!("does not obey ({status}): {words}")).to_string();
+                let text =
+                    self.failed(&format!("rejected the request ({status}): {words}")).to_string();
                 Err(service::rejection(order, status, &reply.body)(text))
             }
         }

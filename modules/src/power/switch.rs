@@ -318,7 +318,7 @@ impl Line<'_> {
             ("SYNC", Ok(()))
         } else {
             let last = after_colon(&told.unwrap_or_default());
-            ("ERROR", Err(Failure::Failed(format!("no agent came within {limit:?}{last}"))))
+            ("ERROR", Err(Failure::Failed(format!("no agent attached within {limit:?}{last}"))))
         };
         self.tracked.tells(run);
         self.report(values([(RUN, Some(run.into()))])).await;
@@ -331,7 +331,7 @@ impl Line<'_> {
         let said = views.wait_for(|view| observation::tells_image(view));
         match timeout(IMAGE_MAX, said).await {
             Ok(_) => Ok(()),
-            Err(_) => Err(Failure::Failed("it does not say which image it runs".to_owned())),
+            Err(_) => Err(Failure::Failed("it does not report which image it runs".to_owned())),
         }
     }
 }

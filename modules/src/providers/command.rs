@@ -53,7 +53,7 @@ impl Provider for Command {
             let printed = run(self, account, "list", &json!({}), scratch()?).await?;
             let wrong = |why: serde_json::Error| {
                 refused(format!(
-                    r#"list is to print [{{"id": "..", "tag": ".."}}]: see line {}, column {}"#,
+                    r#"list must print [{{"id": "..", "tag": ".."}}]: see line {}, column {}"#,
                     why.line(),
                     why.column()
                 ))

@@ -49,7 +49,7 @@ pub(crate) struct Group(PathBuf);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The kernel's controller is not given to the group.
-    #[error("{key} is not held: {}", why_not(controller, source))]
+    #[error("{key} is not enforced: {}", why_not(controller, source))]
     NoController {
         /// The path below the service.
         key: &'static str,
@@ -59,7 +59,7 @@ pub(crate) enum Error {
         source: io::Error,
     },
     /// The value was not taken.
-    #[error("{key} is not held: the kernel did not take it: {source}")]
+    #[error("{key} is not enforced: the kernel rejected it: {source}")]
     Refused {
         /// The path below the service.
         key: &'static str,
@@ -76,10 +76,10 @@ fn why_not(controller: &str, error: &io::Error) -> String {
              be in use by version 1"
         ),
         io::ErrorKind::ResourceBusy => format!(
-            "the agent itself is in the group that would hand the controller {controller} on; \
+            "the agent itself is in the group that must delegate the controller {controller}; \
              under systemd, set Delegate=yes and DelegateSubgroup={DAEMON} in its unit"
         ),
-        _ => format!("the agent may not hand the controller {controller} on: {error}"),
+        _ => format!("the agent may not delegate the controller {controller}: {error}"),
     }
 }
 
@@ -113,7 +113,7 @@ impl Place {
     pub(crate) fn make(&self, service: &str, nonce: &str) -> Option<Group> {
         let path = self.base.join(format!("{PREFIX}{service}-{nonce}"));
         if let Err(error) = fs::create_dir(&path) {
-            tracing::debug!(?path, %error, "cannot make a control group");
+            tracing::debug!(?path, %error, "cannot create a control group");
             return None;
         }
         Some(Group(path))
@@ -212,7 +212,7 @@ impl Group {
     pub(crate) fn remove(&self) {
         for folder in self.folders().iter().rev() {
             if let Err(error) = fs::remove_dir(folder) {
-                tracing::debug!(?folder, %error, "a control group stays");
+                tracing::debug!(?folder, %error, "cannot remove a control group");
             }
         }
     }
@@ -348,6 +348,6 @@ mod tests {
         assert_eq!(text("memory.max"), "max");
         let limits = Limits { cpu_weight: Some(50), ..Limits::default() };
         let error = group.hold(&limits, Some(&place)).unwrap_err().to_string();
-        assert!(error.starts_with("cpuWeight is not held: this machine has no controller cpu"));
+        assert!(error.starts_with("cpuWeight is not enforced: this machine has no controller cpu"));
     }
 }

@@ -60,7 +60,7 @@ pub(crate) enum Error {
         source: io::Error,
     },
     /// It took too long and was killed.
-    #[error("{program:?} did not end within {limit:?} and was killed{}", after_colon(output))]
+    #[error("{program:?} did not exit within {limit:?} and was killed{}", after_colon(output))]
     TimedOut {
         /// The program.
         program: String,
@@ -135,7 +135,7 @@ pub(crate) async fn capture(
             }
         };
         let status = timeout(limit, ending).await.map_err(|_| {
-            io::Error::other(format!("{:?} did not end within {limit:?}", call.program))
+            io::Error::other(format!("{:?} did not exit within {limit:?}", call.program))
         })??;
         drop(timeout(10 * DRAIN, reading).await);
         status
@@ -217,7 +217,7 @@ impl Drop for Group {
         if let Some(pid) = self.0.id().and_then(|pid| i32::try_from(pid).ok())
             && let Err(error) = killpg(Pid::from_raw(pid), Signal::SIGKILL)
         {
-            tracing::debug!(pid, %error, "a command's group has ended by itself");
+            tracing::debug!(pid, %error, "a command's process group has already exited");
         }
     }
 }

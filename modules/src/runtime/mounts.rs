@@ -122,7 +122,7 @@ impl Mounts {
         thread.map_err(|error| Unanswered::Lost(format!("cannot start a thread: {error}")))?;
         match timeout(limit, told).await {
             Ok(Ok(done)) => done,
-            Ok(Err(_)) => Err(Unanswered::Lost("the work ended without an answer".to_owned())),
+            Ok(Err(_)) => Err(Unanswered::Lost("the work ended without a result".to_owned())),
             Err(_) => Err(self.judge(id)),
         }
     }

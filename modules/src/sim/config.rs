@@ -67,7 +67,8 @@ impl Default for Conduct {
 impl Config {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.in_memory && self.world.is_some() {
-            let why = "machines in memory are in no folder: give one of the two".to_owned();
+            let why =
+                "machines are either in memory or in a folder: give one of the two".to_owned();
             return Err(Invalid { table: "in_memory".to_owned(), why });
         }
         let named = self.mutations.iter().map(|(name, conduct)| (name.as_str(), conduct));
@@ -105,7 +106,7 @@ impl Conduct {
             return Err(format!("{key} is a share, from 0 to 1"));
         }
         if self.fail + self.hang + self.lie > 1.0 {
-            return Err("fail, hang and lie are together more than 1".to_owned());
+            return Err("fail, hang and lie add up to more than 1".to_owned());
         }
         Ok(())
     }
@@ -192,7 +193,7 @@ mod tests {
             ),
             (
                 serde_json::json!({ "every": { "fail": 0.6, "lie": 0.6 } }),
-                Err("every: fail, hang and lie are together more than 1"),
+                Err("every: fail, hang and lie add up to more than 1"),
             ),
             (
                 serde_json::json!({ "every": { "latency_min_ms": 51 } }),

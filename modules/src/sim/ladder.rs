@@ -129,7 +129,7 @@ impl Module for Ladder {
         (1..=LADDER_STEPS)
             .map(step)
             .fold(manifest, Manifest::mutation)
-            .doc("Machines of many steps that take no time, for measuring.")
+            .doc("Simulated machines with many instant steps, for benchmarks.")
             .extension(Extension::new("ladder").path(path))
             .discovers(LADDER)
     }
@@ -163,7 +163,7 @@ impl Handler<Mutate> for Ladder {
             machines
                 .climb(&ask.object, step)
                 .await
-                .map_err(|error| MutateError::transient(format!("cannot keep it: {error}")))
+                .map_err(|error| MutateError::transient(format!("cannot save it: {error}")))
         })
     }
 }
@@ -180,7 +180,7 @@ impl Handler<Poll> for Ladder {
             };
             for object in poll.objects.iter().filter(is_new) {
                 if let Err(error) = machines.climb(object, None).await {
-                    tracing::warn!(%error, "cannot keep where a machine stands");
+                    tracing::warn!(%error, "cannot save a machine's stage");
                 }
             }
         })

@@ -103,7 +103,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Machine, Error> {
     let read: Result<Machine, _> = serde_json::from_slice(bytes);
     match read {
         Ok(machine) if machine.version == MACHINE_VERSION => Ok(machine),
-        Ok(machine) => Err(unreadable(format!("it is of version {}", machine.version))),
+        Ok(machine) => Err(unreadable(format!("it has version {}", machine.version))),
         Err(error) => Err(unreadable(error.to_string())),
     }
 }

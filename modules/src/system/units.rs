@@ -138,7 +138,7 @@ impl Units {
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {
             Some("its unit file has changed".to_owned())
         } else {
-            (exists && lag != Lag::None).then(|| "it runs with earlier files".to_owned())
+            (exists && lag != Lag::None).then(|| "it was started with older files".to_owned())
         };
         Ok(Actual { exists, drift })
     }

@@ -43,7 +43,7 @@ pub enum Refused {
         bytes: u64,
     },
     /// The disk has too little space.
-    #[error("there are {free} bytes free on the disk, and it takes {needed}")]
+    #[error("the disk has {free} bytes free, and the file needs {needed}")]
     Full {
         /// Free bytes.
         free: u64,
@@ -276,7 +276,7 @@ mod tests {
         }
         assert!(check_room(SPARE_BYTES + 5, 5).is_ok());
         let full = check_room(SPARE_BYTES + 4, 5).unwrap_err().to_string();
-        assert!(full.starts_with("there are 536870916 bytes free on the disk"), "{full}");
+        assert!(full.starts_with("the disk has 536870916 bytes free"), "{full}");
     }
 
     #[test]

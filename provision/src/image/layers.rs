@@ -127,7 +127,7 @@ impl Source {
                 }
                 at = self.json(&place(ours(items(&at["manifests"]))?)?)?;
             }
-            bail!("the indexes of the image lead nowhere");
+            bail!("the indexes of the image name no manifest");
         }
         if !self.mentions(MANIFEST, "\"Layers\"") && !self.mentions(MANIFEST, "\"RepoTags\"") {
             return Ok(None);

@@ -95,8 +95,8 @@ pub fn pull(reference: &str, to: &Path) -> Result<()> {
 
 fn pack_folder(from: &Path, to: &Path, discard: &[Loss]) -> Result<Vec<String>> {
     if from.join("proc/self").exists() {
-        let words = format!("{} is the root of a system that runs", from.display());
-        return Err(Error::msg(words).hint("name a folder in which none runs"));
+        let words = format!("{} is the root of a running system", from.display());
+        return Err(Error::msg(words).hint("name a folder in which no system is running"));
     }
     architecture::check_programs(|path| {
         let path = from.join(resolve(path, |link| fs::read_link(from.join(link)).ok()).ok()?);

@@ -49,7 +49,7 @@ impl Drivers {
                 return Ok(card);
             }
             if Instant::now() > deadline {
-                return Err(Error::msg(format!("no driver here finds the card {mac}")));
+                return Err(Error::msg(format!("no driver in the image supports the card {mac}")));
             }
             if !is_more {
                 thread::sleep(LOOK_INTERVAL);

@@ -71,7 +71,7 @@ pub(super) fn enter(arguments: &Arguments, drivers: &mut Drivers) -> Result<Infa
     busybox(&["mount", "-t", "overlay", "-o", &layers, "overlay", NEW])?;
     for place in MOVED.into_iter().filter(|place| !has_systemd || *place != "/tmp") {
         let new = format!("{NEW}{place}");
-        fs::create_dir_all(&new).with_context(|| format!("cannot make {new}"))?;
+        fs::create_dir_all(&new).with_context(|| format!("cannot create {new}"))?;
         busybox(&["mount", "-o", "move", place, &new])?;
     }
     for (library, copy) in libraries.iter().filter(|_| !has_systemd) {

@@ -63,7 +63,7 @@ impl Script<'_> {
         // The addresses are a little longer than the variables that stand for them.
         if words.len() + "255.255.255.255".len() > ARGUMENTS_BYTES_MAX {
             return Err(format!(
-                "a kernel takes {ARGUMENTS_BYTES_MAX} bytes of arguments: shorten boot/args"
+                "kernel arguments are limited to {ARGUMENTS_BYTES_MAX} bytes: shorten boot/args"
             ));
         }
         let mirrors = || relay.iter().chain(members);

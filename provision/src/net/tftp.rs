@@ -71,7 +71,7 @@ impl Request {
         let (code, rest) = packet.split_first_chunk()?;
         match u16::from_be_bytes(*code) {
             READ => Some(Self::read_words(rest)),
-            WRITE => Some(Err(Refusal(Refusal::ACCESS, "nothing is written here".to_owned()))),
+            WRITE => Some(Err(Refusal(Refusal::ACCESS, "this server is read-only".to_owned()))),
             _ => None,
         }
     }
@@ -83,7 +83,7 @@ impl Request {
         let rest: Vec<u8> = rest.iter().copied().filter(|byte| *byte != 0xff).collect();
         let text =
             std::str::from_utf8(&rest).map_err(|_| strange("the request is not valid text"))?;
-        let text = text.strip_suffix('\0').ok_or_else(|| strange("the request is cut off"))?;
+        let text = text.strip_suffix('\0').ok_or_else(|| strange("the request is truncated"))?;
         let mut words = text.split('\0');
         let (name, mode) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
         if !mode.eq_ignore_ascii_case("octet") {

@@ -47,7 +47,9 @@ impl Queue {
     pub(super) async fn submit(&self, data: Data, permit: Permit) -> Result<Outcome, Missed> {
         let (answer, answered) = oneshot::channel();
         let proposer = Proposer { answer, _permit: permit };
-        self.0.try_send((data, proposer)).map_err(|_| Missed::clean("the member takes no more"))?;
+        self.0
+            .try_send((data, proposer))
+            .map_err(|_| Missed::clean("the member accepts no more proposals"))?;
         answered.await.unwrap_or_else(|_| Err(Missed::unanswered()))
     }
 }

@@ -33,7 +33,7 @@ pub const MEMBERS_MAX: usize = 9;
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     /// This data folder is a member's already.
-    #[error("this is member {member} of a cluster already")]
+    #[error("this server is already member {member} of a cluster")]
     Member {
         /// Its id.
         member: MemberId,

@@ -34,7 +34,7 @@ impl Core {
                     let index = note.index;
                     tracing::error!(
                         index,
-                        "no majority of the members holds the same; compare with a backup"
+                        "no majority of the members has the same data; compare with a backup"
                     );
                 }
                 _ => {}
@@ -49,7 +49,7 @@ impl Core {
     fn step_out(&self, index: u64) {
         let folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Err(error)) = folder.as_ref().map(|folder| folder.set_diverged(index)) {
-            tracing::error!(%error, "the data folder cannot be marked as one to be left alone");
+            tracing::error!(%error, "cannot mark the data folder as diverged");
         }
         self.fatal.raise(FatalError::Diverged { index });
     }
@@ -77,7 +77,7 @@ impl Node {
             tracing::error!(
                 member,
                 index = note.index,
-                "a member differs from the majority, and steps out"
+                "a member differs from the majority, and stops"
             );
         }
         verdict

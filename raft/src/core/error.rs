@@ -30,10 +30,10 @@ pub enum StartError {
     #[error(transparent)]
     State(#[from] StateError),
     /// The history cannot be read or begun.
-    #[error("history: cannot read or begin it in the data folder")]
+    #[error("history: cannot read or create it in the data folder")]
     History(#[source] io::Error),
     /// What is held needs a newer release.
-    #[error("feature level {held} is in use and this release knows {known}; start a newer one")]
+    #[error("feature level {held} is in use and this release supports {known}; start a newer one")]
     Level {
         /// The level of what is held.
         held: u32,
@@ -53,7 +53,7 @@ pub enum StartError {
         path: std::path::PathBuf,
     },
     /// The timers contradict each other.
-    #[error("the timers do not fit together: {0}")]
+    #[error("the timers are inconsistent: {0}")]
     Timers(String),
     /// The core does not start from what the data folder holds.
     #[error("consensus does not start: {0}")]

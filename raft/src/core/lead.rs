@@ -94,7 +94,8 @@ impl Node {
         }
         let known = peer.level;
         Err(refused(format!(
-            "feature level {held} is in use and its release knows {known}; start a newer one there"
+            "feature level {held} is in use and its release supports {known}; start a newer one \
+             there"
         )))
     }
 
@@ -212,7 +213,7 @@ impl Node {
             return given_out(&metrics, member).map(|()| Reply::Done);
         }
         if stored.get_joint_config().len() > 1 {
-            return Err(Reply::Unavailable("another change is under way".to_owned()));
+            return Err(Reply::Unavailable("another change is in progress".to_owned()));
         }
         let voters: BTreeSet<u64> = stored.voter_ids().collect();
         let gone = BTreeSet::from([member]);
@@ -256,7 +257,7 @@ impl Node {
         }
         let metrics = self.lead_metrics().map(|_| metrics)?;
         if !metrics.membership_config.voter_ids().any(|voter| voter == to) {
-            return Err(refused(format!("{to} is no voting member")));
+            return Err(refused(format!("{to} is not a voting member")));
         }
         if !self.answering(&metrics).contains(&to) {
             return Err(self.refuse_for_silence(&metrics, format!("member {to} does not answer")));
@@ -290,7 +291,7 @@ impl Node {
                 Ok(Reply::Done)
             }
             Ok(Ok(Err(error))) => Err(missed(&error)),
-            Ok(Err(_)) => Err(Reply::Unknown("this member ends".to_owned())),
+            Ok(Err(_)) => Err(Reply::Unknown("this member is stopping".to_owned())),
             Err(_) => Err(Reply::Unknown("the quorum did not answer".to_owned())),
         }
     }
@@ -326,10 +327,10 @@ fn missed(error: &RaftError<Types, ClientWriteError<Types>>) -> Reply {
 /// Whether an id was given out: it is the index of an entry, which whoever leads has.
 fn given_out(metrics: &RaftMetrics<Types>, member: u64) -> Result<(), Reply> {
     if metrics.last_log_index.is_none_or(|last| last < member) {
-        return Err(refused(format!("id {member} was never given out")));
+        return Err(refused(format!("id {member} was never assigned")));
     }
     if metrics.last_applied.is_none_or(|applied| applied.index < member) {
-        return Err(Reply::Unavailable("the leader has just begun".to_owned()));
+        return Err(Reply::Unavailable("the leader was elected a moment ago".to_owned()));
     }
     Ok(())
 }
@@ -340,7 +341,7 @@ fn check_peer(metrics: &RaftMetrics<Types>, member: Option<u64>, peer: &Peer) ->
     if let Some((id, _)) = others().find(|(_, other)| other.name == peer.name) {
         let name = &peer.name;
         return Err(refused(format!(
-            "member {id} is called {name}; remove that one first, or take another name"
+            "member {id} is called {name}; remove that one first, or choose another name"
         )));
     }
     if let Some((id, _)) = others().find(|(_, other)| other.address == peer.address) {

@@ -22,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// What a client is told where no cluster was founded or joined while its request waited.
 pub(super) const NO_CLUSTER: &str =
-    "this member belongs to no cluster yet (found one with cluster init, or join one)";
+    "this member is not in a cluster yet (create one with cluster init, or join one)";
 
 /// A proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum ProposeError {
         why: String,
     },
     /// As many proposals as may be are under way, here or at the leader; it was not applied.
-    #[error("as many proposals as may be are under way; try again in a moment")]
+    #[error("too many proposals are in progress; try again in a moment")]
     Overloaded,
     /// The time was up before the answer; it may be applied. Repeat it with the same request id.
     #[error("no answer in time; the proposal may or may not have been applied: {why}")]
@@ -264,7 +264,7 @@ impl Node {
 pub(super) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::NotLeader(_) => "the leader changed".to_owned(),
-        Reply::Overloaded => "the leader has too much to do".to_owned(),
+        Reply::Overloaded => "the leader is overloaded".to_owned(),
         Reply::Unavailable(why) | Reply::Unknown(why) | Reply::Refused(why) => why.clone(),
         Reply::Append(_)
         | Reply::Vote(_)
@@ -276,6 +276,6 @@ pub(super) fn describe(reply: &Reply) -> String {
         | Reply::Standings(_)
         | Reply::Joined { .. }
         | Reply::Judged(_)
-        | Reply::Done => "the peer answered to something else".to_owned(),
+        | Reply::Done => "the peer sent an unexpected response".to_owned(),
     }
 }

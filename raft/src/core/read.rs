@@ -39,7 +39,7 @@ pub enum ReadError {
         why: String,
     },
     /// As many reads as may be wait already.
-    #[error("as many reads as may be are under way; try again in a moment")]
+    #[error("too many reads are in progress; try again in a moment")]
     Overloaded,
     /// This member has not applied what the leader has.
     #[error("this member lags behind the leader; ask another one, or read stale")]
@@ -170,7 +170,7 @@ impl Node {
     /// its lease it says so only where nobody can have followed it yet.
     pub(super) async fn confirm(&self, lease: bool) -> Result<u64, Missed> {
         if lease && !self.may_lead(&self.metrics()) {
-            return Err(Missed::clean("the leader gives the lead away"));
+            return Err(Missed::clean("the leader is transferring leadership"));
         }
         if lease && self.has_slept() {
             return Err(Missed::clean("the leader's machine was suspended a moment ago"));

@@ -52,12 +52,12 @@ impl Core {
         let write = move || {
             let written = backup::write(&header, &store, |piece| pass(&pieces, piece));
             if let Err(error) = written {
-                tracing::info!(%error, "a backup was not taken to its end");
+                tracing::info!(%error, "a backup was not received completely");
             }
         };
         tokio::spawn(async move {
             if let Err(error) = background::run("backup", write).await {
-                tracing::warn!(%error, "a backup was not taken to its end");
+                tracing::warn!(%error, "a backup was not received completely");
             }
         });
         Ok(taken)
@@ -123,7 +123,7 @@ impl Core {
 }
 
 fn pass(pieces: &Sender<Bytes>, piece: Bytes) -> io::Result<()> {
-    pieces.blocking_send(piece).map_err(|_| io::Error::other("nobody takes it any more"))
+    pieces.blocking_send(piece).map_err(|_| io::Error::other("the receiver has stopped"))
 }
 
 /// Writes what comes into a file, and goes back to its beginning.

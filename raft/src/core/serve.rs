@@ -32,7 +32,7 @@ impl Service for Core {
     fn greet(&self, hello: &Hello, proved: Option<&kraken_tls::Node>) -> Greeting {
         let refuse = |why: String| Greeting::Refused(why);
         if hello.version != VERSION {
-            return refuse(format!("protocol {} is not spoken, {VERSION} is", hello.version));
+            return refuse(format!("protocol {} is not supported, only {VERSION}", hello.version));
         }
         let Some(node) = self.node() else {
             return refuse("this server is not a member yet".to_owned());
@@ -48,7 +48,7 @@ impl Service for Core {
             return refuse(format!("member {} is this one", hello.from));
         }
         if hello.from == 0 && !joining {
-            return refuse("a member says which one it is".to_owned());
+            return refuse("a member must identify itself".to_owned());
         }
         let checked = proved.map_or(Ok(()), |proved| self.check_key(node, hello, proved));
         checked.map_or_else(refuse, |()| Greeting::Welcome)
@@ -65,7 +65,7 @@ impl Service for Core {
         };
         let from = &caller.hello;
         if !caller.may_ask(&request) {
-            return Reply::Refused("this connection is not for that".to_owned());
+            return Reply::Refused("this request is not allowed on this connection".to_owned());
         }
         if caller.joins_without_key(&request) && self.options.tls.mode() != Mode::Open {
             // Its name would be taken by then, and it could never enrol.
@@ -120,7 +120,7 @@ impl Service for Core {
             | Request::SnapshotPart(_)
             | Request::SnapshotEnd) => match session {
                 Some(session) => Box::pin(node.take_snapshot(request, session)).await,
-                None => Reply::Refused("snapshots have a connection of their own".to_owned()),
+                None => Reply::Refused("snapshots need a connection of their own".to_owned()),
             },
             Request::Append(_) | Request::Vote(_) | Request::PreVote(_) | Request::Transfer(_) => {
                 Box::pin(node.consent(request)).await
@@ -140,7 +140,7 @@ impl Core {
         if let Some(known) = metrics.membership_config.get_node(&from)
             && known.name != name.as_str()
         {
-            return Err(format!("member {from} is {}, and this key is of {name}", known.name));
+            return Err(format!("member {from} is {}, and this key belongs to {name}", known.name));
         }
         // A key that only the CA vouches for may be of a leader that joined while this one was
         // away.
@@ -219,7 +219,7 @@ impl Node {
             | Request::Describe { .. }
             | Request::Remove(_)
             | Request::Lead(_)
-            | Request::Promote(_) => Reply::Refused("this does not concern consensus".to_owned()),
+            | Request::Promote(_) => Reply::Refused("this is not a consensus request".to_owned()),
         }
     }
 
@@ -233,7 +233,7 @@ impl Node {
                 Some((vote, meta, bytes, incoming)) if incoming.bytes == bytes => {
                     return self.end_snapshot(vote, meta, incoming).await;
                 }
-                _ => Err(io::Error::other("the snapshot is not whole")),
+                _ => Err(io::Error::other("the snapshot is incomplete")),
             },
         };
         match taken {
@@ -282,7 +282,7 @@ fn failed_api(error: RaftError<crate::types::Types>) -> Reply {
 
 fn continue_snapshot(session: &mut Session, part: &[u8]) -> io::Result<()> {
     let (_, _, bytes, incoming) =
-        session.incoming.as_mut().ok_or_else(|| io::Error::other("no snapshot was begun"))?;
+        session.incoming.as_mut().ok_or_else(|| io::Error::other("no snapshot was started"))?;
     if incoming.bytes + part.len() as u64 > *bytes {
         return Err(io::Error::other("the snapshot is longer than announced"));
     }

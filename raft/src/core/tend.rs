@@ -272,7 +272,7 @@ impl Node {
         let Ok(data) = prepare(proposal) else { return };
         // Where it is not written it is looked at again.
         if let Ok(Ok(_)) = timeout(LOOK_EVERY * 10, self.raft.client_write(data)).await {
-            tracing::info!(level, "every member knows a higher feature level: it is in use");
+            tracing::info!(level, "every member supports a higher feature level: it is now in use");
         }
     }
 
@@ -286,8 +286,8 @@ impl Node {
         }
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         match self.commit_change(nothing, false, *stored.log_id()).await {
-            Ok(_) => tracing::info!("finished a change of the membership that was left half-done"),
-            Err(reply) => tracing::warn!(?reply, "a change of the membership stays half-done"),
+            Ok(_) => tracing::info!("finished an interrupted membership change"),
+            Err(reply) => tracing::warn!(?reply, "cannot finish an interrupted membership change"),
         }
     }
 }

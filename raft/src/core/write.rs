@@ -43,7 +43,7 @@ impl Node {
         for proposer in proposers {
             let result = match results.next().await?.ok()? {
                 Ok(written) => {
-                    written.response.0.ok_or_else(|| Missed::clean("the entry was no proposal"))
+                    written.response.0.ok_or_else(|| Missed::clean("the entry was not a proposal"))
                 }
                 Err(ClientWriteError::LogEntryDiscarded(_)) => {
                     Err(Missed::unknown("the leader changed"))

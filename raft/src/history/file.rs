@@ -92,7 +92,7 @@ impl Reader<'_> {
         }
         let mut head = [0; RECORD_HEAD_BYTES];
         if left < RECORD_HEAD_BYTES as u64 {
-            return Err(self.broken("half a record"));
+            return Err(self.broken("a truncated record"));
         }
         self.file.read_exact_at(&mut head, self.at)?;
         let mut rest = &head[..];
@@ -391,7 +391,7 @@ impl Header {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         let mut bytes = [0; HEADER_BYTES];
         if length < HEADER_BYTES as u64 {
-            return Err(invalid("the header is cut off".to_owned()));
+            return Err(invalid("the header is truncated".to_owned()));
         }
         file.read_exact_at(&mut bytes, 0)?;
         let (body, crc) = bytes.split_at(HEADER_BYTES - 4);

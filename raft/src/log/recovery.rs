@@ -61,7 +61,7 @@ pub enum LogError {
         kind: u8,
     },
     /// There is no log where there must be one.
-    #[error("log: {path} holds no log though this is a member; {REMEDY}")]
+    #[error("log: {path} has no log although this is a member; {REMEDY}")]
     Missing {
         /// The folder.
         path: PathBuf,

@@ -43,7 +43,7 @@ pub(crate) enum HeaderError {
     #[error("the header is damaged")]
     Damaged,
     /// Another format.
-    #[error("format {0} is not read by this release, which reads {VERSION}")]
+    #[error("this release cannot read format {0}; it reads {VERSION}")]
     Version(u32),
 }
 

@@ -324,7 +324,7 @@ impl Writer {
         let Site { folder, segment_bytes: bytes, disk, .. } = self.site.clone();
         let prepare = move || {
             if let Err(error) = segment::preallocate(&disk, &folder, bytes) {
-                tracing::warn!(%error, "the next log segment cannot be prepared; make room");
+                tracing::warn!(%error, "the next log segment cannot be prepared; free some space");
             }
         };
         self.spare = std::thread::Builder::new().name("log-spare".into()).spawn(prepare).ok();

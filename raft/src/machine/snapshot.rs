@@ -210,7 +210,7 @@ impl Snapshots {
             return Err(invalid(format!("format {version}, this release reads {VERSION}")));
         }
         if cluster != self.cluster {
-            return Err(invalid("it is of another cluster".to_owned()));
+            return Err(invalid("it belongs to another cluster".to_owned()));
         }
         let length = rest.get_u32_le() as usize;
         let (meta, store) =

@@ -63,7 +63,7 @@ pub(crate) enum LinkError {
         why: String,
     },
     /// Too much is under way.
-    #[error("too many requests to {address} are under way")]
+    #[error("too many requests to {address} are in progress")]
     Full {
         /// The address.
         address: String,

@@ -156,7 +156,7 @@ fn unexpected(reply: &Reply) -> RPCError<Types> {
         Reply::Unavailable(why) | Reply::Refused(why) | Reply::Unknown(why) => {
             Unreachable::from_string(why).into()
         }
-        Reply::Overloaded => Unreachable::from_string("it has too much to do").into(),
+        Reply::Overloaded => Unreachable::from_string("it is overloaded").into(),
         Reply::Append(_)
         | Reply::Vote(_)
         | Reply::Transferred(_)
@@ -169,7 +169,7 @@ fn unexpected(reply: &Reply) -> RPCError<Types> {
         | Reply::Judged(_)
         | Reply::Done
         | Reply::NotLeader(_) => {
-            NetworkError::from_string("the peer answered to something else").into()
+            NetworkError::from_string("the peer sent an unexpected response").into()
         }
     }
 }

@@ -82,13 +82,13 @@ pub(crate) async fn accept<S: Service>(
                     if let Some(Err(error)) =
                         ended.run_until_cancelled(converse(stream, service)).await
                     {
-                        tracing::debug!(%peer, %error, "a connection of a member ended");
+                        tracing::debug!(%peer, %error, "a member's connection closed");
                     }
                     drop(place);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection of a member");
+                tracing::warn!(%error, "cannot accept a member's connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -39,7 +39,7 @@ async fn a_learner_holds_everything_and_votes_once_it_is_promoted() {
     .await;
     assert_eq!(quorum.voters(), 1);
     let to_learner = quorum.any().transfer(id).await.unwrap_err();
-    assert!(to_learner.to_string().contains("no voting member"), "{to_learner}");
+    assert!(to_learner.to_string().contains("not a voting member"), "{to_learner}");
     // The quorum does not need it.
     quorum.stop(1).await;
     quorum.any().propose(put("n", "2")).await.unwrap();

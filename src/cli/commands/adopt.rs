@@ -76,7 +76,7 @@ impl Args {
         let machines = objects::Objects::find(client, MACHINE, None).await?.items;
         if let Some(holder) = machines.iter().find(|it| is_it(&json!(it))) {
             return Err(Failure::failed(format!(
-                "{} is {} already",
+                "{} is already {}",
                 self.resource,
                 fleet::reference(holder)
             )));
@@ -86,7 +86,7 @@ impl Args {
             "{} is tagged and becomes the machine {name}; the size becomes {size}",
             self.resource
         ))?;
-        console.note("the group may destroy it when it is outdated or one too many");
+        console.note("the group may destroy it when it is outdated or surplus");
         if !self.yes {
             agree("Adopt it?", console)?;
         }

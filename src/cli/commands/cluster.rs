@@ -92,7 +92,7 @@ impl Args {
             }
             Verb::Init => {
                 let member = client.cluster_init().await?;
-                console.print(format!("a cluster is founded, member {member}"))
+                console.print(format!("the cluster is created, member {member}"))
             }
             Verb::Join { via, learner } => {
                 let member = client.cluster_join(&via, learner).await?;
@@ -101,7 +101,7 @@ impl Args {
             }
             Verb::Promote { member } => {
                 client.cluster_promote(&member).await.map_err(named)?;
-                console.print(format!("member {member} votes"))
+                console.print(format!("member {member} is now a voter"))
             }
             Verb::Remove { member } => {
                 client.cluster_remove(&member).await.map_err(named)?;
@@ -109,7 +109,7 @@ impl Args {
             }
             Verb::Leader { to } => {
                 client.cluster_leader(&to).await.map_err(named)?;
-                console.print(format!("member {to} leads"))
+                console.print(format!("member {to} is now the leader"))
             }
             Verb::Snapshot(verb) => verb.run(client, console).await,
             Verb::Recover(args) => args.run(console).await,
@@ -119,9 +119,9 @@ impl Args {
 }
 
 /// What is told of a quorum that does not serve.
-const NO_QUORUM: &str = "\
-the quorum does not answer: a majority of its members must run and reach each other
-  start those that are down; where they are lost for good: kraken cluster recover --help";
+const NO_QUORUM: &str =
+    "the quorum does not answer: a majority of its members must run and reach each other
+  start those that are down; if they are permanently lost: kraken cluster recover --help";
 
 /// Whether the quorum serves now. What a member says of it does not tell that: it names the leader
 /// that it knew last until there is another one.
@@ -137,7 +137,7 @@ async fn serves(client: &Client) -> bool {
 fn named(error: Error) -> Failure {
     let is_unknown = error.code() == Some("no_such_thing");
     let failure = Failure::from(error);
-    if is_unknown { failure.hint("see who votes: kraken cluster status") } else { failure }
+    if is_unknown { failure.hint("list the voters: kraken cluster status") } else { failure }
 }
 
 fn render(quorum: &ClusterView, format: Format, look: Look) -> Result<String, Failure> {
@@ -154,7 +154,7 @@ fn render(quorum: &ClusterView, format: Format, look: Look) -> Result<String, Fa
 fn describe(quorum: &ClusterView, now: SystemTime, look: Look) -> String {
     let Some(cluster) = quorum.cluster else {
         return format!(
-            "{} belongs to no cluster yet; found one with `kraken cluster init`, or join one with \
+            "{} is not in a cluster yet; create one with `kraken cluster init`, or join one with \
              `kraken cluster join HOST:PORT`\n",
             quorum.node
         );
@@ -214,7 +214,8 @@ fn levels(quorum: &ClusterView) -> String {
     }
     let (level, newer) = (quorum.level, newer.join(", "));
     format!(
-        "\nfeature level {level} is in use until every member knows a higher one; so far: {newer}\n"
+        "\nfeature level {level} is in use until every member supports a higher one; so far: \
+         {newer}\n"
     )
 }
 
@@ -256,9 +257,9 @@ mod tests {
 
         no other member may be restarted now: why not
 
-        feature level 1 is in use until every member knows a higher one; so far: m3
+        feature level 1 is in use until every member supports a higher one; so far: m3
         ");
         let alone = ClusterView { cluster: None, ..quorum };
-        assert!(describe(&alone, now, Look::default()).starts_with("m1 belongs to no cluster yet"));
+        assert!(describe(&alone, now, Look::default()).starts_with("m1 is not in a cluster yet"));
     }
 }

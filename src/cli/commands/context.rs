@@ -79,7 +79,7 @@ impl Args {
             Verb::Use { name } => {
                 contexts.servers(&name, &place)?;
                 contexts.current = Some(name.clone());
-                format!("{name} is meant from now on")
+                format!("{name} is now the current context")
             }
             Verb::Set { name, servers } => {
                 let servers = fleet::urls(&servers, "the list")?;
@@ -87,7 +87,9 @@ impl Args {
                 checked.map_err(|error| Failure::from(error).exiting(Exit::Usage))?;
                 contexts.contexts.insert(name.clone(), Context { servers });
                 if contexts.contexts.len() > CONTEXTS_MAX {
-                    return Err(Failure::usage(format!("there may be {CONTEXTS_MAX} contexts")));
+                    return Err(Failure::usage(format!(
+                        "there may be at most {CONTEXTS_MAX} contexts"
+                    )));
                 }
                 format!("context {name} is set")
             }

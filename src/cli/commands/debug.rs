@@ -40,7 +40,7 @@ impl Args {
                 let shown = shown.map_err(|error| {
                     let is_unknown = error.code() == Some("no_such_thing");
                     let failure = Failure::from(error);
-                    let hint = "see which there are: kraken debug show";
+                    let hint = "list them: kraken debug show";
                     if is_unknown { failure.hint(hint) } else { failure }
                 })?;
                 console.print(json(&shown.json::<Json>()?)?)

@@ -119,7 +119,7 @@ pub(super) fn turned(turn: &TurnView, look: Look) -> String {
         TurnView::OnDelete { to: OnDelete::Orphan } => {
             "no longer deleted with its owner".to_owned()
         }
-        TurnView::AskedAgain => "asked again; what failed before counts no more".to_owned(),
+        TurnView::AskedAgain => "retried; earlier failures no longer count".to_owned(),
     }
 }
 
@@ -216,7 +216,7 @@ mod tests {
             (json!({ "what": "owner", "from": null, "to": "rack/r1" }), "owner: - -> rack/r1"),
             (json!({ "what": "onDelete", "to": "cascade" }), "deleted with its owner"),
             (json!({ "what": "onDelete", "to": "orphan" }), "no longer deleted with its owner"),
-            (json!({ "what": "askedAgain" }), "asked again; what failed before counts no more"),
+            (json!({ "what": "askedAgain" }), "retried; earlier failures no longer count"),
         ];
         for (turn, line) in table {
             let diff = diff(json!({ "cfg": [], "also": [turn] }));

@@ -113,7 +113,9 @@ impl Args {
             Format::Yaml => yaml(&all)?,
             Format::Name => lines(all.iter().map(|found| &found.name)),
             Format::Table | Format::Wide if all.is_empty() => {
-                console.note("no unknown machine has asked a member that has boot.discover = true");
+                console.note(
+                    "no unknown machine has contacted a member that has boot.discover = true",
+                );
                 return Ok(());
             }
             format @ (Format::Table | Format::Wide) => {

@@ -101,9 +101,9 @@ impl Args {
 fn kept(written: &Written, selector: &str, is_any: bool) -> String {
     let revision = written.revision;
     let so = if is_any {
-        "all that have it were frozen before, and those that get it will be"
+        "all matching nodes were already frozen, and nodes that match later will be"
     } else {
-        "none has it now, and those that get it will be"
+        "no node matches now, and nodes that match later will be frozen"
     };
     format!("revision {revision}: frozen for nodes with {selector}; {so}")
 }
@@ -154,9 +154,9 @@ mod tests {
     #[test]
     fn a_freeze_for_nodes_to_come_says_so() {
         let written = Written { revision: 62, changed: 0, declared: Vec::new() };
-        let none = "revision 62: frozen for nodes with rack=r7; none has it now, and those that get \
-                    it will be";
+        let none = "revision 62: frozen for nodes with rack=r7; no node matches now, and nodes \
+            that match later will be frozen";
         assert_eq!(kept(&written, "rack=r7", false), none);
-        assert!(kept(&written, "rack=r7", true).contains("all that have it were frozen before"));
+        assert!(kept(&written, "rack=r7", true).contains("all matching nodes were already frozen"));
     }
 }

@@ -121,7 +121,7 @@ impl Args {
                     Err(error) => return Err(error.into()),
                 },
                 (WatchKind::Delete, Some(object)) => {
-                    console.note(format!("{} is gone", fleet::reference(&object)));
+                    console.note(format!("{} was removed", fleet::reference(&object)));
                 }
                 (WatchKind::Put | WatchKind::Delete, None)
                 | (WatchKind::Bookmark | WatchKind::Lagged, _) => {}
@@ -335,7 +335,8 @@ mod tests {
         status.phase = "Stuck".to_owned();
         status.since = "2999-01-01T00:00:00.000Z".to_owned();
         object.status = Some(status);
-        let row = "n1     UP     Stuck        0s      service/Start(web)   command \"nginx\" was not \
+        let row = "n1     UP     Stuck        0s      service/Start(web)   command \"nginx\" was \
+            not \
                    found\n";
         assert_eq!(shown.change(object).unwrap().as_deref(), Some(row));
         assert_eq!(shown.change(object).unwrap(), None);

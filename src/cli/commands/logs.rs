@@ -37,7 +37,7 @@ impl Args {
             console.print(guarded(&part.content, false))?;
         }
         if self.follow {
-            Err(Failure::failed("the member has ended the connection"))
+            Err(Failure::failed("the member has closed the connection"))
         } else {
             Ok(())
         }

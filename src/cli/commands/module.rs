@@ -122,8 +122,8 @@ impl Args {
                         written.revision
                     ))?;
                     console.note(format!(
-                        "what it declares stays while objects have its paths. Unset them, as by \
-                         kraken set NODES PATH- modules/{name}-, and remove it again"
+                        "its declarations stay while objects have its paths. Unset them, for \
+                         example with kraken set NODES PATH- modules/{name}-, and remove it again"
                     ));
                     return Ok(());
                 }

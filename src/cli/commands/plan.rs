@@ -259,13 +259,13 @@ fn waves(outlook: &Outlook) -> Option<String> {
     }
     for (policy, times) in &outlook.pauses {
         let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
-        parts.push(format!("policy {policy} pauses {times} for a person"));
+        parts.push(format!("policy {policy} pauses {times} for an operator"));
     }
     if outlook.held > 0 {
-        parts.push(format!("{} held as things are", outlook.held));
+        parts.push(format!("{} held in the current state", outlook.held));
     }
     if outlook.cut {
-        parts.push("the last are not foreseen".to_owned());
+        parts.push("the last ones are not predicted".to_owned());
     }
     (!parts.is_empty()).then(|| {
         parts.push(format!("{} objects are not touched", outlook.untouched));

@@ -73,7 +73,7 @@ impl Args {
     }
 }
 
-const INTERRUPTED: &str = "interrupted; the remaining commands are ended or not started";
+const INTERRUPTED: &str = "interrupted; the remaining commands are stopped or not started";
 
 fn fold(nodes: &[String]) -> String {
     nodeset::fold(nodes.iter().map(String::as_str))

@@ -87,7 +87,9 @@ impl Change {
         let (path, typed) = (&self.path, self.quoted.as_ref()?);
         let kept = format!("{path}={}", Json::from(typed.as_str()));
         let kept = format!("'{}'", kept.replace('\'', r"'\''"));
-        Some(format!("{path}: the quotes round the value are not part of it; to keep them: {kept}"))
+        Some(format!(
+            "{path}: the quotes around the value are not part of it; to keep them: {kept}"
+        ))
     }
 }
 
@@ -146,7 +148,7 @@ fn merge_patch(changes: &[Change]) -> Result<Json, Failure> {
         for segment in parent.iter().flat_map(Path::segments) {
             let below = here.entry(segment).or_insert_with(|| Json::Object(Map::new()));
             here = below.as_object_mut().ok_or_else(|| {
-                Failure::usage(format!("{path} lies below another path that is set"))
+                Failure::usage(format!("{path} is below another path that is set"))
             })?;
         }
         let name = path.segments().last().unwrap_or_default().to_owned();
@@ -217,7 +219,7 @@ mod tests {
         for (changes, expected) in [
             (vec!["state"], "write path=value, or path- to unset it"),
             (vec!["a=1", "a=2"], "/a is given twice"),
-            (vec!["a=1", "a/b=2"], "/a/b lies below another path that is set"),
+            (vec!["a=1", "a/b=2"], "/a/b is below another path that is set"),
             (vec!["a/b=1", "a=2"], "/a is given twice"),
             (
                 vec!["a b=1"],

@@ -191,7 +191,9 @@ fn multiplied(count: usize, objects: Vec<Op>) -> Result<Vec<Op>, Failure> {
 
 fn refused(error: Error) -> Failure {
     match error {
-        Error::Nobody => Failure::usage(error).hint("ask something of a node, or of another kind"),
+        Error::Nobody => {
+            Failure::usage(error).hint("set the desired state of a node, or of another kind")
+        }
         Error::Modules(_) | Error::Objects(_) | Error::TooMany { .. } => Failure::usage(error),
     }
 }
@@ -206,7 +208,11 @@ fn span(text: &str) -> Result<u64, String> {
 fn latency(text: &str) -> Result<(u64, u64), String> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     let (least, most) = (span(least)?, span(most)?);
-    if least > most { Err("the least is above the most".to_owned()) } else { Ok((least, most)) }
+    if least > most {
+        Err("the minimum is above the maximum".to_owned())
+    } else {
+        Ok((least, most))
+    }
 }
 
 /// Shares in percent by name.
@@ -233,7 +239,7 @@ fn faults(text: &str) -> Result<Faults, String> {
         }
     }
     if faults.fail + faults.hang + faults.lie > 10_000 {
-        return Err("fail, hang and lie are together more than 100".to_owned());
+        return Err("fail, hang and lie add up to more than 100".to_owned());
     }
     Ok(faults)
 }

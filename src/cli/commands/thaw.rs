@@ -19,7 +19,7 @@ impl Args {
         match (written.changed, self.targets.nodes()?) {
             (0, Some(_)) => {
                 let revision = written.revision;
-                let so = "nothing that there is was frozen by that alone";
+                let so = "no existing object was frozen by that alone";
                 console.print(format!("revision {revision}: thawed; {so}"))
             }
             _ => console.print(report(&written)),

@@ -88,7 +88,7 @@ struct Screen(DefaultTerminal);
 
 impl Screen {
     fn open() -> Result<Self, Failure> {
-        Ok(Self(ratatui::try_init().context("cannot take the terminal")?))
+        Ok(Self(ratatui::try_init().context("cannot set up the terminal")?))
     }
 
     /// Takes keys and news, and draws, until somebody leaves or the process is told to end.

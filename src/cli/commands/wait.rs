@@ -199,7 +199,7 @@ mod tests {
           n2: it has not received the last change yet
           n5: its agent has never attached
           failed steps are retried automatically; to retry now: kraken retry n3
-          start its agent; see who is attached: kraken get nodes n5
+          start its agent; check whether it is attached: kraken get nodes n5
           what it waits for, and who must act: kraken why n2
         ");
     }

@@ -69,7 +69,7 @@ pub(super) fn explain(why: &WhyView, now: SystemTime, look: Look) -> String {
         said.push(("still on", host.clone()));
     }
     if let Some(OtherDeclarationsView { node, digest, quorum }) = &why.other_declarations {
-        let others = format!("{node} decides by {digest}, the quorum has {quorum}");
+        let others = format!("{node} uses the declarations {digest}, and the quorum has {quorum}");
         said.push(("declared", others));
     }
     if let Some(frozen) = &why.frozen {
@@ -137,7 +137,7 @@ mod tests {
         insta::assert_snapshot!(explain(&why, now, Look::default()), @r#"
         object:    node/n3
         link:      UP
-        declared:  n3 decides by 0a1b, the quorum has 2c3d
+        declared:  n3 uses the declarations 0a1b, and the quorum has 2c3d
         phase:     BackingOff for 30s, as of revision 9
         step:      service/Start(web)
         failures:  2

@@ -103,7 +103,7 @@ struct Lab {
 impl Lab {
     fn start(count: usize) -> Result<Self, Failure> {
         let folder = tempfile::Builder::new().prefix("kraken-bmcs-").tempdir();
-        let folder = folder.context("cannot make a temporary folder")?;
+        let folder = folder.context("cannot create a temporary folder")?;
         for (file, text) in [("password", IpmiSim::PASSWORD), ("orders", ORDERS)] {
             fs::write(folder.path().join(file), text).context(file)?;
         }
@@ -158,7 +158,7 @@ impl Lab {
             .await?;
         let settled =
             async |client: &Client| Ok(converged(client).await?.saturating_sub(members.count()));
-        until(total, "machines are seen to be off", async || settled(client).await, console)
+        until(total, "machines are observed to be off", async || settled(client).await, console)
             .await?;
 
         let (begun, before) = (Instant::now(), members.processor_times()?);
@@ -167,7 +167,8 @@ impl Lab {
             .patch_nodes(&all, &json!({ "physState": "POWER_ON" }), &WriteQuery::default())
             .await?;
         until(total, "machines are on", async || Ok(self.on()), console).await?;
-        until(total, "machines are seen to be on", async || settled(client).await, console).await?;
+        until(total, "machines are observed to be on", async || settled(client).await, console)
+            .await?;
         let took = Took {
             wall: begun.elapsed(),
             processors: members

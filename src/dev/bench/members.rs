@@ -59,7 +59,7 @@ impl Members {
         prepare: impl Fn(&Path) -> Result<(), Failure>,
     ) -> Result<Self, Failure> {
         let folder = tempfile::Builder::new().prefix("kraken-bench-").tempdir();
-        let folder = folder.context("cannot make a temporary folder")?;
+        let folder = folder.context("cannot create a temporary folder")?;
         let anywhere = ([127, 0, 0, 1], 0).into();
         let wanted = Wanted { leaves: Some(0), http: Some(anywhere), ..Wanted::default() };
         let layout = Layout::resolve(folder.path(), &wanted)?;
@@ -103,7 +103,12 @@ impl Members {
             let pid = Pid::from_raw(member.child.id()?.try_into().ok()?);
             Some(Duration::from(ClockId::pid_cpu_clock_id(pid).and_then(ClockId::now).ok()?))
         };
-        Ok(self.running.iter().map(of).collect::<Option<Vec<_>>>().context("a member has ended")?)
+        Ok(self
+            .running
+            .iter()
+            .map(of)
+            .collect::<Option<Vec<_>>>()
+            .context("a member has exited")?)
     }
 
     /// How many they are.
@@ -119,7 +124,7 @@ impl Members {
             }
             if begun.elapsed() > READY_WITHIN {
                 let secs = READY_WITHIN.as_secs();
-                return Err(Failure::failed(format!("three members do not stand after {secs} s")));
+                return Err(Failure::failed(format!("three members are not ready after {secs} s")));
             }
             sleep(LOOK_INTERVAL).await;
         }
@@ -140,7 +145,7 @@ impl Members {
         let cluster = self.client.cluster().await?;
         let leader = cluster.leader_name.context("no leader is known")?;
         let member = self.running.iter_mut().find(|member| member.name == leader);
-        let member = member.context("the leader is none of ours")?;
+        let member = member.context("the leader is not one of the started members")?;
         member.child.kill().await.context("cannot kill the leader")?;
         Ok(leader)
     }

@@ -77,7 +77,7 @@ impl Args {
             } else {
                 (PYTHON, [500.0, 25.0, 20.0])
             };
-            let place = tempfile::tempdir().context("cannot make a temporary folder")?;
+            let place = tempfile::tempdir().context("cannot create a temporary folder")?;
             let (folder, mut files) =
                 (place.path().join("idle"), template::files("idle", language));
             source.clone_into(&mut files[0].1);
@@ -110,7 +110,7 @@ impl Args {
             looks.push(since.elapsed().as_secs_f64() * 1e3);
             ensure!(
                 objects.iter().all(|it| module.seen(it, "/idle").is_some()),
-                "{name} has not looked"
+                "{name} has not polled"
             );
             module.forget();
             for object in &objects[..MUTATIONS] {
@@ -119,7 +119,7 @@ impl Args {
                 mutations.push(since.elapsed().as_secs_f64() * 1e6);
                 ensure!(
                     module.seen(object, "/idle").is_some(),
-                    "{name} has not looked after a mutation"
+                    "{name} has not polled after a mutation"
                 );
             }
         }

@@ -150,7 +150,7 @@ impl Case {
         let times = runs(effort.runs, effort.remembered, || self.plan(&mut planner).map(drop))?;
         match planner.stats().searches {
             1 => Ok(times),
-            searches => Err(Failure::failed(format!("{searches} searches where one was due"))),
+            searches => Err(Failure::failed(format!("{searches} searches, expected one"))),
         }
     }
 }

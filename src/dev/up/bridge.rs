@@ -52,7 +52,7 @@ pub(super) fn check_rights() -> Result<(), Failure> {
     if Uid::effective().is_root() {
         return Ok(());
     }
-    Err(Failure::usage("--bridge makes a network, which needs root"))
+    Err(Failure::usage("--bridge creates a network, which needs root"))
 }
 
 /// The bridge, until dropped, or until this process ends.
@@ -104,7 +104,7 @@ fn claim() -> Result<OwnedFd, Failure> {
     match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
         Ok(socket) => Ok(socket.into()),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            Err(Failure::failed("another `kraken up --bridge` is running").hint("end it first"))
+            Err(Failure::failed("another `kraken up --bridge` is running").hint("stop it first"))
         }
         Err(error) => Err(anyhow::Error::new(error).context("cannot claim the bridge").into()),
     }

@@ -330,7 +330,7 @@ fn checked(address: SocketAddr) -> Result<SocketAddr, Failure> {
     match TcpListener::bind(on_loopback(address)?) {
         Ok(_) => Ok(address),
         Err(error) => Err(Failure::failed(format!("cannot listen on {address}: {error}")).hint(
-            "is another `kraken up` running? end it, or take any free port: kraken up --http \
+            "is another `kraken up` running? stop it, or use any free port: kraken up --http \
              127.0.0.1:0",
         )),
     }

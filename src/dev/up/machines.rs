@@ -78,14 +78,14 @@ impl Machines {
     /// Gives the fleet an image and the machines that boot it.
     pub(super) async fn start(&self, client: &Client, console: &Console) -> Result<(), Failure> {
         if let Some(State { file, text }) = &self.new {
-            console.note("making the image that machines boot");
+            console.note("building the image that machines boot");
             let (parts, folder) = (self.parts.clone(), self.folder.clone());
             let made = task::spawn_blocking(move || parts.make(Cards::Virtual, &folder));
-            made.await.context("cannot make the image")??;
+            made.await.context("cannot build the image")??;
             let image =
                 publish(client, &Name::constant(IMAGE), (&self.folder, json!({})), console).await?;
             std::fs::remove_dir_all(&self.folder)
-                .context("cannot remove what the image was made of")?;
+                .context("cannot remove the temporary files of the image")?;
             let text = text.replace(&format!("{IMAGE}-1"), &image);
             let applied = client.apply(text, &WriteQuery::default()).await;
             applied.map_err(|error| Failure::from(error).within(file))?;

@@ -67,7 +67,7 @@ impl Draft {
         added.map_err(|error| Failure::from(error).within(self.file.display()))?;
         for name in package.sources.iter().map(|source| &source.manifest.module) {
             console.note(format!(
-                "module {name} is added; what it prints: kraken module logs {name} -f"
+                "module {name} is added; to see its output: kraken module logs {name} -f"
             ));
         }
         Ok(())

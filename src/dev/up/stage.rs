@@ -158,13 +158,10 @@ impl Stage {
             not_on_path().map(|program| format!("  alias kraken={}", quoted(program.display())));
         let ready = lines(alias.into_iter().chain(export));
         format!(
-            "now in a browser:\n  {server}/\nor in a second terminal:\n{ready}  \
-             kraken get nodes\n  \
-             kraken set {set} services/web/state=STOP\n  \
-             kraken wait {set} --for converged\n  \
-             kraken why {first}\n{switch}  \
-             kraken events -f\n\
-             Ctrl-C here ends everything"
+            "now in a browser:\n  {server}/\nor in a second terminal:\n{ready}  kraken get \
+             nodes\n  kraken set {set} services/web/state=STOP\n  kraken wait {set} --for \
+             converged\n  kraken why {first}\n{switch}  kraken events -f\nCtrl-C here stops \
+             everything"
         )
     }
 

@@ -46,8 +46,8 @@ pub(super) async fn clear(nodes: &[Node], at_once: bool, console: &Console) -> R
         };
         match task::spawn_blocking(stop).await {
             Ok(Ok(0)) => {}
-            Ok(Ok(1)) => console.note(format!("{}: ended 1 process", node.name)),
-            Ok(Ok(ended)) => console.note(format!("{}: ended {ended} processes", node.name)),
+            Ok(Ok(1)) => console.note(format!("{}: stopped 1 process", node.name)),
+            Ok(Ok(ended)) => console.note(format!("{}: stopped {ended} processes", node.name)),
             Ok(Err(error)) => failed = Some(format!("{}: {error}", node.name)),
             Err(error) => failed = Some(format!("{}: {error}", node.name)),
         }
@@ -68,7 +68,7 @@ async fn end_holder(data: &Path, name: &str, at_once: bool) -> Result<(), Failur
             signalled = Some(signal);
         }
         if begun.elapsed() > END_WITHIN * 2 {
-            return Err(Failure::failed(format!("{name} (pid {pid}) does not end")));
+            return Err(Failure::failed(format!("{name} (pid {pid}) does not exit")));
         }
         sleep(LOOK_INTERVAL).await;
     }

@@ -28,7 +28,7 @@ async fn images_are_added_and_a_rack_is_described() -> Result<()> {
     let with_kernel = |block: String| block.replace("image add", "image add --kernel $KERNEL");
     // `.ci/run` has installed the packages.
     let first = with_kernel(block("machines", "image add demo")?).replace("apt-get", ":");
-    shell.says(&first, "demo-1 is there").await?;
+    shell.says(&first, "demo-1 is added").await?;
 
     let page = text("docs/machines.md")?;
     let described = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
@@ -37,7 +37,7 @@ async fn images_are_added_and_a_rack_is_described() -> Result<()> {
     shell
         .run("kraken label c1 rack=r1; echo hello > index.html; tar cf web.tar index.html")
         .await?;
-    shell.says(&with_kernel(block("images", "image add web")?), "web-1 is there").await?;
+    shell.says(&with_kernel(block("images", "image add web")?), "web-1 is added").await?;
     shell.says("kraken get nodes c1 -o yaml", "image: web-1").await?;
 
     shell.run(&format!("kraken delete c1 --force\n{DISCOVERED}")).await?;

@@ -99,7 +99,7 @@ async fn unhealthy_machines_are_replaced_only_while_most_are_healthy_and_are_kep
         shell.soon("kraken events", "healing is paused: 3 of 3").await?;
         shell.says(CALLS, "3 created, 0 destroyed").await?;
         shell.run("sed -i 1,2d unhealthy").await?;
-        shell.soon(WHY, "3 of 3 well; 1 replaced and retained").await?;
+        shell.soon(WHY, "3 of 3 healthy; 1 replaced and retained").await?;
         shell.says(CALLS, "4 created, 0 destroyed").await?;
         shell.run(&format!("{SET} replaced=DELETE")).await?;
         shell.soon("test ! -e east/$(cat unhealthy)", "").await

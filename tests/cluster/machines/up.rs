@@ -162,7 +162,7 @@ impl Up {
         let mut add = add.args(kernel()).args([root]);
         add.start()?;
         let added = add.end_within(BOOT_MAX).await?;
-        ensure!(added.success() && add.output().starts_with("demo-2 is there"), "{}", add.tail());
+        ensure!(added.success() && add.output().starts_with("demo-2 is added"), "{}", add.tail());
         Ok(())
     }
 

@@ -107,7 +107,7 @@ async fn the_status_reports_an_expired_ca_and_its_remedy() -> Result<()> {
     let shell = cluster.shell()?;
     cluster.set_clock("m1", -11 * 365 * 86_400)?;
     cluster.start_node("m1")?;
-    shell.soon("kraken security status", "CA: its certificate lasts 365").await?;
+    shell.soon("kraken security status", "CA: its certificate expires in 365").await?;
     cluster.kill9("m1")?;
     cluster.set_clock("m1", 0)?;
     cluster.start_node("m1")?;

@@ -106,7 +106,7 @@ async fn id_tokens_count_only_as_their_issuer_has_signed_them_for_us() -> Result
     shell.with("TOKEN", issuer.token(&json!({}))?).soon(WHOAMI, "user/corp:ann").await?;
     shell.with("TOKEN", good).says(WHOAMI, "no such key").await?;
     let unasked = "curl -s \"https://$HTTP/v1/login/oidc/corp/callback?code=c&state=s\"";
-    shell.says(unasked, "has not begun that login").await?;
+    shell.says(unasked, "did not start that login").await?;
     let bob = shell.with("TOKEN", issuer.token(&json!({ "sub": "bob" }))?);
     bob.says(REVOKED_WHILE_IT_SENDS, "401 Unauthorized").await?;
 

@@ -40,6 +40,8 @@ const STORED: &str = "stored.txt";
 const CLIENTS: &str = "clients.txt";
 /// What the release answered to requests, which stand in a file a line each.
 const ANSWERS: &str = "answers.json";
+/// Beside the folders of all releases: reworded strings of their answers, as `OLD => NEW`.
+const REWORDED: &str = "reworded.txt";
 /// A script written for the release.
 const SCRIPT: &str = "script.sh";
 /// A script that makes the writes that need an admin. Optional.
@@ -133,7 +135,13 @@ impl Release {
     }
 
     fn answers(&self) -> Result<Answers> {
-        Ok(serde_json::from_str(&fs::read_to_string(self.folder.join(ANSWERS))?)?)
+        let mut answers = fs::read_to_string(self.folder.join(ANSWERS))?;
+        for line in fs::read_to_string(self.folder.with_file_name(REWORDED))?.lines() {
+            if let Some((then, now)) = line.split_once(" => ") {
+                answers = answers.replace(then, now);
+            }
+        }
+        Ok(serde_json::from_str(&answers)?)
     }
 
     async fn ask(&self, edge: &Edge, clients: &[Request]) -> Result<Answers> {

@@ -108,7 +108,7 @@ impl Tls {
                 !self.is_member() || registry.keys.contains_key(&node.key)
             };
             if !counts {
-                connection.cut("revoked: its key has ended");
+                connection.cut("revoked: its key is no longer valid");
             }
         }
     }

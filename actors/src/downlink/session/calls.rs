@@ -19,7 +19,7 @@ impl Driver {
     pub(super) fn call(&self, number: u64, call: Call, writer: &FrameWriter) -> Vec<Action> {
         let child = self.downlink().attached().map(|child| child.node.clone());
         let Some(child) = child.filter(|_| Rc::strong_count(&self.calls) <= CALLS_MAX) else {
-            return vec![Action::Close("a call out of turn".to_owned())];
+            return vec![Action::Close("an unexpected call".to_owned())];
         };
         let is_its = child == call.node || self.keys.is_below(&call.node);
         let (upstream, writer, counted) =

@@ -51,7 +51,7 @@ impl Keys {
     pub(super) fn check(&self, hello: &Hello) -> Result<(), Refused> {
         match &self.peer.node {
             Some(node) if node.name != hello.node || !node.class.includes(hello.role.class()) => {
-                let text = format!("its key is that of the {} {}", node.class, node.name);
+                let text = format!("its key belongs to the {} {}", node.class, node.name);
                 Err(Refused { reason: RefusedReason::Cluster, text })
             }
             _ => Ok(()),

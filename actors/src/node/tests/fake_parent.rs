@@ -245,7 +245,7 @@ async fn an_order_is_carried_out_once_and_every_step_of_it_is_said() {
 async fn what_has_moved_at_the_host_is_not_started() {
     let mut parent = Parent::start().await;
     let older = Order { object: Arc::new(n1(4)), ..parent.order(1, "Start") };
-    let moved = Said::Moved("its Cfg is of revision 5, not of 4".to_owned());
+    let moved = Said::Moved("its Cfg is at revision 5, not 4".to_owned());
     assert_eq!(parent.last_answer(&older).await, moved);
 
     let (by, scope) = ("ann".to_owned(), "all".to_owned());
@@ -267,7 +267,7 @@ async fn what_has_moved_at_the_host_is_not_started() {
         seen.stamp.ms = 1;
         seen.value = Some("OFF".into());
     }
-    let moved = Said::Moved("/pump is ON by now".to_owned());
+    let moved = Said::Moved("/pump is now ON".to_owned());
     assert_eq!(parent.last_answer(&late).await, moved);
     assert_eq!(parent.deeds(), ["Start"]);
     parent.leaf.stop().await;
@@ -280,11 +280,11 @@ async fn an_older_term_is_refused_and_a_second_attempt_on_an_object_waits() {
     parent.send(&first);
     parent.until("it runs", |p| p.answers.contains(&said(1, Said::Started))).await;
     let rival = parent.order(2, "Purge");
-    let busy = Said::Busy(format!("attempt {} on it is in hand", attempt(1)));
+    let busy = Said::Busy(format!("attempt {} is still running on it", attempt(1)));
     assert_eq!(parent.last_answer(&rival).await, busy);
     parent.until("it ends", |p| p.answers.contains(&said(1, Said::Succeeded))).await;
     let older = Order { term: Term::new(2), ..parent.order(3, "Purge") };
-    let refused = Said::Declined("it is of term 2, and 3 began".to_owned());
+    let refused = Said::Declined("it is from term 2, and term 3 has begun".to_owned());
     assert_eq!(parent.last_answer(&older).await, refused);
     assert_eq!(parent.last_answer(&rival).await, busy, "what was refused never starts");
     let unknown = parent.order(4, "Drain");
@@ -300,7 +300,7 @@ async fn a_session_that_is_not_answered_is_no_lease() {
     parent.unanswered = Some(0);
     parent.until("two heartbeats are not answered", |p| p.unanswered == Some(2)).await;
     let order = Order { wait_ms: 1_900, ..parent.order(1, "Start") };
-    let refused = Said::Declined("the lease of its session is over".to_owned());
+    let refused = Said::Declined("the lease of its session has expired".to_owned());
     assert_eq!(parent.last_answer(&order).await, refused);
     assert_eq!(parent.deeds(), [""; 0]);
     parent.unanswered = None;

@@ -49,7 +49,7 @@ async fn who_has_a_name_keeps_it_and_the_clash_is_told() {
         namesake_of(&dsc, Clock::new().steady()).map(str::to_owned)
     };
     let clash = eventually(state, "it is told", async || state.read(told).await).await;
-    assert!(clash.contains("two machines go by the name n1"), "{clash}");
+    assert!(clash.contains("two machines use the name n1"), "{clash}");
     dials_in_vain(&second, 3).await;
     let after = attached(state).await;
     assert_eq!((&after.0.stamp, &after.1), (&before.0.stamp, &before.1), "it is the same session");

@@ -94,7 +94,7 @@ fn members_are_spread_as_they_come_and_as_they_go() {
         fleet.set(WEB, &format!("size={size}"), 3);
         assert_eq!(fleet.racks(), [each; 3]);
     }
-    fleet.says(WEB, "Converged: 6 of 6 well");
+    fleet.says(WEB, "Converged: 6 of 6 healthy");
     let (ill, kept) = (fleet.break_one(), fleet.live("task").remove(5));
     fleet.set(&format!("task/{}", kept.key.name), "@protect=true", 2);
     fleet.set(WEB, "size=5", 2);
@@ -146,7 +146,7 @@ fn a_lost_node_is_replaced_unless_it_is_the_network() {
     let mut fleet = Fleet::with(TASKS, "size=6");
     fleet.link("n1", false);
     fleet.run(41);
-    fleet.says(WEB, "on n1 not heard of for 41 s; replaced in 80 s");
+    fleet.says(WEB, "on n1 no report for 41 s; replaced in 80 s");
     fleet.run(90);
     assert!(fleet.has_converged() && fleet.store.of_kind("task").count() == 7);
     fleet.delete(key("n1")).unwrap();
@@ -234,7 +234,7 @@ fn other_limits_of_a_policy_hold_too() {
 #[test]
 fn a_window_goes_before_a_metric_and_that_before_the_hand() {
     let mut fleet = Fleet::with(TASKS, "size=2; sizeMax=8; track/metric=jobs; track/perMember=10");
-    fleet.says(WEB, "2 of 2 well; the metric jobs is unknown");
+    fleet.says(WEB, "2 of 2 healthy; the metric jobs is unknown");
     for (object, change, seconds, size) in [
         ("metric/jobs", "value=41", 3, 5),
         ("metric/jobs", "value=900", 3, 8),
@@ -297,7 +297,7 @@ fn other_zones_take_over_and_a_provider_that_is_away_changes_nothing() {
         fleet.plan(WEB).starts_with("6 replaced")
             && fleet.all("machine", "/image") == "a a a a a a"
     );
-    fleet.says(WEB, "provider p is away");
+    fleet.says(WEB, "provider p is unreachable");
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl World {
                 Action::AdmitBelow(below) => self.admit_below(place, link, *below),
                 Action::Readmit(below, session) => self.readmit(place, link, *below, session),
                 Action::Attached(_, Some(Connection(older))) => {
-                    self.break_off(place, older, "a newer session has begun");
+                    self.break_off(place, older, "a newer session has started");
                 }
                 Action::TellAbove(left) => self.tell_left(place, left),
                 Action::Offer => self.step((place, link), Downlink::offer),

@@ -79,7 +79,7 @@ impl Health {
         match self {
             Self::Well => "it is healthy",
             Self::Pending(why) | Self::Unready(why) | Self::Failed(why) => why,
-            Self::Lost => "it is not heard of",
+            Self::Lost => "it has stopped reporting",
         }
     }
 
@@ -92,7 +92,7 @@ impl Health {
         let kind = object.key.kind.as_str();
         match site.filter(|site| !sites.is_up(site)) {
             Some(provider) if kind == MACHINE => {
-                return Self::Pending(format!("{provider} is away"));
+                return Self::Pending(format!("{provider} is unreachable"));
             }
             Some(_) => return Self::Lost,
             None if !matches!(kind, MACHINE | PLACEMENT) => return Self::own(world, object),
@@ -141,7 +141,7 @@ impl Health {
         };
         match phase {
             PhaseName::Converged if is_checked() && text(CHECK) != Some(PASS) => {
-                Self::Unready(text(CHECK).unwrap_or("it is not checked yet").to_owned())
+                Self::Unready(text(CHECK).unwrap_or("it has not been checked yet").to_owned())
             }
             PhaseName::Converged => Self::Well,
             // These heal themselves.

@@ -225,7 +225,7 @@ impl<'a> Round<'a> {
         if let Some(provider) =
             provider.filter(|it| !self.scope.sites.is_up(it) || self.scope.sites.is_frozen(it))
         {
-            return self.wait(format!("{provider} is away or frozen"));
+            return self.wait(format!("{provider} is unreachable or frozen"));
         }
         let is_probing = || {
             !self.out.moves.is_empty()
@@ -236,7 +236,7 @@ impl<'a> Round<'a> {
                 })
         };
         if self.tries.count > 0 && is_probing() {
-            return self.wait(format!("try {} has failed: {}", self.tries.count, self.tries.error));
+            return self.wait(format!("attempt {} failed: {}", self.tries.count, self.tries.error));
         }
         self.may("raise")
     }

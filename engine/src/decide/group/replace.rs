@@ -144,7 +144,7 @@ impl<'a> Round<'a> {
             return;
         }
         if self.group.object.cfg.text("/migration") == Some("OFF") {
-            self.wait("it does not fit where it is, and migration is OFF".to_owned());
+            self.wait("it no longer fits its location, and migration is OFF".to_owned());
             return;
         }
         if self.is_pinned() {
@@ -203,7 +203,7 @@ impl<'a> Round<'a> {
             Some(PINNED)
         } else {
             (spec.is_application && spec.order == Order::NeverBoth)
-                .then_some("it stays: only MAKE_FIRST leaves a place for that")
+                .then_some("it stays: only migration MAKE_FIRST moves it for that reason")
         }
     }
 
@@ -283,7 +283,8 @@ impl<'a> Round<'a> {
                 &mut planner,
                 member,
             ) {
-                replaced.extend(is_in_budget.then(|| (member, "its template is old".to_owned())));
+                replaced
+                    .extend(is_in_budget.then(|| (member, "its template is outdated".to_owned())));
             } else if !self.update(member, None, Cause::Rollout) {
                 break;
             }

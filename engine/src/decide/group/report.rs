@@ -83,7 +83,7 @@ impl<'a> Round<'a> {
                 return format!("{name}{site} is leaving: {}", member.health.why());
             }
             Health::Lost => format!(
-                " not heard of for {}{}",
+                " no report for {}{}",
                 span(self.now, member.since),
                 if member.was_well && spec.is_application { ", and was READY" } else { "" }
             ),
@@ -179,7 +179,7 @@ impl<'a> Round<'a> {
                 ("/counts/orphans", orphans.len()),
             ];
             (
-                format!("{well} of {} well", self.target),
+                format!("{well} of {} healthy", self.target),
                 counts.map(|(path, count)| (path, Some(Value::count(count)))).into(),
             )
         };
@@ -235,8 +235,8 @@ impl Group {
         );
         let pace = format!(", {} at a time", self.spec.surge);
         let counts = [
-            (target.saturating_sub(live.len()), "raised", ""),
-            (surplus, "retired", ""),
+            (target.saturating_sub(live.len()), "created", ""),
+            (surplus, "deleted", ""),
             (in_place.len(), "in place", &pace),
             (replaced.len(), "replaced", &pace),
         ];

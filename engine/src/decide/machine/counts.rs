@@ -230,7 +230,7 @@ impl Count {
     /// Why the step is not to be tried again.
     pub(super) fn reason(&self, step: &str) -> String {
         if self.permanent && self.failures <= 1 {
-            format!("{step} cannot succeed as things are: {}", self.error)
+            format!("{step} cannot succeed in the current state: {}", self.error)
         } else {
             format!("{step} failed {} times: {}", self.failures, self.error)
         }

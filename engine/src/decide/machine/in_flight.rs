@@ -45,11 +45,11 @@ impl Machine {
                 return self.uncounted(&flight, subject, scope);
             }
             if flight.astray(subject).is_some() {
-                let error = "it answered ok and led elsewhere";
+                let error = "the module reported success, but the result is a different state";
                 return self.strayed(&flight, error, subject, scope);
             }
             if let Some(path) = flight.lapsed(subject) {
-                let error = format!("it answered ok, but {path} has not lasted");
+                let error = format!("the module reported success, but {path} changed again");
                 return self.strayed(&flight, &error, subject, scope);
             }
             if flight.came_back(subject) {
@@ -173,7 +173,7 @@ impl Machine {
             return;
         }
         let host = flight.host.as_ref().map_or_else(|| "its node".to_owned(), Name::to_string);
-        self.declined(&flight, format!("{host} was lost on the way"), scope);
+        self.declined(&flight, format!("the connection to {host} was lost during the step"), scope);
     }
 
     /// The attempt ended with an error, or without a word of how.
@@ -203,7 +203,7 @@ impl Machine {
                 self.out_of_time(flight, subject, scope);
             }
             None if flight.recall.is_some() => self.uncounted(flight, subject, scope),
-            None => self.strayed(flight, "it ended without a word of how", subject, scope),
+            None => self.strayed(flight, "it ended without a result", subject, scope),
         }
     }
 
@@ -293,8 +293,8 @@ impl Machine {
             if let Some((done, planned)) = self.brake.walk(path) {
                 let module = &flight.instance.mutation.id.module;
                 let reason = format!(
-                    "{done} steps have changed {path} where a plan has {planned}, and it does not \
-                     come to an end; the last was of module {module}"
+                    "{done} steps have changed {path}, although the plan has {planned}, and it \
+                     does not converge; the last step was by module {module}"
                 );
                 self.brake.pull(path, reason, true);
             }

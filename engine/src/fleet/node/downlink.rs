@@ -241,7 +241,7 @@ impl Downlink {
         let (uid, welcome) = match decided {
             Ok(admitted) if parent.reach.takes(&node, epoch) => admitted,
             Ok(_) => {
-                let text = "no room for another child, or a newer session is here";
+                let text = "the limit of children is reached, or a newer session exists";
                 return self.refuse(not_ready(text));
             }
             Err(refused) => return self.refuse(explained(refused, &below.hello, parent.node)),

@@ -142,7 +142,7 @@ fn only_the_newest_session_of_a_child_counts() {
     assert!(matches!(actions[..], [Action::Send(Frame::Refused(_)), Action::Close(_)]));
 
     bench.happened();
-    bench.step(|parent| older.end("a newer session has begun", parent));
+    bench.step(|parent| older.end("a newer session has started", parent));
     assert!(bench.node.fleet.is_up(uid(1)) && bench.speaks_for_the_child());
     assert!(bench.happened().is_empty());
 }
@@ -199,7 +199,7 @@ fn a_relay_speaks_for_a_child_only_in_a_session_that_has_let_it_in() {
     assert!(matches!(asked[..], [Action::Readmit(_, 2)]), "{asked:?}");
     assert!(downlink.follow_standing(&mut bench.node).is_empty(), "once in a session");
     let gone = Refused { reason: RefusedReason::Gone, text: "removed".to_owned() };
-    let refused = Readmitted::Refused("it is not let in above: removed".to_owned());
+    let refused = Readmitted::Refused("it was refused upstream: removed".to_owned());
     for (session, answer, expected, speaks) in [
         (1, Some(Admission::Welcome(welcome())), Readmitted::Done, false),
         (2, None, Readmitted::Again(1_000), false),

@@ -50,8 +50,8 @@ impl Admission {
     pub fn answers(self, module: &Name, node: &Name) -> Vec<Said> {
         match self {
             Self::Accepted => vec![Said::Acknowledged, Said::Started],
-            Self::Busy => vec![Said::Busy(format!("module {module} has no room"))],
-            Self::Late => vec![Said::Declined("its time to start is over".to_owned())],
+            Self::Busy => vec![Said::Busy(format!("the queue of module {module} is full"))],
+            Self::Late => vec![Said::Declined("its start deadline has passed".to_owned())],
             Self::NoModule => {
                 vec![Said::Declined(format!("module {module} does not run on {node}"))]
             }

@@ -110,7 +110,8 @@ impl InFlightOrders {
         self.see_term(order.term);
         if order.term < self.fence {
             let (term, fence) = (order.term, self.fence);
-            let said = Said::Declined(format!("it is of term {term}, and {fence} began"));
+            let said =
+                Said::Declined(format!("it is from term {term}, and term {fence} has begun"));
             return self.refusal(&order.attempt, said);
         }
         if self
@@ -121,7 +122,9 @@ impl InFlightOrders {
             return Screened::Ignored;
         }
         match self.rival(order, now).filter(|_| order.to == *me) {
-            Some(rival) => Screened::Said(Said::Busy(format!("attempt {rival} on it is in hand"))),
+            Some(rival) => {
+                Screened::Said(Said::Busy(format!("attempt {rival} is still running on it")))
+            }
             None => Screened::Goes,
         }
     }

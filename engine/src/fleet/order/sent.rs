@@ -79,7 +79,7 @@ impl Sent {
                 (Some(Intent { host: to.clone(), ..intent }), Attempted::Handed(to))
             }
             Some(Err(why)) => (None, Attempted::IntentRefused(why.to_string())),
-            None => (None, Attempted::IntentRefused("it is not declared any more".to_owned())),
+            None => (None, Attempted::IntentRefused("it is no longer declared".to_owned())),
         }
     }
 

@@ -153,7 +153,7 @@ fn what_is_as_the_decider_saw_it_may_start_and_is_shown_what_it_saw() {
 fn the_later_cfg_is_what_a_module_is_shown() {
     assert_eq!(checked(Some(object(4)), &[]).unwrap().object.revision, Revision::new(5));
     let why = moved(checked(Some(object(6)), &[]));
-    assert_eq!(why, "its Cfg is of revision 6, not of 5");
+    assert_eq!(why, "its Cfg is at revision 6, not 5");
 }
 
 #[test]
@@ -168,20 +168,20 @@ fn a_frozen_object_has_moved() {
     let dsc = Dsc::new();
     let held = Held { object: None, dsc: &dsc, catalog: &catalog, related: None };
     assert_eq!(moved(recheck(&order, held)), "it was frozen by ann (all)");
-    assert_eq!(moved(checked(Some(frozen(6)), &[])), "its Cfg is of revision 6, not of 5");
+    assert_eq!(moved(checked(Some(frozen(6)), &[])), "its Cfg is at revision 6, not 5");
 }
 
 #[test]
 fn what_moved_since_the_decision_is_judged_anew() {
     let table: [(&[Observation], Option<&str>); 9] = [
-        (&[("/pumps/a/state", "ON", 11)], Some("/pumps/a/state is ON by now")),
-        (&[("/pumps/a/state", "", 11)], Some("/pumps/a/state is unknown by now")),
+        (&[("/pumps/a/state", "ON", 11)], Some("/pumps/a/state is now ON")),
+        (&[("/pumps/a/state", "", 11)], Some("/pumps/a/state is now unknown")),
         (&[("/pumps/a/state", "ON", 9)], None),
         (&[("/pumps/b/state", "ON", 11)], None),
-        (&[("/power", "OFF", 11)], Some("/power is OFF by now")),
-        (&[("/power", "", 11)], Some("/power is unknown by now")),
+        (&[("/power", "OFF", 11)], Some("/power is now OFF")),
+        (&[("/power", "", 11)], Some("/power is now unknown")),
         (&[("/power", "OFF", 9)], None),
-        (&[("/valve", "BROKEN", 1)], Some("/valve is BROKEN by now")),
+        (&[("/valve", "BROKEN", 1)], Some("/valve is now BROKEN")),
         (&[("/valve", "HOT", 11)], None),
     ];
     for (seen, expected) in table {
@@ -251,7 +251,7 @@ fn an_order_is_answered_from_what_is_in_hand_and_what_was_said_last() {
     assert_eq!(orders.screen(&first, &me, NOW), Screened::Goes, "its host is asked again");
     orders.take(&first, NOW);
     assert_eq!(orders.screen(&first, &me, NOW), Screened::Said(Said::Acknowledged));
-    let busy = Said::Busy(format!("attempt {} on it is in hand", first.attempt));
+    let busy = Said::Busy(format!("attempt {} is still running on it", first.attempt));
     assert_eq!(orders.screen(&second, &me, NOW), Screened::Said(busy.clone()));
     assert_eq!(
         orders.screen(&second, &name("n9"), NOW),
@@ -275,7 +275,9 @@ fn an_order_of_an_older_term_is_declined() {
     let me = nth(1, 3).to;
     assert_eq!(orders.screen(&nth(1, 3), &me, NOW), Screened::Goes);
     let declined = |term, fence| {
-        Screened::Said(Said::Declined(format!("it is of term {term}, and {fence} began")))
+        Screened::Said(Said::Declined(format!(
+            "it is from term {term}, and term {fence} has begun"
+        )))
     };
     assert_eq!(orders.screen(&nth(2, 2), &me, NOW), declined(2, 3));
     orders.see_term(Term::new(5));
@@ -319,7 +321,7 @@ fn who_asks_is_told_the_end_and_what_has_not_begun_never_begins() {
     let mut unknown = InFlightOrders::default();
     assert_eq!(unknown.asked(&order.attempt, later), Some(Said::Abandoned));
     assert_eq!(unknown.screen(&order, &me, NOW), Screened::Said(Said::Abandoned));
-    let older = Said::Declined("it is of term 3, and 4 began".to_owned());
+    let older = Said::Declined("it is from term 3, and term 4 has begun".to_owned());
     assert_eq!(unknown.screen(&nth(2, 3), &me, NOW), Screened::Said(older));
 }
 

@@ -74,7 +74,7 @@ pub fn by_member(
         return elsewhere(format!("{node} holds Cfg of epoch {cfg_epoch}, this is {}", here.epoch));
     }
     if (hello.role == Role::Member) != is_member {
-        return Err(not_ready(format!("{node} is known in another role")));
+        return Err(not_ready(format!("{node} is registered with another role")));
     }
     let named = fleet.node(node).map(|object| Step::Admit(object.uid));
     let Some(uid) = hello.uid else { return Ok(named.unwrap_or(Step::Register)) };
@@ -151,7 +151,7 @@ pub fn welcome(
 pub fn by_relay(below: &Below, me: &Name) -> Result<(), Refused> {
     check_name(below, me)?;
     if below.hello.role == Role::Member {
-        return Err(not_ready("a member attaches to members"));
+        return Err(not_ready("a member can attach only to members"));
     }
     Ok(())
 }
@@ -160,7 +160,7 @@ pub fn by_relay(below: &Below, me: &Name) -> Result<(), Refused> {
 pub fn by_parent(answer: Admission) -> Decided {
     match answer {
         Admission::Welcome(welcome) => {
-            Ok((welcome.uid.ok_or_else(|| not_ready("its object is not known above"))?, welcome))
+            Ok((welcome.uid.ok_or_else(|| not_ready("its object is not known upstream"))?, welcome))
         }
         Admission::Refused(refused) => Err(refused),
     }

@@ -40,8 +40,8 @@ pub fn check_name(below: &Below, me: &Name) -> Result<(), Refused> {
         return Ok(());
     }
     let text = format!(
-        "{me} is the name of this node itself: give each machine a name of its own, and no node \
-         itself as a parent"
+        "{me} is this node's own name: give each machine a unique name, and do not list a node as \
+         its own parent"
     );
     Err(Refused { reason: RefusedReason::NotReady, text })
 }
@@ -87,7 +87,7 @@ impl Nodes {
                 below.hello.node
             )
         } else if self.nodes.len() >= BELOW_MAX && !self.nodes.contains_key(&below.hello.node) {
-            format!("{BELOW_MAX} nodes are behind this relay already")
+            format!("this relay already has {BELOW_MAX} nodes behind it")
         } else {
             return None;
         };

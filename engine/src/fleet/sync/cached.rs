@@ -43,7 +43,7 @@ pub enum CacheError {
     #[error("it is not a Cfg cache")]
     Strange,
     /// It was written by a later release.
-    #[error("format {0} is not read by this release, which reads {FORMAT}")]
+    #[error("this release cannot read format {0}; it reads {FORMAT}")]
     Format(u32),
     /// Its checksum does not match.
     #[error("it is damaged")]

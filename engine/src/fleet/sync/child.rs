@@ -345,7 +345,7 @@ impl Child {
             }
             // What was on its way when the session ended.
             (Phase::Detached, _) => Vec::new(),
-            (Phase::Greeting { .. }, _) => self.close("a frame out of place".to_owned()),
+            (Phase::Greeting { .. }, _) => self.close("an unexpected frame".to_owned()),
         }
     }
 
@@ -388,11 +388,11 @@ impl Child {
     fn welcomed(&mut self, welcome: Welcome, now: Millis) -> Vec<Effect> {
         if self.cluster != ClusterId::default() && self.cluster != welcome.cluster {
             let (held, other) = (self.cluster, welcome.cluster);
-            return self.close(format!("it holds Cfg of cluster {held}, the parent is of {other}"));
+            return self.close(format!("it holds Cfg of cluster {held}, the parent of {other}"));
         }
         if welcome.cfg_epoch < self.cfg_epoch {
             let (held, other) = (self.cfg_epoch, welcome.cfg_epoch);
-            return self.close(format!("it holds Cfg of epoch {held}, the parent is of {other}"));
+            return self.close(format!("it holds Cfg of epoch {held}, the parent of {other}"));
         }
         if welcome.cfg_epoch > self.cfg_epoch {
             // Revisions of another line; the first delta of a session is all of Cfg.
@@ -484,7 +484,7 @@ impl Child {
             | Frame::CfgAck { .. }
             | Frame::DscDelta(_)
             | Frame::Answers(_)
-            | Frame::Holds(_) => self.close("a frame out of place".to_owned()),
+            | Frame::Holds(_) => self.close("an unexpected frame".to_owned()),
         }
     }
 

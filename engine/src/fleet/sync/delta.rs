@@ -79,7 +79,7 @@ pub enum DeltaError {
     #[error("a delta refers to the profiles of {0}, which are not held")]
     Inherited(Uid),
     /// It starts from a revision that is not held.
-    #[error("a delta of {uid} starts from revision {from}, held is {held:?}")]
+    #[error("a delta of {uid} starts from revision {from}, but this node has {held:?}")]
     Base {
         /// The object.
         uid: Uid,
@@ -89,7 +89,7 @@ pub enum DeltaError {
         held: Option<Revision>,
     },
     /// It breaks the shape of the state.
-    #[error("a delta of {uid} does not fit")]
+    #[error("a delta of {uid} cannot be applied")]
     Shape {
         /// The object.
         uid: Uid,

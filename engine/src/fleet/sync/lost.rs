@@ -38,10 +38,10 @@ impl Cause {
     /// Why a node was lost, for people.
     pub fn text(self) -> &'static str {
         match self {
-            Self::Member => "its parent is gone and it attached nowhere else",
-            Self::Relay => "its relay is gone and it attached nowhere else",
-            Self::Back => "its relay began anew and it attached nowhere",
-            Self::Own => "its parent started again and it attached nowhere",
+            Self::Member => "its parent is gone and it has not reattached",
+            Self::Relay => "its relay is gone and it has not reattached",
+            Self::Back => "its relay restarted and it has not reattached",
+            Self::Own => "its parent restarted and it has not reattached",
         }
     }
 

@@ -52,8 +52,8 @@ pub fn check_namesake(below: &Below, held: Option<&Holder>) -> Result<(), Refuse
         Some(parent) => Err(taken(&hello.node, parent, kin)),
         None if kin != Kin::Restarted && held.away_ms < AWAY_MS => {
             let text = format!(
-                "{} was here a moment ago as {}; this one is let in once that has been away for \
-                 {} s",
+                "{} was attached a moment ago as {}; this machine is admitted once that one has \
+                 been disconnected for {} s",
                 hello.node,
                 words(kin),
                 AWAY_MS / 1_000
@@ -67,8 +67,8 @@ pub fn check_namesake(below: &Below, held: Option<&Holder>) -> Result<(), Refuse
 /// What who comes second is told.
 pub fn taken(node: &Name, parent: &Name, kin: Kin) -> Refused {
     let text = format!(
-        "two machines go by the name {node}: {} is attached to {parent} and has it. Give this one a \
-         name of its own (node.name, --name), or stop the other: {} s later this one is let in",
+        "two machines use the name {node}: {} is attached to {parent} under it. Give this one a \
+         unique name (node.name, --name), or stop the other: this one is admitted {} s later",
         words(kin),
         AWAY_MS / 1_000
     );
@@ -79,7 +79,7 @@ pub fn taken(node: &Name, parent: &Name, kin: Kin) -> Refused {
 fn words(kin: Kin) -> &'static str {
     match kin {
         Kin::Same => "this one",
-        Kin::Restarted => "a copy of this one, or itself before it was started anew,",
+        Kin::Restarted => "a copy of this machine, or this machine before it restarted,",
         Kin::Beside => "another agent on the same machine",
         Kin::Stranger => "another machine",
     }
@@ -134,7 +134,7 @@ impl Namesakes {
             times => format!("{times} times"),
         };
         let word = format!(
-            "two machines go by the name {node}: another one, at {from}, was refused {times}"
+            "two machines use the name {node}: another one, at {from}, was refused {times}"
         );
         Some(Clash { word, is_news })
     }

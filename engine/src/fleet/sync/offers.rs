@@ -91,10 +91,10 @@ impl Offers {
         let change = self.subscriptions.gather(fleet, changed);
         self.object_deleted = fleet.object(child.uid).is_none();
         if fleet.link_epoch(child.uid) > child.epoch {
-            return Err("a newer session of it was heard of");
+            return Err("a newer session of it was reported");
         }
         if self.object_deleted && fleet.node(&child.node).is_some() {
-            return Err("its node was removed, and one of its name was made");
+            return Err("its node was deleted and created again");
         }
         let was_offered = std::mem::replace(&mut self.is_offered, true);
         Ok(Some(Offer {

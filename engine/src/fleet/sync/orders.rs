@@ -128,11 +128,13 @@ impl Taken {
         self.sweep(now);
         let said = match start_by {
             Some(_) if order.to != *me || self.has_room(attempt) => None,
-            Some(_) => Some(Said::Busy(format!("{ORDERS_OPEN_MAX} orders are in hand"))),
+            Some(_) => {
+                Some(Said::Busy(format!("{ORDERS_OPEN_MAX} orders are already in progress")))
+            }
             // The first copy may have started: what has become of it is said by who has it.
             None if self.open.contains_key(attempt) => return Take::Carried(Millis::ZERO),
             None if self.handed.get(attempt).is_some() => return Take::Ignored,
-            None => Some(Said::Declined("the lease of its session is over".to_owned())),
+            None => Some(Said::Declined("the lease of its session has expired".to_owned())),
         };
         if let Some(said) = said {
             self.refused.put(attempt.clone(), said.clone());

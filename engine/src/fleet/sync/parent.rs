@@ -236,7 +236,7 @@ impl Session {
             }
             (Phase::Over, _) => Vec::new(),
             (Phase::Expecting { .. } | Phase::Asking { .. }, _) => {
-                self.close("a frame out of place".to_owned())
+                self.close("an unexpected frame".to_owned())
             }
         }
     }
@@ -367,7 +367,7 @@ impl Session {
             Phase::Over => return Vec::new(),
         };
         if is_over {
-            return self.close(format!("nothing heard for {silence_ms} ms"));
+            return self.close(format!("nothing received for {silence_ms} ms"));
         }
         let mut effects = self.give_up_kept(now);
         effects.extend(self.wake(now));
@@ -400,7 +400,7 @@ impl Session {
             Frame::DscDelta(delta) if self.is_early() => {
                 self.early.push_back(delta);
                 if self.early.len() as u64 > WINDOW_FRAMES {
-                    return self.close("more frames than the window holds".to_owned());
+                    return self.close("more frames than the window allows".to_owned());
                 }
                 Vec::new()
             }
@@ -438,7 +438,7 @@ impl Session {
             | Frame::Look(_)
             | Frame::Below(_)
             | Frame::Left(_)
-            | Frame::Admitted(_) => self.close("a frame out of place".to_owned()),
+            | Frame::Admitted(_) => self.close("an unexpected frame".to_owned()),
         }
     }
 

@@ -157,24 +157,26 @@ pub struct Secret {
 pub enum Denial {
     /// Another key has the name.
     #[error(
-        "name_taken: {0} has another key; give this machine a name of its own, or decide with \
+        "name_taken: {0} has another key; give this machine a unique name, or choose a key with \
          kraken node accept or kraken node reset"
     )]
     NameTaken(String),
     /// The token does not count.
-    #[error("token_spent: {0}; make another with kraken token create")]
+    #[error("token_spent: {0}; create another with kraken token create")]
     TokenSpent(String),
     /// There is no token.
     #[error(
-        "token_needed: {0} has no key here; make a token with kraken token create, and name its \
+        "token_needed: {0} has no key here; create a token with kraken token create, and name its \
          file in agent.token_file or cluster.token_file"
     )]
     TokenNeeded(String),
     /// The name is shut out.
-    #[error("revoked: {0} was revoked; kraken node reset and a new token let it in again")]
+    #[error(
+        "revoked: {0} was revoked; to admit it again, run kraken node reset and use a new token"
+    )]
     Revoked(String),
     /// The key never counts again; another may.
-    #[error("revoked: this key has ended")]
+    #[error("revoked: this key is no longer valid")]
     Retired,
     /// It belongs elsewhere.
     #[error("wrong_ca: {0}")]

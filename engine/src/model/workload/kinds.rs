@@ -74,7 +74,7 @@ fn digest(by: SeenBy) -> PathSpec {
 }
 
 fn check() -> PathSpec {
-    seen(CHECK, Text, "PASS, or why it does not serve.")
+    seen(CHECK, Text, "PASS, or why it is unhealthy.")
 }
 
 fn presence<const N: usize>(of: [&str; N]) -> PathSpec {
@@ -221,11 +221,11 @@ pub fn groups() -> Manifest {
         decided("/placed/why", Text, "The scores when its location was chosen."),
         decided("/placed/by", Text, "The digest of the constraints and weights then."),
         counted("/state", Type::enum_of(["PENDING", "READY", "UNWELL", "UNKNOWN"]), "Its health."),
-        counted("/place", Text, "Where it is."),
+        counted("/place", Text, "Its location."),
     ];
     let quota = vec![
-        input("/kinds/*", COUNT, "The most objects of a kind."),
-        input("/providers/*", COUNT, "The most machines at a provider."),
+        input("/kinds/*", COUNT, "The maximum number of objects of a kind."),
+        input("/providers/*", COUNT, "The maximum number of machines at a provider."),
         input("/nodes", Text, "The nodes on which its tasks are placed, by label."),
         input("/clusters", Text, "The clusters on which its applications are placed."),
         input("/user", Text, "The user that its tasks must run as."),
@@ -322,7 +322,7 @@ pub fn machines() -> Manifest {
         input("/provider", Text, "Its provider."),
         input("/image", Text, "The image that it boots."),
         input("/size", Text, "Its size, as the provider names it."),
-        input("/zone", Text, "Where it is."),
+        input("/zone", Text, "Its location."),
         input("/params/*", Text, "A parameter that can be changed while it runs."),
         input(ADOPTS, Text, "The id of an existing resource to adopt as this machine."),
         input(RECREATE, Text, "The id of its missing resource, to allow creating another."),
@@ -337,7 +337,7 @@ pub fn machines() -> Manifest {
         seen("/address", Text, "Its network address."),
     ];
     let step = |name, from: From, to: &str| remote(MACHINE, name).changes(PRESENCE, from, to);
-    let manifest = Manifest::new("machines").doc("Has providers make machines.").poll(POLL);
+    let manifest = Manifest::new("machines").doc("Creates machines through providers.").poll(POLL);
     with(with(manifest, MACHINE, &[machine, inherited(&access)]), PROVIDER, &[access, provider])
         .mutation(taking(remote(PROVIDER, "List")))
         .mutation(step("Look", From::Unknown, "ABSENT"))

@@ -53,7 +53,7 @@ pub(super) fn path_rule(spec: &PathSpec, place: &Place<'_>) -> Result<PathRule, 
         return Err(place.problem(Code::Unreadable, "the first segment cannot be `*`"));
     }
     if pattern.as_str() == "/engine" || pattern.as_str().starts_with("/engine/") {
-        return Err(place.problem(Code::Reserved, "/engine is kept for the engine itself"));
+        return Err(place.problem(Code::Reserved, "/engine is reserved for the engine"));
     }
     if let Some(absent) = &spec.absent {
         let wrong = |why| place.problem_at(&["absent"], Code::WrongValue, why);
@@ -65,7 +65,7 @@ pub(super) fn path_rule(spec: &PathSpec, place: &Place<'_>) -> Result<PathRule, 
     let same_head =
         |input: &&Pattern| input.stars() < pattern.stars() || !heads_agree(input, &pattern);
     if let Some(input) = digest_of.iter().find(same_head) {
-        let why = format!("{input} does not lie beside the digest");
+        let why = format!("{input} is not a sibling path of the digest");
         return Err(place.problem_at(&["digestOf"], Code::UnknownPath, why));
     }
     let (doc, remedy) = spec.told();
@@ -157,7 +157,7 @@ pub(super) fn check_mutation(
     for change in &mutation.changes {
         let key = ["changes", change.path.as_str()];
         if change.path.stars() != stars {
-            let why = "all changed paths must hold the same stars";
+            let why = "all changed paths must have the same wildcards";
             return Err(place.problem_at(&key, Code::Stars, why));
         }
         let rule = rule_of(schema, &change.path, place).map_err(|p| p.within(&key))?;
@@ -183,7 +183,7 @@ pub(super) fn check_mutation(
     for (path, values) in fails.chain(shows) {
         let rule = rule_of(schema, path, place)?;
         if path.stars() > stars {
-            let why = format!("{path} has stars that no change binds");
+            let why = format!("{path} has wildcards that no change binds");
             return Err(place.problem(Code::Stars, why));
         }
         for value in values {
@@ -201,7 +201,7 @@ fn check_predicates(
     let own = |predicate: &&Predicate| predicate.on == On::Itself;
     for predicate in mutation.requires.iter().chain(&mutation.excludes).filter(own) {
         if predicate.path.stars() > mutation.stars() {
-            let why = format!("{predicate} has stars that no change binds");
+            let why = format!("{predicate} has wildcards that no change binds");
             return Err(place.problem(Code::Stars, why));
         }
         let rule = rule_of(schema, &predicate.path, place)?;

@@ -44,7 +44,7 @@ pub enum DeclaredError {
         source: rmp_serde::decode::Error,
     },
     /// The manifests do not compile here.
-    #[error("the declarations do not fit together here: {}", first(.0))]
+    #[error("the declarations conflict on this node: {}", first(.0))]
     Unfit(Vec<Problem>),
 }
 

@@ -23,7 +23,7 @@ impl Compiler {
             let keys = ["goals", &index.to_string()];
             let place = Place::new(&manifest.module, format!("goal {}", spec.name), &keys);
             if !names.insert(&spec.name) {
-                let why = "a second goal of the same name";
+                let why = "another goal has the same name";
                 self.problems.push(place.problem_at(&["name"], Code::Twice, why));
                 continue;
             }
@@ -50,7 +50,7 @@ impl Compiler {
             return Err(vec![place.problem_at(&["kind"], Code::UnknownKind, why)]);
         };
         if spec.values.is_empty() {
-            return Err(vec![place.problem(Code::Unreadable, "it asks for nothing")]);
+            return Err(vec![place.problem(Code::Unreadable, "it has no conditions")]);
         }
         let (values, problems) = values(&kind.schema, spec, place);
         if !problems.is_empty() {
@@ -90,7 +90,7 @@ fn values(schema: &Schema, spec: &GoalSpec, place: &Place<'_>) -> (State, Vec<Pr
     }
     let unknown = values.iter().filter_map(|(path, _)| {
         let (condition, held) = unmet(schema.rule(path)?, &values)?;
-        let why = format!("it asks for {condition} = {held}, while which {path} is unknown");
+        let why = format!("it requires {condition} = {held}, but {path} is unknown in that state");
         Some(place.problem_at(&["values", path.as_str()], Code::Contradiction, why))
     });
     problems.extend(unknown.collect::<Vec<_>>());

@@ -52,12 +52,12 @@ fn check(spec: &KindSpec, kind: &KindCatalog, lease_ms: u64) -> Result<(), (Code
     }
     let left: Vec<&PathRule> = kind.schema.rules().filter(|rule| rule.absent.is_some()).collect();
     if left.is_empty() {
-        let why = "no path has a value for `absent`: its host could not stop it";
+        let why = "no path has a value for `absent`, so its host could not stop it";
         return Err((Code::DeadEnd, why.to_owned()));
     }
     if let Some(rule) = left.iter().find(|rule| rule.pattern.stars() > 0) {
         let why =
-            format!("{} holds stars: how long it takes to stop it is not known", rule.pattern);
+            format!("{} has wildcards, so the time that it takes to stop is unknown", rule.pattern);
         return Err((Code::Stars, why));
     }
     let by_others = left.iter().find(|rule| rule.changed_from != Some(Lane::Itself));

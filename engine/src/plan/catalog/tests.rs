@@ -40,7 +40,7 @@ fn refused_paths() -> Vec<(Manifest, &'static str)> {
             "manifest: \"a b\" is not a name: start with a letter or digit, then letters, digits, \
              `_`, `.` or `-`, at most 128 bytes",
         ),
-        (Manifest::new("base"), "manifest: a second manifest of the same module"),
+        (Manifest::new("base"), "manifest: this module already has a manifest"),
         (
             Manifest::new("m").extension(Extension::new("x").kind("").path(text())),
             "extension x, path /x: \"\" is not a name: start with a letter or digit, then letters, \
@@ -48,7 +48,7 @@ fn refused_paths() -> Vec<(Manifest, &'static str)> {
         ),
         (
             Manifest::new("m").extension(Extension::new("x").kind("module").path(text())),
-            "extension x, path /x: module is the kind of a document, and so of no objects",
+            "extension x, path /x: module is a kind of declaration, so objects cannot have it",
         ),
         (
             path(PathSpec::new("x", Type::Text)),
@@ -60,7 +60,7 @@ fn refused_paths() -> Vec<(Manifest, &'static str)> {
         ),
         (
             path(PathSpec::new("/engine/x", Type::Text)),
-            "extension x, path /engine/x: /engine is kept for the engine itself",
+            "extension x, path /engine/x: /engine is reserved for the engine",
         ),
         (
             path(PathSpec::new("/power", Type::Text)),
@@ -78,11 +78,11 @@ fn refused_paths() -> Vec<(Manifest, &'static str)> {
         ),
         (
             of(PathSpec::new("/x/*/spec", Type::Text), |spec| spec.digest_of = vec!["/x/y".into()]),
-            "extension x, path /x/*/spec: /x/y does not lie beside the digest",
+            "extension x, path /x/*/spec: /x/y is not a sibling path of the digest",
         ),
         (
             of(PathSpec::new("/x/*/spec", Type::Text), |spec| spec.digest_of = vec!["/y/*".into()]),
-            "extension x, path /x/*/spec: /y/* does not lie beside the digest",
+            "extension x, path /x/*/spec: /y/* is not a sibling path of the digest",
         ),
     ]
 }
@@ -159,7 +159,7 @@ fn refused_mutations() -> Vec<(MutationSpec, &'static str)> {
         (power("M").disruptive(), "a mutation that a node decides for itself cannot be disruptive"),
         (
             power("M").changes("/services/*/state", "OFF", "ON"),
-            "all changed paths must hold the same stars",
+            "all changed paths must have the same wildcards",
         ),
         (MutationSpec::new("M").changes("/powr", "OFF", "ON"), "no extension declares /powr"),
         (
@@ -172,13 +172,13 @@ fn refused_mutations() -> Vec<(MutationSpec, &'static str)> {
         (power("M").fail_to("/power", "HUNG"), "HUNG is not one of OFF, ON"),
         (
             power("M").fail_to("/services/*/state", "OFF"),
-            "/services/*/state has stars that no change binds",
+            "/services/*/state has wildcards that no change binds",
         ),
         (power("M").via("/powr", "OFF"), "no extension declares /powr"),
         (power("M").via("/power", "WARM"), "WARM is not one of OFF, ON"),
         (
             power("M").via("/services/*/state", "OFF"),
-            "/services/*/state has stars that no change binds",
+            "/services/*/state has wildcards that no change binds",
         ),
         (
             power("M").requires("/note"),
@@ -189,11 +189,11 @@ fn refused_mutations() -> Vec<(MutationSpec, &'static str)> {
         (power("M").excludes("/power = HOT"), "HOT is not one of OFF, ON"),
         (
             power("M").requires("/services/*/state = ON"),
-            "/services/*/state = ON has stars that no change binds",
+            "/services/*/state = ON has wildcards that no change binds",
         ),
         (power("M").requires("/power = ON"), "it requires /power = ON, from which it never starts"),
         (parent("M"), "/power is changed by the node and by the leader"),
-        (power("Own"), "a second mutation of the same name"),
+        (power("Own"), "another mutation has the same name"),
     ]
 }
 
@@ -339,7 +339,7 @@ fn a_host_can_stop_what_must_never_run_twice() {
                 "post",
             ),
             Code::Stars,
-            "/run/* holds stars",
+            "/run/* has wildcards",
         ),
     ] {
         assert_eq!(found.len(), 1, "{found:?}");

@@ -181,8 +181,8 @@ impl<'a> Proof<'a> {
         let pattern = &rule.pattern;
         if refuted.is_too_large() {
             let text = format!(
-                "whether {goal} can be reached from {from} is too large to be proved; split \
-                 what depends on each other into fewer paths"
+                "too many states to prove that {goal} can be reached from {from}; reduce the \
+                 number of paths that depend on each other"
             );
             let at = (self.kind, pattern);
             return findings.path(Severity::Warning, Code::TooLarge, at, text);
@@ -218,8 +218,8 @@ impl<'a> Proof<'a> {
         let spent = self.is_spent();
         let refuted = if spent { None } else { self.refute(&wanted, &goal.values) };
         if spent || refuted.as_ref().is_some_and(Refuted::is_too_large) {
-            let text = "whether it can be reached is too large to be proved; split what depends \
-                        on each other into fewer paths, or ask for less at once";
+            let text = "too many states to prove that it can be reached; reduce the number of \
+                paths that depend on each other, or of its conditions";
             return findings.goal(Severity::Warning, Code::TooLarge, (goal, None), text.to_owned());
         }
         let Some(refuted) = refuted else { return };

@@ -20,9 +20,9 @@ pub(super) fn check(kind: &Kind<'_>, findings: &mut Findings<'_>) {
         for other in mutations[..place].iter().filter(|o| o.id.module != mutation.id.module) {
             if let Some(path) = contested(kind, mutation, other) {
                 let text = format!(
-                    "it leads {path} elsewhere than {} does from the same value, and nobody sets \
-                     that path: the two modules would undo each other's work; let one of them \
-                     require what the other excludes, or have the path set by users",
+                    "it changes {path} to another value than {} does from the same value, and \
+                     users do not set that path: the two modules would undo each other's work; \
+                     let one of them require what the other excludes, or make the path settable",
                     other.id
                 );
                 let at: &[&str] = &["changes", path.as_str()];

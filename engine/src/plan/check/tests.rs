@@ -128,8 +128,8 @@ fn modules_that_undo_each_other_fight() {
     assert_eq!(told.len(), 1, "{told:?}");
     assert!(
         told[0].starts_with(
-            "error[fight]: module b, mutation Turn: it leads /fan elsewhere than a/Turn does from \
-             the same value, and nobody sets that path"
+            "error[fight]: module b, mutation Turn: it changes /fan to another value than a/Turn \
+             does from the same value, and users do not set that path"
         ),
         "{told:?}"
     );
@@ -164,9 +164,8 @@ fn circles_of_waits_between_kinds_are_warned_of() {
     let told = waiting("@parent /power = ON", "@owner /supply = ON");
     assert_eq!(
         told,
-        ["warning[wait_cycle]: module m, mutation PowerOn: objects may wait for each other in a \
-          circle: /power of kind node, /supply of kind rack; break it by requiring less of one of \
-          them"]
+        ["warning[wait_cycle]: module m, mutation PowerOn: objects may wait for each other in \
+             a cycle: /power of kind node, /supply of kind rack; remove one of these requirements"]
     );
     assert_eq!(waiting("/supply = OFF", "@owner /supply = ON"), [""; 0]);
     assert_eq!(waiting("/supply = OFF", "@parent /power = ON"), [""; 0]);
@@ -209,8 +208,8 @@ fn a_product_that_is_too_large_is_a_warning() {
     assert_eq!(told.len(), 2, "{told:?}");
     assert!(
         told[0].starts_with(
-            "warning[too_large]: module dial, path /dial: whether S1 can be reached from S2 is \
-             too large to be proved"
+            "warning[too_large]: module dial, path /dial: too many states to prove that S1 can be \
+             reached from S2"
         ),
         "{told:?}"
     );

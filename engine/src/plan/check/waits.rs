@@ -42,8 +42,7 @@ pub(super) fn check(catalog: &Catalog, findings: &mut Findings<'_>) {
             .collect();
         names.sort();
         let text = format!(
-            "objects may wait for each other in a circle: {}; break it by requiring less of one \
-             of them",
+            "objects may wait for each other in a cycle: {}; remove one of these requirements",
             names.join(", ")
         );
         let at: &[&str] = &["requires"];

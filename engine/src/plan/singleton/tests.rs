@@ -218,7 +218,8 @@ fn time_counts_from_when_the_leader_saw_it_and_anew_where_the_host_was_attached(
     let at = later(2 * away_ms() + 1);
     let release = handovers.look(uid(9), &away, at).unwrap();
     assert_eq!((release.uid, release.revision), (uid(9), revision(7)));
-    let why = "a is away, and stops it after 10000 ms without the quorum: b has it now";
+    let why =
+        "a is disconnected, and stops it after 10000 ms without the quorum: it now belongs to b";
     assert_eq!(release.why, why);
     assert_eq!(handovers.look(uid(9), &away, at.after_ms(1)), None, "it is on its way");
     assert!(handovers.look(uid(9), &away, at.after_ms(1_000)).is_some(), "it may be lost");

@@ -121,7 +121,7 @@ impl Hold {
     pub fn reason(&self) -> String {
         match self.until {
             Some(until) => {
-                format!("{}; it may go on at {}", self.why, day_and_time(self.ahead.day(until)))
+                format!("{}; it may continue at {}", self.why, day_and_time(self.ahead.day(until)))
             }
             None => self.why.clone(),
         }

@@ -171,7 +171,7 @@ fn unreachable(rules: &Rules, object: &Object, down: &Down, now: Millis) -> Opti
     if let Some((policy, after)) = waits.max_by_key(|(_, after)| *after) {
         let until = down.since.after(after);
         let hold =
-            Hold::new(policy.name.as_str(), On::Unreachable, format!("{name} is not reached"));
+            Hold::new(policy.name.as_str(), On::Unreachable, format!("{name} is unreachable"));
         return (now < until).then(|| hold.until(until));
     }
     let why = format!(

@@ -91,7 +91,7 @@ impl Pace {
         }
         let class = cover.class.join(", ");
         let class = if class.is_empty() { class } else { format!(" ({class})") };
-        let why = format!("{rate} a second are given power{class}");
+        let why = format!("{rate} are powered on per second{class}");
         Some(Hold::new(policy, On::Starts, why).until(place))
     }
 

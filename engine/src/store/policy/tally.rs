@@ -223,7 +223,7 @@ impl Check<'_> {
         match position.stand {
             Stand::Paused => {
                 let why = format!(
-                    "{place} is done and the rollout pauses; an operator lets it go on: kraken set \
+                    "{place} is done and the rollout is paused; to resume it: kraken set \
                      policy/{} resume={}",
                     self.policy.name,
                     position.passed.map_or(1, |passed| passed.saturating_add(1))
@@ -285,7 +285,7 @@ impl Check<'_> {
         if self.candidate.ails || healthy > least {
             return Ok(());
         }
-        let why = format!("{healthy} of {total} are healthy, and {least} must stay so");
+        let why = format!("{healthy} of {total} are healthy, and at least {least} must be");
         Err(self.hold(On::MinHealthy, why))
     }
 }

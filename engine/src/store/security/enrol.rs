@@ -233,7 +233,7 @@ impl Security {
                 }
                 self.register(key, identity);
             }
-            _ => return Err(conflict(format!("that key has not asked for the name {name}"))),
+            _ => return Err(conflict(format!("that key has not requested the name {name}"))),
         }
         Ok(())
     }
@@ -280,7 +280,7 @@ fn redeem(
         // A node that is in Cfg has labels and secrets which the maker of the token did not choose.
         format!("the token does not name {name}")
     } else if let Some((label, value)) = strange.filter(|_| !is_expected) {
-        format!("the token does not give the label {label}={value}")
+        format!("the token does not grant the label {label}={value}")
     } else {
         return Ok(Identity { labels: Some(labels.clone()), groups: groups.clone(), ..plain });
     })

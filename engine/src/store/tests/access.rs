@@ -112,7 +112,7 @@ fn a_write_needs_a_verb_for_all_that_follows_from_it() {
         ("ann", vec![label("a2", "env", "test")], "may not thaw node a2"),
         ("ann", vec![label("a1", "tier", "db")], "without update on a hidden object"),
         ("ann", vec![put("app", "new", "a", &[])], ""),
-        ("ann", vec![put("app", "b", "a", &[])], "already there"),
+        ("ann", vec![put("app", "b", "a", &[])], "already exists"),
         ("ann", vec![put("app", "b", "b", &[])], "may not create app b"),
         ("ann", vec![put("node", "m4", "a", &[])], "may not create node m4"),
         ("ann", vec![put("policy", "halt", "a", &[])], "may not create policy halt"),

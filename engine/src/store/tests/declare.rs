@@ -41,8 +41,8 @@ fn a_module_is_added_replaced_and_withdrawn() {
     let refusal = withdraw(&mut fleet, "racks", false).unwrap_err();
     assert_eq!(
         refusal.to_string(),
-        "stored objects would no longer fit: rack r1: kind: no extension declares objects of kind \
-         rack"
+        "stored objects would become invalid: rack r1: kind: no extension declares objects of \
+         kind rack"
     );
     let key = ObjectRef { kind: name("rack"), namespace: None, name: name("r1") };
     fleet.txn(vec![Op::Delete { object: key, force: true }]).unwrap();
@@ -110,12 +110,12 @@ fn names_live_where_their_kind_has_them_live() {
     let why = |refused: Result<Applied, Refusal>| refused.unwrap_err().to_string();
     assert_eq!(
         why(fleet.txn(vec![rack("r1", Some("lab"))])),
-        "rack lab/r1: namespace: objects of kind rack live in no namespace"
+        "rack lab/r1: namespace: objects of kind rack have no namespace"
     );
     add(&mut fleet, namespaced).unwrap();
     assert_eq!(
         why(fleet.txn(vec![rack("r1", None)])),
-        "rack r1: namespace: objects of kind rack live in a namespace; name one"
+        "rack r1: namespace: objects of kind rack are namespaced; give a namespace"
     );
     fleet.txn(vec![rack("r1", Some("lab")), rack("r1", Some("hall"))]).unwrap();
     assert!(matches!(add(&mut fleet, racks()), Err(Refusal::InUse { more: 0, .. })));

@@ -95,10 +95,7 @@ fn an_owner_with_nothing_to_undo_goes_with_its_last_child() {
 fn nothing_comes_to_be_owned_in_a_circle_or_by_what_goes() {
     let mut fleet = fleet();
     let circle = own("rack", "on", OnDelete::Orphan);
-    assert_eq!(
-        fleet.txn(vec![circle]).unwrap_err().to_string(),
-        "node rack would come to own itself"
-    );
+    assert_eq!(fleet.txn(vec![circle]).unwrap_err().to_string(), "node rack would own itself");
     fleet.txn(vec![delete("rack"), Fleet::put("late", &[])]).unwrap();
     let late = own("late", "rack", OnDelete::Cascade);
     assert!(matches!(fleet.txn(vec![late]), Err(Refusal::Deleting(_))));

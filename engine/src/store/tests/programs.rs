@@ -128,7 +128,7 @@ fn a_module_writes_only_what_it_has_made_of_its_own_kinds() {
         ("old", Request::Write(vec![put(key("mine"), "own.b"); WRITES_MAX]), "done"),
         ("old", Request::Write(vec![put(key("mine"), "own.b"); WRITES_MAX + 1]), "limited"),
         ("old", Request::Write(vec![put(key("mine"), "bmc")]), "reach.secrets"),
-        ("old", Request::Write(vec![put(key("theirs"), "own.a")]), "not made by"),
+        ("old", Request::Write(vec![put(key("theirs"), "own.a")]), "not created by"),
         ("old", Request::Write(vec![put(node("n9"), "own.a")]), "reach.owns"),
         ("old", Request::Changes(name("policy"), None, Revision::default()), "reach.watches"),
         (
@@ -136,7 +136,7 @@ fn a_module_writes_only_what_it_has_made_of_its_own_kinds() {
             Request::Propose(uid, Path::constant("/via"), None, String::new()),
             "reach.proposes",
         ),
-        ("stranger", Request::Package("1".to_owned(), 0), "is not to run"),
+        ("stranger", Request::Package("1".to_owned(), 0), "is not configured to run"),
     ] {
         let call = Call { node: name(from), module: name("t"), request };
         let said = match fleet.store.serve(&call, None, Term::default()) {

@@ -85,7 +85,7 @@ fn of_objects() -> Vec<(Command, &'static str)> {
             txn(Op::Remove { uid, revision: Revision::new(1) }),
             "there is no object with uid 09090909-0909-0909-0909-090909090909",
         ),
-        (holding(absent), "already there: node n1"),
+        (holding(absent), "already exists: node n1"),
         (holding(exists), "precondition 0 does not hold: node n9 does not exist"),
         (
             txn(Fleet::put("n1", &[("/powr", "ON")])),
@@ -113,8 +113,8 @@ fn of_objects() -> Vec<(Command, &'static str)> {
             "node n3 hosts post p, which must never run twice: give it another host or delete it \
              first",
         ),
-        (txn(owned("n1", "n1")), "node n1 would come to own itself"),
-        (txn(owned("n1", "n3")), "node n1 would come to own itself"),
+        (txn(owned("n1", "n1")), "node n1 would own itself"),
+        (txn(owned("n1", "n3")), "node n1 would own itself"),
     ]
 }
 
@@ -145,10 +145,10 @@ fn of_the_fleet() -> Vec<(Command, &'static str)> {
             Command::Declare { manifests: vec![no_path] },
             "module x, discovers /nothing: no extension declares this path",
         ),
-        (Command::Found { cluster }, "the cluster was founded before"),
+        (Command::Found { cluster }, "the cluster was already created"),
         (
             Command::Declare { manifests: vec![Manifest::new("base")] },
-            "stored objects would no longer fit: node going: kind: no extension declares objects \
+            "stored objects would become invalid: node going: kind: no extension declares objects \
              of kind node; node n1: kind: no extension declares objects of kind node; node n2: \
              kind: no extension declares objects of kind node; node n3: kind: no extension \
              declares objects of kind node",
@@ -212,6 +212,6 @@ fn freezes_are_limited() {
     let refused = fleet.freeze(Targets::Names(names(FREEZES_MAX, FREEZES_MAX + 1)));
     assert_eq!(
         refused.unwrap_err().to_string(),
-        "the number of freezes in force is limited to 10000"
+        "the number of active freezes is limited to 10000"
     );
 }

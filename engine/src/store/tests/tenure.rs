@@ -76,7 +76,7 @@ fn what_has_moved_is_not_released() {
     let mut fleet = fleet();
     fleet.txn(vec![put("a")]).unwrap();
     let why = release(&mut fleet, 0).unwrap_err().to_string();
-    assert_eq!(why, "precondition 0 does not hold: post p is with no former host");
+    assert_eq!(why, "precondition 0 does not hold: post p has no former host");
     fleet.txn(vec![put("b")]).unwrap();
     let why = release(&mut fleet, 1).unwrap_err().to_string();
     assert_eq!(why, "precondition 0 does not hold: post p is at revision 7, not 6");
@@ -110,7 +110,7 @@ fn a_lease_stays_as_long_as_there_are_objects() {
     fleet.declare(posts(20)).unwrap();
     fleet.txn(vec![put("a")]).unwrap();
     let why = fleet.declare(posts(10)).unwrap_err().to_string();
-    assert!(why.starts_with("stored objects would no longer fit: post p: singletonLeaseMs: its"));
+    assert!(why.starts_with("stored objects would become invalid: post p: singletonLeaseMs: its"));
     let mut unbound = posts(20);
     unbound.kinds.clear();
     assert!(matches!(fleet.declare(unbound), Err(Refusal::InUse { .. })));

@@ -155,7 +155,7 @@ fn all_that_exists_already_is_named_at_once() {
     let preconditions = ["n1", "n2", "n3"].map(absent).to_vec();
     let ops = vec![Fleet::put("n2", &[])];
     let refused = fleet.try_command(Command::Txn(Txn { preconditions, ops, note: None }));
-    assert_eq!(refused.unwrap_err().to_string(), "already there: node n1, node n3");
+    assert_eq!(refused.unwrap_err().to_string(), "already exists: node n1, node n3");
 }
 
 #[test]

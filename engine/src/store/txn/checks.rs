@@ -78,8 +78,8 @@ pub(super) fn kind_of<'a>(
 pub(super) fn check_namespace(kind: &KindCatalog, key: &ObjectRef) -> Result<(), Refusal> {
     let why = match (kind.namespaced, key.namespace.is_some()) {
         (true, true) | (false, false) => return Ok(()),
-        (true, false) => format!("objects of kind {} live in a namespace; name one", key.kind),
-        (false, true) => format!("objects of kind {} live in no namespace", key.kind),
+        (true, false) => format!("objects of kind {} are namespaced; give a namespace", key.kind),
+        (false, true) => format!("objects of kind {} have no namespace", key.kind),
     };
     Err(Refusal::Invalid { object: key.clone(), path: "namespace".to_owned(), why })
 }

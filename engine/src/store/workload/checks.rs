@@ -76,7 +76,7 @@ impl Staged<'_> {
                 ensure(
                     grace_ms <= Some(SOLO_GRACE_MS_MAX),
                     "/stop/graceMs",
-                    format_args!("that of a solo is limited to {SOLO_GRACE_MS_MAX}"),
+                    format_args!("that of a singleton is limited to {SOLO_GRACE_MS_MAX}"),
                 )?;
                 if let Some(user) =
                     self.quota_of(&object.key).and_then(|quota| quota.cfg.text("/user"))
@@ -165,7 +165,7 @@ impl Staged<'_> {
             return ensure(
                 cfg.get(ADOPTS).is_none(),
                 ADOPTS,
-                "it is for one machine; see kraken adopt",
+                "it identifies a single machine; see kraken adopt",
             );
         }
         let Some(before) = self.store.objects.get(&machine.uid) else { return Ok(()) };
@@ -175,7 +175,7 @@ impl Staged<'_> {
             is_same("/access/module") && (is_same("/via") || !properties.is_bound_to_host),
             "/provider",
             format_args!(
-                "its module, and the via of {}, stay while it has machines",
+                "its module, and the via of {}, cannot change while it has machines",
                 Properties::bound_titles()
             ),
         )?;
@@ -188,7 +188,7 @@ impl Staged<'_> {
             ensure(
                 before.cfg.get(path) == cfg.get(path),
                 path,
-                "it is settled when a machine is made; make another",
+                "it cannot change after a machine is created; create another",
             )
         })
     }
@@ -228,7 +228,7 @@ impl Staged<'_> {
         ensure(
             depth < DEPTH_MAX,
             "/template",
-            format_args!("groups are nested up to {DEPTH_MAX} deep"),
+            format_args!("groups may be nested at most {DEPTH_MAX} deep"),
         )?;
         let Some(template) = self.template(group)? else {
             let is_idle =

@@ -126,7 +126,7 @@ impl Spec {
             if let Some(size) = size(cfg, path).filter(|size| !(least..=most).contains(size)) {
                 return Err(fault(
                     path,
-                    format!("{size} is not from sizeMin {least} to sizeMax {most}"),
+                    format!("{size} is not between sizeMin {least} and sizeMax {most}"),
                 ));
             }
         }

@@ -35,7 +35,7 @@ pub enum Error {
         after: Duration,
     },
     /// An answer that is not understood.
-    #[error("{server} gave an answer that is not understood: {why}")]
+    #[error("{server} sent a response that cannot be parsed: {why}")]
     BadAnswer {
         /// The server.
         server: String,
@@ -162,7 +162,7 @@ impl From<kraken_outbound::Error> for Broken {
 impl Broken {
     pub(super) fn cut(error: &(dyn StdError + 'static)) -> Self {
         if is_no_http(error) {
-            return Self::Foreign("it speaks no HTTP".to_owned());
+            return Self::Foreign("it does not speak HTTP".to_owned());
         }
         Self::Cut(root_cause(error))
     }
@@ -188,7 +188,7 @@ impl Broken {
             Self::Untrusted(why) => (Trouble::Foreign, None, format!("{UNTRUSTED}{why}")),
             Self::Cut(why) => (Trouble::Cut, None, format!("the connection broke ({why})")),
             Self::Slow { after } => (Trouble::Slow, None, format!("no answer within {after:.1?}")),
-            Self::Foreign(why) => (Trouble::Foreign, None, format!("no Kraken server: {why}")),
+            Self::Foreign(why) => (Trouble::Foreign, None, format!("not a Kraken server: {why}")),
             Self::Unsendable(why) => (Trouble::Unable, None, why),
             Self::Problem(problem) => {
                 let why = problem.detail.clone();

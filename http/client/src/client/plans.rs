@@ -112,7 +112,7 @@ impl Plans {
 
     /// What is wrong with a plan that ended before its last piece.
     pub fn cut(&self) -> Error {
-        self.lines.wrong("it ended before the plan did".to_owned())
+        self.lines.wrong("the response ended before the plan was complete".to_owned())
     }
 
     /// The whole plan.

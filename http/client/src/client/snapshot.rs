@@ -28,7 +28,7 @@ impl Backup {
         let broken = |why: String| Error::BadAnswer { server: self.server.clone(), why };
         loop {
             let frame = timeout(SILENCE_MAX, self.body.frame()).await;
-            let frame = frame.map_err(|_| broken("the backup stands still".to_owned()))?;
+            let frame = frame.map_err(|_| broken("the backup has stalled".to_owned()))?;
             let Some(frame) = frame else { return Ok(None) };
             let frame = frame.map_err(|error| broken(error.to_string()))?;
             if let Ok(piece) = frame.into_data() {

@@ -114,7 +114,7 @@ impl Converter {
                 }
                 ("context", Some("CHILD" | "SELF")) => {}
                 ("context", _) => {
-                    self.leave(key, "a mutation runs in one place; choose self or parent");
+                    self.leave(key, "a mutation runs in one context; choose self or parent");
                 }
                 ("timeout", time) => match time.map(humantime::parse_duration) {
                     Some(Ok(time)) if !time.is_zero() => new["timeoutMs"] = whole_ms(time).into(),
@@ -151,7 +151,10 @@ impl Converter {
             let (path, [from, to]) =
                 (path(&url.text), ["from", "to"].map(|key| text(change, key).unwrap_or_default()));
             if is_unknown(to) {
-                self.leave(url, "nothing leads to the unknown; give the path a knownWhile");
+                self.leave(
+                    url,
+                    "a mutation cannot lead to an unknown value; give the path a knownWhile",
+                );
                 continue;
             }
             self.note(&path, from).is_discovered = true;
@@ -207,7 +210,7 @@ pub fn convert(old: &str, known: &[Manifest]) -> Result<Converted, Vec<Fault>> {
             }
             ("custom_types", _) => converter.leave(key, "there are no custom types; use text"),
             (key, node) if OF_GO.contains(&key) || matches!(node, Node::Empty) => {}
-            _ => converter.leave(key, "a declaration has nothing like this"),
+            _ => converter.leave(key, "declarations do not support this"),
         }
     }
     let mut declaration = json!({ "kind": "extension", "name": name, "paths": [] });

@@ -103,7 +103,7 @@ fn flaw(spec: &ProgramSpec) -> Option<(&'static str, String)> {
         ),
         ("sha256", sha256.iter().all(is_checksum), "write the 64 digits that sha256sum prints"),
         ("listens", listens.iter().all(is_socket), "write udp/67, or tcp/127.0.0.1:8080"),
-        ("limits", memory_mib.min(cpu_percent).min(processes) > 0, "each is 1 or more"),
+        ("limits", memory_mib.min(cpu_percent).min(processes) > 0, "each must be at least 1"),
         ("parallel", within(parallel, PARALLEL_MAX), &format!("write 1 to {PARALLEL_MAX}")),
         ("batch", within(batch, BATCH_MAX), &format!("write 1 to {BATCH_MAX}")),
     ];
@@ -209,8 +209,9 @@ pub(super) fn attach(tree: Tree, sources: &mut [Source]) -> Result<(), Box<Fault
         .rfind(|it| it.manifest.module == archive_of)
         .and_then(|it| it.program.as_mut());
     let source = source.filter(|it| it.program.spec.sha256.is_none());
-    let source = source
-        .ok_or_else(|| place.fault(ARCHIVE_OF, "no program of that name waits for its files"))?;
+    let source = source.ok_or_else(|| {
+        place.fault(ARCHIVE_OF, "no program of that name is waiting for its files")
+    })?;
     for piece in base64 {
         BASE64_STANDARD
             .decode_vec(piece, &mut source.archive)

@@ -69,7 +69,7 @@ fn unknown(key: &str) -> String {
     match (nearest(key, KEYS), syntax::foreign(key)) {
         (_, Some(foreign)) => format!("this key is not known; {foreign}"),
         (Some(near), None) => format!("this key is not known (did you mean {near}?)"),
-        (None, None) => format!("this key is not known; known are {}", KEYS.join(", ")),
+        (None, None) => format!("this key is not known; the keys are {}", KEYS.join(", ")),
     }
 }
 
@@ -88,8 +88,8 @@ impl Reader<'_> {
             return None;
         };
         if is_old {
-            let why = "a list of nodes of the system that came before is applied by itself, or \
-                       sent to POST /cfg/nodes; see docs/old.md";
+            let why = "a node list of hpc/kraken must be applied by itself, or sent to POST \
+                /cfg/nodes; see docs/old.md";
             self.fault(place, "nodes", why);
             return None;
         }
@@ -214,7 +214,7 @@ impl Reader<'_> {
     fn labels(&mut self, tree: Tree) -> Option<Labels> {
         let Node::Map(entries) = tree.node else {
             if !matches!(tree.node, Node::Empty | Node::Null) {
-                self.fault(tree.place, "labels", "labels are a mapping from name to text");
+                self.fault(tree.place, "labels", "labels are a mapping from names to strings");
             }
             return None;
         };

@@ -73,12 +73,12 @@ fn faults_say_document_line_and_key() {
         ),
         (
             "kind: node\nkind: node\n",
-            "document 1, line 2, column 1, kind: this key stands here twice, first in line 1",
+            "document 1, line 2, column 1, kind: this key appears twice, first in line 1",
         ),
         ("kind: node\nname: n1\n---\nkind: [\n", "document 2, line "),
         (
             "- kind: node\n  name: n1\n- kind: node\n  cfg: {a: {b: 1, b: 2}}\n",
-            "document 2, line 4, column 19, cfg.a.b: this key stands here twice, first in line 4",
+            "document 2, line 4, column 19, cfg.a.b: this key appears twice, first in line 4",
         ),
         (
             "{\"kind\": \"node\",\n \"nam\": 1}",
@@ -185,28 +185,28 @@ fn labels_and_names_are_kept_as_they_were_typed() {
 #[test]
 fn what_would_be_lost_or_guessed_is_refused() {
     for (text, expected) in [
-        ("a: !vault |\n  x\n", "a: the tag !vault means nothing here; write the value itself"),
-        ("a: !include x.txt\n", "a: the tag !include means nothing here"),
+        ("a: !vault |\n  x\n", "a: the tag !vault is not supported; write the value itself"),
+        ("a: !include x.txt\n", "a: the tag !include is not supported"),
         ("a: !!python/tuple [x]\n", "(in Python: yaml.safe_dump)"),
-        ("a: !!int x\n", "\"x\" is not what !!int says"),
+        ("a: !!int x\n", "\"x\" does not match the tag !!int"),
         ("a: &x {b: *x}\n", "this alias refers to a value that contains it"),
         ("a: *.log\n", "a string that begins with either goes in quotes"),
         ("a: {{ name }}\n", "a string that begins with { or [ goes in quotes"),
-        ("a: {x: 1, x: 2}\n", "a.x: this key stands here twice, first in line 1"),
-        ("{\"a\": 1,\n\"a\": 2}", "line 2, column 1, a: this key stands here twice"),
-        ("1: a\n\"1\": b\n", "this key stands here twice"),
-        ("a:\n\tb: 1\n", "a tab stands where the line begins; indent with spaces"),
+        ("a: {x: 1, x: 2}\n", "a.x: this key appears twice, first in line 1"),
+        ("{\"a\": 1,\n\"a\": 2}", "line 2, column 1, a: this key appears twice"),
+        ("1: a\n\"1\": b\n", "this key appears twice"),
+        ("a:\n\tb: 1\n", "the line is indented with a tab; indent with spaces"),
         ("a: b: c\n", "unexpected colon"),
         ("a: @x\n", "a string that begins with @ goes in quotes"),
         ("a: \"C:\\dir\"\n", "a backslash in \"..\" begins a special character"),
         ("a: {b: 1]\n", "{ is closed by ]"),
         ("a: [1\n", "is not closed"),
         ("a: \"x\" y\n", "something follows the closing quote"),
-        ("a: 1\nb\nc: 1\n", "a key with a colon belongs here"),
-        ("a: \u{0}\n", "the control character '\\0' stands here"),
+        ("a: 1\nb\nc: 1\n", "expected a key with a colon"),
+        ("a: \u{0}\n", "the control character '\\0' is not allowed"),
         (
             "a:\u{a0}1\nb: 2\n",
-            "look at line 1: it holds a no-break space, where a plain one belongs",
+            "see line 1: it contains a no-break space; replace it with a plain space",
         ),
         ("```yaml\na: 1\n```\n", "the line ``` is not part of the file: leave it out"),
         ("{\"kind\": \"node\", // x\n \"name\": \"q\"}", "a comment begins with #"),
@@ -237,7 +237,7 @@ fn depth_and_number_of_nodes_are_limited_aliases_included() {
     };
     let text: String = (0..8).map(level).collect();
     let found = yaml::read(&text).unwrap_err();
-    assert!(found[0].why.starts_with("there is too much"), "{found:?}");
+    assert!(found[0].why.starts_with("the document is too large"), "{found:?}");
 }
 
 #[test]
@@ -362,7 +362,7 @@ fn bodies_of_json_are_json_and_hold_each_key_once() {
     let json = |text: &str| json::<Json>(text.as_bytes()).map_err(|problem| problem.to_string());
     assert_eq!(json("{\"a\": [1, -2.5, null]}").unwrap()["a"][1], -2.5);
     for (text, expected) in [
-        ("{\"a\": {\"b\": 1, \"b\": 2}}", "line 1, column 16, a.b: this key stands here twice"),
+        ("{\"a\": {\"b\": 1, \"b\": 2}}", "line 1, column 16, a.b: this key appears twice"),
         ("{a: 1}", "line 1, column 2: this is not JSON"),
         ("{\"a\": 1", "the JSON ends too early"),
         ("", "the JSON ends too early"),

@@ -72,7 +72,7 @@ pub(super) fn read(text: &str, site: &mut Site<'_>) -> Result<(), String> {
     };
     let found = b"|\t;,".iter().filter_map(header).max_by_key(|it| it.0.len());
     let (headings, first, delimiter) =
-        found.ok_or("line 1: no column is headed name; begin with name,mac,ip")?;
+        found.ok_or("line 1: no column has the heading name; begin with name,mac,ip")?;
     let columns: Vec<String> = headings.iter().map(|it| column(it)).collect();
     for (line, cells) in rows(text, delimiter).filter(|(line, _)| *line > first) {
         let mut fields = Fields::new();

@@ -47,7 +47,7 @@ fn mistakes_name_file_line_and_cause() {
         (MAP.replace("}}", &format!("}}, a: {}}}", "x".repeat(STRING_BYTES_MAX))), "limited"),
         ("# nothing".to_owned(), "no Kubernetes objects"),
         (template("{get_input: w}"), "line 7: the input w has no default"),
-        (template("{get_property: [a, spec]}"), "circle"),
+        (template("{get_property: [a, spec]}"), "cycle"),
         (template("{get_attribute: [a, b]}"), "supported functions"),
     ] {
         let why = read(&text).unwrap_err();

@@ -88,7 +88,7 @@ impl Evaluator<'_> {
     fn evaluate(&mut self, node: &Tree, value: &Tree, depth: usize) -> Result<(), String> {
         self.cost += 16;
         if depth > DEPTH_MAX || self.cost > OUTPUT_BYTES_MAX {
-            return Err(value.error("its functions form a circle, or produce more than 16 MiB"));
+            return Err(value.error("its functions form a cycle, or produce more than 16 MiB"));
         }
         let (function, argument) = match value.entries() {
             [(key, argument)]

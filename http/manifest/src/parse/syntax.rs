@@ -71,7 +71,7 @@ pub(super) fn tagged(tag: &Tag, text: &str) -> Result<Node, String> {
         | ("int", Value::Int(_))
         | ("float", Value::Int(_) | Value::Float(_)) => {}
         ("bool" | "int" | "float" | "null", _) => {
-            return Err(format!("{text:?} is not what {} says", tag.original()));
+            return Err(format!("{text:?} does not match the tag {}", tag.original()));
         }
         _ => return Err(unknown(tag)),
     }
@@ -81,7 +81,7 @@ pub(super) fn tagged(tag: &Tag, text: &str) -> Result<Node, String> {
 fn unknown(tag: &Tag) -> String {
     let tag = tag.original();
     let python = if tag.contains("python") { " (in Python: yaml.safe_dump)" } else { "" };
-    format!("the tag {tag} means nothing here; write the value itself{python}")
+    format!("the tag {tag} is not supported; write the value itself{python}")
 }
 
 /// JSON with what YAML does not take as it is written otherwise: in JSON it may stand in texts.
@@ -108,7 +108,7 @@ pub(crate) fn foreign(text: &str) -> Option<&'static str> {
     let is_wide = |c: char| c.is_whitespace() && !c.is_ascii();
     let is_unseen = |c: char| matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
     if text.contains(is_wide) {
-        Some("it holds a no-break space, where a plain one belongs")
+        Some("it contains a no-break space; replace it with a plain space")
     } else if text.contains(is_unseen) {
         Some("it contains a zero-width character; remove it")
     } else if text.trim_start().starts_with("```") {
@@ -131,7 +131,8 @@ pub(super) fn cause(kind: &ErrorKind) -> String {
         E::UnexpectedCharacter { character } => {
             return if character.is_control() {
                 format!(
-                    "the control character {character:?} stands here; write it in \"..\" as \\x.."
+                    "the control character {character:?} is not allowed; write it in \"..\" as \
+                     \\x.."
                 )
             } else {
                 format!("a string that begins with {character} goes in quotes")
@@ -145,14 +146,14 @@ pub(super) fn cause(kind: &ErrorKind) -> String {
         | E::TabInBlockIndentation
         | E::TabInIndentation
         | E::TabAtBlockScalarStart
-        | E::TabInPlainScalar => "a tab stands where the line begins; indent with spaces",
+        | E::TabInPlainScalar => "the line is indented with a tab; indent with spaces",
         E::UnexpectedEofFlowSequence
         | E::UnexpectedEofFlowMapping
         | E::UnexpectedEofImplicitFlowMapping => "it ends before a bracket is closed",
         E::UnexpectedEofBlockSequence | E::UnexpectedEofBlockMapping | E::UnexpectedEof => {
             "it ends too early"
         }
-        E::MisplacedFlowCollectionEnd => "a bracket is closed that was not opened",
+        E::MisplacedFlowCollectionEnd => "a closing bracket has no opening bracket",
         E::ExpectedFlowMappingSeparator
         | E::ExpectedFlowSequenceSeparator
         | E::InvalidColonPlacement
@@ -180,21 +181,21 @@ pub(super) fn cause(kind: &ErrorKind) -> String {
             "unexpected colon; check the indentation, and put a string that contains `: ` in quotes"
         }
         E::SimpleKeyExpected | E::InvalidSimpleKey | E::ExpectedBlockMappingKey => {
-            "a key with a colon belongs here; check the indentation of this line and those above"
+            "expected a key with a colon; check the indentation of this line and those above"
         }
         E::ExpectedBlockSequenceEntry
         | E::BlockSequenceEntryNotAllowed
         | E::InvalidBlockEntryWhitespace => {
-            "an item of a list stands in a line of its own, indented as the others: `- item`"
+            "put each list item on its own line, indented like the others: `- item`"
         }
         E::InvalidIndentation | E::InvalidBlockScalarIndent | E::InvalidFlowScalarIndent => {
-            "this line is not indented as those above"
+            "this line is indented differently from those above"
         }
         E::ExpectedDocumentStart | E::InvalidDocumentEnd | E::BomInsideDocument => {
-            "something follows the end of the document; write --- between two"
+            "something follows the end of the document; separate documents with ---"
         }
         E::InvalidBlockScalarHeader | E::ZeroBlockScalarIndent => {
-            "after | or > the text begins in the next line"
+            "after | or > the string begins on the next line"
         }
         E::UndeclaredTagHandle
         | E::ExpectedTagBang

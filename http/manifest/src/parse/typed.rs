@@ -70,7 +70,7 @@ impl de::Error for Wrong {
     fn invalid_type(found: Unexpected<'_>, wanted: &dyn Expected) -> Self {
         let wanted = wanted.to_string();
         let wanted = match wanted.as_str() {
-            "a string" | "a borrowed string" | "string" => "a text",
+            "a string" | "a borrowed string" | "string" => "a string",
             "a boolean" => "true or false",
             "a sequence" => "a list",
             "a map" => "a mapping",
@@ -93,7 +93,7 @@ impl de::Error for Wrong {
             Unexpected::Map => "a mapping".to_owned(),
             other => other.to_string(),
         };
-        Self::custom(format!("{found} stands where {wanted} belongs"))
+        Self::custom(format!("found {found}, expected {wanted}"))
     }
 
     fn invalid_value(found: Unexpected<'_>, wanted: &dyn Expected) -> Self {
@@ -101,7 +101,7 @@ impl de::Error for Wrong {
     }
 
     fn invalid_length(length: usize, wanted: &dyn Expected) -> Self {
-        Self::custom(format!("it has {length} items, and not {wanted}"))
+        Self::custom(format!("it has {length} items, expected {wanted}"))
     }
 
     fn unknown_variant(word: &str, known: &'static [&'static str]) -> Self {
@@ -111,7 +111,7 @@ impl de::Error for Wrong {
     fn unknown_field(key: &str, known: &'static [&'static str]) -> Self {
         let why = match nearest(key, known.iter().copied()) {
             Some(near) => format!("this key is not known (did you mean {near}?)"),
-            None => format!("this key is not known; known are {}", list(known)),
+            None => format!("this key is not known; the keys are {}", list(known)),
         };
         Self::custom(why).below(key)
     }
@@ -121,7 +121,7 @@ impl de::Error for Wrong {
     }
 
     fn duplicate_field(key: &'static str) -> Self {
-        Self::custom("this key stands here twice").below(key)
+        Self::custom("this key appears twice").below(key)
     }
 }
 
@@ -322,22 +322,23 @@ mod tests {
     fn what_does_not_fit_is_told_in_plain_words_with_its_place() {
         for (text, expected) in [
             ("watts: 1", "line 1, column 1, name: it is missing"),
-            ("[x]", "line 1, column 1: a list stands where a mapping belongs"),
+            ("[x]", "line 1, column 1: found a list, expected a mapping"),
             (
                 "name: x\nwats: 1",
                 "line 2, column 1, wats: this key is not known (did you mean watts?)",
             ),
             (
                 "name: x\ncolour: 1",
-                "line 2, column 1, colour: this key is not known; known are name, watts, state, of",
+                "line 2, column 1, colour: this key is not known; the keys are name, watts, \
+                 state, of",
             ),
             (
                 "name: x\nwatts: much",
-                "line 2, column 8, watts: \"much\" stands where a whole number from 0 belongs",
+                "line 2, column 8, watts: found \"much\", expected a whole number from 0",
             ),
             (
                 "name: x\nwatts: -1",
-                "line 2, column 8, watts: -1 stands where a whole number from 0 belongs",
+                "line 2, column 8, watts: found -1, expected a whole number from 0",
             ),
             (
                 "name: x\nstate: on",
@@ -345,9 +346,9 @@ mod tests {
             ),
             (
                 "name: x\nof: {a: [true, 1]}",
-                "line 2, column 16, of.a.1: 1 stands where true or false belongs",
+                "line 2, column 16, of.a.1: found 1, expected true or false",
             ),
-            ("name: [x]", "line 1, column 7, name: a list stands where a text belongs"),
+            ("name: [x]", "line 1, column 7, name: found a list, expected a string"),
         ] {
             assert_eq!(lamp(text).unwrap_err(), expected);
         }

@@ -131,7 +131,7 @@ impl Reader {
                 let place = start.then(error.marker());
                 let mut lines = text.lines().take(error.marker().line()).zip(start.line..);
                 let found = lines.find_map(|(text, line)| Some((line, syntax::foreign(text)?)));
-                let found = found.map(|(line, what)| format!("; look at line {line}: {what}"));
+                let found = found.map(|(line, what)| format!("; see line {line}: {what}"));
                 let cause = syntax::cause(error.kind());
                 Box::new(self.fault(place, cause + &found.unwrap_or_default()))
             })?;
@@ -206,7 +206,8 @@ impl Reader {
     fn count(&mut self, nodes: usize, place: Place) -> Step<()> {
         self.nodes += nodes;
         if self.nodes > NODES_MAX {
-            let why = format!("there is too much: the limit is {NODES_MAX} keys and values");
+            let why =
+                format!("the document is too large: the limit is {NODES_MAX} keys and values");
             return self.too_much(place, why);
         }
         Ok(())
@@ -296,7 +297,7 @@ impl Reader {
                 && first.text == second.text
                 && self.faults.len() < FAULTS_MAX
             {
-                let why = format!("this key stands here twice, first in line {}", first.place.line);
+                let why = format!("this key appears twice, first in line {}", first.place.line);
                 self.faults.push(self.fault_at_key(second.place, Some(&second.text), why));
             }
         }

@@ -54,7 +54,7 @@ pub(super) async fn receive(
         // A copy that is stopped for a move must not take its successor along.
         ("complete", true) => return reply::json(&json!({})),
         (_, false) => {
-            return Err(Problem::PreconditionFailed("it was not asked to shut down".to_owned()));
+            return Err(Problem::PreconditionFailed("no shutdown was requested".to_owned()));
         }
         (_, true) => Command::Steer(Box::new(Steer {
             term: api.quorum.leadership().borrow().term,

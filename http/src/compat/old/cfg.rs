@@ -45,7 +45,7 @@ use crate::{
 };
 
 /// The word that writes leave in the history.
-const NOTE: &str = "over the old surface";
+const NOTE: &str = "through the legacy API";
 
 pub(super) fn routes(table: &mut Table) {
     let (many, one) = (&["cfg/nodes"], &["cfg/node", "cfg/node/{id}"]);
@@ -144,7 +144,7 @@ pub(super) fn read_body(
     if let Some(id) = id {
         let named: Uid = id.parse().map_err(|_| ids::missing(id))?;
         if told.id.is_some_and(|told| told != named) {
-            return Err(bad(Fault::at("id", "it is another than in the path")));
+            return Err(bad(Fault::at("id", "it differs from the one in the path")));
         }
         told.id = Some(named);
     }
@@ -208,7 +208,7 @@ fn unknown(told: &Submitted) -> Problem {
     match (told.id, &told.name) {
         (Some(id), _) => ids::missing(&id.to_string()),
         (None, Some(name)) => ids::missing(name.as_str()),
-        (None, None) => Problem::BadBody(vec![Fault::at("id", "say which node is meant")]),
+        (None, None) => Problem::BadBody(vec![Fault::at("id", "specify a node")]),
     }
 }
 

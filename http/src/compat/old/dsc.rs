@@ -68,8 +68,9 @@ impl Scene {
 
     /// Refuses what says something else than is seen.
     fn check(&self, told: &Submitted, shown: &Json) -> Result<(), Problem> {
-        let seen = read::node(shown, &self.enums)
-            .map_err(|fault| Problem::Internal(format!("what is shown cannot be read: {fault}")))?;
+        let seen = read::node(shown, &self.enums).map_err(|fault| {
+            Problem::Internal(format!("the current state cannot be read: {fault}"))
+        })?;
         let differs = |(path, value): &(_, &Option<_>)| {
             let held = seen.values.get(*path);
             held.and_then(Option::as_ref) != value.as_ref()
@@ -77,7 +78,7 @@ impl Scene {
         match told.values.iter().find(differs) {
             None => Ok(()),
             Some((path, _)) => {
-                let why = "what is seen is told by the nodes and cannot be written";
+                let why = "the actual state is reported by the nodes and cannot be written";
                 Err(Problem::Invalid(vec![Fault::at(url_of(path), why)]))
             }
         }

@@ -87,7 +87,10 @@ pub(super) fn read_enum(json: &Json, names: &[impl AsRef<str>]) -> Result<Option
     let Some(place) = place else {
         let known: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
         let last = known.len().saturating_sub(1);
-        return Err(format!("{json} is none of {}, nor a number to {last}", known.join(", ")));
+        return Err(format!(
+            "{json} is neither one of {} nor a number up to {last}",
+            known.join(", ")
+        ));
     };
     let name = names.get(place).filter(|_| place > 0);
     Ok(name.map(|name| name.as_ref().to_owned()))
@@ -168,7 +171,7 @@ mod tests {
         }
         for wrong in [json!(6), json!(-1), json!(1.5), json!("ON"), json!(null), json!([])] {
             let why = read_enum(&wrong, &PHYS).unwrap_err();
-            assert!(why.contains("POWER_CYCLE") && why.contains("a number to 5"), "{why}");
+            assert!(why.contains("POWER_CYCLE") && why.contains("a number up to 5"), "{why}");
         }
     }
 

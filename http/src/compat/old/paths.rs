@@ -64,17 +64,17 @@ pub fn manifest() -> Manifest {
     };
     let extension = Extension::new(MODULE)
         .path(text(ID, "The id that the client gave to the node that it created."))
-        .path(text(PARENT_ID, "The id of the node that is its parent, as a client says."))
-        .path(text(ASKED.arch, "The architecture of the machine, as a client says."))
-        .path(text(ASKED.platform, "The platform of the machine, as a client says."))
-        .path(word(ASKED.busy, &BUSY, "Whether the node is occupied, as a client says."))
-        .path(text("/old/services/*/module", "What a service is an instance of."))
-        .path(word("/old/services/*/state", &SERVICE, "What is asked of a service."))
+        .path(text(PARENT_ID, "The id of its parent node, as set by a client."))
+        .path(text(ASKED.arch, "The architecture of the machine, as set by a client."))
+        .path(text(ASKED.platform, "The platform of the machine, as set by a client."))
+        .path(word(ASKED.busy, &BUSY, "Whether the node is occupied, as set by a client."))
+        .path(text("/old/services/*/module", "The module of which a service is an instance."))
+        .path(word("/old/services/*/state", &SERVICE, "The desired state of a service."))
         .path(text("/old/services/*/config", "The configuration of a service, as JSON."))
-        .path(text("/old/services/*/errorMsg", "What was said to be wrong with a service."))
-        .path(text("/old/ipv4/*", "What IPv4 holds besides interfaces, by field, as JSON."))
-        .path(text("/old/extensions/*", "An extension that nobody here knows, as JSON."));
+        .path(text("/old/services/*/errorMsg", "The error message of a service."))
+        .path(text("/old/ipv4/*", "The IPv4 fields other than interfaces, as JSON."))
+        .path(text("/old/extensions/*", "An unknown extension, as JSON."));
     Manifest::new(MODULE)
-        .doc("What the old surface was told, and nobody here plans by.")
+        .doc("Values written through the legacy API that the planner ignores.")
         .extension(extension)
 }

@@ -39,12 +39,12 @@ pub(super) struct Submitted {
 pub(super) fn nodes(json: &Json, enums: &Enums) -> Result<Vec<Submitted>, Fault> {
     let fields = object(json, "the body")?;
     if let Some(key) = fields.keys().find(|key| *key != "nodes") {
-        return Err(Fault::at(key, "it is no field of a list of nodes; give `nodes`"));
+        return Err(Fault::at(key, "it is not a field of a node list; give `nodes`"));
     }
     let list = match fields.get("nodes") {
         None | Some(Json::Null) => return Ok(Vec::new()),
         Some(Json::Array(list)) => list,
-        Some(_) => return Err(Fault::at("nodes", "it is a list")),
+        Some(_) => return Err(Fault::at("nodes", "it must be a list")),
     };
     let mut told = Vec::with_capacity(list.len());
     let mut met = (BTreeSet::new(), BTreeSet::new());
@@ -55,7 +55,7 @@ pub(super) fn nodes(json: &Json, enums: &Enums) -> Result<Vec<Submitted>, Fault>
             node.name.clone().is_none_or(|name| met.1.insert(name)),
         );
         if is_new != (true, true) {
-            return Err(Fault::at(format!("nodes[{place}]"), "this node comes twice"));
+            return Err(Fault::at(format!("nodes[{place}]"), "this node appears twice"));
         }
         told.push(node);
     }
@@ -77,7 +77,7 @@ pub(super) fn node(json: &Json, enums: &Enums) -> Result<Submitted, Fault> {
             "parentId" => told.parent(value),
             "services" => told.services(value),
             "extensions" => told.extensions(value),
-            _ => Err(Fault::new("it is no field of a node")),
+            _ => Err(Fault::new("it is not a field of a node")),
         };
         read.map_err(|fault| within(&key, fault))?;
     }
@@ -107,17 +107,17 @@ fn says_nothing(json: &Json) -> bool {
 }
 
 fn object<'a>(json: &'a Json, what: &str) -> Result<&'a Map<String, Json>, Fault> {
-    json.as_object().ok_or_else(|| Fault::new(format!("{what} is a JSON object")))
+    json.as_object().ok_or_else(|| Fault::new(format!("{what} must be a JSON object")))
 }
 
 fn list(json: &Json) -> Result<&[Json], Fault> {
-    json.as_array().map(Vec::as_slice).ok_or_else(|| Fault::new("it is a list"))
+    json.as_array().map(Vec::as_slice).ok_or_else(|| Fault::new("it must be a list"))
 }
 
 fn text(json: &Json) -> Result<&str, Fault> {
-    let text = json.as_str().ok_or_else(|| Fault::new("it is a text"))?;
+    let text = json.as_str().ok_or_else(|| Fault::new("it must be a string"))?;
     if text.len() > STRING_BYTES_MAX {
-        return Err(Fault::new(format!("a text is limited to {STRING_BYTES_MAX} bytes")));
+        return Err(Fault::new(format!("a string is limited to {STRING_BYTES_MAX} bytes")));
     }
     Ok(text)
 }
@@ -139,7 +139,7 @@ fn within(outer: &str, fault: Fault) -> Fault {
 /// A path of which a client names one segment.
 fn join(top: &str, segment: &str) -> Result<Path, Fault> {
     if segment.contains('/') {
-        return Err(Fault::new(format!("{segment:?} holds a `/`")));
+        return Err(Fault::new(format!("{segment:?} contains a `/`")));
     }
     let top = Path::new(top).map_err(Fault::new)?;
     top.join(segment).map_err(Fault::new)
@@ -198,10 +198,10 @@ impl Submitted {
         for (place, json) in list(json)?.iter().enumerate() {
             let at = |fault| within(&format!("[{place}]"), fault);
             let mut fields = fields(json, "a service").map_err(at)?;
-            let id = fields.remove("id").ok_or_else(|| Fault::new("a service has an id"));
+            let id = fields.remove("id").ok_or_else(|| Fault::new("a service needs an id"));
             let id = id.and_then(text).map_err(at)?;
             if !met.insert(id) {
-                return Err(at(Fault::new("this service comes twice")));
+                return Err(at(Fault::new("this service appears twice")));
             }
             let top = join(ASKED.services, id).map_err(at)?;
             for (key, value) in fields {
@@ -226,7 +226,7 @@ impl Submitted {
                 object(json, "a configuration")?;
                 return self.keep(path, json);
             }
-            _ => return Err(Fault::new("it is no field of a service")),
+            _ => return Err(Fault::new("it is not a field of a service")),
         }
         Ok(())
     }
@@ -237,7 +237,7 @@ impl Submitted {
             let at = |fault| within(&format!("[{place}]"), fault);
             let name = object(json, "an extension").and_then(type_of).map_err(at)?;
             if !met.insert(name) {
-                return Err(at(Fault::new("this extension comes twice")));
+                return Err(at(Fault::new("this extension appears twice")));
             }
             self.extension(name, json).map_err(at)?;
         }
@@ -301,6 +301,6 @@ fn is_same(path: &Path, held: &Value, told: &Value) -> bool {
 /// The name of an extension's type, without what precedes it.
 pub(super) fn type_of(extension: &Map<String, Json>) -> Result<&str, Fault> {
     let named = extension.get(TYPE).and_then(Json::as_str);
-    let named = named.ok_or_else(|| Fault::at(TYPE, "an extension names its type"))?;
+    let named = named.ok_or_else(|| Fault::at(TYPE, "an extension needs a type"))?;
     Ok(named.rsplit_once('/').map_or(named, |(_, name)| name))
 }

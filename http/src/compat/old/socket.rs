@@ -49,7 +49,7 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
             .map(move |ws, caller| named("old.stream", open(ws, caller, &shared)))
     };
     let plain = warp::path!("ws").and(warp::get()).map(|| {
-        let why = "ask for a WebSocket: `upgrade: websocket`".to_owned();
+        let why = "request a WebSocket: `upgrade: websocket`".to_owned();
         let problem = Problem::BadHeader { name: "upgrade".to_owned(), why };
         named("old.stream", Err(problem))
     });
@@ -106,7 +106,7 @@ impl Subscribe {
         let number = r#type.as_u64().and_then(|number| usize::try_from(number).ok());
         let name = r#type.as_str().or_else(|| TYPES.get(number?).copied());
         let name = name.filter(|name| TYPES.contains(name));
-        let name = name.ok_or_else(|| format!("type {type} is none of {}", TYPES.join(", ")))?;
+        let name = name.ok_or_else(|| format!("type {type} is not one of {}", TYPES.join(", ")))?;
         let topics = Topic::ALL.into_iter().filter(|topic| [ALL, topic.as_str()].contains(&name));
         Ok(Self { subscribe, topics: topics.collect() })
     }
@@ -133,7 +133,7 @@ impl Client {
         let shutdown = client.shared.shutdown.clone();
         let ended = shutdown.run_until_cancelled(client.run(from)).await;
         if ended.is_none() {
-            client.close(GOING_AWAY, "the server stops").await;
+            client.close(GOING_AWAY, "the server is stopping").await;
         }
     }
 

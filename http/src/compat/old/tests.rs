@@ -345,22 +345,28 @@ fn the_socket_is_told_where_clients_reach_it() {
 fn faults_name_the_field() {
     let enums = enums();
     for (node, expected) in [
-        (json!([]), "a node is a JSON object"),
-        (json!({ "colour": "red" }), "colour: it is no field of a node"),
+        (json!([]), "a node must be a JSON object"),
+        (json!({ "colour": "red" }), "colour: it is not a field of a node"),
         (json!({ "phys_state": 1, "physState": 1 }), "phys_state: it is given twice"),
-        (json!({ "physState": "ON" }), "physState: \"ON\" is none of PHYS_UNKNOWN, POWER_OFF, "),
-        (json!({ "runState": 9 }), "runState: 9 is none of UNKNOWN, INIT, SYNC, ERROR, nor a "),
+        (
+            json!({ "physState": "ON" }),
+            "physState: \"ON\" is neither one of PHYS_UNKNOWN, POWER_OFF, ",
+        ),
+        (
+            json!({ "runState": 9 }),
+            "runState: 9 is neither one of UNKNOWN, INIT, SYNC, ERROR nor a ",
+        ),
         (json!({ "id": "n1" }), "id: \"n1\" is not a uid"),
         (json!({ "nodename": "a b" }), "nodename: \"a b\" is not a name"),
-        (json!({ "arch": 1 }), "arch: it is a text"),
-        (json!({ "services": [{ "module": "m" }] }), "services[0]: a service has an id"),
+        (json!({ "arch": 1 }), "arch: it must be a string"),
+        (json!({ "services": [{ "module": "m" }] }), "services[0]: a service needs an id"),
         (
             json!({ "services": [{ "id": "a" }, { "id": "a" }] }),
-            "services[1]: this service comes twice",
+            "services[1]: this service appears twice",
         ),
         (json!({ "services": [{ "id": "a/b", "state": 1 }] }), "services[0]: "),
         (json!({ "services": [{ "id": "a", "config": 1 }] }), "services[0].config: a config"),
-        (json!({ "extensions": [{ "x": 1 }] }), "extensions[0].@type: an extension names"),
+        (json!({ "extensions": [{ "x": 1 }] }), "extensions[0].@type: an extension needs"),
         (json!({ "extensions": [{ "@type": "x/ " }] }), "extensions[0].@type: "),
     ] {
         let fault = read::node(&node, &enums).unwrap_err().to_string();
@@ -375,24 +381,24 @@ fn faults_name_the_field() {
     };
     let eth = |field: &str, value: Json| json!({ "ifaces": { "lo": { "eth": { field: value } } } });
     for (fields, expected) in [
-        (json!({ "colour": 1 }), "extensions[0].colour: it is no field of IPv4"),
-        (eth("mtu", json!(-1)), "extensions[0].ifaces.lo.eth.mtu: it is a number from 0"),
-        (eth("speed", json!(1)), "extensions[0].ifaces.lo.eth.speed: it is no field of an"),
+        (json!({ "colour": 1 }), "extensions[0].colour: it is not a field of IPv4"),
+        (eth("mtu", json!(-1)), "extensions[0].ifaces.lo.eth.mtu: it must be a number from 0"),
+        (eth("speed", json!(1)), "extensions[0].ifaces.lo.eth.speed: it is not a field of an"),
         (json!({ "ifaces": { "lo": { "arp": { "a": 1 } } } }), "extensions[0].ifaces.lo.arp.a: "),
-        (eth("mac", json!("aa:bb")), "/ipv4/ifaces/lo/eth/mac: \"aa:bb\" is no address"),
+        (eth("mac", json!("aa:bb")), "/ipv4/ifaces/lo/eth/mac: \"aa:bb\" is not an address"),
         (
             json!({ "ifaces": { "lo": { "ip": { "ip": "10.0.0" } } } }),
-            "/ipv4/ifaces/lo/ip/ip: \"10.0.0\" is no address",
+            "/ipv4/ifaces/lo/ip/ip: \"10.0.0\" is not an address",
         ),
     ] {
         let fault = ipv4(fields).unwrap_err();
         assert!(fault.starts_with(expected), "{fault}");
     }
     for (list, expected) in [
-        (json!([]), "the body is a JSON object"),
-        (json!({ "nodes": {} }), "nodes: it is a list"),
-        (json!({ "node": [] }), "node: it is no field of a list of nodes"),
-        (json!({ "nodes": [{}, { "physState": 7 }] }), "nodes[1].physState: 7 is none of"),
+        (json!([]), "the body must be a JSON object"),
+        (json!({ "nodes": {} }), "nodes: it must be a list"),
+        (json!({ "node": [] }), "node: it is not a field of a node list"),
+        (json!({ "nodes": [{}, { "physState": 7 }] }), "nodes[1].physState: 7 is neither one of"),
         (json!({ "nodes": [{ "nodename": "a" }, { "nodename": "a" }] }), "nodes[1]: this node"),
     ] {
         let fault = read::nodes(&list, &enums).unwrap_err().to_string();

@@ -132,7 +132,7 @@ async fn verify(
                 By { groups: known.groups.clone(), ..By::new(known.subject(), Proof::Key(key)) };
             if !matches!(known.class, Class::User | Class::Member) {
                 return Err(Problem::unauthenticated(
-                    "the key of a leaf or relay is not for this port",
+                    "the key of a leaf or relay cannot be used on this port",
                 ));
             }
             Caller::new(by, peer)

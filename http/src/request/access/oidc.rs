@@ -162,7 +162,7 @@ impl Providers {
             decoded.reduce(Result::or).ok_or_else(|| wrong("its issuer has no such key"))?;
         let claims = decoded.map_err(|error| wrong(&error.to_string()))?.claims;
         if login.is_some_and(|(_, nonce)| claims["nonce"] != nonce) {
-            return Err(wrong("it is of another login"));
+            return Err(wrong("it belongs to another login"));
         }
         user(&claims, name, issuer, security).map_err(|why| wrong(&why))
     }

@@ -90,7 +90,7 @@ pub(crate) fn open<T: DeserializeOwned>(
     let open = || {
         serde_json::from_slice(&root?.open(Context::Cookie(name), &from_text(sealed)?).ok()?).ok()
     };
-    open().ok_or_else(|| Problem::unauthenticated("the cookie is not of this cluster"))
+    open().ok_or_else(|| Problem::unauthenticated("the cookie is from another cluster"))
 }
 
 /// Sessions that wait for their link to be opened, at the member that has made it.

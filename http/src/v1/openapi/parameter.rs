@@ -130,7 +130,7 @@ const PATH: &[Parameter] = &[
     Parameter { form: Form::Number, ..Parameter::path("revision", "A revision of Cfg.", "1") },
     Parameter::path("id", "The id or name of a member.", "1"),
     Parameter::path("sha256", "The SHA-256 of a file of an image.", SHA256),
-    Parameter::path("part", "A part of the node, as the whole answer calls it.", "state"),
+    Parameter::path("part", "A part of the node, by its name in the full response.", "state"),
 ];
 
 pub(super) const CONSISTENCY: Parameter = Parameter::query(
@@ -165,14 +165,18 @@ pub(super) const FIELDS: Parameter = Parameter::query(
 )
 .like("status,cfg/physState");
 pub(super) const LIMIT: Parameter =
-    Parameter::query("limit", Form::UpTo(LIST_ITEMS_MAX), "Most items of a page.").like("10");
-pub(super) const HISTORY_LIMIT: Parameter =
-    Parameter::query("limit", Form::UpTo(HISTORY_ITEMS_MAX), "Most items of a page.")
-        .called("historyLimit");
+    Parameter::query("limit", Form::UpTo(LIST_ITEMS_MAX), "The maximum number of items in a page.")
+        .like("10");
+pub(super) const HISTORY_LIMIT: Parameter = Parameter::query(
+    "limit",
+    Form::UpTo(HISTORY_ITEMS_MAX),
+    "The maximum number of items in a page.",
+)
+.called("historyLimit");
 pub(super) const EVENTS_LIMIT: Parameter = Parameter::query(
     "limit",
     Form::UpTo(EVENTS_PAGE_MAX),
-    "Most events; of those that are followed, most that lie in the past.",
+    "The maximum number of events; with `follow`, of past events.",
 )
 .called("eventsLimit");
 pub(super) const CONTINUE: Parameter =
@@ -189,7 +193,7 @@ pub(super) const REVISION: Parameter = Parameter::query(
 pub(super) const DRY_RUN: Parameter = Parameter::query(
     "dryRun",
     Form::OneOf(&["plan", "none"]),
-    "`plan`: nothing is changed, and the answer is what would change and what would be done.",
+    "`plan`: changes nothing, and returns the changes and steps that would follow.",
 );
 pub(super) const EXPECT: Parameter = Parameter::query(
     "expect",
@@ -199,7 +203,7 @@ pub(super) const EXPECT: Parameter = Parameter::query(
 pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A message to record in the history.");
 pub(super) const FORCE: Parameter =
-    Parameter::query("force", Form::Flag, "Removes at once, whatever still stands.");
+    Parameter::query("force", Form::Flag, "Removes at once, without any clean-up.");
 pub(super) const SET: Parameter =
     Parameter::query("set", Form::Text, "Marks the objects that are created as part of this set.");
 pub(super) const PRUNE: Parameter =
@@ -226,16 +230,15 @@ pub(super) const TYPED: Parameter = Parameter::query(
 pub(super) const FROM: Parameter =
     Parameter::query("from", Form::Number, "The revision after which the stream begins.");
 pub(super) const BLOB_FROM: Parameter =
-    Parameter::query("from", Form::Number, "The byte at which the piece begins.")
-        .called("blobFrom");
+    Parameter::query("from", Form::Number, "The offset of the chunk, in bytes.").called("blobFrom");
 pub(super) const BLOB_AT: Parameter =
-    Parameter::query("at", Form::Number, "The byte at which the piece begins.");
+    Parameter::query("at", Form::Number, "The offset of the chunk, in bytes.");
 pub(super) const BLOB_BYTES: Parameter =
     Parameter::query("bytes", Form::Number, "The size of the whole file.").needed().like("1");
 pub(super) const DIFF_FROM: Parameter =
     Parameter::query("from", Form::Number, "The older revision.").called("diffFrom").needed();
 pub(super) const DIFF_TO: Parameter =
-    Parameter::query("to", Form::Number, "The newer revision; now where absent.");
+    Parameter::query("to", Form::Number, "The newer revision; the current one by default.");
 pub(super) const EPOCH: Parameter = Parameter::query(
     "epoch",
     Form::Number,
@@ -248,10 +251,13 @@ pub(super) const STATES: Parameter = Parameter::query(
     Form::OneOf(&["cfg", "dsc", "cfg,dsc"]),
     "The states to watch; both by default.",
 );
-pub(super) const OBJECT: Parameter =
-    Parameter::query("object", Form::Text, "Of an object: its name, `kind/name` or uid.");
+pub(super) const OBJECT: Parameter = Parameter::query(
+    "object",
+    Form::Text,
+    "Only events of this object: its name, `kind/name` or uid.",
+);
 pub(super) const EVENT_KIND: Parameter =
-    Parameter::query("kind", Form::Text, "Of this sort, such as `converged`.")
+    Parameter::query("kind", Form::Text, "Only events of this type, such as `converged`.")
         .called("eventKind")
         .like("converged");
 pub(super) const AFTER: Parameter =
@@ -259,7 +265,7 @@ pub(super) const AFTER: Parameter =
 pub(super) const FOLLOW: Parameter =
     Parameter::query("follow", Form::Flag, "Streams new events as they happen.");
 pub(super) const GRAPH_KIND: Parameter =
-    Parameter::query("kind", Form::Text, "The kind of objects; `node` where absent.")
+    Parameter::query("kind", Form::Text, "The kind of objects; `node` by default.")
         .called("graphKind")
         .like("node");
 pub(super) const GRAPH_NODE: Parameter = Parameter::query(
@@ -276,13 +282,14 @@ pub(super) const GRAPH_FORMAT: Parameter = Parameter::query(
 pub(super) const IF_MATCH: Parameter = Parameter::header(
     "If-Match",
     Form::Text,
-    "The write is refused with 412 unless the object has one of these `ETag`s; of a write to many, \
-     unless Cfg is at the revision of the list that answered it. `*`: unless it is there.",
+    "The write is refused with 412 unless the object has one of these `ETag`s, or, for a write to \
+     many objects, unless Cfg is at the revision of the list that returned it. `*` requires that \
+     the object exists.",
 );
 pub(super) const IF_ABSENT: Parameter = Parameter::header(
     "If-None-Match",
     Form::OneOf(&["*"]),
-    "The write is refused with 412 where the object is there.",
+    "The write is refused with 412 if the object exists.",
 )
 .called("ifAbsent");
 pub(super) const IF_NONE_MATCH: Parameter = Parameter::header(
@@ -299,7 +306,7 @@ pub(super) const AUTHOR: Parameter = Parameter::header(
 pub(super) const REQUEST_ID: Parameter = Parameter::header(
     REQUEST_HEADER,
     Form::Short(REQUEST_BYTES_MAX),
-    "Names the request: it is carried out once, however often it is sent.",
+    "An idempotency key: the request is executed once, however often it is sent.",
 );
 pub(super) const LAST_EVENT_ID: Parameter = Parameter::header(
     "Last-Event-ID",
@@ -315,10 +322,14 @@ pub(crate) const CAN_OBJECT: Parameter =
         .called("canObject");
 pub(crate) const CAN_PATH: Parameter =
     Parameter::query("path", Form::Text, "A path of that object.").called("canPath");
-pub(crate) const AUDIT_BY: Parameter = Parameter::query("by", Form::Text, "Only of this subject.");
-pub(crate) const AUDIT_LIMIT: Parameter =
-    Parameter::query("limit", Form::UpTo(AUDIT_ENTRIES_MAX), "Most entries; 100 if absent.")
-        .called("auditLimit");
+pub(crate) const AUDIT_BY: Parameter =
+    Parameter::query("by", Form::Text, "Only entries of this subject.");
+pub(crate) const AUDIT_LIMIT: Parameter = Parameter::query(
+    "limit",
+    Form::UpTo(AUDIT_ENTRIES_MAX),
+    "The maximum number of entries; 100 by default.",
+)
+.called("auditLimit");
 pub(crate) const LOCAL: Parameter =
     Parameter::query("local", Form::Flag, "Returns only this member's local data.");
 pub(crate) const CODE: Parameter =

@@ -105,7 +105,7 @@ async fn join(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let JoinBody { via, learner } = parse::json(&body)?;
     if via.is_empty() || via.len() > VIA_MAX {
-        let why = format!("`via` holds from 1 to {VIA_MAX} addresses of members");
+        let why = format!("`via` needs 1 to {VIA_MAX} member addresses");
         return Err(Problem::body(why));
     }
     let member = within(&call, call.shared.api.quorum.join(via, learner)).await?;

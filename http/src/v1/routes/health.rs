@@ -29,7 +29,7 @@ async fn ready(mut call: Call) -> Result<Response, Problem> {
     let look = |store: &Store| (store.revision(), store.catalog().kinds().next().is_some());
     let (revision, is_declared) = call.read(Consistency::Stale, look).await?;
     if api.quorum.status().cluster.is_none() {
-        let why = "this member belongs to no cluster yet; found one with cluster init, or join one";
+        let why = "this member is not in a cluster yet; create one with cluster init, or join one";
         return Err(Problem::Unavailable(why.to_owned()));
     }
     let leadership = *api.quorum.leadership().borrow();
@@ -41,7 +41,7 @@ async fn ready(mut call: Call) -> Result<Response, Problem> {
         return Err(Problem::Unavailable(why.to_owned()));
     }
     if api.registrar.tls().is_founding() {
-        return Err(Problem::Unavailable("the CA is being made".to_owned()));
+        return Err(Problem::Unavailable("the CA is being created".to_owned()));
     }
     if call.shared.shutdown.is_cancelled() {
         return Err(Problem::Unavailable("the server is stopping".to_owned()));

@@ -103,7 +103,7 @@ impl Time {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(Problem::Unavailable("the history moves on too fast".to_owned()))
+        Err(Problem::Unavailable("the history is being compacted too fast".to_owned()))
     }
 
     /// Reads it where that holds up nobody.
@@ -157,7 +157,10 @@ fn check_reached(name: &str, revision: Revision, store: &Store) -> Result<(), Pr
     if revision <= now {
         return Ok(());
     }
-    Err(Problem::query(name, format!("Cfg is at revision {now}, {revision} is yet to come")))
+    Err(Problem::query(
+        name,
+        format!("Cfg is at revision {now}; revision {revision} does not exist yet"),
+    ))
 }
 
 fn limit(call: &mut Call) -> Result<usize, Problem> {
@@ -293,7 +296,7 @@ async fn diff(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let to_or_from = to.unwrap_or(from);
     if to_or_from < from {
-        return Err(Problem::query("to", "it must not lie before `from`"));
+        return Err(Problem::query("to", "it must not be before `from`"));
     }
     let time = Time::since(from, consistency, &call).await?;
     let revision = time.store.revision();
@@ -350,7 +353,9 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let time = Time::since(to, Consistency::Linearizable, &call).await?;
     if to > time.store.revision() {
         let now = time.store.revision();
-        return Err(Problem::body(format!("Cfg is at revision {now}, {to} is yet to come")));
+        return Err(Problem::body(format!(
+            "Cfg is at revision {now}; revision {to} does not exist yet"
+        )));
     }
     if let Targets::Selector(selector) = &targets {
         options.warnings.extend(warnings::of_selector(&time.store, None, selector));

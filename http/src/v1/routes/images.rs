@@ -127,7 +127,7 @@ async fn add(name: String, mut call: Call, body: Bytes) -> Result<Response, Prob
         Refused::Size { .. } => Problem::query("bytes", refused),
         Refused::Wrong(_) => Problem::body(refused),
         Refused::Full { .. } | Refused::Disk(_) => Problem::Unavailable(format!(
-            "{} cannot take the file: {refused}",
+            "{} cannot store the file: {refused}",
             call.shared.api.node
         )),
     })?;
@@ -157,7 +157,7 @@ pub(super) async fn guard(call: &Call, txn: &mut Txn) -> Result<(), Problem> {
         changed.map_or_else(|| Ok(absent.collect::<Vec<_>>()), Err)
     };
     let created = call.read(Consistency::Linearizable, look).await?.map_err(|image| {
-        let why = "an image never changes; `kraken image add` makes the next one";
+        let why = "an image cannot be changed; `kraken image add` creates a new version";
         Problem::Invalid(vec![Fault { object: Some(image.to_string()), ..Fault::new(why) }])
     })?;
     let absent = |object| Precondition { object, is: Condition::Absent };

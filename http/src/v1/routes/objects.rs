@@ -154,7 +154,7 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
 
 /// The key after which a page starts: the last one of the page before.
 fn continued(family: &Family, text: &str) -> Result<ObjectRef, Problem> {
-    let wrong = || Problem::query("continue", "give it as the page before answered it");
+    let wrong = || Problem::query("continue", "pass the value from the previous page, unchanged");
     let key = parse_reference(text).map_err(|_| wrong())?;
     if key.kind == family.kind { Ok(key) } else { Err(wrong()) }
 }
@@ -306,7 +306,7 @@ async fn key_to_put(family: &Family, name: &str, call: &Call) -> Result<ObjectRe
 fn merge_patch(body: &Bytes) -> Result<Patch, Problem> {
     let tree = parse::one(body)?;
     if let Some(place) = tree.gap() {
-        let why = "a value is missing; write one, or null to unset what is there";
+        let why = "a value is missing; write one, or null to unset the path";
         return Err(Problem::BadBody(vec![place.fault_here(why)]));
     }
     let json = typed::read(tree).map_err(|fault| Problem::BadBody(vec![fault]))?;

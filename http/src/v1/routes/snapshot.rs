@@ -77,7 +77,7 @@ async fn restore(mut call: Call, body: Body) -> Result<Response, Problem> {
         }
     };
     let restored = timeout(RESTORE_TIMEOUT, both).await;
-    let late = |_| Problem::Timeout("the backup is still being taken in".to_owned());
+    let late = |_| Problem::Timeout("the backup is still being received".to_owned());
     let member = restored.map_err(late)??;
     let (epoch, revision) = (quorum.epoch(), quorum.status().revision);
     let body = BegunView { member: member.get(), epoch: epoch.get(), revision: revision.get() };

@@ -68,7 +68,7 @@ impl WriteOptions {
                 Some(expected)
             }
             (Some(_), Some(IfMatch::OneOf(_))) => {
-                let why = "it speaks of another revision than `expect`".to_owned();
+                let why = "it names another revision than `expect`".to_owned();
                 return Err(Problem::BadHeader { name: "if-match".to_owned(), why });
             }
         };

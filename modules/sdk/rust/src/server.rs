@@ -220,7 +220,7 @@ impl<S: Simple> Server<S> {
                 let seen = module.discover_all(&params.objects, &self.agent).await;
                 for (object, seen) in params.objects.iter().zip(&seen) {
                     let Err(error) = seen else { continue };
-                    self.agent.log(&format!("cannot look at {}: {error}", object.name)).await;
+                    self.agent.log(&format!("cannot poll {}: {error}", object.name)).await;
                 }
                 Answer::Seen(seen.into_iter().map(Result::ok).collect())
             }

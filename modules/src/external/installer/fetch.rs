@@ -32,11 +32,11 @@ pub(super) async fn release(
         .await?
     {
         Response::Package(description, piece) => Ok::<_, Box<dyn Error>>((description, piece)),
-        _ => Err("a member has answered something else".into()),
+        _ => Err("a member sent an unexpected response".into()),
     };
     let (description, mut piece) = ask(0).await?;
     if !name.ends_with(&checksum(&description[..])?) {
-        return Err("its description has another checksum than Cfg names".into());
+        return Err("the checksum of its description differs from the one in Cfg".into());
     }
     let program = Arc::new(Program::decode(&description)?);
     let (spec, archive) = (&program.spec, shelf.archive(&program));

@@ -98,7 +98,7 @@ impl Shelf {
         if let Err(error) = fs::remove_dir_all(&self.folder)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(module = %self.module, %error, "the files of a program stay");
+            tracing::warn!(module = %self.module, %error, "cannot remove the files of a program");
         }
     }
 

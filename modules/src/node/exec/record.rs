@@ -41,7 +41,7 @@ pub(super) enum Error {
         source: io::Error,
     },
     /// The bytes are not a record of a version that is known here.
-    #[error("{path:?} is not a record of version {RECORD_VERSION}, and is to be removed: {why}")]
+    #[error("{path:?} is not a record of version {RECORD_VERSION}; remove it: {why}")]
     Unreadable {
         /// The file.
         path: PathBuf,
@@ -183,7 +183,7 @@ impl Folder {
         let record: Record =
             serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
         if record.version != RECORD_VERSION {
-            return Err(unreadable(format!("it is of version {}", record.version)));
+            return Err(unreadable(format!("it has version {}", record.version)));
         }
         Ok(Some(record))
     }

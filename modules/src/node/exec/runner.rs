@@ -275,7 +275,7 @@ impl Runner {
                 Some(Checked::Passed) | None => String::new(),
             };
             let text =
-                format!("exec {} is not done any more{}", slot.name, command::after_colon(&why));
+                format!("exec {} is no longer done{}", slot.name, command::after_colon(&why));
             self.reporter.event(uid, text).await;
         }
         known.done = done;
@@ -393,7 +393,7 @@ async fn end_leftovers(slot: &Slot, past: &Past) -> Outcome {
         return Ok(());
     };
     orphan::end_all(&slot.folder.run(&record.nonce)).await.map_err(|left| {
-        MutateError::transient(format!("{left} processes of an earlier run do not end"))
+        MutateError::transient(format!("{left} processes of an earlier run do not exit"))
     })
 }
 
@@ -446,7 +446,7 @@ fn still_to_do(checked: Option<&Checked>) -> Option<Failure> {
         None | Some(Checked::Passed) => None,
         Some(Checked::Unclear(failure)) => Some(failure.clone()),
         Some(Checked::Failed(failure)) => {
-            let error = format!("apply ended with code 0, but {}", failure.error);
+            let error = format!("apply exited with status 0, but {}", failure.error);
             Some(Failure { error, ..failure.clone() })
         }
     }
@@ -455,9 +455,9 @@ fn still_to_do(checked: Option<&Checked>) -> Option<Failure> {
 fn failure_of(finished: &Finished, what: &str) -> Failure {
     use std::os::unix::process::ExitStatusExt;
     let error = match (finished.status.code(), finished.status.signal()) {
-        (Some(code), _) => format!("{what} ended with code {code}"),
+        (Some(code), _) => format!("{what} exited with status {code}"),
         (None, Some(signal)) => format!("{what} was killed by signal {signal}"),
-        (None, None) => format!("{what} ended, nobody saw how"),
+        (None, None) => format!("{what} exited with an unknown status"),
     };
     Failure::printed(error, &finished.output)
 }
@@ -465,7 +465,7 @@ fn failure_of(finished: &Finished, what: &str) -> Failure {
 fn failed(error: command::Error, what: &str) -> Failure {
     match error {
         command::Error::TimedOut { limit, output, .. } => {
-            let error = format!("{what} did not end within {limit:?} and was killed");
+            let error = format!("{what} did not exit within {limit:?} and was killed");
             Failure::printed(error, &output)
         }
         error @ command::Error::Start { .. } => Failure::told(format!("{what}: {error}")),

@@ -197,8 +197,8 @@ fn with_a_check_drift_is_seen_and_done_again() {
         fs::remove_file(world.file("made")).unwrap();
         world.check("PENDING").await;
         let events: Vec<&str> = world.exec.events().iter().map(|(_, text)| text.as_str()).collect();
-        let expected = "exec tune is not done any more: the check ended with code 7; \
-                        its last line: gone";
+        let expected =
+            "exec tune is no longer done: the check exited with status 7; its last line: gone";
         assert_eq!(events, [expected]);
         world.apply().await.unwrap();
         world.check("DONE").await;
@@ -223,9 +223,9 @@ fn a_failure_is_told_with_its_output_and_mended_by_cfg() {
         let mut world = World::new(None, "printf 'no\\033space\\nleft\\n'; exit 3").await;
         let error = world.apply().await.unwrap_err();
         assert!(!error.permanent);
-        assert_eq!(error.text, "apply ended with code 3; its last line: left");
+        assert_eq!(error.text, "apply exited with status 3; its last line: left");
         for _ in 0..2 {
-            assert_eq!(world.seen("error"), "apply ended with code 3");
+            assert_eq!(world.seen("error"), "apply exited with status 3");
             assert_eq!(world.seen("output"), "no\u{fffd}space\nleft");
             assert_eq!(world.seen("exitCode"), "3");
             world.exec.crash().await.unwrap();
@@ -249,17 +249,17 @@ fn commands_end_in_many_ways() {
                 Some("false"),
                 "true",
                 "FAILED",
-                "apply ended with code 0, but the check ended with code 1",
+                "apply exited with status 0, but the check exited with status 1",
             ),
-            (Some("false"), "exit 2", "FAILED", "apply ended with code 2"),
+            (Some("false"), "exit 2", "FAILED", "apply exited with status 2"),
             (Some("kill -9 $$"), "touch made", "FAILED", "the check was killed by signal 9"),
             (
                 Some("sleep 600"),
                 "touch made",
                 "FAILED",
-                "the check did not end within 1s and was killed",
+                "the check did not exit within 1s and was killed",
             ),
-            (None, "sleep 600", "FAILED", "apply did not end within 1s and was killed"),
+            (None, "sleep 600", "FAILED", "apply did not exit within 1s and was killed"),
         ];
         for (check, apply, state, expected) in cases {
             let mut world = World::new(check, apply).await;
@@ -407,7 +407,7 @@ fn a_record_that_cannot_be_read_holds_a_one_off_until_it_is_removed() {
         world.set("apply", script("touch made"));
         assert!(!world.apply().await.unwrap_err().permanent, "whoever removes it has it go on");
         world.check("FAILED").await;
-        assert!(world.seen("error").contains("is to be removed"), "{}", world.seen("error"));
+        assert!(world.seen("error").contains("remove it"), "{}", world.seen("error"));
         fs::remove_file(&path).unwrap();
         world.check("PENDING").await;
         world.apply().await.unwrap();

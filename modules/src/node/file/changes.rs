@@ -200,7 +200,7 @@ impl Keeper {
         }
         let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| remove_unchanged(&old)).await;
         for error in removed.into_iter().filter_map(Result::err) {
-            tracing::warn!(%error, "a file is left at its old place");
+            tracing::warn!(%error, "a file remains at its old path");
         }
     }
 

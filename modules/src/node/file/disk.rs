@@ -79,7 +79,7 @@ pub(super) enum Error {
         what: String,
     },
     /// Drift that Cfg says to leave.
-    #[error("{path:?} has drifted and is only to be reported: {drift}")]
+    #[error("{path:?} has drifted, and onDrift is REPORT: {drift}")]
     OnlyReported {
         /// The place.
         path: PathBuf,
@@ -173,7 +173,7 @@ impl Folder {
     fn compare(&self, name: &Name, wanted: Wanted) -> Observation {
         let found = match look(&wanted.at) {
             Ok(found) => found,
-            Err(error) => Found::Other(format!("not to be read: {error}")),
+            Err(error) => Found::Other(format!("unreadable: {error}")),
         };
         let record = self.record(name).filter(|record| record.written.at == wanted.at);
         let observation =
@@ -373,6 +373,6 @@ pub(super) fn remove_unchanged(written: &Wanted) {
     }
     let remove = if written.form == Form::Directory { fs::remove_dir } else { fs::remove_file };
     if let Err(error) = remove(&written.at) {
-        tracing::warn!(path = ?written.at, %error, "cannot remove a file from its old place");
+        tracing::warn!(path = ?written.at, %error, "cannot remove a file from its old path");
     }
 }

@@ -107,7 +107,7 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
     } else if differs && wanted.form == Form::Derived {
         differences.push("its content differs".to_owned());
     } else if differs && wanted.secret.is_some() {
-        differences.push("its content is not its secret".to_owned());
+        differences.push("its content differs from its secret".to_owned());
     } else if differs {
         let (has, should) = (file.length, wanted.content.len());
         differences.push(format!("its content differs ({has} bytes, expected {should})"));

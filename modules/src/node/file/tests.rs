@@ -151,7 +151,7 @@ fn drift_that_is_only_reported_is_left() {
         assert_eq!(world.look().await, "DRIFTED");
         for mutation in ["Repair", "Update", "Discard"] {
             let error = world.mutate(mutation).await.unwrap_err();
-            assert!(error.contains("only to be reported"), "{error}");
+            assert!(error.contains("onDrift is REPORT"), "{error}");
         }
         assert_eq!(fs::read_to_string(world.path()).unwrap(), "mine");
         fs::write(world.path(), "hello again").unwrap();
@@ -207,8 +207,8 @@ fn mistakes_say_what_is_wrong() {
     for (key, value, expected) in [
         ("mode", "rw-r--r--", "octal"),
         ("owner", "nobody-of-this-name", "does not exist"),
-        ("path", "../../etc/motd", "must not hold `..`"),
-        ("path", "/proc/no/such", "cannot make the folder of"),
+        ("path", "../../etc/motd", "must not contain `..`"),
+        ("path", "/proc/no/such", "cannot create the folder of"),
     ] {
         run(async {
             let mut world = World::new("hello").await;

@@ -34,10 +34,10 @@ pub(super) enum Error {
     #[error("it has both content and secret; unset one of them")]
     Both,
     /// Only the agent opens secrets.
-    #[error("its secret is not opened")]
+    #[error("its secret has not been opened")]
     Sealed,
     /// The path would lead out of its folder.
-    #[error("path {0:?} must not hold `..`")]
+    #[error("path {0:?} must not contain `..`")]
     Climbs(String),
     /// The path begins as a shell's way to somebody's home.
     #[error("path {0:?}: ~ is not expanded here; write the whole path")]
@@ -301,8 +301,8 @@ mod tests {
             (Some("a/b"), Ok("/root/a/b")),
             (Some("/etc/motd"), Ok("/etc/motd")),
             (Some("${node.name}/${file.name}"), Ok("/root/n1/motd")),
-            (Some("../x"), Err("path \"../x\" must not hold `..`")),
-            (Some("/a/../x"), Err("path \"/a/../x\" must not hold `..`")),
+            (Some("../x"), Err("path \"../x\" must not contain `..`")),
+            (Some("/a/../x"), Err("path \"/a/../x\" must not contain `..`")),
         ] {
             let pairs: Vec<_> = path.map(|path| ("path", path)).into_iter().collect();
             let found = read(&pairs).map(|wanted| wanted.at.display().to_string());

@@ -36,9 +36,9 @@ use crate::{
 enum Error {
     #[error("{RUN_VARIABLE} does not name a run; this command is for the agent only")]
     NoRun,
-    #[error("the run was given up before it began")]
+    #[error("the run was cancelled before it started")]
     Superseded,
-    #[error("the agent that started the run has ended")]
+    #[error("the agent that started the run has exited")]
     Orphaned,
     #[error(transparent)]
     Record(#[from] record::Error),

@@ -20,7 +20,7 @@ use super::{
 
 /// Said of a process that has ended well and left others behind.
 pub(super) const IN_BACKGROUND: &str =
-    " (it went to the background, where nothing is kept: have it stay in the foreground)";
+    " (it forked into the background, where it is not supervised: run it in the foreground)";
 
 /// Ends a process and all that came of it: the signal, the grace, then SIGKILL.
 pub(super) async fn end(up: &Up, rule: &StopRule, cancel: &CancellationToken) -> Outcome {
@@ -34,7 +34,7 @@ pub(super) async fn end(up: &Up, rule: &StopRule, cancel: &CancellationToken) ->
     }
     while !(up.gone.is_cancelled() && up.members.are_gone()) {
         if Instant::now() >= grace_over + KILL_MAX {
-            let text = format!("process {} did not end after SIGKILL", up.identity.pid);
+            let text = format!("process {} did not exit after SIGKILL", up.identity.pid);
             return Err(MutateError::transient(text));
         }
         if Instant::now() >= grace_over {
@@ -86,7 +86,8 @@ pub(super) async fn end_earlier(slot: &Slot) -> Outcome {
     let Some(members) = ended else { return Ok(()) };
     let outcome = members.end().await;
     outcome.map(drop).map_err(|left| {
-        let text = format!("{left} processes of its last run do not end, though they were killed");
+        let text =
+            format!("{left} processes of its last run do not exit, although they were killed");
         MutateError::transient(text)
     })
 }

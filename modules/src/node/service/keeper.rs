@@ -114,7 +114,7 @@ impl Keeper {
                 self.reporter.look().saw(object.uid, slot.forgotten()).await;
             } else {
                 if let Err(error) = self.limit(&slot) {
-                    tracing::debug!(service = %slot.name, %error, "limits are not held");
+                    tracing::debug!(service = %slot.name, %error, "limits are not enforced");
                 }
                 self.report(&slot).await;
             }
@@ -217,7 +217,8 @@ impl Keeper {
         let desired = slot.take_desired(&ask.object.cfg);
         self.compare(slot);
         if slot.is_held() {
-            let why = "its last run has ended and /restart says to leave it; change it, or stop it";
+            let why =
+                "its last run has exited and /restart forbids a restart; change it, or stop it";
             return Err(MutateError::permanent(format!("service {}: {why}", slot.name)));
         }
         slot.starting();
@@ -305,7 +306,7 @@ impl Keeper {
             // In this order: what has ended was not ready, whatever the probe has met.
             biased;
             () = up.gone.cancelled() => {
-                Err(MutateError::transient(format!("process {pid} ended before it was ready")))
+                Err(MutateError::transient(format!("process {pid} exited before it was ready")))
             }
             () = ask.cancel.cancelled() => Err(MutateError::Cancelled),
             outcome = probing => outcome,
@@ -458,7 +459,7 @@ fn ended(record: &Record, end: &End) -> Ended {
 fn amend(slot: &Slot, nonce: &str, change: impl FnOnce(&mut Record)) {
     if let Err(error) = slot.folder.amend(nonce, change) {
         // The process itself is still known by its identity; what is lost is how it ended.
-        tracing::error!(service = %slot.name, %error, "cannot amend a record");
+        tracing::error!(service = %slot.name, %error, "cannot update a record");
     }
 }
 

@@ -122,7 +122,7 @@ impl fmt::Display for Exit {
         match self {
             Self::Code(code) => write!(f, "exited with code {code}"),
             Self::Killed(signal) => write!(f, "killed by signal {} ({signal})", *signal as i32),
-            Self::Unknown => f.write_str("ended, nobody saw how"),
+            Self::Unknown => f.write_str("exited with an unknown status"),
         }
     }
 }
@@ -207,7 +207,7 @@ mod tests {
         for (exit, words) in [
             (Exit::Code(1), "exited with code 1"),
             (Exit::Killed(Signal::SIGKILL), "killed by signal 9 (SIGKILL)"),
-            (Exit::Unknown, "ended, nobody saw how"),
+            (Exit::Unknown, "exited with an unknown status"),
         ] {
             assert_eq!(exit.to_string(), words);
         }

@@ -190,7 +190,7 @@ impl Folder {
         let record: Record =
             serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
         if record.version != RECORD_VERSION {
-            return Err(unreadable(format!("it is of version {}", record.version)));
+            return Err(unreadable(format!("it has version {}", record.version)));
         }
         Ok(Some(record))
     }

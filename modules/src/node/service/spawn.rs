@@ -119,8 +119,8 @@ pub(super) async fn await_exec(gate: Receiver) -> Result<(), String> {
     match read.await {
         Ok(Ok(0)) => Ok(()),
         Ok(Ok(_)) => Err(said),
-        Ok(Err(error)) => Err(format!("cannot hear of the start: {error}")),
-        Err(_) => Err(format!("the process was not ready to begin within {SHIM_MAX:?}")),
+        Ok(Err(error)) => Err(format!("cannot confirm the start: {error}")),
+        Err(_) => Err(format!("the process was not ready to start within {SHIM_MAX:?}")),
     }
 }
 
@@ -129,7 +129,7 @@ pub(super) async fn await_exec(gate: Receiver) -> Result<(), String> {
 pub(super) fn find_record(folder: &Folder) -> Result<Option<Record>, record::Error> {
     match folder.read() {
         Err(record::Error::Unreadable { path, why }) => {
-            tracing::error!(?path, why, "a record cannot be read and is set aside");
+            tracing::error!(?path, why, "a record cannot be read and is moved aside");
             folder.set_aside()?;
         }
         Ok(None) => {}

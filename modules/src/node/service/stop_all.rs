@@ -88,7 +88,7 @@ impl Run {
         let record = match folder.read() {
             Ok(record) => record?,
             Err(error) => {
-                tracing::error!(%error, "a record cannot be read; its service is left");
+                tracing::error!(%error, "a record cannot be read; its service is not stopped");
                 return None;
             }
         };
@@ -123,7 +123,7 @@ impl Run {
         let text = format!("process {} stopped with its agent", self.identity.pid);
         let end = End { success: false, asked: true, text };
         if let Err(error) = self.folder.amend(&self.record.nonce, |record| record.end = Some(end)) {
-            tracing::error!(%error, "cannot amend a record");
+            tracing::error!(%error, "cannot update a record");
         }
     }
 }

@@ -168,7 +168,7 @@ impl Backend for Tasks {
             let ran = keeper
                 .probe(&as_service(view, "/once/"), COMMAND_MAX)
                 .await
-                .unwrap_or(Err("its process has ended".to_owned()));
+                .unwrap_or(Err("its process has exited".to_owned()));
             ran.map_err(|why| MutateError::transient(format!("once: {why}")))?;
             fs::write(self.folder(view).join(".once"), format!("{once:?}"))
                 .map_err(MutateError::transient)?;
@@ -181,7 +181,7 @@ impl Backend for Tasks {
         keeper.shut_down(SHUTDOWN_GRACE).await;
         let folder = self.folder(&task.view());
         if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
-            tracing::warn!(%error, "the folder of a task stays");
+            tracing::warn!(%error, "cannot remove the folder of a task");
         }
     }
 

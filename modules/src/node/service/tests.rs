@@ -420,7 +420,7 @@ async fn an_end_while_no_agent_looked_is_seen_by_the_next() {
     fs::write(world.path("record.json"), text).unwrap();
     world.restart_agent();
     world.poll().await;
-    let expected = format!("service web: process {pid} ended, nobody saw how");
+    let expected = format!("service web: process {pid} exited with an unknown status");
     let seen = world.until("the event", |seen| seen.events.contains(&expected)).await;
     assert_eq!(seen.text("state"), "FAILED");
     assert!(matches!(world.mutate("Start").await, Err(MutateError::Permanent(_))));
@@ -467,8 +467,8 @@ async fn a_process_whose_agent_has_died_before_its_exec_gives_up() {
     world.mutate("Stop").await.unwrap();
     let record = world.path("record.json");
     for (nonce, agent, complaint) in [
-        ("mine", std::process::id() + 1, "the agent that started the run has ended"),
-        ("another", std::process::id(), "the run was given up before it began"),
+        ("mine", std::process::id() + 1, "the agent that started the run has exited"),
+        ("another", std::process::id(), "the run was cancelled before it started"),
     ] {
         let mut json: serde_json::Value =
             serde_json::from_slice(&fs::read(&record).unwrap()).unwrap();
@@ -539,8 +539,8 @@ async fn a_process_that_ends_at_once_fails_its_start_with_its_last_words() {
 async fn a_program_that_goes_to_the_background_is_told_to_stay() {
     let world = World::script("sleep 600 & exit 0");
     let error = world.mutate("Start").await.unwrap_err().to_string();
-    assert!(error.contains("exited with code 0 (it went to the background"), "{error}");
-    assert!(error.contains("stay in the foreground) before it was ready"), "{error}");
+    assert!(error.contains("exited with code 0 (it forked into the background"), "{error}");
+    assert!(error.contains("run it in the foreground) before it was ready"), "{error}");
 }
 
 #[tokio::test]

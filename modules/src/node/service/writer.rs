@@ -75,7 +75,7 @@ pub(super) async fn keep(shim: &[String], path: &Path, mut writer: Identity) {
         }
         match reader.try_clone().and_then(|reader| start(shim, path, reader)) {
             Ok(next) => writer = next,
-            Err(error) => return tracing::error!(?path, %error, "nothing writes a log any more"),
+            Err(error) => return tracing::error!(?path, %error, "a log has no writer any more"),
         }
     }
 }

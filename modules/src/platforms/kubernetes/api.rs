@@ -203,7 +203,7 @@ impl Api {
                     sleep(pause).await;
                     continue;
                 }
-                (401, _) => format!("401; set the secret {} anew", self.secret),
+                (401, _) => format!("401; set the secret {} again", self.secret),
                 (code, _) => format!("{code} {}", causes(&said)),
             };
             // A 404 of a proxy does not say that an object is absent.
@@ -233,7 +233,7 @@ impl Api {
         let _turn = self.requests.acquire().await;
         within(TIMEOUT, async {
             let bytes = self.open(method, path, types, body).await?.read().await?;
-            Ok(serde_json::from_slice(&bytes).map_err(|_| "the answer is not JSON".to_owned())?)
+            Ok(serde_json::from_slice(&bytes).map_err(|_| "the response is not JSON".to_owned())?)
         })
         .await
     }

@@ -65,7 +65,7 @@ pub(super) fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Json>
             meta["namespace"].to_string(),
             called(&object),
         )) {
-            return Err(format!("{} stands here twice", called(&object)));
+            return Err(format!("{} appears twice", called(&object)));
         }
         objects.push(object);
     }

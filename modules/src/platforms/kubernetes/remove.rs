@@ -81,7 +81,9 @@ impl<'a> Removal<'a> {
             }
             if Instant::now() > late {
                 let finalizers = &meta["finalizers"];
-                return Err(format!("{name} does not go; its finalizers: {finalizers}").into());
+                return Err(
+                    format!("{name} is still being deleted; its finalizers: {finalizers}").into()
+                );
             }
             if meta["deletionTimestamp"].is_string() {
                 sleep(PAUSE).await;

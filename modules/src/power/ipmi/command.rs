@@ -88,11 +88,11 @@ pub(super) fn steps(order: Order, is_bios: bool) -> Vec<Step> {
 pub(super) fn meaning(code: u8) -> String {
     let text = match code {
         0xc0 => "it is busy",
-        0xc1 | 0xc2 => "it does not know the command",
-        0xc3 => "it had no time for it",
+        0xc1 | 0xc2 => "it does not support the command",
+        0xc3 => "it timed out",
         0xc7..=0xc9 | 0xcc => "it rejected the command's data",
-        0xd4 => "the user may not: make it an OPERATOR",
-        0xd5 | 0xd6 => "not in its present state",
+        0xd4 => "the user lacks the privilege: make it an OPERATOR",
+        0xd5 | 0xd6 => "not possible in its present state",
         _ => return format!("code {code:#04x}"),
     };
     text.to_owned()

@@ -18,13 +18,13 @@ pub(super) enum Refusal {
     #[error("it answers with status {0:#04x}")]
     Status(u8),
     /// What it sends cannot be read.
-    #[error("it does not speak as IPMI 2.0 has it")]
+    #[error("its response is not valid IPMI 2.0")]
     Garbled,
     /// It knows another password for the user.
-    #[error("it knows another password")]
+    #[error("the password is wrong")]
     Password,
     /// It makes keys of something that we do not know.
-    #[error("it asks for a key of the BMC (K_g) besides the password")]
+    #[error("it requires a BMC key (K_g) in addition to the password")]
     Key,
 }
 

@@ -267,7 +267,10 @@ fn a_machine_is_switched_by_the_best_suite_that_its_bmc_knows() {
             assert_eq!(fake.opened.load(Ordering::SeqCst), opened, "what worked is remembered");
             assert_eq!(fake.power.load(Ordering::SeqCst), 1);
             let light = ipmi.order(&machine, Order::Light(true)).await.unwrap_err().to_string();
-            assert!(light.ends_with("does not obey: it does not know the command"), "{light}");
+            assert!(
+                light.ends_with("rejected the command: it does not support the command"),
+                "{light}"
+            );
         });
     }
 }
@@ -277,8 +280,7 @@ fn a_wrong_password_is_told_by_the_name_of_its_secret() {
     run(Time::Real, async {
         let (fake, ipmi) = (Fake::start(Manners::Good).await, Ipmi::default());
         let refused = ipmi.read(&fake.machine("hunter three")).await.unwrap_err();
-        let expected =
-            format!("BMC {} refuses secret bmc-r1: it knows another password", fake.address);
+        let expected = format!("BMC {} refuses secret bmc-r1: the password is wrong", fake.address);
         assert_eq!(refused, Failure::Refused(expected));
         let long = ipmi.read(&fake.machine(&"x".repeat(21))).await.unwrap_err();
         assert!(matches!(&long, Failure::Refused(words) if words.contains("bmc-r1")), "{long}");

@@ -150,8 +150,8 @@ impl<'a> Line<'a> {
         match error.connect_error() {
             Some(ConnectError::Handshake(error)) if is_stranger(error) => {
                 Failure::Refused(format!(
-                    "BMC {authority} has another certificate than when it was first seen: if that is \
-                 right, remove its line from {}",
+                    "the certificate of BMC {authority} has changed since it was first seen: if \
+                     that is expected, remove its line from {}",
                     self.place.pins.display()
                 ))
             }

@@ -185,7 +185,7 @@ pub(super) fn change(
             } else if system.get("IndicatorLED").is_some() {
                 json!({ "IndicatorLED": if is_on { "Lit" } else { "Off" } })
             } else {
-                return Err("has no light".to_owned());
+                return Err("has no identify LED".to_owned());
             };
             return Ok(patch(path, body));
         }
@@ -194,7 +194,8 @@ pub(super) fn change(
     let target = target.filter(|target| target.starts_with('/')).ok_or("cannot be switched")?;
     let listed = reset_types(system, info);
     let found = types.iter().find(|sort| listed.is_empty() || listed.contains(sort));
-    let sort = found.ok_or_else(|| format!("knows no {}, but {}", types[0], listed.join(", ")))?;
+    let sort = found
+        .ok_or_else(|| format!("does not support {}, only {}", types[0], listed.join(", ")))?;
     let body = json!({ "ResetType": sort });
     Ok(Change { method: Method::POST, path: target.to_owned(), body, fallback: None })
 }
@@ -250,7 +251,7 @@ pub(super) fn words(body: &Value) -> String {
     let plain = || body.pointer("/error/message").and_then(Value::as_str);
     // iLO gives only an id, and a message that points to it.
     let id = || extended?.get(0)?.get("MessageId")?.as_str();
-    first.or_else(id).or_else(plain).unwrap_or("it does not say why").chars().take(200).collect()
+    first.or_else(id).or_else(plain).unwrap_or("it gave no reason").chars().take(200).collect()
 }
 
 /// The kind of failure that an error response to an order stands for.

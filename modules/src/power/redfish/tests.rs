@@ -170,7 +170,7 @@ fn a_machine_is_switched_in_one_session_as_its_service_lists_it() {
         redfish.order(&machine, Order::Light(true)).await.unwrap();
         redfish.order(&machine, Order::BootFromNetwork).await.unwrap();
         let cycle = redfish.order(&machine, Order::Cycle).await.unwrap_err().to_string();
-        assert!(cycle.ends_with("knows no PowerCycle, but ForceOn, ForceOff"), "{cycle}");
+        assert!(cycle.ends_with("does not support PowerCycle, only ForceOn, ForceOff"), "{cycle}");
         let State { sessions, task_looks, .. } = *lock(&fake.state);
         assert_eq!((sessions, task_looks), (1, 2));
 
@@ -258,8 +258,8 @@ fn a_service_is_known_again_by_its_certificate() {
         let stranger = Redfish::new(folder.path()).read(&machine).await.unwrap_err();
         let pins = folder.path().join("certificates");
         let expected = format!(
-            "BMC {address} has another certificate than when it was first seen: if that is right, \
-             remove its line from {}",
+            "the certificate of BMC {address} has changed since it was first seen: if that is \
+             expected, remove its line from {}",
             pins.display()
         );
         assert_eq!(stranger, Failure::Refused(expected));

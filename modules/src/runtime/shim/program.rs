@@ -64,7 +64,7 @@ fn listen(on: &str, number: i32) -> io::Result<OwnedFd> {
     };
     // All but the standard streams are closed, so each takes the next number.
     if socket.as_raw_fd() != number {
-        return Err(io::Error::other("its descriptor is taken"));
+        return Err(io::Error::other("its descriptor is in use"));
     }
     fcntl_setfd(&socket, FdFlags::empty())?;
     Ok(socket)

@@ -30,8 +30,8 @@ impl Args {
     /// Recovers.
     pub(super) async fn run(self, console: &Console) -> Result<(), Failure> {
         if !self.others_are_lost {
-            let words = "members that are only away would go on as another quorum";
-            let hint = "bring a majority back; where it is lost for good, add --others-are-lost";
+            let words = "members that are only disconnected would continue as a second quorum";
+            let hint = "bring a majority back; if it is permanently lost, add --others-are-lost";
             return Err(Failure::new(Exit::Refused, words).hint(hint));
         }
         let data = self.data.join(RAFT_FOLDER);
@@ -42,9 +42,9 @@ impl Args {
         let _lock = daemon::lock(&self.data)?;
         let recovered = recover(&data).await.context("nothing was changed")?;
         console.print(format!(
-            "cluster {:x} goes on in epoch {} at revision {}, with {} objects as of revision {}\n\
-             the data of before is kept in {}\n\
-             start this server, then let new members join it with empty data folders\n",
+            "cluster {:x} continues in epoch {} at revision {}, with {} objects as of revision \
+             {}\nthe previous data is kept in {}\nstart this server, then let new members join it \
+             with empty data folders\n",
             recovered.cluster.get(),
             recovered.epoch,
             recovered.revision,

@@ -60,14 +60,14 @@ impl Verb {
 
 async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> Result<(), Failure> {
     if file.exists() {
-        let words = format!("{} is there already", file.display());
+        let words = format!("{} already exists", file.display());
         return Err(Failure::failed(words).hint("give the name of a new file"));
     }
     let part = beside(file);
     let saved = fetch(client, &part, stale).await.and_then(|()| {
         let verified = check(&part)?;
         let placed = fs::rename(&part, file).and_then(|()| sync_folder(file));
-        placed.with_context(|| format!("cannot put {} into place", file.display()))?;
+        placed.with_context(|| format!("cannot move {} into place", file.display()))?;
         Ok(verified)
     });
     if saved.is_err() {
@@ -131,7 +131,7 @@ async fn restore(client: &Client, console: &Console, file: &Path) -> Result<(), 
     let restored = client.cluster_restore(pieces(file)?).await?;
     let (member, epoch, revision) = (restored.member, restored.epoch, restored.revision);
     console.print(format!(
-        "a quorum is begun with {}: member {member}, epoch {epoch}, revision {revision}",
+        "a quorum is restored from {}: member {member}, epoch {epoch}, revision {revision}",
         file.display()
     ))
 }

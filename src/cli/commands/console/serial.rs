@@ -44,7 +44,7 @@ fn read_keys() -> mpsc::Receiver<Vec<u8>> {
 }
 
 fn output(part: Option<SerialData>) -> Result<SerialData, Failure> {
-    let mut part = part.ok_or_else(|| Failure::failed("the member has ended the connection"))?;
+    let mut part = part.ok_or_else(|| Failure::failed("the member has closed the connection"))?;
     part.error.take().map_or(Ok(part), |error| Err(Failure::failed(error)))
 }
 

@@ -43,7 +43,7 @@ impl Args {
     pub(super) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let quorum = client.cluster().await?;
         let folder = self.to.unwrap_or_else(|| PathBuf::from(format!("kraken-debug-{}", stamp())));
-        let named = || format!("cannot make the folder {}", folder.display());
+        let named = || format!("cannot create the folder {}", folder.display());
         fs::DirBuilder::new().mode(0o700).create(&folder).with_context(named)?;
         let bundle = Bundle { folder: &folder };
         let version = env!("CARGO_PKG_VERSION");

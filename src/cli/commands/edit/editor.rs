@@ -38,7 +38,7 @@ impl Editor {
     pub(super) fn of_process() -> Result<Self, Failure> {
         let named = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
         let command = named("VISUAL").or_else(|| named("EDITOR")).unwrap_or_else(|| EDITOR.into());
-        let interrupt = signal(SignalKind::interrupt()).context("cannot take SIGINT")?;
+        let interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
         Ok(Self { command, interrupt })
     }
 
@@ -64,7 +64,7 @@ impl Editor {
             answer = task::spawn_blocking(move || asked.ask(question)) => {
                 answer.ok().flatten().ok_or_else(|| {
                     let hint = "without a terminal, confirm in advance: kraken edit --yes";
-                    Failure::new(Exit::Refused, "there is nobody to confirm it").hint(hint)
+                    Failure::new(Exit::Refused, "there is no terminal to confirm it").hint(hint)
                 })
             }
             _ = self.interrupt.recv() => Err(Failure::failed("it was interrupted")),
@@ -83,7 +83,7 @@ impl Sheet {
     /// A file that only this user can read.
     pub(super) fn new(text: &str) -> Result<Self, Failure> {
         let file = tempfile::Builder::new().prefix("kraken-edit-").suffix(".yaml").tempfile();
-        let (file, first) = (file.context("cannot make a temporary file")?, text.to_owned());
+        let (file, first) = (file.context("cannot create a temporary file")?, text.to_owned());
         let sheet = Self { file, first };
         sheet.write(text)?;
         Ok(sheet)
@@ -125,7 +125,7 @@ impl Sheet {
         }
         match self.file.keep() {
             Ok(_) => failure.also_hint(format!(
-                "your text is kept in {0}: edit again and take it over, or apply it as it is: \
+                "your text is kept in {0}: edit again and copy it in, or apply it as it is: \
                  kraken apply -f {0}",
                 path.display()
             )),

@@ -133,7 +133,7 @@ fn publish(
     console: &Console,
 ) -> Result<(), Failure> {
     let name = on_tokio(images::publish(client, name, (folder, cfg), console))?;
-    console.print(format!("{name} is there: kraken set NODE image={name}"))
+    console.print(format!("{name} is added; to use it: kraken set NODE image={name}"))
 }
 
 impl Add {
@@ -150,7 +150,7 @@ impl Add {
         };
         let workspace = Workspace::create()?;
         let folder = workspace.path();
-        console.note("making the image");
+        console.note("building the image");
         // First, as it may be refused.
         if let Some(mut from) = self.from {
             if let Some(reference) = from.to_str().filter(|it| it.starts_with("docker://")) {

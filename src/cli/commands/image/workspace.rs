@@ -25,7 +25,7 @@ impl Workspace {
         builder.prefix("kraken-image-").permissions(fs::Permissions::from_mode(0o700));
         // `/tmp` may be in memory.
         let made = builder.tempdir_in(std::env::var_os("TMPDIR").unwrap_or("/var/tmp".into()));
-        let directory = made.context("cannot make a temporary folder; set TMPDIR")?;
+        let directory = made.context("cannot create a temporary folder; set TMPDIR")?;
         let mut remover = Command::new("sh");
         remover.args(["-c", REMOVE]).arg(directory.path()).stdin(Stdio::piped()).process_group(0);
         Ok(Self { remover: remover.spawn().context("cannot run sh")?, path: directory.keep() })

@@ -60,7 +60,7 @@ pub(in crate::cli::commands) fn read_name(text: &str) -> Result<String, String> 
     let taken = brought.iter().any(|module| module.manifest().module == text)
         || ["modules", "programs", "node", "engine"].contains(&text);
     if taken {
-        Err("the release brings a module of that name".to_owned())
+        Err("this release has a built-in module of that name".to_owned())
     } else {
         Ok(text.to_owned())
     }
@@ -88,15 +88,17 @@ impl Args {
                 ("src/main.rs", source(name)),
             ];
             let next = format!(
-                "cargo test\n\
-                 it is a whole kraken with the module {name} beside the others: cargo run -- up"
+                "cargo test\nthe project builds a complete kraken that includes the module \
+                 {name}: cargo run -- up"
             );
             (files.map(|(path, text)| (path.to_owned(), text)).into(), next)
         };
         let folder = self.parent.join(&self.name);
         if folder.exists() {
-            let words = format!("{} is there already", folder.display());
-            return Err(Failure::failed(words).hint("give another name, or another folder by --in"));
+            let words = format!("{} already exists", folder.display());
+            return Err(
+                Failure::failed(words).hint("give another name, or another folder with --in")
+            );
         }
         template::write(&folder, &files)?;
         for (file, _) in &files {

@@ -60,7 +60,7 @@ impl Args {
             console.note(format!("there is no {TEST}, so no mutation is tried"));
             Script::default()
         };
-        let place = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let place = tempfile::tempdir().context("cannot create a temporary folder")?;
         let mut endings = Endings::listen(false)?;
         show_log();
         let trial = async {
@@ -80,7 +80,7 @@ impl Args {
         let tasks = LocalSet::new();
         tokio::select! {
             done = tasks.run_until(Box::pin(trial)) => done,
-            why = endings.next() => Err(Failure::failed(format!("{why}: the test is not over"))),
+            why = endings.next() => Err(Failure::failed(format!("{why}: the test did not finish"))),
         }
     }
 }

@@ -38,7 +38,9 @@ impl Verb {
                 if compromised {
                     at.console.note("there is a new recovery key: kraken ca recovery-key");
                 }
-                at.say("the CA is replaced; nodes and logins follow by themselves")
+                at.say(
+                    "the CA is replaced; nodes and logins renew their certificates automatically",
+                )
             }
             Self::RecoveryKey => {
                 at.say(at.post("ca/recovery-key", json!({})).await?.json::<RecoveryKey>()?.key)

@@ -101,8 +101,8 @@ async fn accept(at: Session<'_>, node: &Name, typed: &str) -> Result<(), Failure
     let meant: Vec<String> =
         both.filter(|key| typed.len() >= DIGITS && key.starts_with(typed)).collect();
     let [key] = meant.as_slice() else {
-        let words = format!("{typed} does not name one of the keys that ask for the name {node}");
-        return Err(Failure::failed(words).hint("see them: kraken node keys -o wide"));
+        let words = format!("{typed} is not one of the keys that claim the name {node}");
+        return Err(Failure::failed(words).hint("list them: kraken node keys -o wide"));
     };
     at.post(&format!("nodes/{node}/accept"), json!({ "key": key })).await?;
     at.say(format!("{node} has that key"))

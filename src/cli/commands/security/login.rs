@@ -75,7 +75,7 @@ async fn by_token(at: Session<'_>, servers: &[String], login: &Path) -> Result<T
     } else {
         paths::input()?
     };
-    let hint = "an admin makes one: kraken token create --for user --user NAME";
+    let hint = "an admin can create one: kraken token create --for user --user NAME";
     let token = text.parse().map_err(|why| Failure::usage(why).hint(hint))?;
     let (key, mut failures) = (logins::open(login, TokenSource::Given(token))?, Vec::new());
     for address in servers.iter().filter_map(|url| logins::address(url)) {

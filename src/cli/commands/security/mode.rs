@@ -58,14 +58,14 @@ fn format_http_certificate(seconds_left: u64) -> String {
     if seconds_left == 0 {
         return "; http.certificate has expired: replace the file".to_owned();
     }
-    format!("; http.certificate lasts {}", age::span(Duration::from_secs(seconds_left)))
+    format!("; http.certificate expires in {}", age::span(Duration::from_secs(seconds_left)))
 }
 
 fn told(status: &SecurityView) -> String {
     let nodes = status.nodes.iter().map(|(state, count)| format!("{count} {state:?}"));
     let member = |member: &MemberSecurity| match member.certificate_seconds_left {
         Some(left) => format!(
-            "{}: its certificate lasts {}{}",
+            "{}: its certificate expires in {}{}",
             member.name,
             age::span(Duration::from_secs(left)),
             member.http_certificate_seconds_left.map(format_http_certificate).unwrap_or_default()
@@ -78,7 +78,7 @@ fn told(status: &SecurityView) -> String {
     let ca = match ca_left {
         None => String::new(),
         Some(Duration::ZERO) => "expired; browsers and curl reject the members".to_owned(),
-        Some(left) => format!("its certificate lasts {}", age::span(left)),
+        Some(left) => format!("its certificate expires in {}", age::span(left)),
     };
     let next = match status.mode.as_str() {
         "open" => "kraken security enable",
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_status_shows_when_the_configured_http_certificate_expires() {
-        for (left, expected) in [(5 * 86_400, "lasts 5d"), (0, "has expired")] {
+        for (left, expected) in [(5 * 86_400, "expires in 5d"), (0, "has expired")] {
             let member = MemberSecurity {
                 certificate_seconds_left: Some(29 * 86_400),
                 http_certificate_seconds_left: Some(left),

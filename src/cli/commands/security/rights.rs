@@ -33,7 +33,7 @@ impl Whoami {
         let who: WhoView = at.client.raw_get("/v1/whoami").await?.json()?;
         let roles = if who.roles.is_empty() { "none".to_owned() } else { who.roles.join("\n") };
         let tolerated =
-            if who.is_tolerated { ": roles do not hold for you until it is required" } else { "" };
+            if who.is_tolerated { ": roles do not apply to you until it is required" } else { "" };
         at.show(&who, self.output, || {
             named(vec![
                 ("subject", who.subject.clone()),

@@ -70,15 +70,14 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State, now: SystemTime) {
 
 /// The quorum, then the fleet in numbers.
 fn titles(state: &State) -> Vec<Line<'static>> {
-    let quorum =
-        state.quorum.as_ref().map_or_else(|| "quorum: not heard of yet".into(), |q| told(q));
+    let quorum = state.quorum.as_ref().map_or_else(|| "quorum: no status yet".into(), |q| told(q));
     vec![Line::from(printable(&quorum).into_owned()).style(Modifier::BOLD), counts(state)]
 }
 
 /// The quorum in a line: who leads, how far it is, and which of its members lag.
 fn told(quorum: &ClusterView) -> String {
     let Some(cluster) = quorum.cluster else {
-        return format!("{} belongs to no cluster yet", quorum.node);
+        return format!("{} is not in a cluster yet", quorum.node);
     };
     let leader = match &quorum.leader_name {
         Some(leader) => format!("led by {leader}"),
@@ -202,7 +201,7 @@ fn last_line(state: &State, helped: &'static str) -> Line<'static> {
         Some(why) => {
             let colour =
                 if state.look.has_colour { Style::new().fg(Color::Red) } else { Style::new() };
-            Line::from(format!("not heard of now: {}", printable(why))).style(colour)
+            Line::from(format!("currently unreachable: {}", printable(why))).style(colour)
         }
         None => Line::from(helped),
     }

@@ -210,7 +210,7 @@ fn quorum() -> Input {
 fn the_fleet_fills_the_screen() {
     let mut state = state();
     insta::assert_snapshot!(screen(&mut state, 90, 10), @r#"
-    quorum: not heard of yet
+    quorum: no status yet
     5 nodes   1 undecided   1 Converged   1 Frozen   1 InFlight   1 Quarantined   by attention
     NAME   LINK    PHASE         SINCE    STEP                 REASON
     n2     UP      Quarantined   40s      service/Start(web)   command "nginx" was not found
@@ -231,7 +231,7 @@ fn the_fleet_fills_the_screen() {
     n4     UP      -             -        -           -
     n3     UP      Frozen        30s      -           by ann (ra
     n2     UP      Quarantined   40s      service/S   command "n
-    not heard of now: no server answers at http://h:2
+    currently unreachable: no server answers at http://h:2
     "#);
     press(&mut state, "/n1");
     insta::assert_snapshot!(screen(&mut state, 60, 7), @r"
@@ -250,7 +250,7 @@ fn a_node_fills_the_screen_and_is_scrolled_to_its_end_and_no_further() {
     let mut state = state();
     press(&mut state, ">");
     insta::assert_snapshot!(screen(&mut state, 70, 5), @r"
-    quorum: not heard of yet
+    quorum: no status yet
     5 nodes   1 undecided   1 Converged   1 Frozen   1 InFlight   1 Quaran
     n2: loading its status
 
@@ -269,7 +269,7 @@ fn a_node_fills_the_screen_and_is_scrolled_to_its_end_and_no_further() {
     });
     state.take(Input::Why("n2".to_owned(), Ok(serde_json::from_value(why).unwrap())));
     insta::assert_snapshot!(screen(&mut state, 70, 12), @r"
-    quorum: not heard of yet
+    quorum: no status yet
     5 nodes   1 undecided   1 Converged   1 Frozen   1 InFlight   1 Quaran
     object:    node/n2
     link:      UP
@@ -284,7 +284,7 @@ fn a_node_fills_the_screen_and_is_scrolled_to_its_end_and_no_further() {
     ");
     press(&mut state, "}}}}v");
     insta::assert_snapshot!(screen(&mut state, 70, 6), @r"
-    quorum: not heard of yet
+    quorum: no status yet
     5 nodes   1 undecided   1 Converged   1 Frozen   1 InFlight   1 Quaran
 
     PATH                  WANTED   SEEN
@@ -298,7 +298,7 @@ fn the_keys_are_told() {
     let mut state = state();
     press(&mut state, "?");
     insta::assert_snapshot!(screen(&mut state, 70, 13), @r"
-    quorum: not heard of yet
+    quorum: no status yet
     5 nodes   1 undecided   1 Converged   1 Frozen   1 InFlight   1 Quaran
     Up, Down, k, j       one up, one down
     PageUp, PageDown     a page up, a page down

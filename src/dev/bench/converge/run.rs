@@ -61,7 +61,7 @@ impl Run {
         ));
         if held > 0 {
             console.note(format!(
-                "{held} wait until a disruptive attempt of the killed leader is over for sure"
+                "{held} wait until a disruptive attempt of the killed leader has certainly ended"
             ));
         }
         Ok(done)
@@ -103,7 +103,8 @@ impl Run {
                 }
             }
             if moved.elapsed() > STANDSTILL_MAX {
-                let words = format!("{done} of {} have converged, and nothing moves", self.total);
+                let words =
+                    format!("{done} of {} have converged, and there is no progress", self.total);
                 return Err(Failure::failed(words).hint(rest(members).await?));
             }
         }
@@ -119,7 +120,7 @@ async fn rest(members: &Members) -> Result<String, Failure> {
             let why = status.reason.as_deref().or(status.step.as_deref()).unwrap_or_default();
             Some(format!("{} is {}: {why}", node.name, status.phase))
         }
-        None => Some(format!("of {} nothing is said", node.name)),
+        None => Some(format!("{} has no status", node.name)),
     });
     Ok(rest.take(REST_SHOWN_MAX).collect::<Vec<_>>().join("; "))
 }

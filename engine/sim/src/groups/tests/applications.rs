@@ -74,7 +74,7 @@ fn a_lost_cluster_is_unknown_and_only_make_first_leaves_it() {
         let mut fleet = shop(&format!("migration={migration}; stickiness=9"));
         fleet.link("cluster/east", false);
         fleet.run(61);
-        fleet.says(SHOP, "not heard of for 61 s, and was READY");
+        fleet.says(SHOP, "no report for 61 s, and was READY");
         fleet.run(250);
         fleet.says(SHOP, then);
         fleet.link("cluster/east", true);

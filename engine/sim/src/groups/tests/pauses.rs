@@ -108,7 +108,7 @@ fn a_replaced_machine_is_destroyed_only_on_request() {
         fleet.set(WEB, cfg, 100);
         fleet.fail_over();
         fleet.run(100);
-        fleet.says(WEB, "Converged: 1 of 1 well");
+        fleet.says(WEB, "Converged: 1 of 1 healthy");
         assert_eq!(fleet.has(&old), is_kept, "{cfg}");
         fleet.set(WEB, "replaced=DELETE", 5);
         assert!(fleet.live("machine").len() == 1 && fleet.all("group", "/retained").is_empty());

@@ -113,8 +113,8 @@ fn more_steps_than_three_times_the_plan_without_an_end_are_too_many() {
         }
     }
     assert_eq!(bench.phase(), PhaseName::Quarantined);
-    let reason = "7 steps have changed /fan where a plan has 2, and it does not come to an end; the \
-                  last was of module fan";
+    let reason = "7 steps have changed /fan, although the plan has 2, and it does not converge; \
+        the last step was by module fan";
     assert_eq!(bench.reason(), reason);
 }
 
@@ -150,7 +150,8 @@ fn what_ends_before_its_change_is_seen_is_not_waited_for() {
     bench.said(Attempted::Acknowledged);
     assert_eq!(bench.phase(), PhaseName::InFlight, "its module may be starting it anew");
     let ended = bench.said(Attempted::Succeeded);
-    let why = "pump/Tune ended, and is not counted: it answered ok, but /pump/state has not lasted";
+    let why = "pump/Tune ended, and is not counted: the module reported success, but /pump/state \
+        changed again";
     assert_eq!(told(&ended, EventKind::AttemptFailed), [why]);
     assert_eq!(dispatched(&ended), ["pump/Pump"]);
 }

@@ -143,7 +143,10 @@ fn a_permanent_error_quarantines_what_disrupts_at_once() {
         &bench.said(Attempted::Failed { error: "no such disk".into(), permanent: true }),
         EventKind::NeedsHelp,
     );
-    assert_eq!(told, ["Quarantined: disk/Format cannot succeed as things are: no such disk"]);
+    assert_eq!(
+        told,
+        ["Quarantined: disk/Format cannot succeed in the current state: no such disk"]
+    );
     assert_eq!((bench.phase(), bench.attempts()), (PhaseName::Quarantined, 1));
 }
 

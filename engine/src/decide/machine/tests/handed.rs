@@ -45,8 +45,8 @@ fn progress_is_told_now_and_then_and_cut() {
 #[test]
 fn what_has_moved_at_the_host_is_no_failure_and_is_planned_anew() {
     let mut bench = Bench::switching();
-    let effects = bench.said(Attempted::Moved("/lamps/a/state is BROKEN by now".into()));
-    let text = "lamp/SwitchOn(a) was not started: /lamps/a/state is BROKEN by now";
+    let effects = bench.said(Attempted::Moved("/lamps/a/state is now BROKEN".into()));
+    let text = "lamp/SwitchOn(a) was not started: /lamps/a/state is now BROKEN";
     assert_eq!(told(&effects, EventKind::AttemptFailed), [text]);
     assert_eq!((bench.phase(), bench.attempts()), (PhaseName::Waiting, 0));
     assert!(dispatched(&bench.look()).is_empty(), "not the same at once");
@@ -58,7 +58,7 @@ fn what_has_moved_at_the_host_is_no_failure_and_is_planned_anew() {
 fn what_moved_and_did_not_show_is_tried_again_a_moment_later() {
     let mut bench = Bench::switching();
     let first = bench.attempt.clone();
-    bench.said(Attempted::Moved("its Cfg is of revision 6, not of 5".into()));
+    bench.said(Attempted::Moved("its Cfg is at revision 6, not 5".into()));
     assert_eq!(bench.wake_at(), 100_000 + SERVICE_RETRY_MS);
     assert_eq!(dispatched(&bench.pass()), ["lamp/SwitchOn(a)"]);
     assert_ne!(bench.attempt, first, "under another id");
@@ -75,7 +75,7 @@ fn what_is_lost_and_may_be_done_twice_is_done_elsewhere_under_another_id() {
         }
         bench.said(Attempted::Lost);
         assert_eq!((bench.phase(), bench.attempts()), (PhaseName::Waiting, 0));
-        assert_eq!(bench.reason(), "n7 was lost on the way");
+        assert_eq!(bench.reason(), "the connection to n7 was lost during the step");
         assert_eq!(dispatched(&bench.pass()), ["lamp/SwitchOn(a)"]);
         assert_ne!(bench.attempt, first);
     }

@@ -41,7 +41,7 @@ impl Downlink {
         let (node, epoch) = (&below.hello.node, below.hello.epoch);
         let decided = decided.and_then(|admitted| {
             let is_newest = parent.reach.arrive((node, epoch), &relay.node, self.connection);
-            is_newest.then_some(admitted).ok_or_else(|| not_ready("a newer session of it is here"))
+            is_newest.then_some(admitted).ok_or_else(|| not_ready("it has a newer session here"))
         });
         let (uid, welcome) = match decided {
             Ok(admitted) => admitted,
@@ -74,7 +74,7 @@ impl Downlink {
     ) -> Vec<Action> {
         match self.attached.as_ref().filter(|child| child.node == left.node) {
             Some(child) if child.epoch == left.epoch => {
-                vec![Action::Close("a newer session of it was heard of".to_owned())]
+                vec![Action::Close("a newer session of it was reported".to_owned())]
             }
             Some(_) => Vec::new(),
             None => {
@@ -96,7 +96,7 @@ impl Downlink {
         }
         let Some(session) = self.asked_in else { return Vec::new() };
         if child.role == Role::Relay {
-            return vec![Action::Close("its parent has attached anew".to_owned())];
+            return vec![Action::Close("its parent has reattached".to_owned())];
         }
         self.told.values().map(|below| Action::Readmit(Box::new(below.clone()), session)).collect()
     }
@@ -124,7 +124,7 @@ impl Downlink {
                 Readmitted::Done
             }
             Some(Admission::Refused(refused)) if is_final(&refused) => {
-                Readmitted::Refused(format!("it is not let in above: {}", refused.text))
+                Readmitted::Refused(format!("it was refused upstream: {}", refused.text))
             }
             Some(Admission::Refused(_)) | None => Readmitted::Again(ASK_AGAIN_MS),
         }

@@ -61,7 +61,7 @@ impl Downlink {
         let child = &self.session.child()?.node;
         let back = |down| {
             let Down::Order(order) = down else { return None };
-            let said = Said::Declined(format!("the session of {child} is over"));
+            let said = Said::Declined(format!("the session of {child} has ended"));
             Some(Answer { node: order.to, attempt: order.attempt, said })
         };
         self.hand_back(waiting.into_iter().filter_map(back).collect())

@@ -61,7 +61,7 @@ impl Child {
             }
             Phase::Detached | Phase::Greeting { .. } => Vec::new(),
             Phase::Attached { .. } if is_over => {
-                self.close(format!("nothing heard for {} ms", patience.dead_after_ms()))
+                self.close(format!("nothing received for {} ms", patience.dead_after_ms()))
             }
             Phase::Attached { .. } if self.outbox.is_stalled(now) => {
                 self.close(format!("nothing acknowledged for {STALLED_AFTER_MS} ms"))

@@ -106,7 +106,7 @@ impl Session {
             return Vec::new();
         }
         let Left { node, epoch } = left.clone();
-        let text = format!("session {newest} of {node} was heard of, and this is {epoch}");
+        let text = format!("session {newest} of {node} was reported, and this is session {epoch}");
         let refused = Refused { reason: RefusedReason::Epoch(newest), text };
         let answer = Admission::Refused(refused);
         let told = Frame::Admitted(Box::new(Admitted { node, epoch, answer }));

@@ -70,7 +70,7 @@ impl Session {
         effects.extend(refusals.alarm());
         if delta.dropped > 0 {
             let dropped = delta.dropped;
-            let text = format!("{node} could not keep or send {dropped} events and observations");
+            let text = format!("{node} dropped {dropped} events and observations");
             effects.push(Effect::Alarm(text));
         }
         effects.push(Effect::Send(Frame::DscAck { seq: delta.seq }));
@@ -101,7 +101,7 @@ impl Session {
         }
         let writer = &observed.stamp.writer;
         if !self.is_voice_of(writer) {
-            return Verdict::Refused(format!("{node} reports {path} in the name of {writer}"));
+            return Verdict::Refused(format!("{node} reports {path} on behalf of {writer}"));
         }
         // What a relay says of who attaches to it.
         let is_of_below = is_link || path.as_str() == NAMESAKE_PATH;
@@ -114,7 +114,7 @@ impl Session {
             if is_early || self.leaving.contains(&uid) {
                 return Verdict::TooLate;
             }
-            return Verdict::Refused(format!("{node} reports of {uid}, which is not its own"));
+            return Verdict::Refused(format!("{node} reports on {uid}, which is not its object"));
         };
         // What a module has seen is taken back after its declaration is gone.
         let kind = authority.catalog.kind(&object.key.kind);

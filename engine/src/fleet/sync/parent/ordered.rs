@@ -25,14 +25,14 @@ impl Session {
     ) -> Result<Goes, Said> {
         let takes = self.hello.as_ref().is_some_and(|hello| hello.takes_orders);
         if !self.is_attached() || !takes {
-            return Err(Said::Declined(format!("the way to {} is not open", order.to)));
+            return Err(Said::Declined(format!("the route to {} is not open", order.to)));
         }
         let beats_seldom = self.beats_seldom();
         if now > self.heard.after_ms(LEASE_MS) && !beats_seldom {
-            return Err(Said::Declined(format!("nothing is heard on the way to {}", order.to)));
+            return Err(Said::Declined(format!("the route to {} is silent", order.to)));
         }
         if !self.orders.has_room(&order.attempt) {
-            return Err(Said::Busy(format!("{ORDERS_OPEN_MAX} orders are on their way")));
+            return Err(Said::Busy(format!("{ORDERS_OPEN_MAX} orders are already in transit")));
         }
         self.orders.give(order, catalog);
         if beats_seldom && now > self.beaten.after_ms(LEASE_MS / 2) {
@@ -66,13 +66,13 @@ impl Session {
     /// What waits for a heartbeat that does not come is not handed over any more.
     pub(super) fn give_up_kept(&mut self, now: Millis) -> Vec<Effect> {
         let overdue = self.kept.overdue(now);
-        self.hand_back(overdue, "no heartbeat came")
+        self.hand_back(overdue, "no heartbeat was received")
     }
 
     /// Calls an attempt back, or has it said what became of it.
     pub fn recall(&mut self, recall: Recall) -> Vec<Effect> {
         let kept = self.kept.withdraw(&recall.attempt);
-        let mut effects = self.hand_back(kept.into_iter().collect(), "it was called back");
+        let mut effects = self.hand_back(kept.into_iter().collect(), "it was cancelled");
         effects.push(Effect::Send(Frame::Cancel(recall)));
         effects
     }
@@ -81,7 +81,7 @@ impl Session {
     fn hand_back(&mut self, mut orders: Vec<Order>, why: &str) -> Vec<Effect> {
         orders.retain(|order| !self.orders.is_sent(&order.attempt));
         let refused = |Order { attempt, to, .. }: Order| {
-            let why = format!("on the way to {to}: {why}");
+            let why = format!("on the route to {to}: {why}");
             Answer { node: to, attempt, said: Said::Declined(why) }
         };
         let answers: Vec<Answer> = orders.into_iter().map(refused).collect();

@@ -359,7 +359,7 @@ fn nobody_attaches_to_a_node_of_his_own_name() {
     for hops in [0, 1] {
         let refused = check_name(&below("n1", hops), &name("n1")).unwrap_err();
         assert_eq!(refused.reason, RefusedReason::NotReady);
-        assert!(refused.text.contains("give each machine a name of its own"), "{refused:?}");
+        assert!(refused.text.contains("give each machine a unique name"), "{refused:?}");
     }
 }
 

@@ -76,7 +76,7 @@ fn an_order_is_carried_while_the_lease_holds_and_no_longer() {
     assert_eq!(carries(&dispatch(&mut child, 1, at(LEASE_MS))), Some(at(LEASE_MS)));
     let late = dispatch(&mut child, 2, at(LEASE_MS + 1));
     assert_eq!(carries(&late), None);
-    let said = Said::Declined("the lease of its session is over".to_owned());
+    let said = Said::Declined("the lease of its session has expired".to_owned());
     assert_eq!(answers(&late), [answer("n1", 2, said)]);
 
     child.receive(beat(at(1_500)), at(LEASE_MS + 2));
@@ -123,7 +123,7 @@ fn what_was_refused_is_refused_again_whatever_has_changed() {
         (carries(&effects).is_some(), answers(&effects))
     };
     let late = at(LEASE_MS + 1);
-    let said = Said::Declined("the lease of its session is over".to_owned());
+    let said = Said::Declined("the lease of its session has expired".to_owned());
     assert_eq!(dispatch(&mut child, 1, late), (false, vec![answer("n1", 1, said.clone())]));
     child.receive(beat(late), late);
     assert_eq!(dispatch(&mut child, 1, late), (false, vec![answer("n1", 1, said)]));
@@ -255,7 +255,7 @@ fn orders_go_to_children_that_are_attached_heard_and_take_them() {
     let mut session = giving(Role::Leaf);
     assert_eq!(session.dispatch(&order(1, 1), &catalog, at(LEASE_MS)), Ok(Goes::Now));
     let silent = session.dispatch(&order(1, 2), &catalog, at(LEASE_MS + 1));
-    assert!(matches!(silent, Err(Said::Declined(why)) if why.contains("nothing is heard")));
+    assert!(matches!(silent, Err(Said::Declined(why)) if why.contains("is silent")));
     session.receive(beat(at(3_000)), authority(&catalog), at(3_000));
     for count in 2..=ORDERS_OPEN_MAX as u64 {
         assert_eq!(session.dispatch(&order(1, count), &catalog, at(3_000)), Ok(Goes::Now));

@@ -249,7 +249,10 @@ fn an_order_waits_for_a_heartbeat_only_so_long() {
     let told = session.tick(at(5_001 + KEEP_MS));
     let [parent::Effect::Answered(answers)] = &told[..] else { panic!("{told:?}") };
     let [Answer { node, said: Said::Declined(why), .. }] = &answers[..] else { panic!() };
-    assert_eq!((node, why.as_str()), (&name("n1"), "on the way to n1: no heartbeat came"));
+    assert_eq!(
+        (node, why.as_str()),
+        (&name("n1"), "on the route to n1: no heartbeat was received")
+    );
     assert!(session.orphans(|_| 1).is_empty(), "it is answered");
     let frames = sent(session.receive(beat(at(9_000)), authority(&catalog), at(9_000)));
     assert!(!frames.iter().any(|frame| matches!(frame, Frame::Dispatch(_))), "{frames:?}");

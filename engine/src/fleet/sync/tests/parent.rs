@@ -297,7 +297,7 @@ fn what_a_leaf_may_not_say_is_refused_counted_and_shown() {
         (sighting("/engine/quorum/phase", "x", 1), "reports /engine/quorum/phase, which it does"),
         (sighting("/link", "UP", 1), "reports /link, which it does not discover"),
         (sighting("/nowhere", "x", 1), "reports /nowhere, which it does not discover"),
-        (other, "reports /level in the name of n2"),
+        (other, "reports /level on behalf of n2"),
     ] {
         let mut session = attached(Role::Leaf, vec![object(1, 1)], &catalog());
         let effects = says(&mut session, delta(1, vec![said]));
@@ -314,7 +314,10 @@ fn of_what_is_not_its_own_a_leaf_may_say_nothing() {
     let changes = vec![(uid(2), vec![sighting("/level", "1", 1), sighting("/colour", "x", 1)])];
     let effects = says(&mut session, DscDelta { changes, ..delta(1, Vec::new()) });
     assert!(merged(&effects).is_empty());
-    assert!(alarms(&effects)[0].ends_with("which is not its own; and 1 more"), "one alarm a delta");
+    assert!(
+        alarms(&effects)[0].ends_with("which is not its object; and 1 more"),
+        "one alarm a delta"
+    );
     assert_eq!(session.refused(), 2);
 }
 
@@ -394,7 +397,7 @@ fn a_leaf_tells_its_own_events_only() {
 fn what_a_child_had_to_drop_is_shown() {
     let mut session = attached(Role::Leaf, vec![object(1, 1)], &catalog());
     let effects = says(&mut session, DscDelta { dropped: 3, ..delta(1, vec![]) });
-    assert_eq!(alarms(&effects), ["n1 could not keep or send 3 events and observations"]);
+    assert_eq!(alarms(&effects), ["n1 dropped 3 events and observations"]);
 }
 
 #[test]

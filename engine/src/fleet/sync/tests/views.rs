@@ -232,7 +232,7 @@ fn what_a_child_cannot_take_over_costs_it_no_session() {
     let unfit = ("misfit".to_owned(), ByteBuf::from(rmp_serde::to_vec_named(&misfit).unwrap()));
     for (set, why) in [
         (unreadable, "the manifest of module later cannot be read by this release"),
-        (unfit, "the declarations do not fit together here: module misfit, discovers /nowhere"),
+        (unfit, "the declarations conflict on this node: module misfit, discovers /nowhere"),
     ] {
         let mut child = attached_child(child().declaring(manifests()));
         let effects = takes(&mut child, Declared { set: vec![set], gone: Vec::new() });

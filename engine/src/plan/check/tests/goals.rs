@@ -103,10 +103,10 @@ fn what_a_goal_cannot_ask_for_is_told_with_its_reason() {
         ),
         (
             of("/lamp", "OFF").value("/system", "SYNC"),
-            "error[contradiction]: module lamp, goal g: it asks for /lamp = OFF, while which \
-             /system is unknown",
+            "error[contradiction]: module lamp, goal g: it requires /lamp = OFF, but /system is \
+             unknown in that state",
         ),
-        (GoalSpec::new("g"), "error[unreadable]: module lamp, goal g: it asks for nothing"),
+        (GoalSpec::new("g"), "error[unreadable]: module lamp, goal g: it has no conditions"),
         (
             of("/lamp", "ON").kind("rack"),
             "error[unknown_kind]: module lamp, goal g: no extension declares paths of kind rack",
@@ -124,7 +124,7 @@ fn what_a_goal_cannot_ask_for_is_told_with_its_reason() {
         .goal(GoalSpec::new("dark").value("/lamp", "ON"));
     assert_eq!(
         found(&[twice]),
-        ["error[twice]: module lamp, goal dark: a second goal of the same name"]
+        ["error[twice]: module lamp, goal dark: another goal has the same name"]
     );
 }
 
@@ -140,8 +140,8 @@ fn a_goal_that_is_too_large_is_a_warning() {
     let told = found(&[manifest]);
     assert_eq!(
         told[0],
-        "warning[too_large]: module dial, goal turned: whether it can be reached is too large to \
-         be proved; split what depends on each other into fewer paths, or ask for less at once"
+        "warning[too_large]: module dial, goal turned: too many states to prove that it can be \
+         reached; reduce the number of paths that depend on each other, or of its conditions"
     );
 }
 

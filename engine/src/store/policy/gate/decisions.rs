@@ -102,7 +102,7 @@ impl Gate {
             return None;
         }
         let text = format!(
-            "policy {}: {failed} have failed, more than {most}; what it covers is frozen",
+            "policy {}: {failed} have failed, more than {most}; its objects are frozen",
             policy.name
         );
         let targets = match &policy.limits.selector {
@@ -112,7 +112,7 @@ impl Gate {
         let freeze = Decision { uid: policy.uid, command: Command::Freeze { targets }, text };
         let position = policy.position.clone().unwrap_or_else(|| Position::none(policy, now));
         let noted = Position { failed, ..position };
-        let text = format!("policy {}: {failed} failures are noted", policy.name);
+        let text = format!("policy {}: {failed} failures are recorded", policy.name);
         let note = Decision { uid: policy.uid, command: self.write(policy, &noted), text };
         Some(vec![freeze, note])
     }

@@ -160,8 +160,8 @@ fn a_window_lets_begin_within_it_and_finish_after_it() {
     assert_eq!(yard.order.len(), 0);
     let status = yard.status("n0");
     assert_eq!(status.waits_for.as_deref(), Some("policy p: windows"));
-    let reason = "disruptive steps begin only within Thu 01:00-01:01 UTC; it may go on at Thu \
-                  01:00 UTC";
+    let reason =
+        "disruptive steps begin only within Thu 01:00-01:01 UTC; it may continue at Thu 01:00 UTC";
     assert_eq!(status.reason.as_deref(), Some(reason));
     assert_eq!(status.next_retry, Some(Millis::new(3_600_000)));
     yard.now = 3_655_000;
@@ -187,8 +187,8 @@ fn a_window_goes_by_the_clock_that_was_put_right() {
     yard.set_clock(3 * 3_600_000 - 60_000);
     yard.run(1_000);
     let status = yard.status("n0");
-    let reason = "disruptive steps begin only within Thu 03:00-03:10 UTC; it may go on at Thu \
-                  03:00 UTC";
+    let reason =
+        "disruptive steps begin only within Thu 03:00-03:10 UTC; it may continue at Thu 03:00 UTC";
     assert_eq!(status.reason.as_deref(), Some(reason));
     assert_eq!(status.next_retry, Some(Millis::new(3 * 3_600_000)));
     yard.run(58_000);
@@ -250,7 +250,7 @@ fn apply_refuses_what_a_policy_does_not_let_through_whoever_asks() {
     assert_eq!(open(&mut yard, &[2]), [""; 0]);
     close(&mut yard, &[1, 2]);
     let many =
-        "policy p: ratePerMinute: 3 of 3 began within a minute; it may go on at Thu 00:17 UTC";
+        "policy p: ratePerMinute: 3 of 3 began within a minute; it may continue at Thu 00:17 UTC";
     assert_eq!(open(&mut yard, &[3]), [many]);
     yard.now += RATE_SPAN_MS;
     assert_eq!(open(&mut yard, &[3, 4]), [""; 0]);

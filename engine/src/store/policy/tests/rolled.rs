@@ -21,8 +21,8 @@ fn stages_go_so_far_then_bake_or_pause() {
     assert_eq!((yard.with("b"), stage(&yard)), (1, Some((1, Stand::Paused))));
     let waits = yard.status(if yard.order == ["n0"] { "n1" } else { "n0" });
     assert_eq!(waits.waits_for.as_deref(), Some("policy p: resume"));
-    let reason = "stage 1 of 3 is done and the rollout pauses; an operator lets it go on: kraken \
-                  set policy/p resume=1";
+    let reason = "stage 1 of 3 is done and the rollout is paused; to resume it: kraken set \
+        policy/p resume=1";
     assert_eq!(waits.reason.as_deref(), Some(reason));
     yard.set(key("policy", "p"), "/resume", 1);
     yard.run(SWITCH_MS);
@@ -105,7 +105,7 @@ fn too_many_failures_freeze_what_the_policy_covers_once() {
     assert_eq!(yard.store.freezes().len(), 1);
     assert_eq!(yard.in_phase(PhaseName::Frozen), 20);
     assert!((2..=3).contains(&yard.order.len()), "{:?}", yard.order);
-    let frozen = "policy p: 2 have failed, more than 1; what it covers is frozen";
+    let frozen = "policy p: 2 have failed, more than 1; its objects are frozen";
     assert_eq!(yard.told.iter().filter(|text| *text == frozen).count(), 1, "{:?}", yard.told);
     // Thawed, it goes on until one more has failed.
     yard.thaw();

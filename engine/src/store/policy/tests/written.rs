@@ -117,11 +117,7 @@ fn the_number_of_policies_has_a_limit() {
     assert!(yard.txn((0..=POLICIES_MAX).map(put).collect()).is_err());
     yard.txn((0..POLICIES_MAX).map(put).collect()).unwrap();
     assert!(matches!(yard.policy("more", &[]), Err(Refusal::Limit { .. })));
-    assert_eq!(
-        yard.policy("p0", &[("/maxInFlight", Value::Int(1))]),
-        Ok(()),
-        "it is there already"
-    );
+    assert_eq!(yard.policy("p0", &[("/maxInFlight", Value::Int(1))]), Ok(()), "it already exists");
 }
 
 #[test]

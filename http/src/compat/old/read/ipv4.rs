@@ -24,7 +24,7 @@ impl Submitted {
                 key if IPV4_KEPT.contains(&key) => {
                     join(IPV4_REST, key).and_then(|path| self.keep(path, value))
                 }
-                _ => Err(Fault::new("it is no field of IPv4")),
+                _ => Err(Fault::new("it is not a field of IPv4")),
             };
             read.map_err(|fault| within(&key, fault))?;
         }
@@ -63,7 +63,7 @@ fn value(layer: &str, field: &str, json: &Json) -> Result<Option<Value>, Fault> 
             Ok(Some(text(json)?).filter(|text| !text.is_empty()).map(Value::from))
         }
         ("eth", "control") => {
-            let truth = json.as_bool().ok_or_else(|| Fault::new("it is true or false"))?;
+            let truth = json.as_bool().ok_or_else(|| Fault::new("it must be true or false"))?;
             Ok(truth.then_some(Value::Bool(true)))
         }
         ("eth", "mtu") => {
@@ -72,11 +72,11 @@ fn value(layer: &str, field: &str, json: &Json) -> Result<Option<Value>, Fault> 
                 json => json.as_u64().and_then(|number| u32::try_from(number).ok()),
             };
             let number: u32 = number
-                .ok_or_else(|| Fault::new(format!("it is a number from 0 to {}", u32::MAX)))?;
+                .ok_or_else(|| Fault::new(format!("it must be a number from 0 to {}", u32::MAX)))?;
             Ok((number > 0).then(|| Value::Int(number.into())))
         }
-        ("eth" | "ip", _) => Err(Fault::new("it is no field of an interface")),
-        _ => Err(Fault::new("an interface has `eth` and `ip`")),
+        ("eth" | "ip", _) => Err(Fault::new("it is not a field of an interface")),
+        _ => Err(Fault::new("an interface needs `eth` and `ip`")),
     }
 }
 
@@ -85,9 +85,11 @@ pub(super) fn check(path: &Path, value: &Value) -> Result<(), String> {
     let rest = path.as_str().strip_prefix(IFACES).and_then(|rest| rest.rsplit_once('/'));
     let (Some((_, field)), Some(text)) = (rest, value.as_str()) else { return Ok(()) };
     match field {
-        "mac" if !is_mac(text) => Err(format!("{text:?} is no address such as aa:bb:cc:00:11:22")),
+        "mac" if !is_mac(text) => {
+            Err(format!("{text:?} is not an address such as aa:bb:cc:00:11:22"))
+        }
         "ip" | "subnet" if text.parse::<Ipv4Addr>().is_err() => {
-            Err(format!("{text:?} is no address such as 10.0.0.1"))
+            Err(format!("{text:?} is not an address such as 10.0.0.1"))
         }
         _ => Ok(()),
     }

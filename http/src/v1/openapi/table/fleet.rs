@@ -110,7 +110,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "txn",
             (Verb::Post, Path("/v1/txn")),
-            "Carries out operations if all preconditions hold, all or nothing.",
+            "Executes operations in one transaction, if all preconditions hold.",
             &[DONE],
         )
     },
@@ -134,7 +134,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
                 },
                 Answer {
                     status: 101,
-                    text: "A WebSocket, of which each message is a line.",
+                    text: "A WebSocket with one line per message.",
                     contents: &[],
                     headers: &[],
                 },
@@ -147,13 +147,13 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..read(
             "freezes.list",
             Path("/v1/freeze"),
-            "The freezes in force, oldest first.",
+            "The active freezes, oldest first.",
             &[found(&[content(JSON, of::<List<FreezeView>>)])],
         )
     },
     operate("freeze", "/v1/freeze", "Freezes objects: nothing is dispatched for them."),
     operate("thaw", "/v1/thaw", "Undoes a freeze that used the same selection."),
-    operate("retry", "/v1/retry", "Has objects tried again: failures are forgotten."),
+    operate("retry", "/v1/retry", "Retries objects, and resets their failure counts."),
     Operation {
         takes: &[OBJECT, EVENT_KIND, EVENTS_LIMIT, AFTER, FOLLOW, LAST_EVENT_ID],
         ..read("events", Path("/v1/events"), "Lists events.", &[EVENTS])
@@ -254,7 +254,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..read(
             "modules.get",
             Path("/v1/modules/{module}"),
-            "All that one module declares.",
+            "The declarations of one module.",
             &[Answer { headers: REVISION_HEADERS, ..found(&[content(JSON, of::<Declaration>)]) }],
         )
     },

@@ -58,7 +58,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..read(
             "blobs.read",
             Path("/v1/blobs/{sha256}"),
-            "A piece of a file of an image, up to 4 MiB; empty at its end.",
+            "A chunk of an image file, up to 4 MiB; empty at the end of the file.",
             &[Answer { headers: &[], ..found(&[content(BYTES, bytes)]) }],
         )
     },

@@ -110,7 +110,7 @@ const MARKED: Answer = Answer {
 /// The answer to what only changes.
 pub(super) const CHANGED: Answer = Answer {
     status: 200,
-    text: "It was done.",
+    text: "Success.",
     contents: &[content(JSON, of::<Written>)],
     headers: TAGGED,
 };
@@ -124,7 +124,7 @@ const UNCHANGED: Answer = Answer {
 
 /// The answer to a read.
 pub(super) const fn found(contents: &'static [Content]) -> Answer {
-    Answer { status: 200, text: "It was read.", contents, headers: REVISION_HEADERS }
+    Answer { status: 200, text: "The requested data.", contents, headers: REVISION_HEADERS }
 }
 
 /// What a write of objects may be refused with.
@@ -137,8 +137,8 @@ const UNREAD_PAST: &[&[&str]] = &[ANY, ASKED, NAMED, &["no_such_object", "gone"]
 /// Events, as a list or as they happen.
 pub(super) const EVENTS: Answer = Answer {
     status: 200,
-    text: "The events, oldest first; with `follow=true` a stream of lines, each an event or a sign \
-           of life.",
+    text: "The events, oldest first; with `follow=true` a stream of lines, each an event or a \
+        heartbeat.",
     contents: &[
         content(JSON, of::<List<EventView>>),
         content(NDJSON, event_line),
@@ -286,7 +286,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "objects.retry",
             (Verb::Post, Family("/{name}/retry")),
-            "Has one node tried again: failures are forgotten, quarantine ends.",
+            "Retries one node: resets its failure counts and ends its quarantine.",
             &[CHANGED],
         )
     },

@@ -50,7 +50,7 @@ const fn told(contents: &'static [super::Content]) -> Answer {
 
 /// A change of the quorum that has been made.
 const fn made(contents: &'static [super::Content]) -> Answer {
-    Answer { text: "It was done.", headers: &[], ..found(contents) }
+    Answer { text: "Success.", headers: &[], ..found(contents) }
 }
 
 const REFUSED: &[&[&str]] = &[ANY, ASKED, SENT, &["cluster_refused"]];
@@ -68,7 +68,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "cluster.init",
             (Verb::Post, Path("/v1/cluster/init")),
-            "Founds a cluster of this member.",
+            "Creates a cluster with this member.",
             &[Answer { status: 201, ..made(&[content(JSON, of::<MembershipView>)]) }],
         )
     },
@@ -82,7 +82,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "cluster.join",
             (Verb::Post, Path("/v1/cluster/join")),
-            "Joins the cluster of which one of these raft addresses is a member.",
+            "Joins the cluster through one of these Raft addresses.",
             &[made(&[content(JSON, of::<MembershipView>)])],
         )
     },
@@ -96,7 +96,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "cluster.promote",
             (Verb::Post, Path("/v1/cluster/promote")),
-            "Lets a learner vote.",
+            "Promotes a learner to a voter.",
             &[made(&[content(JSON, of::<MembershipView>)])],
         )
     },
@@ -119,7 +119,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "cluster.leader",
             (Verb::Post, Path("/v1/cluster/leader")),
-            "Hands leadership over.",
+            "Transfers leadership.",
             &[made(&[content(JSON, of::<LeaderView>)])],
         )
     },
@@ -162,7 +162,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     read(
         "metrics",
         Path("/metrics"),
-        "Metrics in Prometheus's text form.",
+        "Metrics in the Prometheus text format.",
         &[told(&[content("text/plain", text)])],
     ),
     read(

@@ -30,12 +30,11 @@ use crate::v1::{
 };
 
 const REFUSED: &[&str] = &["security_refused", "invalid", "no_such_object"];
-const DONE: &[Answer] =
-    &[Answer { status: 204, text: "It was done.", contents: &[], headers: &[] }];
+const DONE: &[Answer] = &[Answer { status: 204, text: "Success.", contents: &[], headers: &[] }];
 const PAGE: &[Answer] = &[told(&[content("text/html", of::<String>)])];
 
 const fn told(contents: &'static [Content]) -> Answer {
-    Answer { status: 200, text: "Here it is.", contents, headers: &[] }
+    Answer { status: 200, text: "The requested data.", contents, headers: &[] }
 }
 
 const fn get(
@@ -167,11 +166,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "Nodes and users with their keys.",
         &[told(&[content(JSON, of::<List<KeyView>>)])],
     ),
-    change("keys.revoke", Post, "/v1/security/nodes/{name}/revoke", "Shuts a node out."),
+    change("keys.revoke", Post, "/v1/security/nodes/{name}/revoke", "Revokes a node's key."),
     change("keys.reset", Post, "/v1/security/nodes/{name}/reset", "Lets a node enrol a new key."),
-    change("keys.accept", Post, "/v1/security/nodes/{name}/accept", "Decides between two keys.")
-        .with(&[content(JSON, of::<AcceptBody>)], ""),
-    change("keys.revokeUser", Post, "/v1/security/revoke", "Ends a user's credentials.")
+    change(
+        "keys.accept",
+        Post,
+        "/v1/security/nodes/{name}/accept",
+        "Chooses between two keys that claim one name.",
+    )
+    .with(&[content(JSON, of::<AcceptBody>)], ""),
+    change("keys.revokeUser", Post, "/v1/security/revoke", "Revokes a user's credentials.")
         .with(&[content(JSON, of::<SubjectBody>)], r#"{"subject": "user/ann"}"#),
     get(
         "tokens.list",
@@ -179,7 +183,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "The caller's tokens; with `audit`, all.",
         &[told(&[content(JSON, of::<List<TokenView>>)])],
     ),
-    change("tokens.create", Post, "/v1/security/tokens", "Makes a token.")
+    change("tokens.create", Post, "/v1/security/tokens", "Creates a token.")
         .with(&[content(JSON, of::<NewToken>)], r#"{"for": "leaf", "nodes": "n[1-64]"}"#)
         .answering(&[Answer { status: 201, ..told(&[content(JSON, of::<TokenView>)]) }]),
     change("tokens.delete", Delete, "/v1/security/tokens/{name}", "Deletes a token."),
@@ -198,7 +202,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "Lists role bindings.",
         &[told(&[content(JSON, |it| named(binding(it)))])],
     ),
-    change("bindings.put", Put, "/v1/security/bindings/{name}", "Gives a role.")
+    change("bindings.put", Put, "/v1/security/bindings/{name}", "Grants a role.")
         .with(&json_or_yaml(binding), r#"{"role": "viewer", "subjects": ["user/ann"]}"#),
     change("bindings.delete", Delete, "/v1/security/bindings/{name}", "Deletes a binding."),
     get(
@@ -216,7 +220,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "Names, versions and users of the secrets that the caller may see. No route shows one.",
         &[told(&[content(JSON, |it| named(secret(it)))])],
     ),
-    change("secrets.put", Put, "/v1/security/secrets/{name}", "Seals a secret.")
+    change("secrets.put", Put, "/v1/security/secrets/{name}", "Stores a secret, encrypted.")
         .with(&[content(BYTES, bytes)], ""),
     change(
         "secrets.delete",
@@ -230,17 +234,17 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "Lists the login methods.",
         &[told(&[content(JSON, of::<List<WayView>>)])],
     ),
-    change("login.end", Delete, "/v1/login", "Ends the caller's key, or removes their cookie."),
-    change("login.link", Post, "/v1/login/link", "Makes a link that begins a browser session.")
+    change("login.end", Delete, "/v1/login", "Revokes the caller's key, or removes their cookie."),
+    change("login.link", Post, "/v1/login/link", "Creates a link that starts a browser session.")
         .answering(&[told(&[content(JSON, of::<LinkView>)])]),
     Operation {
         takes: &[CODE],
-        ..get("login.open", "/v1/login/link", "Begins the session of a link.", PAGE)
+        ..get("login.open", "/v1/login/link", "Starts the session of a link.", PAGE)
     },
     get(
         "login.begin",
         "/v1/login/oidc/{name}",
-        "Sends a browser to an issuer.",
+        "Redirects a browser to an issuer.",
         &[Answer { status: 303, text: "Go there.", contents: &[], headers: &[] }],
     ),
     Operation {
@@ -248,7 +252,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..get(
             "login.callback",
             "/v1/login/oidc/{name}/callback",
-            "Where an issuer sends it back.",
+            "The callback to which an issuer redirects the browser.",
             PAGE,
         )
     },

@@ -27,7 +27,7 @@ use crate::{
 
 const NODE: &[&str] = &["no_such_object", "no_such_thing"];
 const STEERED: &[Answer] =
-    &[Answer { text: "It was done.", contents: &[content(JSON, of::<Written>)], ..DONE }];
+    &[Answer { text: "Success.", contents: &[content(JSON, of::<Written>)], ..DONE }];
 
 const fn steer(name: &'static str, path: &'static str, text: &'static str) -> Operation {
     Operation {
@@ -118,7 +118,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "serial.input",
             (Verb::Post, Path("/v1/consoles/{name}/input")),
-            "Types on an open console.",
+            "Sends input to an open console.",
             &[Answer { headers: &[], ..found(&[content(JSON, of::<SerialData>)]) }],
         )
     },

@@ -103,7 +103,8 @@ async fn end(call: Call, verb: &str, operation: fn(Name) -> Operation) -> Answer
     let node = name(&call)?;
     if call.shared.api.quorum.status().members.iter().any(|member| member.name == node) {
         return Err(Problem::SecurityRefused(format!(
-            "{node} is a member; kraken cluster remove takes it out of the quorum and ends its key"
+            "{node} is a member; kraken cluster remove removes it from the quorum and revokes its \
+             key"
         )));
     }
     change(call, format!("{verb} node {node}"), operation(node)).await

@@ -100,7 +100,7 @@ fn link(mut call: Call) -> Answer {
         call.caller.lasts.map_or(session.lasts.1, |(_, ends)| ends.min(session.lasts.1));
     let code = call.shared.access.links.offer(session, api.clock.steady())?;
     let url = format!("{}/v1/login/link?code={code}", own_url(&call));
-    Ok(noted(json(&LinkView { url })?, "make a link for a browser".to_owned()))
+    Ok(noted(json(&LinkView { url })?, "create a link for a browser".to_owned()))
 }
 
 async fn logged_in(call: &Call, session: &Session) -> Answer {
@@ -162,7 +162,9 @@ async fn begin(mut call: Call) -> Answer {
     response.headers_mut().extend([
         (
             LOCATION,
-            location.try_into().map_err(|_| Problem::Internal("a URL is no header".to_owned()))?,
+            location
+                .try_into()
+                .map_err(|_| Problem::Internal("the URL is not a valid header value".to_owned()))?,
         ),
         (SET_COOKIE, session::set(PENDING_COOKIE, &pending, (PENDING_LASTS, "Lax"), &call.shared)?),
     ]);
@@ -179,7 +181,7 @@ async fn callback(mut call: Call) -> Answer {
     let is_it = |it: &Pending| {
         state.as_ref() == Some(&it.state) && now < it.ends && it.issuer.as_str() == call.name()
     };
-    let foreign = || Problem::unauthenticated("this browser has not begun that login");
+    let foreign = || Problem::unauthenticated("this browser did not start that login");
     let pending = pending.filter(is_it).ok_or_else(foreign)?;
     let code = code.ok_or_else(|| {
         Problem::unauthenticated(format!("the issuer says: {}", error.unwrap_or_default()))
@@ -215,7 +217,7 @@ async fn key(mut call: Call, body: Bytes) -> Answer {
     let (Proof::Issuer(issuer), None) = (caller.by.proof.clone(), &caller.session) else {
         return Err(Problem::Forbidden("only an ID token enrols a key here".to_owned()));
     };
-    let signed = decode(&body).map_err(|_| Problem::body("it is no request of kraken-enrol/1"))?;
+    let signed = decode(&body).map_err(|_| Problem::body("it is not a kraken-enrol/1 request"))?;
     let name = caller.by.subject.strip_prefix("user/").unwrap_or_default().to_owned();
     let authority = Authority::Issuer {
         issuer,

@@ -61,7 +61,7 @@ async fn can(mut call: Call) -> Answer {
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     let view = call.rights(store.security())?;
     let found =
-        |grant: Option<&Grant>| grant.map(source).ok_or(format!("no role gives {verb} there"));
+        |grant: Option<&Grant>| grant.map(source).ok_or(format!("no role grants {verb} there"));
     let decided = match object {
         Some(secret) if verb.is_of_secrets() => {
             found(view.on_secret(verb, secret.strip_prefix("secret/").unwrap_or(&secret)))
@@ -91,7 +91,7 @@ fn on_object(
     let on = |verb| {
         let labels = held.map_or(&none, |held| &held.labels);
         let grant = view.on(verb, (&key, labels), path.as_ref().map(Path::as_str));
-        grant.map(source).ok_or(format!("no role gives {verb} there"))
+        grant.map(source).ok_or(format!("no role grants {verb} there"))
     };
     let is_code = path.as_ref().is_some_and(|path| store.needs_run(&key, path));
     let runs = verb == Verb::Run || matches!(verb, Verb::Create | Verb::Update) && is_code;

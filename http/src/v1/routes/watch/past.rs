@@ -55,7 +55,7 @@ pub(super) async fn since(
     // The store before the rest of the history, which then holds all that the store has.
     let (revision, now) = read(&**quorum, Consistency::Stale, find).await?;
     if revision < until {
-        let why = format!("this member has started and comes to revision {until} again");
+        let why = format!("this member has restarted and is catching up to revision {until}");
         return Err(QuorumError::Unavailable(why).into());
     }
     let rest = quorum.history(until).await.map_err(unread)?;

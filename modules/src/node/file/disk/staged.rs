@@ -70,7 +70,7 @@ impl Folder {
         }
         let failed = |what, source| Error::Io { what, path: path.clone(), source };
         if let Some(parent) = path.parent().filter(|it| existing.is_none() && !it.is_dir()) {
-            parents::create(parent, wanted.uid).map_err(|it| failed("make the folder of", it))?;
+            parents::create(parent, wanted.uid).map_err(|it| failed("create the folder of", it))?;
         }
         let before = self.record(name);
         let origin = match before.as_ref().filter(|it| it.written.at == path) {

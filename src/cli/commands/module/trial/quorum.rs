@@ -55,7 +55,8 @@ pub(super) fn holding(
         cfg: cfg.clone(),
     };
     apply(&mut store, Command::Txn(Txn { ops: vec![put], ..Txn::default() }))?;
-    let (uid, store) = (store.find(&key).ok_or("the object is not there")?.uid, Mutex::new(store));
+    let (uid, store) =
+        (store.find(&key).ok_or("the object does not exist")?.uid, Mutex::new(store));
     let serve = move |call| {
         let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
         let answer =

@@ -129,7 +129,7 @@ impl Run {
                 let case =
                     Case::new(self.factory.clone(), Arc::new(self.object.clone()), &mutation.name);
                 self.check(case.bindings(&mutation.bound()), &mut module).await?;
-                console.print(format!("ok   {} keeps the rules for modules", mutation.name))?;
+                console.print(format!("ok   {} follows the rules for modules", mutation.name))?;
                 is_checked = true;
             }
         }
@@ -139,7 +139,7 @@ impl Run {
                 &mut module,
             )
             .await?;
-            console.print("ok   it keeps the rules for modules")?;
+            console.print("ok   it follows the rules for modules")?;
         }
         module.stop(Stopping::Node).await;
         console.print("passed")
@@ -153,7 +153,7 @@ impl Run {
             timeout(self.patience.saturating_mul(RULES_STEPS), Box::pin(conformance::check(&case)))
                 .await;
         let broken =
-            broken.map_err(|_| anyhow!("the mutation does not end when it is repeated"))?;
+            broken.map_err(|_| anyhow!("the mutation does not finish when it is repeated"))?;
         let broken: Vec<String> = broken.iter().map(ToString::to_string).collect();
         ensure!(broken.is_empty(), "it breaks rules for modules:\n  {}", broken.join("\n  "));
         Ok(module.restart().await?)
@@ -190,7 +190,9 @@ impl Run {
                 module.configure(json!(self.config)).await?;
             }
             Step::Mutate(mutation) => Box::pin(self.mutate(mutation, module)).await?,
-            Step::Cancel => within.context("it belongs into meanwhile of a mutation")?.cancel(),
+            Step::Cancel => {
+                within.context("it is allowed only in the meanwhile of a mutation")?.cancel();
+            }
             Step::Kill => module.crash().await?,
         }
         let (refused, discovers) =
@@ -225,7 +227,7 @@ impl Run {
         let before = ObjectView { dsc: module.seen_of(&self.object), ..self.object.clone() };
         module.forget();
         let looked = timeout(self.patience, module.poll(&[Arc::new(before)])).await;
-        ensure!(looked == Ok(Conduct::Answered), "the module has ended, or does not answer");
+        ensure!(looked == Ok(Conduct::Answered), "the module has exited, or does not answer");
         for (path, expected) in values {
             let (seen, expected) = (module.seen(&self.object, path.as_str()), expected.as_ref());
             let number = |value: Option<&Value>| value?.as_number();
@@ -259,8 +261,7 @@ impl Run {
                 .await
                 .with_context(|| format!("meanwhile {step}"))?;
         }
-        let late =
-            |_| anyhow!("it has not ended within {:?}; --timeout gives it longer", self.patience);
+        let late = |_| anyhow!("it has not finished within {:?}; raise --timeout", self.patience);
         match (timeout(self.patience, module.end(begun)).await.map_err(late)?.0, &mutation.fails) {
             (Err(error), Some(expected)) if error.text.contains(expected) => Ok(()),
             (Ok(()), Some(_)) => bail!("it has not failed"),
