@@ -4,6 +4,7 @@ mod addresses;
 pub(crate) mod contexts;
 pub(crate) mod fleet;
 pub(crate) mod images;
+pub(crate) mod kinds;
 pub(crate) mod logins;
 pub(crate) mod nodes;
 pub(crate) mod objects;

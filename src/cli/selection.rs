@@ -1,18 +1,17 @@
 //! How commands name objects: `KIND NAME`, `KIND/NAME`, `KIND/NAMESPACE/NAME`, `-k`, `-n` and `-l`.
 
 mod grammar;
-mod kinds;
 
 use kraken_client::Client;
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, selector::Selector};
 
 pub(crate) use self::grammar::Word;
-use self::kinds::Kinds;
 use super::complete;
 use crate::{
     exit::Failure,
     remote::{
         fleet,
+        kinds::Kinds,
         nodes::Nodes,
         objects::{self, Objects},
     },
@@ -91,7 +90,15 @@ impl Scope {
 
     /// The objects to list. Without a name or `-n`, those of all namespaces.
     pub(crate) async fn list(&self, client: &Client, words: &[Word]) -> Result<Selection, Failure> {
-        let kinds = self.kinds(client, words).await?;
+        self.select(client, words, &self.kinds(client, words).await?).await
+    }
+
+    async fn select(
+        &self,
+        client: &Client,
+        words: &[Word],
+        kinds: &Kinds,
+    ) -> Result<Selection, Failure> {
         let kind_first = match self.possible_kind(words) {
             Some(_) if self.has_selector() => true,
             // `kraken wait task n1` is about two nodes if one is called `task`.
@@ -100,7 +107,7 @@ impl Scope {
             }
             Some(_) | None => false,
         };
-        grammar::parse(self, words, kind_first, &kinds)
+        grammar::parse(self, words, kind_first, kinds)
     }
 
     /// The same for `kraken get`, where a first word without a slash is always the kind.
@@ -124,16 +131,14 @@ impl Scope {
         client: &Client,
         words: &[Word],
     ) -> Result<(String, Objects), Failure> {
-        let Selection { kind, objects } = self.list(client, words).await?;
+        let kinds = self.kinds(client, words).await?;
+        let Selection { kind, objects } = self.select(client, words, &kinds).await?;
         let Some(mut objects) = objects.filter(|it| it.which().is_some()) else {
             return Err(Failure::usage(format!("name a {kind}, or choose by labels with -l")));
         };
         // As in kubectl, `-l` acts within one namespace.
-        if self.has_selector() && kind != NODE_KIND {
-            let kinds = Kinds::fetch(client).await?;
-            if kinds.is_namespaced(&kind) == Some(true) {
-                objects.default_namespace();
-            }
+        if self.has_selector() && kinds.is_namespaced(&kind) == Some(true) {
+            objects.default_namespace();
         }
         Ok((kind, objects))
     }

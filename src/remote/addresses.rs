@@ -2,8 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-/// The port of the API unless it is configured otherwise.
-const PORT: u16 = 3141;
+use crate::config::HTTP_PORT;
 
 /// Puts the API's port first for each host that has neither scheme nor port. The bare host stays
 /// as a fallback, because it may be a proxy on port 80 or 443.
@@ -14,7 +13,7 @@ pub(super) fn with_default_port(servers: Vec<String>) -> Vec<String> {
                 && server.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok()
     };
     let mut completed: Vec<String> =
-        servers.iter().filter(is_bare).map(|host| format!("{host}:{PORT}")).collect();
+        servers.iter().filter(is_bare).map(|host| format!("{host}:{HTTP_PORT}")).collect();
     completed.extend(servers);
     completed
 }

@@ -15,6 +15,7 @@ use kraken_types::view::{List, ObjectView};
 
 use super::{
     fleet::{called, typed},
+    kinds::Kinds,
     nodes::Nodes,
 };
 use crate::exit::Failure;
@@ -228,11 +229,8 @@ pub(crate) async fn declared(client: &Client, kind: &str) -> Result<(), Failure>
     if kind == NODE_KIND {
         return Ok(());
     }
-    let manifests = client.get_manifests().await?;
-    let own = manifests.iter().flat_map(|manifest| &manifest.kinds).map(|kind| kind.name.as_str());
-    let extended = manifests.iter().flat_map(|manifest| &manifest.extensions);
-    let extended = extended.map(|extension| extension.kind.as_str());
-    let kinds: BTreeSet<&str> = own.chain(extended).collect();
+    let kinds = Kinds::declared_by(&client.get_manifests().await?);
+    let kinds: BTreeSet<&str> = kinds.names().collect();
     if kinds.contains(kind) { Ok(()) } else { Err(undeclared(kind, &kinds)) }
 }
 

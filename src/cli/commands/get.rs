@@ -57,7 +57,9 @@ impl Args {
         let Selection { kind, objects: names } = self.scope.list_of_kind(client, &words).await?;
         let kind = kind.as_str();
         let typed = words.first().and_then(|it| it.prefix().or(it.bare().map(Name::as_str)));
-        let is_alias = kind == APPLICATION && typed.is_some_and(|it| apps::ALIASES.contains(&it));
+        let is_alias = kind == APPLICATION
+            && !self.scope.has_kind()
+            && typed.is_some_and(|it| it != APPLICATION);
         let list = Objects::find(client, kind, names.as_ref()).await?;
         let format = self.output.output;
         let is_for_people = matches!(format, Format::Table | Format::Wide);
@@ -335,8 +337,7 @@ mod tests {
         status.phase = "Stuck".to_owned();
         status.since = "2999-01-01T00:00:00.000Z".to_owned();
         object.status = Some(status);
-        let row = "n1     UP     Stuck        0s      service/Start(web)   command \"nginx\" was \
-            not \
+        let row = "n1     UP     Stuck        0s      service/Start(web)   command \"nginx\" was not \
                    found\n";
         assert_eq!(shown.change(object).unwrap().as_deref(), Some(row));
         assert_eq!(shown.change(object).unwrap(), None);

@@ -9,7 +9,10 @@ use kraken_types::view::{List, ObjectView};
 use serde_json::Value as Json;
 
 use super::words::Words;
-use crate::{remote::fleet::Servers, runtime::on_tokio};
+use crate::{
+    remote::{fleet::Servers, kinds::Kinds},
+    runtime::on_tokio,
+};
 
 /// How long a fleet may take for all that it is asked: a person has pressed a key.
 const ANSWER_MAX: Duration = Duration::from_millis(700);
@@ -61,8 +64,7 @@ impl Lookup {
 
     /// The names of all kinds.
     pub(super) fn kinds(&self) -> BTreeSet<String> {
-        let extensions = self.manifests().iter().flat_map(|manifest| &manifest.extensions);
-        extensions.map(|extension| extension.kind.clone()).collect()
+        Kinds::declared_by(self.manifests()).names().map(str::to_owned).collect()
     }
 
     /// The paths of a kind that people may set.

@@ -4,10 +4,11 @@ use std::str::FromStr;
 
 use kraken_engine::model::{id::Name, manifest::NODE_KIND};
 
-use super::{Scope, Selection, kinds::Kinds};
+use super::{Scope, Selection};
 use crate::{
     exit::Failure,
     remote::{
+        kinds::Kinds,
         nodes::{Nodes, NotNodes},
         objects::Objects,
     },

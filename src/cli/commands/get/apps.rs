@@ -5,9 +5,6 @@ use kraken_types::view::ObjectView;
 
 use crate::{remote::fleet::called, terminal::table};
 
-/// The short names of the kind `application`, unless a module declares them.
-pub(super) const ALIASES: [&str; 3] = ["app", "apps", "applications"];
-
 pub(super) fn cells(app: &ObjectView) -> [String; 4] {
     let dsc = app.dsc.clone().unwrap_or_default();
     let state = if app.deleting { "DELETING" } else { dsc["state"].as_str().unwrap_or("PENDING") };
