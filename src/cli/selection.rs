@@ -206,4 +206,16 @@ impl NodeLabels {
     pub(crate) fn required_with(&self, words: &[Nodes]) -> Result<Nodes, Failure> {
         self.with(words)?.ok_or_else(|| Failure::usage("name nodes, or choose by labels with -l"))
     }
+
+    /// Splits operands into the nodes and the last word, such as the name of a service.
+    pub(crate) fn before_last<'a>(
+        &self,
+        first: &'a String,
+        rest: &'a [String],
+    ) -> Result<(Nodes, &'a str), Failure> {
+        let mut words: Vec<&String> = std::iter::once(first).chain(rest).collect();
+        let last = words.pop().unwrap_or(first);
+        let words: Result<Vec<Nodes>, _> = words.iter().map(|word| word.parse()).collect();
+        Ok((self.required_with(&words.map_err(Failure::usage)?)?, last))
+    }
 }

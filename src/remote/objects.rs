@@ -159,6 +159,12 @@ pub(crate) async fn somebody(client: &Client, nodes: &Nodes) -> Result<(), Failu
     }
 }
 
+/// The name of the only node that is named or selected.
+pub(crate) async fn only_node(client: &Client, nodes: Nodes) -> Result<Name, Failure> {
+    let name = Objects { namespace: None, which: Some(nodes) }.only(client, NODE_KIND).await?;
+    Name::new(&name).map_err(Failure::usage)
+}
+
 /// Whether one of these is there.
 pub(crate) async fn is_any(client: &Client, kind: &str, nodes: &Nodes) -> Result<bool, Failure> {
     let query = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(nodes)) };

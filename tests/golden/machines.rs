@@ -64,7 +64,9 @@ async fn machines_become_nodes() -> Result<()> {
         ("set c1 power/driver=command physState=POWER_ON", 0),
         ("reboot c1", 0),
         ("console c1", 0),
+        ("console node c1", 0),
         ("console c2", 1),
+        ("console -l switch=sw1", 2),
     ] {
         book.ends(&server.cli, PAGE, line, code).await?;
     }

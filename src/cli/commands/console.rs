@@ -3,13 +3,15 @@
 mod serial;
 
 use kraken_client::Client;
-use kraken_engine::model::id::Name;
 use kraken_types::view::machines::ConsoleView;
 
 use crate::{
-    cli::{complete, selection::name_of},
+    cli::{complete, selection::NodeLabels},
     exit::Failure,
-    remote::{nodes::Nodes, objects::effective_nodes},
+    remote::{
+        nodes::Nodes,
+        objects::{effective_nodes, only_node},
+    },
     terminal::console::Console,
 };
 
@@ -19,9 +21,11 @@ use crate::{
 /// machine, the last 64 KiB are printed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The node
-    #[arg(value_parser = name_of::<Name>("node"), add = complete::nodes())]
-    node: Name,
+    /// The node: n1, node n1 or node/n1
+    #[arg(value_name = "NODE", required_unless_present = "selector", add = complete::nodes())]
+    words: Vec<Nodes>,
+    #[command(flatten)]
+    labels: NodeLabels,
     /// Disconnect whoever has the console open
     #[arg(long)]
     force: bool,
@@ -30,15 +34,14 @@ pub(crate) struct Args {
 impl Args {
     /// Shows it.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let nodes = effective_nodes(client, &Nodes::Names(vec![self.node.clone()]), &["power"])
-            .await?
-            .items;
+        let node = only_node(client, self.labels.required_with(&self.words)?).await?;
+        let nodes =
+            effective_nodes(client, &Nodes::Names(vec![node.clone()]), &["power"]).await?.items;
         let driver = nodes.first().and_then(|node| node.cfg.as_ref()?["power"]["driver"].as_str());
         if matches!(driver, Some("ipmi" | "redfish")) {
-            return serial::attach(client, &self.node, self.force, console).await;
+            return serial::attach(client, &node, self.force, console).await;
         }
-        let found: ConsoleView =
-            client.raw_get(&format!("/v1/consoles/{}", self.node)).await?.json()?;
+        let found: ConsoleView = client.raw_get(&format!("/v1/consoles/{node}")).await?.json()?;
         console.print(plain(&found.text))
     }
 }

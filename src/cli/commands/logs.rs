@@ -1,23 +1,26 @@
 //! `kraken logs`.
 
 use kraken_client::Client;
-use kraken_engine::model::id::Name;
 
 use crate::{
-    cli::{complete, selection::name_of},
+    cli::{complete, selection::NodeLabels},
     exit::Failure,
+    remote::objects::only_node,
     terminal::{console::Console, printable::guarded},
 };
 
 /// Print the log of a service, or the journal of a systemd unit
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The node
-    #[arg(value_parser = name_of::<Name>("node"), add = complete::nodes())]
-    node: Name,
+    /// The node: n1, node n1 or node/n1
+    #[arg(value_name = "NODE", add = complete::nodes())]
+    first: String,
     /// A service of the node, or else a unit
+    #[arg(value_name = "SERVICE", required_unless_present = "selector")]
     #[arg(add = complete::services())]
-    service: String,
+    rest: Vec<String>,
+    #[command(flatten)]
+    labels: NodeLabels,
     /// Keep printing new lines
     #[arg(short, long)]
     follow: bool,
@@ -28,11 +31,12 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let mut parts =
-            client.logs(self.node.as_str(), &self.service, self.lines, self.follow).await?;
+        let (nodes, service) = self.labels.before_last(&self.first, &self.rest)?;
+        let node = only_node(client, nodes).await?;
+        let mut parts = client.logs(node.as_str(), service, self.lines, self.follow).await?;
         while let Some(part) = parts.next().await? {
             if let Some(error) = part.error {
-                return Err(Failure::failed(error).within(&self.node));
+                return Err(Failure::failed(error).within(&node));
             }
             console.print(guarded(&part.content, false))?;
         }

@@ -50,10 +50,8 @@ pub(super) struct Request {
 impl Args {
     /// Restarts.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let mut words: Vec<&String> = std::iter::once(&self.first).chain(&self.rest).collect();
-        let service = Name::new(words.pop().unwrap_or(&self.first)).map_err(Failure::usage)?;
-        let words: Result<Vec<Nodes>, _> = words.iter().map(|word| word.parse()).collect();
-        let nodes = self.labels.required_with(&words.map_err(Failure::usage)?)?;
+        let (nodes, service) = self.labels.before_last(&self.first, &self.rest)?;
+        let service = Name::new(service).map_err(Failure::usage)?;
         let found = effective_nodes(client, &nodes, &["services"]).await?;
         nodes.require(NODE_KIND, &found)?;
         let running = running(&nodes, &service, &found.items)?;
