@@ -43,7 +43,7 @@ async fn contexts() -> Result<()> {
         ("get nodes --context prod", 1),
         ("get nodes --context pord", 2),
         (&format!("get nodes --context prod --server http://{lab}"), 1),
-        ("context remove lab", 0),
+        ("context remove context/lab", 0),
         ("context remove lab", 2),
         ("context list", 0),
     ] {

@@ -49,7 +49,7 @@ async fn images_of_all_members() -> Result<()> {
         ("apply -f other.yaml", 1),
         ("image remove lab-1", 4),
         ("set w1 image-", 0),
-        ("image remove lab-1", 0),
+        ("image remove image/lab-1", 0),
         ("image remove lab-1", 1),
         ("image add", 2),
     ] {

@@ -133,7 +133,7 @@ async fn a_member_that_does_not_vote_at_first() -> Result<()> {
     first.sees(1).await?;
     book.ends(&first.cli, "cluster_promote", "cluster status", 0).await?;
     book.ends(&first.cli, "cluster_promote", "cluster leader b", 4).await?;
-    book.ends(&first.cli, "cluster_promote", "cluster promote b", 0).await?;
+    book.ends(&first.cli, "cluster_promote", "cluster promote member/b", 0).await?;
     first.sees(2).await?;
     book.ends(&first.cli, "cluster_promote", "cluster promote c", 1).await?;
     book.close()

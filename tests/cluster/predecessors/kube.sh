@@ -37,7 +37,7 @@ files() {
   ready east 'default/shop*default/east*READY*shop=127.0.0.1:3' kraken get app shop
   sed -i s/web:1/web:2/ shop/web.yaml
   says 'changes Deployment shop*deletes ConfigMap big4*-*web:1*+*web:2' kraken app update shop -f shop/web.yaml --plan
-  kraken app update shop -f shop/web.yaml
+  kraken app update "$(kraken get app shop -o name)" -f shop/web.yaml
   soon not ./east get configmap big0
   ready east '1 of 1' kraken wait -k application default/shop --timeout 2s
 
@@ -114,7 +114,7 @@ create_cluster() {
   template 3 | kraken kube update made -f -
   soon is 3 servers clean
   converged -k machine default/made-infra
-  template 1 | kraken kube update made -f -
+  template 1 | kraken kube update "$(kraken get cluster made -o name)" -f -
   soon is 1 servers clean
   fails 'cannot move' kraken set cluster/default/made provider=far
   fails 'holds the servers' kraken delete -k machine default/made-infra
