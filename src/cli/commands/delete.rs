@@ -1,6 +1,9 @@
 //! `kraken delete`: takes objects out of the fleet, all or nothing.
 
-use std::path::PathBuf;
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+};
 
 use kraken_client::{ApplyQuery, Client};
 use kraken_engine::model::{
@@ -160,8 +163,15 @@ async fn confirm_clusters(
     client: &Client,
     console: &Console,
 ) -> Result<(), Failure> {
-    let placements = Objects::find(client, PLACEMENT, None).await.map_or(Vec::new(), |it| it.items);
-    let mut effects = Vec::new();
+    let (mut effects, mut destroys_servers) = (Vec::new(), false);
+    let placements = match Objects::find(client, PLACEMENT, None).await {
+        Ok(placements) => placements.items,
+        Err(failure) => {
+            let why = failure.words().unwrap_or_default();
+            effects.push(format!("applications may have to move; cannot list them: {why}"));
+            Vec::new()
+        }
+    };
     for cluster in Objects::find(client, CLUSTER, Some(which)).await?.items {
         let name = fleet::called(&cluster);
         let hosted = placements
@@ -172,11 +182,16 @@ async fn confirm_clusters(
         );
         if cluster.cfg.is_some_and(|cfg| cfg["tosca"].is_string()) {
             effects.push(format!("the servers of {name} are destroyed, with all their data"));
+            destroys_servers = true;
         }
     }
     if effects.is_empty() {
         return Ok(());
     }
     console.note(effects.join("\n"));
+    if destroys_servers && !io::stdin().is_terminal() {
+        let hint = "to destroy servers without a terminal, add --yes";
+        return Err(Failure::failed("nothing was changed").hint(hint));
+    }
     super::adopt::agree("Delete?", console)
 }

@@ -121,7 +121,9 @@ create_cluster() {
   kraken rollback "$before" --all --plan >rollback.txt
   not grep -E '^delete (cluster|machine)' rollback.txt
 
-  says 'servers of default/made are destroyed' kraken delete -k cluster default/made
+  fails 'servers of default/made are destroyed*add --yes' kraken delete cluster made </dev/null
+  not says deleting kraken get cluster made -o yaml
+  kraken delete cluster made --yes
   is true field machine '.[0].deleting != true'
   kraken delete -k application default/motd
   gone cluster default/made
