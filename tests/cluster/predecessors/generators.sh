@@ -21,7 +21,7 @@ quickstart() {
   cd modules/door
   # The update below adds this mutation again.
   sed -i '/^  Shut:/,$d' module.yaml
-  says 'module "door" generated at "."' kraken module generate --sdk "$ROOT"
+  says 'will not start: mutation Open: a dead end*module "door" generated at "."' kraken module generate --sdk "$ROOT"
   sed -i 's|// \(kraken::module::report.*\)values|\1[("/door", Some("SHUT".into()))]|; s|^ *Err(.*|Ok(())|' src/handlers/discover.rs
   cksum src/lib.rs src/handlers/* >before
   echo '  Shut: {mutates: {/Door: {from: OPEN, to: SHUT}}, timeout: 5s, requires: {/Platfrom: a}}' >>module.yaml

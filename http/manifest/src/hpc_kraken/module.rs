@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kraken_engine::{
     model::{manifest::Manifest, nearest::nearest},
-    plan::catalog::Catalog,
+    plan::{catalog::Catalog, check::sound},
 };
 use kraken_types::problem::list;
 
@@ -55,6 +55,14 @@ fn manifest(
             at.error(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
     }
+    // Not an error, because another module of the app may supply what is missing.
+    let errors = sound(&[known, std::slice::from_ref(&manifest)].concat()).err();
+    notes.extend(errors.iter().flatten().map(|error| {
+        format!(
+            "warning: an app with only this module will not start: {}: {}",
+            error.place, error.text
+        )
+    }));
     let paths = |all: &[Manifest]| -> Vec<String> {
         all.iter()
             .flat_map(|it| &it.extensions)
