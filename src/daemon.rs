@@ -2,7 +2,7 @@
 //! the log, the actor system, and the ways in which a process is told to end.
 
 pub(crate) mod agent;
-mod boot;
+pub(crate) mod boot;
 mod identity;
 pub(crate) mod init;
 mod quorum;

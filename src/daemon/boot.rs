@@ -52,12 +52,13 @@ impl Ports {
 }
 
 /// The folder of loaders; whoever gives addresses must have some.
-fn files(boot: &config::Boot) -> Option<PathBuf> {
+pub(crate) fn files(boot: &config::Boot) -> Option<PathBuf> {
     let usual = (boot.dhcp != config::Dhcp::Off).then(|| LOADERS.into());
     boot.files.clone().or(usual)
 }
 
-fn network(boot: &config::Boot, listen: SocketAddr) -> Network {
+/// What is served over DHCP and TFTP.
+pub(crate) fn network(boot: &config::Boot, listen: SocketAddr) -> Network {
     let dhcp = match boot.dhcp {
         config::Dhcp::Off => None,
         config::Dhcp::Serve => Some(Dhcp::Serve),

@@ -28,8 +28,6 @@ use crate::{
     daemon,
 };
 
-/// Where a member looks for iPXE unless `boot.files` is set.
-const LOADERS: &str = "/usr/lib/ipxe";
 /// The loader that most machines with UEFI need.
 const UEFI_LOADER: &str = "snponly.efi";
 
@@ -163,13 +161,18 @@ impl Installation {
     fn network_boot(&self) -> Vec<Finding> {
         let boot = &self.config.boot;
         let mut findings = Vec::new();
+        let mut has_interface = true;
         if let Some(name) = boot.interface.as_ref().filter(|_| boot.dhcp != Dhcp::Off) {
-            findings.push(rules::interface(name, nix::net::if_::if_nametoindex(&**name).is_ok()));
+            has_interface = nix::net::if_::if_nametoindex(&**name).is_ok();
+            findings.push(rules::interface(name, has_interface));
         }
-        let usual = (boot.dhcp != Dhcp::Off).then(|| PathBuf::from(LOADERS));
-        if let Some(folder) = boot.files.clone().or(usual) {
+        if let Some(folder) = daemon::boot::files(boot) {
             let present = [BIOS, UEFI_LOADER].map(|name| (name, folder.join(name).is_file()));
             findings.push(rules::loaders(&folder, &present));
+            // A member that runs has opened these ports.
+            if let Some(listen) = boot.listen.filter(|_| has_interface && self.pid.is_none()) {
+                findings.push(rules::boot_ports(daemon::boot::network(boot, listen).open().err()));
+            }
         }
         findings
     }

@@ -6,6 +6,7 @@ mod tests;
 use std::{io::ErrorKind, net::SocketAddr, path::Path, time::Duration};
 
 use kraken_client::ClusterView;
+use kraken_http::boot::NetworkError;
 use kraken_types::view::security::{KeyState, SecurityView};
 
 use super::finding::{
@@ -99,6 +100,18 @@ pub(super) fn free_port(key: &str, listen: SocketAddr, error: Option<ErrorKind>)
             format!("set {key} to an address that `ip address` lists, and a port above 1023"),
         ),
     }
+}
+
+pub(super) fn boot_ports(error: Option<NetworkError>) -> Finding {
+    let Some(error) = error else {
+        return Finding::ok("port", "the UDP ports for network boot are free");
+    };
+    let (level, fix) = match error.source.kind() {
+        ErrorKind::AddrInUse => (Failed, "find the process with `ss -lunp`, and stop it"),
+        ErrorKind::PermissionDenied => (Skipped, "run kraken doctor as root"),
+        _ => (Failed, "set boot.listen to an address of boot.interface"),
+    };
+    level.of("port", format!("{error}: {}", error.source), fix)
 }
 
 pub(super) fn member_ports(name: &str, reached: &[Reached<'_>]) -> Finding {
