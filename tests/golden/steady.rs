@@ -29,7 +29,7 @@ const RULES: &[(&str, &str)] = &[
     (r#"(?m)(["]?)(from|to|continue)(["]?): [0-9]+(,?)$"#, "$1$2$3: <revision>$4"),
     (r"--expect [0-9]{2,}", "--expect <revision>"),
     (r"cluster [0-9a-f]{1,16},", "cluster <id>,"),
-    (r"cluster [0-9a-f]{1,16} goes", "cluster <id> goes"),
+    (r"cluster [0-9a-f]{1,16} continues", "cluster <id> continues"),
     (r"epoch [0-9]{2,}", "epoch <epoch>"),
     (r"[0-9]+ bytes, by", "<bytes> bytes, by"),
     (r"[0-9]+ objects (at|as of)", "<count> objects $1"),
