@@ -19,7 +19,10 @@ use kraken_engine::model::{
     state::State,
     value::Value,
 };
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use self::{client::Client, slurm::Status};
 use crate::{
@@ -32,6 +35,9 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long a resume waits for the controller to reach the node, and how often it asks meanwhile.
+const REACH_TIMEOUT: Duration = Duration::from_secs(30);
+const REACH_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 
 const COMMAND: &str = "/scheduler/command";
@@ -78,7 +84,8 @@ impl Module for Scheduler {
         ];
         let step = |name| MutationSpec::new(name).context(Lane::Node);
         let drain = step("Drain").changes(STATE, From::Any, DRAINED).timeout(STEP_TIMEOUT);
-        let resume = step("Resume").changes(STATE, From::one_of([DRAINED, DOWN]), ACTIVE);
+        let resume =
+            step("Resume").changes(STATE, From::one_of([DRAINED, DOWN]), ACTIVE).via(STATE, DOWN);
         REPORTED
             .into_iter()
             .fold(Manifest::new(batch::MODULE), Manifest::discovers)
@@ -214,20 +221,25 @@ impl Inner {
                 .map_err(|why| format!("health check: {why}"))?;
         }
         // A person may have drained it during the check.
-        if matches!(self.observe(node).await?.state, DRAINED | DOWN) {
+        let status = self.observe(node).await?;
+        if matches!(status.state, DRAINED | DOWN) && !status.is_unreached {
             Client(node).resume().await?;
         }
         self.confirm(node, ACTIVE).await
     }
 
     async fn confirm(&self, node: &ObjectView, wanted: &str) -> Result<(), String> {
-        match self.observe(node).await? {
-            status if status.state == wanted => Ok(()),
-            status => Err(format!(
-                "the scheduler shows it as {}{}",
-                status.state,
-                after_colon(&status.reason)
-            )),
+        let deadline = Instant::now() + REACH_TIMEOUT;
+        loop {
+            let status = self.observe(node).await?;
+            if status.state == wanted {
+                return Ok(());
+            }
+            if !status.is_unreached || Instant::now() >= deadline {
+                let reason = after_colon(&status.reason);
+                return Err(format!("the scheduler shows it as {}{reason}", status.state));
+            }
+            sleep(REACH_POLL_INTERVAL).await;
         }
     }
 }

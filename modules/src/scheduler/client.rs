@@ -104,6 +104,7 @@ fn parse(output: &str) -> Result<Status, String> {
         (Some(state), Some(jobs @ ("busy" | "idle"))) => Ok(Status {
             state,
             is_busy: jobs == "busy",
+            is_unreached: false,
             reason: words.take(50).collect::<Vec<_>>().join(" "),
         }),
         _ => Err(format!(

@@ -8,12 +8,16 @@ use kraken_engine::model::batch::{ACTIVE, DOWN, DRAINED, HELD};
 pub(super) const OUR_REASON: &str = "kraken: maintenance";
 /// The reasons that the controller itself gives to a node that lost power.
 const OUTAGES: [&str; 2] = ["Not responding", "Node unexpectedly rebooted"];
+/// The flags of a node that Slurm's power saving does not expect to respond.
+const POWER_SAVING: [&str; 4] = ["POWER", "POWERED_DOWN", "POWERING_DOWN", "POWERING_UP"];
 
 /// What a scheduler says about a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Status {
     pub(super) state: &'static str,
     pub(super) is_busy: bool,
+    /// It needs no resume, but gets no jobs until the controller has reached its daemon.
+    pub(super) is_unreached: bool,
     pub(super) reason: String,
 }
 
@@ -26,13 +30,13 @@ impl Status {
 
 pub(super) fn parse(output: &str) -> Result<Status, String> {
     let field = |name| output.lines().find_map(|line| line.trim_start().strip_prefix(name));
-    let state = field("State=").and_then(|rest| rest.split(' ').next());
-    let state = state.ok_or_else(|| format!("scontrol shows no state: {:.200}", output.trim()))?;
+    let flags = field("State=").and_then(|rest| rest.split(' ').next());
+    let flags = flags.ok_or_else(|| format!("scontrol shows no state: {:.200}", output.trim()))?;
     // Before 21.08, a flag could be a suffix such as `*`.
-    let has = |flags: &[&str]| {
-        state
+    let has = |wanted: &[&str]| {
+        flags
             .split('+')
-            .any(|it| flags.contains(&it.trim_end_matches(|c: char| !c.is_alphabetic())))
+            .any(|it| wanted.contains(&it.trim_end_matches(|c: char| !c.is_alphabetic())))
     };
     let reason = field("Reason=").unwrap_or_default().trim();
     // Without its author and time.
@@ -49,7 +53,13 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         ACTIVE
     };
     let is_busy = has(&["COMPLETING"]) || !has(&["IDLE", "DOWN", "DRAINED", "UNKNOWN"]);
-    Ok(Status { state, is_busy, reason: reason.to_owned() })
+    // A resume of a node that was down leaves it so until the controller's next ping succeeds.
+    let is_silent = has(&["NOT_RESPONDING"]) || flags.contains('*');
+    if state == ACTIVE && is_silent && has(&["IDLE"]) && !has(&POWER_SAVING) {
+        let reason = "the controller cannot reach slurmd".to_owned();
+        return Ok(Status { state: DOWN, is_busy, is_unreached: true, reason });
+    }
+    Ok(Status { state, is_busy, is_unreached: false, reason: reason.to_owned() })
 }
 
 /// Whether the node in the output of `scontrol` has this host name, with or without a domain.
@@ -91,6 +101,21 @@ mod tests {
             assert_eq!((status.state, status.is_busy), (state, is_busy), "{output}");
         }
         assert!(parse("Node c1 not found").is_err());
+    }
+
+    #[test]
+    fn an_idle_node_is_down_until_the_controller_reaches_it() {
+        for (flags, state, is_unreached) in [
+            ("IDLE+NOT_RESPONDING", DOWN, true),
+            ("IDLE*", DOWN, true),
+            ("IDLE+DRAIN+NOT_RESPONDING", HELD, false),
+            ("IDLE+CLOUD+NOT_RESPONDING+POWERING_UP", ACTIVE, false),
+            ("UNKNOWN+NOT_RESPONDING", ACTIVE, false),
+            ("ALLOCATED+NOT_RESPONDING", ACTIVE, false),
+        ] {
+            let status = parse(&format!("State={flags} Weight=1")).unwrap();
+            assert_eq!((status.state, status.is_unreached), (state, is_unreached), "{flags}");
+        }
     }
 
     #[test]

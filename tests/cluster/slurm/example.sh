@@ -82,6 +82,20 @@ check_devices() {
   cksum data.img | cmp - data.sum
 }
 
+# Slurm accepts the resume of a node that it cannot reach, and gives it no jobs.
+resume_behind_firewall() {
+  ctl ip rule add to 10.1.0.101 dport 6818 prohibit
+  ctl scontrol update NodeName=c1 State=RESUME
+  ctl scontrol update NodeName=c1 State=DOWN Reason='Not responding'
+  soon says 'the controller cannot reach slurmd' kraken get nodes c1 -o yaml
+  exits 3 scheduler/Resume kraken wait --timeout 3s c1
+  ctl ip rule del to 10.1.0.101 dport 6818 prohibit
+  # It registers when it starts. The controller's next ping could take 100 seconds.
+  on c1 'systemctl restart slurmd'
+  converged c1
+  says 'idle?idle' ctl sinfo --noheader --Node --format %T
+}
+
 faults() {
   local key before
   # munge and slurmd started at the first try, so their secret and template were there in time.
@@ -97,10 +111,10 @@ faults() {
   converged c1
   # Only kexec passes the arguments in this order.
   says 'kraken.image=compute-1 kraken.root=' on c1 'cat /proc/cmdline'
-  says 'drained bad DIMM' ctl sinfo --noheader --nodes c1 --format '%T %E'
+  soon says 'drained bad DIMM' ctl sinfo --noheader --nodes c1 --format '%T %E'
   [[ $(host_key c1) = "$key" ]]
   check_devices
-  ctl scontrol update NodeName=c1 State=RESUME
+  resume_behind_firewall
   on c1 'touch /scratch/kept /reused/kept'
   on c2 'touch /tmp/undisturbed'
 
