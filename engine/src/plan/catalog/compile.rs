@@ -242,11 +242,17 @@ pub(super) fn rule_of<'a>(
 
 /// Whether every path that `inner` matches is matched by `outer`.
 pub(crate) fn covers(outer: &Pattern, inner: &Pattern) -> bool {
-    same_length(outer, inner) && pairs(outer, inner).all(|(a, b)| a == "*" || a == b)
+    all_segments(outer, inner, |a, b| a == b"*" || a == b)
 }
 
 /// Whether some path is matched by both.
 pub(crate) fn overlap(a: &Pattern, b: &Pattern) -> bool {
+    all_segments(a, b, |a, b| a == b"*" || b == b"*" || a == b)
+}
+
+/// Whether both have as many segments, and each pair of them agrees. A node asks this of all pairs
+/// of declared paths when it starts.
+fn all_segments(a: &Pattern, b: &Pattern, agree: impl Fn(&[u8], &[u8]) -> bool) -> bool {
     // Nearly all pairs differ in their first letter.
     if let ([_, one, ..], [_, other, ..]) = (a.as_str().as_bytes(), b.as_str().as_bytes())
         && *one != *other
@@ -255,19 +261,17 @@ pub(crate) fn overlap(a: &Pattern, b: &Pattern) -> bool {
     {
         return false;
     }
-    pairs(a, b).all(|(a, b)| a == "*" || b == "*" || a == b) && same_length(a, b)
+    let mut others = segments(b);
+    segments(a).all(|one| others.next().is_some_and(|other| agree(one, other)))
+        && others.next().is_none()
 }
 
 fn heads_agree(a: &Pattern, b: &Pattern) -> bool {
-    pairs(a, b).next().is_some_and(|(a, b)| a == b)
+    segments(a).next() == segments(b).next()
 }
 
-fn same_length(a: &Pattern, b: &Pattern) -> bool {
-    a.as_str().split('/').count() == b.as_str().split('/').count()
-}
-
-fn pairs<'a>(a: &'a Pattern, b: &'a Pattern) -> impl Iterator<Item = (&'a str, &'a str)> {
-    a.as_str()[1..].split('/').zip(b.as_str()[1..].split('/'))
+fn segments(pattern: &Pattern) -> impl Iterator<Item = &[u8]> {
+    pattern.as_str().as_bytes()[1..].split(|byte| *byte == b'/')
 }
 
 fn parse<T: std::str::FromStr<Err: std::fmt::Display>>(
