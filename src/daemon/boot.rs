@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use kraken_actors::{state::StateHandle, task};
 use kraken_http::{
     Api,
-    boot::{self, Boot, Dhcp, Discovery, Network, Relay, Sockets},
+    boot::{self, Boot, Dhcp, Discovery, Network, NetworkError, Relay, Sockets},
 };
 use kraken_provision::{image::blobs::Blobs, protocol::Mirrors};
 use tokio::task::JoinHandle;
@@ -40,14 +40,19 @@ impl Ports {
         let Some(listen) = boot.listen else { return Ok(None) };
         let http = bind(&Listener::at(listen), "boot")?;
         let sockets = network(boot, listen).open().map_err(|error| {
-            let hint = match error.source.kind() {
-                ErrorKind::PermissionDenied => "it needs root, or CAP_NET_BIND_SERVICE",
-                ErrorKind::AddrInUse => "`ss -lunp` shows which process uses the port",
-                _ => "check that boot.listen is an address of boot.interface",
-            };
+            let hint = remedy(&error);
             Failure::from(anyhow::Error::new(error)).hint(hint)
         });
         Ok(Some(Self { http, sockets: sockets? }))
+    }
+}
+
+/// What to do about a DHCP or TFTP port that cannot be opened.
+pub(crate) fn remedy(error: &NetworkError) -> &'static str {
+    match error.source.kind() {
+        ErrorKind::PermissionDenied => "it needs root, or CAP_NET_BIND_SERVICE",
+        ErrorKind::AddrInUse => "find the process that uses the port with `ss -lunp`, and stop it",
+        _ => "set boot.listen to an address of boot.interface",
     }
 }
 

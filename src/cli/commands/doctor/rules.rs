@@ -13,7 +13,7 @@ use super::finding::{
     Finding,
     Level::{Failed, Skipped, Warning},
 };
-use crate::{cli::commands::setup::role::Role, config::Config, terminal::age};
+use crate::{cli::commands::setup::role::Role, config::Config, daemon, terminal::age};
 
 const MIB: u64 = 1 << 20;
 const DAY_SECONDS: u64 = 86_400;
@@ -107,9 +107,8 @@ pub(super) fn boot_ports(error: Option<NetworkError>) -> Finding {
         return Finding::ok("port", "the UDP ports for network boot are free");
     };
     let (level, fix) = match error.source.kind() {
-        ErrorKind::AddrInUse => (Failed, "find the process with `ss -lunp`, and stop it"),
         ErrorKind::PermissionDenied => (Skipped, "run kraken doctor as root"),
-        _ => (Failed, "set boot.listen to an address of boot.interface"),
+        _ => (Failed, daemon::boot::remedy(&error)),
     };
     level.of("port", format!("{error}: {}", error.source), fix)
 }
