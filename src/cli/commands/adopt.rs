@@ -46,6 +46,15 @@ pub(super) fn agree(question: &str, console: &Console) -> Result<(), Failure> {
     agrees.then_some(()).ok_or_else(|| Failure::failed("nothing was changed"))
 }
 
+/// Fails in a script, which needs `--yes` for an action that cannot be undone.
+pub(super) fn require_terminal(action: &str) -> Result<(), Failure> {
+    if std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let hint = format!("to {action} without a terminal, add --yes");
+    Err(Failure::failed("nothing was changed").hint(hint))
+}
+
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let scope = Scope::of_kind(GROUP, self.namespace.clone());

@@ -1,9 +1,6 @@
 //! `kraken apply`: creates or updates what manifests declare, all of it or nothing.
 
-use std::{
-    io::{self, IsTerminal as _},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
 use kraken_client::{ApplyQuery, Client, Error, WriteQuery};
 use kraken_manifest::state_file;
@@ -60,11 +57,7 @@ fn confirm(
     if yes || !how.prune {
         return Ok(());
     }
-    if !io::stdin().is_terminal() {
-        return Err(
-            Failure::failed("nothing was changed").hint("to prune without a terminal, add --yes")
-        );
-    }
+    super::adopt::require_terminal("prune")?;
     how.expect.get_or_insert(plan.revision);
     super::adopt::agree("Delete them?", console)
 }

@@ -1,9 +1,6 @@
 //! `kraken delete`: takes objects out of the fleet, all or nothing.
 
-use std::{
-    io::{self, IsTerminal as _},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
 use kraken_client::{ApplyQuery, Client};
 use kraken_engine::model::{
@@ -11,7 +8,7 @@ use kraken_engine::model::{
     manifest::NODE_KIND,
     workload::{APPLICATION, CLUSTER, GROUP, PLACEMENT},
 };
-use kraken_types::view::plan::Kind;
+use kraken_types::view::{ObjectView, plan::Kind};
 use serde_json::{Value as Json, json};
 
 use super::set::report;
@@ -59,10 +56,14 @@ impl Args {
         if self.plan {
             return console.print(super::plan::told(&plan));
         }
-        for object in plan.objects.iter().filter(|it| it.change == Kind::Delete) {
-            console.note(format!("delete {}", object.object));
+        let deleted = plan.objects.iter().filter(|it| it.change == Kind::Delete);
+        let deleted: Vec<&str> = deleted.map(|it| it.object.as_str()).collect();
+        for object in &deleted {
+            console.note(format!("delete {object}"));
         }
         if !self.yes && !plan.objects.is_empty() {
+            let clusters = clusters_among(&deleted, client).await?;
+            warn_about_clusters(&clusters, client, console).await?;
             super::adopt::agree("Delete them?", console)?;
         }
         console.print(report(&client.apply_set(text, &how).await.map_err(named)?))
@@ -95,7 +96,10 @@ impl Args {
             confirm(&operations, client, console).await?;
         }
         if kind == CLUSTER && !self.yes {
-            confirm_clusters(&which, client, console).await?;
+            let clusters = Objects::find(client, CLUSTER, Some(&which)).await?.items;
+            if warn_about_clusters(&clusters, client, console).await? {
+                super::adopt::agree("Delete?", console)?;
+            }
         }
         match client.txn(&json!({ "ops": operations })).await {
             Ok(written) => {
@@ -157,12 +161,28 @@ async fn confirm(operations: &[Json], client: &Client, console: &Console) -> Res
     super::adopt::agree("Delete them?", console)
 }
 
-/// Asks before a deletion that moves applications or destroys servers. It cannot be taken back.
-async fn confirm_clusters(
-    which: &Objects,
+/// The clusters among objects that are named as `kind/namespace/name`.
+async fn clusters_among(objects: &[&str], client: &Client) -> Result<Vec<ObjectView>, Failure> {
+    let names = objects.iter().filter_map(|it| it.strip_prefix(CLUSTER)?.strip_prefix('/'));
+    let names: Vec<&str> = names.collect();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut clusters = Objects::find(client, CLUSTER, None).await?.items;
+    clusters.retain(|it| names.contains(&fleet::called(it).as_str()));
+    Ok(clusters)
+}
+
+/// Lists the applications that a deletion moves and the servers that it destroys, and returns
+/// whether there are any. It stops a script that would destroy servers.
+async fn warn_about_clusters(
+    clusters: &[ObjectView],
     client: &Client,
     console: &Console,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
+    if clusters.is_empty() {
+        return Ok(false);
+    }
     let (mut effects, mut destroys_servers) = (Vec::new(), false);
     let placements = match Objects::find(client, PLACEMENT, None).await {
         Ok(placements) => placements.items,
@@ -172,26 +192,24 @@ async fn confirm_clusters(
             Vec::new()
         }
     };
-    for cluster in Objects::find(client, CLUSTER, Some(which)).await?.items {
-        let name = fleet::called(&cluster);
+    for cluster in clusters {
+        let name = fleet::called(cluster);
         let hosted = placements
             .iter()
             .filter(|it| it.cfg.as_ref().is_some_and(|cfg| cfg["cluster"] == name));
         effects.extend(
             hosted.filter_map(|it| Some(format!("{} has to leave {name}", it.owner.as_ref()?))),
         );
-        if cluster.cfg.is_some_and(|cfg| cfg["tosca"].is_string()) {
+        if cluster.cfg.as_ref().is_some_and(|cfg| cfg["tosca"].is_string()) {
             effects.push(format!("the servers of {name} are destroyed, with all their data"));
             destroys_servers = true;
         }
     }
-    if effects.is_empty() {
-        return Ok(());
+    for effect in &effects {
+        console.note(effect);
     }
-    console.note(effects.join("\n"));
-    if destroys_servers && !io::stdin().is_terminal() {
-        let hint = "to destroy servers without a terminal, add --yes";
-        return Err(Failure::failed("nothing was changed").hint(hint));
+    if destroys_servers {
+        super::adopt::require_terminal("destroy servers")?;
     }
-    super::adopt::agree("Delete?", console)
+    Ok(!effects.is_empty())
 }

@@ -122,6 +122,8 @@ create_cluster() {
   not grep -E '^delete (cluster|machine)' rollback.txt
 
   fails 'servers of default/made are destroyed*add --yes' kraken delete cluster made </dev/null
+  echo '{kind: cluster, namespace: default, name: made}' >made.yaml
+  fails 'servers of default/made are destroyed*add --yes' kraken delete -f made.yaml </dev/null
   not says deleting kraken get cluster made -o yaml
   kraken delete cluster made --yes
   is true field machine '.[0].deleting != true'
