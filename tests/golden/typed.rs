@@ -273,7 +273,13 @@ async fn tab(fixture: &mut Fixture) -> Result<()> {
         "why --server http://127.0.0.1:1 ",
     ] {
         let typed = format!("kraken {line}");
-        let said = fixture.cli.try_run(&["__complete", "bash", "", "--", &typed]).await?;
+        // A completion gives up on a slow server, and a person then presses TAB again.
+        let said = wait_until(&typed, BOUND, async || {
+            let said = fixture.cli.try_run(&["__complete", "bash", "", "--", &typed]).await?;
+            ensure!(!said.out.is_empty() || line.contains("--server"), "no completions");
+            Ok(said)
+        })
+        .await?;
         fixture.book.write("tab", &format!("{line}<TAB>"), &said, &said.code.to_string())?;
     }
     let url = fixture.cluster.url("m1")?;
@@ -293,13 +299,8 @@ async fn bash(url: &str) -> Result<()> {
             "source <({KRAKEN} completions bash); COMP_LINE='{line}'; COMP_POINT=${{#COMP_LINE}}; \
              _kraken kraken '{current}' ''; echo \"${{COMPREPLY[@]}}\""
         );
-        let output = tokio::process::Command::new("bash")
-            .args(["--norc", "-c", &script])
-            .env("KRAKEN_SERVER", url)
-            .output();
-        let output = output.await?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        ensure!(said.trim() == expected, "{line}: {said:?}, not {expected:?}: {output:?}");
+        let mut bash = tokio::process::Command::new("bash");
+        completes(bash.args(["--norc", "-c", &script]).env("KRAKEN_SERVER", url), expected).await?;
     }
     Ok(())
 }
@@ -310,16 +311,23 @@ async fn fish(url: &str, folder: &Path) -> Result<()> {
         return Ok(());
     }
     let script = format!("{KRAKEN} completions fish | source; complete -C 'kraken get nodes n'");
-    let output = tokio::process::Command::new("fish")
-        .args(["--no-config", "-c", &script])
+    let mut fish = tokio::process::Command::new("fish");
+    fish.args(["--no-config", "-c", &script])
         .env("KRAKEN_SERVER", url)
         .env("HOME", folder)
-        .env("PATH", path_with_program()?)
-        .output();
-    let output = output.await?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    ensure!(said.split_whitespace().collect::<Vec<_>>() == ["n1", "n2"], "{output:?}");
-    Ok(())
+        .env("PATH", path_with_program()?);
+    completes(&mut fish, "n1 n2").await
+}
+
+/// Runs a shell until it prints these completions.
+async fn completes(shell: &mut tokio::process::Command, expected: &str) -> Result<()> {
+    wait_until(expected, BOUND, async || {
+        let output = shell.output().await?;
+        let said = String::from_utf8_lossy(&output.stdout);
+        ensure!(said.split_whitespace().eq(expected.split(' ')), "{output:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// The search path with the folder of the program first.

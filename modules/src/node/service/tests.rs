@@ -528,6 +528,7 @@ async fn the_policy_is_honoured_and_a_stop_or_a_change_lifts_it() {
 #[tokio::test]
 async fn a_process_that_ends_at_once_fails_its_start_with_its_last_words() {
     let mut world = World::script("echo no such table; exit 3");
+    world.set("ready/exec", texts(&["false"]));
     let error = world.mutate("Start").await.unwrap_err().to_string();
     assert!(error.contains("exited with code 3 before it was ready"), "{error}");
     assert!(error.contains("its last line: no such table"), "{error}");
@@ -537,7 +538,9 @@ async fn a_process_that_ends_at_once_fails_its_start_with_its_last_words() {
 
 #[tokio::test]
 async fn a_program_that_goes_to_the_background_is_told_to_stay() {
-    let world = World::script("sleep 600 & exit 0");
+    let mut world = World::script("sleep 600 & exit 0");
+    // Without a check it would count as ready if it were slow to exit.
+    world.set("ready/exec", texts(&["false"]));
     let error = world.mutate("Start").await.unwrap_err().to_string();
     assert!(error.contains("exited with code 0 (it forked into the background"), "{error}");
     assert!(error.contains("run it in the foreground) before it was ready"), "{error}");
