@@ -131,9 +131,14 @@ impl Pattern {
         &self.0
     }
 
+    /// The segments, first to last.
+    pub fn segments(&self) -> impl Iterator<Item = &str> {
+        split_all(&self.0[1..])
+    }
+
     /// How many stars it holds.
     pub fn stars(&self) -> usize {
-        split_all(&self.0[1..]).filter(|segment| *segment == "*").count()
+        self.segments().filter(|segment| *segment == "*").count()
     }
 
     /// What the stars stand for in `path`; `None` where it does not match.
@@ -144,7 +149,7 @@ impl Pattern {
         }
         let mut bindings = Vec::new();
         let mut segments = path.segments();
-        for expected in split_all(&self.0[1..]) {
+        for expected in self.segments() {
             let segment = segments.next()?;
             if expected == "*" {
                 bindings.push(segment.into());
@@ -160,7 +165,7 @@ impl Pattern {
     pub fn bind(&self, bindings: &[Arc<str>]) -> Option<Path> {
         let mut next = bindings.iter();
         let mut text = String::with_capacity(self.0.len() + 16);
-        for segment in split_all(&self.0[1..]) {
+        for segment in self.segments() {
             text.push('/');
             text.push_str(if segment == "*" { next.next()? } else { segment });
         }

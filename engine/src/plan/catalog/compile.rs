@@ -242,17 +242,17 @@ pub(super) fn rule_of<'a>(
 
 /// Whether every path that `inner` matches is matched by `outer`.
 pub(crate) fn covers(outer: &Pattern, inner: &Pattern) -> bool {
-    all_segments(outer, inner, |a, b| a == b"*" || a == b)
+    all_segments(outer, inner, |a, b| a == "*" || a == b)
 }
 
 /// Whether some path is matched by both.
 pub(crate) fn overlap(a: &Pattern, b: &Pattern) -> bool {
-    all_segments(a, b, |a, b| a == b"*" || b == b"*" || a == b)
+    all_segments(a, b, |a, b| a == "*" || b == "*" || a == b)
 }
 
 /// Whether both have as many segments, and each pair of them agrees. A node asks this of all pairs
 /// of declared paths when it starts.
-fn all_segments(a: &Pattern, b: &Pattern, agree: impl Fn(&[u8], &[u8]) -> bool) -> bool {
+fn all_segments(a: &Pattern, b: &Pattern, agree: impl Fn(&str, &str) -> bool) -> bool {
     // Nearly all pairs differ in their first letter.
     if let ([_, one, ..], [_, other, ..]) = (a.as_str().as_bytes(), b.as_str().as_bytes())
         && *one != *other
@@ -261,17 +261,13 @@ fn all_segments(a: &Pattern, b: &Pattern, agree: impl Fn(&[u8], &[u8]) -> bool) 
     {
         return false;
     }
-    let mut others = segments(b);
-    segments(a).all(|one| others.next().is_some_and(|other| agree(one, other)))
+    let mut others = b.segments();
+    a.segments().all(|one| others.next().is_some_and(|other| agree(one, other)))
         && others.next().is_none()
 }
 
 fn heads_agree(a: &Pattern, b: &Pattern) -> bool {
-    segments(a).next() == segments(b).next()
-}
-
-fn segments(pattern: &Pattern) -> impl Iterator<Item = &[u8]> {
-    pattern.as_str().as_bytes()[1..].split(|byte| *byte == b'/')
+    a.segments().next() == b.segments().next()
 }
 
 fn parse<T: std::str::FromStr<Err: std::fmt::Display>>(
