@@ -43,7 +43,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::propose::prepare;
-use self::{abstain::Abstention, awake::Awake, limit::Limit, read::Rounds, tend::Heard};
+use self::{abstain::Abstention, awake::Awake, limit::Limit, read::Rounds};
 pub use self::{
     change::{MEMBERS_MAX, MembershipError},
     error::StartError,
@@ -116,8 +116,6 @@ pub(crate) struct Node {
     /// What members say that they hold, while this one leads.
     notes: Mutex<Notes>,
     shared: Arc<Shared>,
-    /// When a leader was heard of last.
-    heard: Heard,
     /// Whom it owes its vote since it has started.
     abstention: Abstention,
     awake: Awake,
@@ -433,7 +431,6 @@ impl Core {
             resigned: AtomicU64::new(0),
             changes: Changes::default(),
             notes: Mutex::default(),
-            heard: Heard::default(),
             abstention,
             awake: Awake::default(),
             leads: Mutex::default(),
@@ -463,7 +460,7 @@ impl Core {
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 256,
             enable_pre_vote: Some(true),
-            // The store is in memory: a leader that restarts has to be elected anew.
+            // A leader that restarts abstains like any other member, and does not campaign at once.
             enable_leader_restore: Some(false),
             ..Config::default()
         }
@@ -478,7 +475,7 @@ impl Core {
         }
         self.ended.cancel();
         if let Some(node) = self.node() {
-            if let Err(error) = node.raft.shutdown().await {
+            if let Err(error) = node.raft.try_shutdown().await {
                 tracing::warn!(%error, "raft shutdown failed");
             }
             let writer = node.writer.lock().unwrap_or_else(PoisonError::into_inner).take();

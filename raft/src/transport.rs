@@ -12,5 +12,5 @@ pub(crate) use self::{
     link::{Connection, Link, LinkError},
     network::{Factory, Links, encoded, stranger},
     server::{Caller, Service, accept},
-    wire::{Channel, Greeting, Hello, Reply, Request, VERSION},
+    wire::{Candidacy, Channel, Greeting, Hello, Reply, Request, VERSION},
 };

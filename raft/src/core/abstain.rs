@@ -4,19 +4,16 @@
 //! anew remembers for whom it voted, and not when it answered last. So it holds on to that vote as
 //! long as a lease may last: it gives it to nobody else and does not stand for election. Nobody
 //! counts on a member that has never voted, or votes alone.
+//!
+//! openraft does this only for a former follower, not for a former leader or an undecided vote.
 
 use std::time::Duration;
 
 use kraken_engine::model::time::whole_ms;
-use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Core, StartError};
-use crate::{
-    entropy,
-    machine::Raft,
-    types::{Types, Vote},
-};
+use crate::{entropy, machine::Raft, transport::Candidacy, types::Vote};
 
 /// Until when a member that has started gives its vote to nobody.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,7 +33,7 @@ impl Abstention {
 
     /// Whether a vote that is asked for is not given now. To whom the leader itself gives the lead
     /// it is.
-    pub(super) fn refuses(self, asked: &VoteRequest<Types>) -> bool {
+    pub(super) fn refuses(self, asked: &Candidacy) -> bool {
         !asked.leadership_transfer && self.lasts_until().is_some()
     }
 }
@@ -91,9 +88,9 @@ mod tests {
     const LEASE: Duration = Duration::from_millis(700);
 
     /// A request for a vote in a later term, by one that has all of the log.
-    fn asked(by_leader: bool) -> VoteRequest<Types> {
-        let request = VoteRequest::new(Vote::new(90, 1), Some(log_id(80, 1_000)));
-        VoteRequest { leadership_transfer: by_leader, ..request }
+    fn asked(by_leader: bool) -> Candidacy {
+        let (vote, last_log_id) = (Vote::new(90, 1), Some(log_id(80, 1_000)));
+        Candidacy { vote, last_log_id, leadership_transfer: by_leader }
     }
 
     #[tokio::test(start_paused = true)]

@@ -209,6 +209,10 @@ impl Node {
         let metrics = self.lead_metrics()?;
         let stored = &metrics.membership_config;
         if stored.get_node(&member).is_none() {
+            if metrics.committed_membership_config.get_node(&member).is_some() {
+                // The next leader may still discard the entry.
+                return Err(Reply::Unknown("the removal is not committed yet".to_owned()));
+            }
             // Who asks again after a lost answer finds it gone, as was asked for.
             return given_out(&metrics, member).map(|()| Reply::Done);
         }
@@ -266,8 +270,8 @@ impl Node {
         asked.map(|()| Reply::Done).map_err(|error| Reply::Unavailable(error.to_string()))
     }
 
-    /// Commits a change, unless the membership has changed since `last`. It takes two steps and
-    /// goes on when whoever asked does not wait any more.
+    /// Commits a change, unless the membership has changed since `last`. It goes on
+    /// when whoever asked does not wait any more.
     pub(super) async fn commit_change(
         &self,
         change: ChangeMembers<u64, Peer>,

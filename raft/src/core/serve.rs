@@ -6,15 +6,15 @@ use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, security::Mode};
 use openraft::{
     Snapshot,
     errors::RaftError,
-    raft::{AppendEntriesResponse, VoteResponse},
+    raft::{VoteRequest, VoteResponse},
 };
 use tokio::time::Instant;
 
 use super::{Core, Node, propose::Missed};
 use crate::{
     machine::{Image, Incoming},
-    transport::{Caller, Channel, Greeting, Hello, Reply, Request, Service, VERSION},
-    types::{SnapshotMeta, Vote},
+    transport::{Caller, Candidacy, Channel, Greeting, Hello, Reply, Request, Service, VERSION},
+    types::{SnapshotMeta, Types, Vote},
 };
 
 /// Largest snapshot that is taken in, in bytes.
@@ -193,15 +193,11 @@ impl Node {
         match request {
             Request::Append(request) => {
                 let appended = self.raft.append_entries(request).await;
-                if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
-                    self.heard.now();
-                }
-                appended.map_or_else(failed_api, Reply::Append)
+                appended.map_or_else(failed_api, |result| Reply::Append(result.into()))
             }
-            Request::Vote(request) => {
-                self.raft.vote(request).await.map_or_else(failed_api, Reply::Vote)
-            }
-            Request::PreVote(request) => {
+            Request::Vote(asked) => self.vote(asked).await.map_or_else(failed_api, Reply::Vote),
+            Request::PreVote(asked) => {
+                let request = VoteRequest::new(asked.vote, asked.last_log_id);
                 self.raft.pre_vote(request).await.map_or_else(failed_api, Reply::Vote)
             }
             Request::Transfer(request) => {
@@ -221,6 +217,17 @@ impl Node {
             | Request::Lead(_)
             | Request::Promote(_) => Reply::Refused("this is not a consensus request".to_owned()),
         }
+    }
+
+    async fn vote(&self, asked: Candidacy) -> Result<VoteResponse<Types>, RaftError<Types>> {
+        let mut request = VoteRequest::new(asked.vote, asked.last_log_id);
+        if asked.leadership_transfer {
+            // openraft waives a lease only if the request names its holder. A delayed request still
+            // cannot depose a later leader, whose term is at least that of the candidate.
+            let followed = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
+            request.leadership_transfer_from = Some(followed);
+        }
+        self.raft.vote(request).await
     }
 
     async fn take_snapshot(&self, request: Request, session: &mut Session) -> Reply {
@@ -276,7 +283,7 @@ impl Node {
     }
 }
 
-fn failed_api(error: RaftError<crate::types::Types>) -> Reply {
+fn failed_api(error: RaftError<Types>) -> Reply {
     failed(error)
 }
 

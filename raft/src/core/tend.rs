@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -57,7 +57,7 @@ impl Core {
     }
 
     async fn tend_leadership(&self, node: &Node) {
-        // Says who leads and no more; what else is needed is looked at when the time comes.
+        // Changes with the leader and its messages; everything else is polled.
         let mut server = node.raft.server_metrics();
         let mut applied = self.shared.watch();
         let mut look = interval(LOOK_EVERY);
@@ -152,22 +152,6 @@ impl Core {
     }
 }
 
-/// When something was heard of a leader last.
-#[derive(Default)]
-pub(super) struct Heard(Mutex<Option<Instant>>);
-
-impl Heard {
-    /// Now.
-    pub(super) fn now(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-    }
-
-    /// How long ago; `None`: never.
-    fn age(&self) -> Option<Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
-    }
-}
-
 impl Node {
     /// The leader, as long as there are signs of it: of another one its words, of this one a
     /// majority that follows it. openraft names the last one until there is another.
@@ -176,7 +160,7 @@ impl Node {
         let age = if metrics.state == ServerState::Leader {
             self.majority_age(metrics)
         } else {
-            self.heard.age()
+            metrics.last_leader_contact.as_ref().map(|at| openraft::Instant::elapsed(&**at))
         };
         age.is_some_and(|age| age <= SILENT_MAX).then_some(leader)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::StreamExt;
-use openraft::errors::ClientWriteError;
+use openraft::{errors::ClientWriteError, raft::WriteOption};
 use tokio::time::timeout;
 
 use super::{
@@ -39,7 +39,8 @@ fn reject(batch: Batch, missed: &Missed) {
 impl Node {
     async fn append(&self, batch: Batch) -> Option<()> {
         let (entries, proposers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let mut results = self.raft.client_write_many(entries).await.ok()?;
+        let mut results =
+            self.raft.client_write_many(entries, WriteOption::default()).await.ok()?;
         for proposer in proposers {
             let result = match results.next().await?.ok()? {
                 Ok(written) => {

@@ -9,24 +9,24 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt};
 use kraken_tls::Tls;
 use openraft::{
     RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     alias::SnapshotOf,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{Backoff, RPCOption},
+    network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 
 use super::{
     coalesce::coalesce,
     link::{Link, LinkError},
-    wire::{Channel, Hello, Reply, Request, VERSION},
+    wire::{Appended, Channel, Hello, Reply, Request, VERSION},
 };
 use crate::{
     codec::{decode, encode},
@@ -86,6 +86,7 @@ impl Factory {
         Client {
             me: self.0.member,
             target,
+            channel,
             append: self.0.get(target, &peer.address, channel),
             vote: self.0.get(target, &peer.address, Channel::Vote),
             snapshot: self.0.get(target, &peer.address, Channel::Snapshot),
@@ -109,6 +110,8 @@ impl RaftNetworkFactory<Types> for Factory {
 pub(crate) struct Client {
     me: u64,
     target: u64,
+    /// The channel of `append`.
+    channel: Channel,
     append: Arc<Link>,
     vote: Arc<Link>,
     snapshot: Arc<Link>,
@@ -174,8 +177,21 @@ fn unexpected(reply: &Reply) -> RPCError<Types> {
     }
 }
 
-fn last_of(request: &AppendEntriesRequest<Types>) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+/// The entry before those of a request, and its last one.
+type Bounds = (Option<LogId>, Option<LogId>);
+
+fn append_result(reply: Reply, (previous, last): Bounds) -> Rpc<AppendResult<Types>> {
+    match reply {
+        Reply::Append(Appended::Success) => Ok(Ok(last)),
+        Reply::Append(Appended::Conflict) => {
+            // A conflict needs an entry to conflict with; without one the answer makes no sense.
+            let log_id =
+                previous.ok_or_else(|| NetworkError::from_string("a conflict with nothing"))?;
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
+        }
+        Reply::Append(Appended::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote))),
+        other => Err(unexpected(&other)),
+    }
 }
 
 impl RaftNetworkV2<Types> for Client {
@@ -184,41 +200,36 @@ impl RaftNetworkV2<Types> for Client {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        let limit = (RPCTypes::AppendEntries, APPEND_TIMEOUT);
-        match self.call(&self.append, &Request::Append(request), limit).await? {
-            Reply::Append(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+        option: RPCOption,
+    ) -> Rpc<AppendResult<Types>> {
+        let bounds = (request.prev_log_id, request.last_log_id());
+        let limit = (RPCTypes::AppendEntries, option.hard_ttl());
+        append_result(self.call(&self.append, &Request::Append(request), limit).await?, bounds)
     }
 
     /// Keeps several requests under way. They go out on one connection in order and are put to the
     /// follower's core in that order; answers are taken in that order too.
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
-        _option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<Types>>>>>
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + openraft::OptionalSend + Unpin + 'static,
     {
+        if self.channel == Channel::Heartbeat {
+            // openraft sends no heartbeat while one is unanswered, and `APPEND_TIMEOUT` is longer
+            // than a lease. This way each one ends when the next is due.
+            return stream_append_sequential(self, input, option);
+        }
         Box::pin(async move {
-            // The core waits out its pause after an error when it is asked for a request, and
-            // nowhere else: without one in hand a peer that cannot be reached would be tried
-            // without end.
-            let Some(first) = input.next().await else {
-                let nothing: BoxStream<'s, _> = Box::pin(stream::empty());
-                return Ok(nothing);
-            };
-            let input = stream::once(std::future::ready(first)).chain(coalesce(input));
             let link = Arc::clone(&self.append);
             let failed = |error| self.failed(RPCTypes::AppendEntries, error, APPEND_TIMEOUT);
             let connection = link.connection().await.map_err(failed)?;
             let this = &*self;
-            let answers = input
+            let answers = coalesce(input)
                 .map(move |request| {
-                    let range = (request.prev_log_id, last_of(&request));
+                    let bounds = (request.prev_log_id, request.last_log_id());
                     let sent = encode(&Request::Append(request))
                         .map_err(|error| NetworkError::new(&error).into())
                         .and_then(|body| {
@@ -227,7 +238,7 @@ impl RaftNetworkV2<Types> for Client {
                             };
                             connection.enqueue(&body).ok_or_else(full)
                         });
-                    this.appended(sent, range)
+                    this.appended(sent, bounds)
                 })
                 .buffered(PIPELINE_MAX);
             // An error, also one that the follower reports, ends the stream; the core begins anew.
@@ -245,7 +256,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        self.call_vote(Request::Vote(request), &option).await
+        self.call_vote(Request::Vote(request.into()), &option).await
     }
 
     async fn pre_vote(
@@ -253,7 +264,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        self.call_vote(Request::PreVote(request), &option).await
+        self.call_vote(Request::PreVote(request.into()), &option).await
     }
 
     async fn full_snapshot(
@@ -290,22 +301,15 @@ impl Client {
     async fn appended(
         &self,
         sent: Rpc<super::link::Answer>,
-        (previous, last): (Option<LogId>, Option<LogId>),
-    ) -> Rpc<StreamAppendResult<Types>> {
+        bounds: Bounds,
+    ) -> Rpc<AppendResult<Types>> {
         let failed = |error| self.failed(RPCTypes::AppendEntries, error, APPEND_TIMEOUT);
         let address = || self.append.address().to_owned();
         let reply = tokio::time::timeout(APPEND_TIMEOUT, sent?)
             .await
             .map_err(|_| failed(LinkError::Timeout { address: address() }))?
             .map_err(|_| failed(self.append.closed()))?;
-        match decode(&reply).map_err(|error| NetworkError::new(&error))? {
-            // A conflict needs an entry to conflict with; without one the answer makes no sense.
-            Reply::Append(AppendEntriesResponse::Conflict) if previous.is_none() => {
-                Err(NetworkError::from_string("a conflict with nothing").into())
-            }
-            Reply::Append(response) => Ok(response.into_stream_result(previous, last)),
-            other => Err(unexpected(&other)),
-        }
+        append_result(decode(&reply).map_err(|error| NetworkError::new(&error))?, bounds)
     }
 
     async fn send_snapshot(

@@ -12,6 +12,10 @@ use kraken_engine::model::{
     id::Name,
     time::Millis,
 };
+use openraft::{
+    RaftNetworkFactory, RaftNetworkV2, errors::RPCError, network::RPCOption,
+    raft::AppendEntriesRequest,
+};
 use tempfile::TempDir;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -20,13 +24,14 @@ use tokio::{
 use tokio_util::codec::Framed;
 
 use super::{
+    Factory, Links,
     link::{Link, LinkError},
-    wire::{Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION, codec},
+    wire::{Candidacy, Channel, Greeting, HELLO_BYTES_MAX, Hello, Reply, Request, VERSION, codec},
 };
 use crate::{
     Bootstrap, Handle, Options,
     codec::{decode, encode},
-    types::{Data, Peer, Vote},
+    types::{Data, Peer, Vote, log_id},
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
@@ -190,6 +195,36 @@ async fn what_is_no_frame_ends_the_connection() {
     connection.send(Bytes::from_static(b"\0\0\0\0\0\0\0\x01nonsense")).await.unwrap();
     let ended = timeout(LIMIT, connection.next()).await.unwrap();
     assert!(ended.is_none_or(|frame| frame.is_err()));
+}
+
+#[tokio::test]
+async fn a_transfer_overrides_the_lease_of_an_earlier_term_only() {
+    let (_folder, handle) = founder().await;
+    let now = handle.core().node().unwrap().metrics().current_term;
+    for (term, leadership_transfer, granted) in
+        [(now + 1, false, false), (now, true, false), (now + 1, true, true)]
+    {
+        let (vote, last_log_id) = (Vote::new(term, 9), Some(log_id(now, 1_000)));
+        let asked = Request::Vote(Candidacy { vote, last_log_id, leadership_transfer });
+        let reply = call(&handle, hello(&handle, 9, Channel::Vote), &asked).await.unwrap();
+        let Reply::Vote(response) = reply else { panic!("{reply:?}") };
+        assert_eq!(response.vote_granted, granted, "{asked:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_heartbeat_ends_when_the_next_is_due() {
+    let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let peer = Peer { address: silent.local_addr().unwrap().to_string(), ..Peer::default() };
+    let mut factory = Factory(Links::new(1, 1, <_>::default()).into());
+    let mut client = factory.new_heartbeat_client(2, &peer).await;
+    let (vote, interval) = (Vote::new_committed(1, 1), Duration::from_millis(100));
+    let heartbeat =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let input = futures_util::stream::iter([heartbeat]);
+    let mut answers = client.stream_append(input, RPCOption::new(interval)).await.unwrap();
+    let answer = timeout(2 * interval, answers.next()).await.unwrap();
+    assert!(matches!(answer, Some(Err(RPCError::Timeout(_)))), "{answer:?}");
 }
 
 #[tokio::test]

@@ -1,11 +1,17 @@
 //! What members say to each other. A connection begins with [`Hello`] and its [`Greeting`]; each
 //! frame after that is a number that pairs answers with requests, big-endian in 8 bytes, and a
 //! [`Request`] or [`Reply`] as named MessagePack.
+//!
+//! Members of different releases share a quorum during an upgrade, so `wire/golden.txt` pins the
+//! encoding of every message that contains a type of openraft.
+
+#[cfg(test)]
+mod tests;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kraken_engine::model::command::Outcome;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
@@ -14,7 +20,7 @@ use tokio_util::codec::LengthDelimitedCodec;
 use crate::{
     machine::{Note, Verdict},
     status::Standings,
-    types::{Data, Peer, SnapshotMeta, Types, Vote},
+    types::{Data, LogId, Peer, SnapshotMeta, Types, Vote},
 };
 
 /// Version of this protocol.
@@ -71,8 +77,8 @@ pub(crate) enum Greeting {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Transfer(TransferLeaderRequest<Types>),
     SnapshotBegin {
         vote: Vote,
@@ -135,10 +141,45 @@ impl Request {
     }
 }
 
+/// A request for a vote. Unlike openraft's, it does not name the leader that began a transfer.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<LogId>,
+    /// Whether the leader of the previous term named this candidate as its successor.
+    #[serde(default)]
+    pub(crate) leadership_transfer: bool,
+}
+
+impl From<VoteRequest<Types>> for Candidacy {
+    fn from(request: VoteRequest<Types>) -> Self {
+        let VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        Self { vote, last_log_id, leadership_transfer: leadership_transfer_from.is_some() }
+    }
+}
+
+/// A follower's response to entries. It has no log ids: the leader takes them from its request.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Appended {
+    Success,
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<Types>> for Appended {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
 /// What is answered.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    Append(AppendEntriesResponse<Types>),
+    Append(Appended),
     Vote(VoteResponse<Types>),
     Transferred(TransferLeaderResponse<Types>),
     Received,

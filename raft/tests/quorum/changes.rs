@@ -60,7 +60,7 @@ async fn a_join_that_was_not_admitted_in_time_is_repeated() {
     passing.abort();
 }
 
-/// Who asks is needed for the first step of the change, and dies before the second.
+/// The member that asks is needed to commit the change, and dies meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_whose_asker_died_is_finished() {
     let mut quorum = Quorum::start(3).await;
@@ -202,4 +202,24 @@ async fn a_new_leader_that_ends_leaves_a_successor() {
     let term = quorum.members[&1].status().term;
     quorum.stop(1).await;
     assert!(quorum.members[&quorum.leader().await].status().term > term);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_removal_succeeds_only_once_it_is_committed() {
+    let mut quorum = without_elections().await;
+    let leader = quorum.members[&0].clone();
+    take_lead(&leader).await;
+    let learner = Handle::start(quorum.options(3)).await.unwrap();
+    let id = learner.join(vec![leader.local_addr().to_string()], true).await.unwrap();
+    quorum.stop(1).await;
+    quorum.stop(2).await;
+    let asker = leader.clone();
+    let first = tokio::spawn(async move { asker.remove(id).await });
+    wait_until("the removal is in the log", async || leader.status().members.len() == 3).await;
+    let again = timeout(BRIEF, leader.remove(id)).await;
+    assert!(!matches!(again, Ok(Ok(()))), "no majority has the entry");
+    quorum.restart(1).await;
+    first.await.unwrap().unwrap();
+    leader.remove(id).await.unwrap();
+    learner.shutdown().await;
 }
