@@ -10,9 +10,8 @@ use std::{
 };
 
 use kraken_engine::model::installation::Installation;
+use kraken_os::atomic_file;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
-
-use crate::whole;
 
 /// The file in the data folder that tells it from others: a number, made at the first start.
 const FILE: &str = "installation";
@@ -41,7 +40,9 @@ fn folder(data: &Path) -> u64 {
     let path = data.join(FILE);
     if !path.exists() {
         let number = format!("{:016x}\n", RandomState::new().build_hasher().finish());
-        if let Err(error) = whole::replace(data, FILE, number.as_bytes()) {
+        let written =
+            fs::create_dir_all(data).and_then(|()| atomic_file::rewrite(&path, number.as_bytes()));
+        if let Err(error) = written {
             let path = path.display();
             tracing::warn!(%error, %path, "a copy of this node cannot be distinguished from it");
         }

@@ -20,9 +20,10 @@ use kraken_engine::{
     },
     model::{dsc::Dsc, id::Uid},
 };
+use kraken_os::atomic_file;
 use tokio_util::sync::CancellationToken;
 
-use crate::{dirty::Dirty, state::StateHandle, task, whole};
+use crate::{dirty::Dirty, state::StateHandle, task};
 
 /// How often what has changed is written.
 const EVERY: Duration = Duration::from_secs(5);
@@ -164,7 +165,8 @@ impl Book {
     }
 
     fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file = Some(whole::replace(&self.folder, NAME, bytes)?);
+        fs::create_dir_all(&self.folder)?;
+        self.file = Some(atomic_file::rewrite(&self.folder.join(NAME), bytes)?);
         (self.whole, self.appended) = (bytes.len() as u64, 0);
         Ok(())
     }

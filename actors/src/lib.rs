@@ -28,5 +28,4 @@ mod subject;
 pub mod task;
 pub mod uplink;
 pub mod upstream;
-mod whole;
 mod wire;

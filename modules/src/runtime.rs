@@ -1,6 +1,5 @@
-//! What the built-in modules share: processes, files, secrets, HTTP and the tracker actor.
+//! What the built-in modules share: processes, secrets, HTTP and the tracker actor.
 
-pub(crate) mod atomic_file;
 pub(crate) mod batcher;
 pub(crate) mod cgroup;
 pub(crate) mod command;

@@ -1,13 +1,13 @@
-//! The data folder of a member: its lock, its places, the file that says who this member is, and
-//! the way in which files come to stand in it whole or not at all.
+//! The data folder of a member: its lock, its places, and the file that says who this member is.
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
 use kraken_engine::model::id::{ClusterId, MemberId};
+use kraken_os::atomic_file;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
@@ -172,7 +172,9 @@ impl Folder {
     /// Marks that what is held here is not what a majority held after an entry.
     pub(crate) fn set_diverged(&self, index: u64) -> Result<(), FolderError> {
         let path = self.diverged_path();
-        write_whole(&path, index.to_string().as_bytes()).map_err(io_error("write", &path))
+        atomic_file::rewrite(&path, index.to_string().as_bytes())
+            .map(drop)
+            .map_err(io_error("write", &path))
     }
 
     fn diverged_path(&self) -> PathBuf {
@@ -186,7 +188,7 @@ impl Folder {
             FolderError::Identity { path: path.clone(), why: error.to_string() }
         })?;
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
-        write_whole(&path, &bytes).map_err(io_error("write", &path))
+        atomic_file::rewrite(&path, &bytes).map(drop).map_err(io_error("write", &path))
     }
 
     fn identity_path(&self) -> PathBuf {
@@ -197,19 +199,4 @@ impl Folder {
 pub(crate) fn io_error(what: &'static str, path: &Path) -> impl Fn(io::Error) -> FolderError {
     let path = path.to_owned();
     move |source| FolderError::Io { what, path: path.clone(), source }
-}
-
-/// Puts a file into place, whole or not at all, also through a power cut.
-pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let building = path.with_extension("tmp");
-    let mut file = File::create(&building)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&building, path)?;
-    path.parent().map_or(Ok(()), sync_folder)
-}
-
-/// Makes the names in a folder durable.
-pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }

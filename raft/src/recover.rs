@@ -8,6 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use kraken_engine::model::id::{ClusterId, Epoch, Revision};
+use kraken_os::atomic_file::sync_folder;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     },
     disk::Disk,
     fatal::Fatal,
-    folder::{Folder, FolderError, Phase, io_error, sync_folder},
+    folder::{Folder, FolderError, Phase, io_error},
     log::{Log, Site},
     machine::{Shared, Snapshots},
     options::SEGMENT_BYTES,

@@ -5,13 +5,14 @@ use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
     fs,
-    io::{ErrorKind, Read as _, Write as _},
+    io::{ErrorKind, Read as _},
     path::{Path, PathBuf},
 };
 
 use anyhow::Context as _;
 use clap_complete::{ArgValueCompleter, CompletionCandidate};
 use kraken_engine::model::{id::Name, text};
+use kraken_os::atomic_file::Fresh;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -142,10 +143,7 @@ fn read(file: &Path) -> anyhow::Result<Option<String>> {
 fn put(file: &Path, text: &str) -> anyhow::Result<()> {
     let folder = file.parent().context("it has no folder")?;
     fs::create_dir_all(folder)?;
-    let mut part = tempfile::NamedTempFile::new_in(folder)?;
-    part.write_all(text.as_bytes())?;
-    part.as_file().sync_all()?;
-    part.persist(file)?;
+    Fresh::beside(file, text.as_bytes())?.place(file)?;
     Ok(())
 }
 

@@ -9,8 +9,8 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, DirBuilder, File},
-    io::{self, ErrorKind, Write as _},
+    fs::{self, DirBuilder},
+    io::{self, ErrorKind},
     os::unix::fs::DirBuilderExt as _,
     path::Path,
     sync::Arc,
@@ -26,6 +26,7 @@ use kraken_identity::{
     key::Key,
     pem, verdict,
 };
+use kraken_os::atomic_file::Fresh;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use tokio_rustls::rustls::{
@@ -70,15 +71,12 @@ pub(crate) struct Issued {
 
 /// Replaces a file, whole or not at all, that only its owner can read.
 pub fn write_private(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let path = folder.join(name);
     let write = || {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
-        file.write_all(bytes)?;
-        file.as_file().sync_all()?;
-        file.persist(folder.join(name))?;
-        File::open(folder)?.sync_all()
+        Fresh::beside(&path, bytes)?.place(&path)
     };
-    write().map_err(|error| at(&folder.join(name), error))
+    write().map_err(|error| at(&path, error))
 }
 
 pub(crate) fn at(file: &Path, error: impl std::fmt::Display) -> io::Error {

@@ -7,8 +7,7 @@
 use std::{fs, io::ErrorKind, path::PathBuf};
 
 use kraken_engine::fleet::sync::cached::CachedCfg;
-
-use crate::whole;
+use kraken_os::atomic_file;
 
 /// The file.
 const NAME: &str = "cfg";
@@ -48,7 +47,9 @@ impl CfgCache {
 
     /// Keeps this from now on; on stable storage when this returns. Waits for the disk.
     pub(super) fn keep(&self, kept: &CachedCfg) {
-        if let Err(error) = whole::replace(&self.folder, NAME, &kept.encode()) {
+        let written = fs::create_dir_all(&self.folder)
+            .and_then(|()| atomic_file::rewrite(&self.folder.join(NAME), &kept.encode()));
+        if let Err(error) = written {
             let path = self.folder.display();
             tracing::warn!(%error, %path, "cannot cache Cfg: after a restart the node has none \
                 until it attaches");
@@ -58,8 +59,8 @@ impl CfgCache {
 
     /// Keeps nothing.
     pub(super) fn remove(&self) {
-        let removed =
-            fs::remove_file(self.folder.join(NAME)).and_then(|()| whole::sync(&self.folder));
+        let removed = fs::remove_file(self.folder.join(NAME))
+            .and_then(|()| atomic_file::sync_folder(&self.folder));
         if let Err(error) = removed
             && error.kind() != ErrorKind::NotFound
         {

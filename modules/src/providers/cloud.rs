@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::runtime::atomic_file;
+use kraken_os::atomic_file;
 
 macro_rules! sources {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("cloud/", $name)))),*] };

@@ -2,7 +2,7 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
-use crate::runtime::atomic_file;
+use kraken_os::atomic_file;
 
 /// The content of a file; `None` if there is none.
 pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, String> {

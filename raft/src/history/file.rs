@@ -18,9 +18,10 @@ use kraken_engine::{
     model::{id::Revision, time::Millis},
     store::history::Record,
 };
+use kraken_os::atomic_file::sync_folder;
 
 use super::{Retention, Shelf};
-use crate::{codec::encode, folder::sync_folder};
+use crate::codec::encode;
 
 const MAGIC: &[u8; 8] = b"KRAKPAST";
 const VERSION: u32 = 1;

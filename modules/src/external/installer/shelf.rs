@@ -19,13 +19,11 @@ use kraken_engine::model::{
     program::Program,
     value::Value,
 };
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::{
-    external::{Launch, archive::verified},
-    runtime::atomic_file,
-};
+use crate::external::{Launch, archive::verified};
 
 const RECORD: &str = "record.json";
 

@@ -18,9 +18,8 @@ use std::{
 };
 
 use kraken_engine::model::{id::Name, time::whole_ms};
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
-
-use crate::runtime::atomic_file;
 
 /// The version of the record's format.
 pub(super) const RECORD_VERSION: u32 = 1;

@@ -13,6 +13,7 @@ use std::{
 
 use kraken_actors::module::MutateError;
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, state::State};
+use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -23,7 +24,7 @@ use super::{
     observation::{self, Observation, State as Seen},
     wanted::{self, Wanted, only_reports, place, wanted},
 };
-use crate::{node::file::wanted::Form, runtime::atomic_file::Fresh};
+use crate::node::file::wanted::Form;
 
 /// The version of the record's format.
 const RECORD_VERSION: u32 = 1;

@@ -21,13 +21,14 @@ use std::{
 };
 
 use kraken_engine::model::id::Name;
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::{
     process::Identity,
     spec::{Launch, StopRule},
 };
-use crate::runtime::{atomic_file, shim::fresh::Owner};
+use crate::runtime::shim::fresh::Owner;
 
 /// The version of the record's format.
 pub(super) const RECORD_VERSION: u32 = 1;

@@ -13,12 +13,10 @@ use std::{
 use kraken_engine::model::{
     id::Name, path::Pattern, schema::digest_of, state::State, value::Value,
 };
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    node::file,
-    runtime::{atomic_file, spec_reader::SpecReader},
-};
+use crate::{node::file, runtime::spec_reader::SpecReader};
 
 /// Files by name, each with the digest of its content.
 type Files = BTreeMap<String, String>;

@@ -3,9 +3,9 @@
 use std::{fs, io};
 
 use kraken_engine::model::id::Name;
+use kraken_os::atomic_file;
 
 use super::{Qemu, Reading, end, read};
-use crate::runtime::atomic_file;
 
 const TAG: &str = "tag";
 

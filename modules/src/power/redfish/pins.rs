@@ -9,6 +9,7 @@ use std::{
 };
 
 use kraken_engine::model::mutex::lock;
+use kraken_os::atomic_file;
 use sha2::{Digest, Sha256};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
@@ -16,8 +17,6 @@ use tokio_rustls::rustls::{
     crypto::{CryptoProvider, ring, verify_tls13_signature_with_raw_key},
     pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime},
 };
-
-use crate::runtime::atomic_file;
 
 /// The certificates that were seen first, by address, as a file has them: people may change it.
 #[derive(Debug)]

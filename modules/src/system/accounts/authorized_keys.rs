@@ -8,16 +8,14 @@ use std::{
     time::Duration,
 };
 
+use kraken_os::atomic_file;
 use nix::{
     fcntl::OFlag,
     unistd::{setfsgid, setfsuid},
 };
 
 use crate::{
-    runtime::{
-        atomic_file,
-        mounts::{Mounts, Touched},
-    },
+    runtime::mounts::{Mounts, Touched},
     system::Desired,
 };
 

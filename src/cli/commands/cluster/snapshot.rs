@@ -1,9 +1,8 @@
 //! `kraken cluster snapshot`: all Cfg into a file, and a file into a new quorum.
 
 use std::{
-    fs::{self, File},
-    io::{self, BufReader, Read, Write},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::File,
+    io::{BufReader, Read, Write},
     path::{Path, PathBuf},
 };
 
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use clap::Subcommand;
 use kraken_actors::task;
 use kraken_client::Client;
+use kraken_os::atomic_file::{Fresh, Temporary};
 use kraken_raft::{BackupError, Verified, verify};
 use tokio::sync::mpsc::{self, Receiver};
 
@@ -64,17 +64,12 @@ async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> R
         return Err(Failure::failed(words).hint("give the name of a new file"));
     }
     let part = beside(file);
-    let saved = fetch(client, &part, stale).await.and_then(|()| {
-        let verified = check(&part)?;
-        let placed = fs::rename(&part, file).and_then(|()| sync_folder(file));
-        placed.with_context(|| format!("cannot move {} into place", file.display()))?;
-        Ok(verified)
-    });
-    if saved.is_err() {
-        // What is not whole is of no use; where it cannot be removed, its name says so.
-        drop(fs::remove_file(&part));
-    }
-    console.print(describe(file, &saved?))
+    let fetched = fetch(client, &part, stale).await?;
+    let verified = check(&part)?;
+    fetched
+        .rename(file, true)
+        .with_context(|| format!("cannot move {} into place", file.display()))?;
+    console.print(describe(file, &verified))
 }
 
 /// The file in which a backup is until it is whole.
@@ -84,23 +79,14 @@ fn beside(file: &Path) -> PathBuf {
     name.into()
 }
 
-fn sync_folder(file: &Path) -> io::Result<()> {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
-}
-
-async fn fetch(client: &Client, part: &Path, stale: bool) -> Result<(), Failure> {
+async fn fetch(client: &Client, part: &Path, stale: bool) -> Result<Temporary, Failure> {
     let named = || format!("cannot write {}", part.display());
-    // A file that an interrupted save has left would keep its mode.
-    drop(fs::remove_file(part));
-    let mut out =
-        File::options().write(true).create_new(true).mode(0o600).open(part).with_context(named)?;
+    let out = Fresh::at(part, 0o600).with_context(named)?;
     let mut backup = client.cluster_save(stale).await?;
     while let Some(piece) = backup.next().await? {
-        out.write_all(&piece).with_context(named)?;
+        out.file().write_all(&piece).with_context(named)?;
     }
-    out.sync_all().with_context(named)?;
-    Ok(())
+    Ok(out.close(true).with_context(named)?)
 }
 
 fn check(file: &Path) -> Result<Verified, Failure> {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Permissions},
     io::{self, ErrorKind, Read},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     path::Path,
     process::{Command, Stdio},
 };
@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use kraken_actors::registrar::IDENTITY_FOLDER;
 use kraken_engine::model::security::Class;
 use kraken_identity::{fingerprint, token::JoinToken};
+use kraken_os::atomic_file::Fresh;
 use kraken_tls::{Options, Tls};
 use nix::unistd::{Uid, User};
 
@@ -259,15 +260,11 @@ fn write_atomically(
     let mut write = || -> io::Result<()> {
         let folder = file.parent().ok_or(ErrorKind::InvalidInput)?;
         // The name is fixed, so that the next run removes what an interrupted one left.
-        let part = folder.join(".kraken-setup");
-        drop(fs::remove_file(&part));
-        let mut open = File::options().write(true).create_new(true).mode(0o600).open(&part)?;
-        io::copy(&mut content, &mut open)?;
-        fchown(&open, owner, None)?;
-        open.set_permissions(Permissions::from_mode(mode))?;
-        open.sync_all()?;
-        fs::rename(&part, file)?;
-        File::open(folder)?.sync_all()
+        let fresh = Fresh::at(&folder.join(".kraken-setup"), 0o600)?;
+        io::copy(&mut content, &mut fresh.file())?;
+        fchown(fresh.file(), owner, None)?;
+        fresh.file().set_permissions(Permissions::from_mode(mode))?;
+        fresh.place(file)
     };
     Ok(write().with_context(|| format!("cannot write {}", file.display()))?)
 }

@@ -8,17 +8,15 @@ use std::{
 };
 
 use kraken_engine::model::{id::Name, state::State};
+use kraken_os::atomic_file::{Fresh, Temporary};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Error, Folder, Origin, Record, attributes};
-use crate::{
-    node::file::{
-        attributes::Access,
-        parents,
-        wanted::{Form, Wanted, only_reports, wanted},
-        writing::{self, Ownership},
-    },
-    runtime::atomic_file::{Fresh, Temporary},
+use crate::node::file::{
+    attributes::Access,
+    parents,
+    wanted::{Form, Wanted, only_reports, wanted},
+    writing::{self, Ownership},
 };
 
 /// A new file and its record, both under temporary names.

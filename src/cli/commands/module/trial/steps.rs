@@ -19,6 +19,7 @@ use kraken_actors::module::{
 use kraken_engine::model::{
     id::Name, manifest::Manifest, object::Labels, path::Path, state::State, value::Value,
 };
+use kraken_os::atomic_file::Fresh;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
@@ -171,7 +172,8 @@ impl Run {
                     // The program may read it at any moment.
                     let (file, draft) = (self.folder.join(name), self.folder.join(".draft"));
                     fs::create_dir_all(file.with_file_name(""))?;
-                    fs::write(&draft, text).and_then(|()| fs::rename(draft, file))?;
+                    let fresh = Fresh::at(&draft, 0o666)?.filled(text.as_bytes())?;
+                    fresh.close(false)?.rename(&file, false)?;
                 }
             }
             Step::Read(files) => {

@@ -11,17 +11,16 @@ use std::{
 
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
-/// A new file beside the place that it is to take. Nobody but its owner may read it until it is
-/// given other permissions; dropped before it has its place, it is gone.
+/// A new file that will replace another. It is removed if it is dropped before that.
 #[derive(Debug)]
-pub(crate) struct Fresh {
+pub struct Fresh {
     file: File,
     name: Temporary,
 }
 
 /// The name of a finished new file, which is removed unless it is renamed.
 #[derive(Debug)]
-pub(crate) struct Temporary {
+pub struct Temporary {
     at: PathBuf,
     placed: bool,
 }
@@ -29,7 +28,7 @@ pub(crate) struct Temporary {
 /// Replaces the file at `path` by one of these bytes and this mode: a new file beside it, synced,
 /// then renamed over it. What stood at `path`, a symbolic link included, is replaced and not
 /// followed. `prepare` may change the new file before it takes the name (its owner, say).
-pub(crate) fn replace(
+pub fn replace(
     path: &Path,
     bytes: &[u8],
     mode: u32,
@@ -42,26 +41,57 @@ pub(crate) fn replace(
     fresh.place(path)
 }
 
+/// Durably replaces a file that has only one writer, with the default permissions, and returns it
+/// open for appending. The temporary file has the extension `tmp`; see [`Fresh::at`].
+pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<File> {
+    let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?.filled(bytes)?;
+    let file = fresh.file.try_clone()?;
+    fresh.place(path)?;
+    Ok(file)
+}
+
+/// Makes the names in a folder durable.
+pub fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
 impl Fresh {
-    /// Makes a file of these bytes beside `path`.
-    pub(crate) fn beside(path: &Path, bytes: &[u8]) -> io::Result<Self> {
-        let tag = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        Self::create(fresh_name(path, &tag)?, bytes)
+    /// Creates a file of these bytes beside `path`, under an unused name, for its owner only.
+    pub fn beside(path: &Path, bytes: &[u8]) -> io::Result<Self> {
+        loop {
+            let tag = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+            match Self::create(&fresh_name(path, &tag)?, 0o600) {
+                // A process that crashed may have had the same pid, as is usual in a container.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                created => return created?.filled(bytes),
+            }
+        }
     }
 
     /// The same for a writer that has a tag to itself: it replaces what it left behind in a crash.
-    pub(crate) fn tagged(path: &Path, tag: &str, bytes: &[u8]) -> io::Result<Self> {
-        let at = fresh_name(path, tag)?;
-        match Self::create(at.clone(), bytes) {
+    pub fn tagged(path: &Path, tag: &str, bytes: &[u8]) -> io::Result<Self> {
+        Self::at(&fresh_name(path, tag)?, 0o600)?.filled(bytes)
+    }
+
+    /// Creates an empty file under a fixed name, and removes what an interrupted write left there.
+    /// The umask applies to `mode`.
+    pub fn at(temporary: &Path, mode: u32) -> io::Result<Self> {
+        match Self::create(temporary, mode) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                fs::remove_file(&at).and_then(|()| Self::create(at, bytes))
+                fs::remove_file(temporary).and_then(|()| Self::create(temporary, mode))
             }
             created => created,
         }
     }
 
+    /// Appends bytes.
+    pub fn filled(mut self, bytes: &[u8]) -> io::Result<Self> {
+        self.file.write_all(bytes)?;
+        Ok(self)
+    }
+
     /// Closes the file. If it is not synced here, the caller syncs its file system.
-    pub(crate) fn close(self, syncs: bool) -> io::Result<Temporary> {
+    pub fn close(self, syncs: bool) -> io::Result<Temporary> {
         if syncs {
             self.file.sync_all()?;
         }
@@ -70,50 +100,49 @@ impl Fresh {
         Ok(self.name)
     }
 
-    fn create(at: PathBuf, bytes: &[u8]) -> io::Result<Self> {
+    fn create(at: &Path, mode: u32) -> io::Result<Self> {
         // `create_new` neither follows a link nor opens what somebody else has put there.
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&at)?;
-        let mut fresh = Self { file, name: Temporary { at, placed: false } };
-        fresh.file.write_all(bytes)?;
-        Ok(fresh)
+        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(at)?;
+        Ok(Self { file, name: Temporary { at: at.to_owned(), placed: false } })
     }
 
     /// The file.
-    pub(crate) fn file(&self) -> &File {
+    pub fn file(&self) -> &File {
         &self.file
     }
 
     /// Takes the place of what is at `path`, durably.
-    pub(crate) fn place(self, path: &Path) -> io::Result<()> {
+    pub fn place(self, path: &Path) -> io::Result<()> {
         self.close(true)?.rename(path, true)
     }
 }
 
 impl Temporary {
     /// Makes a symbolic link beside `path`; see [`Fresh::tagged`].
-    pub(crate) fn link(path: &Path, tag: &str, target: &str) -> io::Result<Self> {
+    pub fn link(path: &Path, tag: &str, target: &str) -> io::Result<Self> {
         let at = fresh_name(path, tag)?;
         drop(fs::remove_file(&at));
         std::os::unix::fs::symlink(target, &at).map(|()| Self { at, placed: false })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Its current path.
+    pub fn path(&self) -> &Path {
         &self.at
     }
 
     /// Takes the place of what is at `path`.
-    pub(crate) fn rename(mut self, path: &Path, syncs: bool) -> io::Result<()> {
+    pub fn rename(mut self, path: &Path, syncs: bool) -> io::Result<()> {
         fs::rename(&self.at, path)?;
         self.placed = true;
-        if syncs { sync_folder(path) } else { Ok(()) }
+        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        if syncs { sync_folder(folder.unwrap_or(Path::new("."))) } else { Ok(()) }
     }
 }
 
 impl Drop for Temporary {
     fn drop(&mut self) {
         if !self.placed {
-            // The first error is the one to tell; a file left over has a name that is never used
-            // again.
+            // The error that caused the drop is the one to report.
             drop(fs::remove_file(&self.at));
         }
     }
@@ -129,18 +158,33 @@ fn fresh_name(path: &Path, tag: &str) -> io::Result<PathBuf> {
     Ok(path.with_file_name(format!(".{kept}.{tag}.kraken")))
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
-    match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn a_rewrite_removes_a_leftover_and_can_be_appended_to() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a");
+        fs::write(path.with_extension("tmp"), "an interrupted write").unwrap();
+        rewrite(&path, b"one").unwrap().write_all(b" two").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"one two");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn leftovers_of_a_process_with_the_same_pid_do_not_fail_a_write() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, next) = (folder.path().join("a"), NEXT.load(Ordering::Relaxed));
+        for number in next..next + 32 {
+            let tag = format!("{}-{number}", std::process::id());
+            fs::write(fresh_name(&path, &tag).unwrap(), "left").unwrap();
+        }
+        replace(&path, b"new", 0o600, |_| Ok(())).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+    }
 
     #[test]
     fn the_new_bytes_have_the_mode_asked_for_and_nothing_is_left_beside_them() {

@@ -1,0 +1,3 @@
+//! Atomic file writes and subprocesses, for every crate that needs them.
+
+pub mod atomic_file;
