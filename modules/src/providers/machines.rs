@@ -79,6 +79,8 @@ pub(crate) struct State {
     /// A request has brought nothing in time, so its resource may still turn up as a duplicate.
     has_late_request: Cell<bool>,
     history: RefCell<History>,
+    /// An unreadable history is logged once, not at every poll.
+    has_logged_damage: Cell<bool>,
     absence: Cell<Option<Absence>>,
     /// The resources that were last destroyed, whose absence needs no confirmation.
     destroyed: RefCell<Vec<String>>,
@@ -172,7 +174,7 @@ impl Machines {
             .cloned()
             .unwrap_or_default();
         let is_in_doubt = self.is_in_doubt(machine, &listing, provider.access.settle);
-        self.follow(machine, &provider.access, listing.begun, &mut resources);
+        self.follow(machine, &provider.access, listing.begun, &mut resources)?;
         let absence = machine.state.absence.get();
         let may_return = missing::awaited(machine).is_some()
             && absence.is_some_and(|it| !it.is_confirmed(&provider.access));
@@ -380,6 +382,8 @@ impl Machines {
             "List" => return self.list(machine, Instant::now()).await,
             "Look" => return self.find(machine, machine.since).await.map(drop),
             "Destroy" => {
+                // Keep the kubeconfig if an unknown history is going to stop the rest.
+                self.history(machine)?;
                 self.store_kubeconfig(machine, "").await.map_err(Failure::Refused)?;
                 return self.destroy(machine, &provider, |_| true).await;
             }

@@ -10,6 +10,7 @@ use kraken_engine::model::{
     value::Value,
     workload::{RESOURCE_ID, RESOURCE_IDS},
 };
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -25,23 +26,37 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn load(view: &ObjectView, file: &Path) -> Self {
-        let stored = fs::read(file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let Self { current, ids } = stored.unwrap_or_default();
-        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(current.as_deref());
+    /// Merges the file with Dsc. A damaged file is moved aside if Dsc has the history too.
+    /// Otherwise the history is unknown, which is an error, and the file stays.
+    pub(super) fn load(view: &ObjectView, file: &Path) -> io::Result<Self> {
         let reported = view.dsc.get(RESOURCE_IDS).and_then(Value::as_list).unwrap_or_default();
+        let Self { current, ids } = match fs::read(file).map(|it| serde_json::from_slice(&it)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
+            Ok(Err(error)) if !reported.is_empty() => {
+                let aside = file.with_extension("unreadable");
+                fs::rename(file, &aside)?;
+                let kept = aside.display();
+                tracing::warn!(%error, %kept, "restored a machine's damaged history from Dsc");
+                Self::default()
+            }
+            stored => stored??,
+        };
+        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(current.as_deref());
         let mut history = Self { current: current.map(str::to_owned), ids: Vec::new() };
         let reported = reported.iter().filter_map(Value::as_str);
         for id in reported.chain(ids.iter().map(String::as_str)).chain(current) {
             history.add(id);
         }
-        history
+        Ok(history)
     }
 
     pub(super) fn save(&self, file: &Path) -> io::Result<()> {
-        let draft = file.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(self)?)?;
-        fs::rename(draft, file)
+        let bytes = serde_json::to_vec(self)?;
+        // A restart would otherwise wait for the disk once for every machine.
+        if fs::read(file).is_ok_and(|stored| stored == bytes) {
+            return Ok(());
+        }
+        atomic_file::rewrite(file, &bytes).map(drop)
     }
 
     /// The position of a resource in the order of service.
@@ -81,7 +96,29 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+    use kraken_actors::module::fake;
+
     use super::*;
+
+    #[test]
+    fn a_damaged_file_is_kept_and_only_dsc_can_replace_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, view) = (folder.path().join("a.history"), fake::object("machine", "a"));
+        assert_eq!(History::load(&view, &file).unwrap(), History::default());
+        let history = History { current: Some("z".into()), ids: vec!["y".into(), "z".into()] };
+        let reported = history
+            .values()
+            .into_iter()
+            .fold(view.clone(), |view, (path, value)| fake::seen(&view, path, value.unwrap()));
+        for damage in ["", "{", "{}"] {
+            history.save(&file).unwrap();
+            assert_eq!(History::load(&view, &file).unwrap(), history);
+            fs::write(&file, damage).unwrap();
+            assert!(History::load(&view, &file).is_err());
+            assert_eq!(History::load(&reported, &file).unwrap(), history);
+            assert_eq!(fs::read_to_string(file.with_extension("unreadable")).unwrap(), damage);
+        }
+    }
 
     #[test]
     fn each_creation_has_a_new_token_and_the_first_id_outlives_the_limit() {

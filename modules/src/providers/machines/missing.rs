@@ -59,6 +59,28 @@ impl Machines {
         self.kit.data.join(format!("{}.history", view.uid))
     }
 
+    /// The history of a machine. While it is unknown, the machine is neither observed nor changed.
+    /// That is not reported as a failed check, because its group would then replace the machine.
+    pub(super) fn history(&self, machine: &Machine) -> Result<History, Failure> {
+        let (view, known) = (machine.view(), machine.state.history.borrow().clone());
+        if !known.ids.is_empty() {
+            return Ok(known);
+        }
+        let file = self.history_file(&view);
+        History::load(&view, &file).map_err(|error| {
+            let why = format!(
+                "cannot read {} on {}: {error}; check the machine's resources at its provider, \
+                 then restore or remove the file",
+                file.display(),
+                self.kit.node
+            );
+            if !machine.state.has_logged_damage.replace(true) {
+                tracing::error!(machine = %called(&view.key), "{why}");
+            }
+            Failure::Refused(why)
+        })
+    }
+
     /// Records what a listing shows of a machine, and puts the resource that served first in front.
     pub(super) fn follow(
         &self,
@@ -66,12 +88,9 @@ impl Machines {
         access: &Access,
         begun: Instant,
         resources: &mut [Resource],
-    ) {
+    ) -> Result<(), Failure> {
         let (view, state) = (machine.view(), &machine.state);
-        let (file, mut history) = (self.history_file(&view), state.history.borrow().clone());
-        if history.ids.is_empty() {
-            history = History::load(&view, &file);
-        }
+        let (file, mut history) = (self.history_file(&view), self.history(machine)?);
         resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
         let absence = Absence::extend(state.absence.take(), begun);
         if let Some(Resource { id, .. }) = resources.first() {
@@ -89,5 +108,6 @@ impl Machines {
         {
             tracing::warn!(%error, file = %file.display(), "cannot record the id of a machine");
         }
+        Ok(())
     }
 }

@@ -138,6 +138,35 @@ fn a_creation_that_is_refused_because_the_original_exists_does_not_destroy_it() 
 }
 
 #[test]
+fn nothing_is_created_or_destroyed_while_the_history_is_unknown() {
+    if !has("jq") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let machine = fake::asked(&scripted(folder.path(), "make"), "/access/duplicates", "DELETE");
+    harness::run(Time::Real, async {
+        let mut module = Harness::start(Tracker::<Machines>::factory(), json!({})).await.unwrap();
+        let history = module.data().join(format!("{}.history", machine.uid));
+        fs::write(&history, "{").unwrap();
+        for (mutation, ids) in
+            [("Create", &[][..]), ("Trim", &["b", "z"]), ("Destroy", &["b", "z"])]
+        {
+            for id in ids {
+                let resource = json!({ "id": id, "tag": "a" }).to_string();
+                fs::write(folder.path().join(format!("{id}.json")), resource).unwrap();
+            }
+            let why = module.mutate(mutation, &[], &machine).await.unwrap_err().text;
+            assert!(why.contains("restore or remove the file"), "{mutation}: {why}");
+            assert_eq!(files(folder.path()).len(), ids.len(), "{mutation}");
+            assert_eq!(fs::read(&history).unwrap(), b"{");
+        }
+        fs::write(&history, r#"{"current": "z", "ids": ["z"]}"#).unwrap();
+        module.mutate("Trim", &[], &machine).await.unwrap();
+        assert_eq!(files(folder.path()), [folder.path().join("z.json")]);
+    });
+}
+
+#[test]
 fn three_virtual_machines_are_three_after_a_hundred_crashes() {
     if !has(qemu::PROGRAM) {
         return;
