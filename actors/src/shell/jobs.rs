@@ -8,20 +8,19 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
 use kraken_engine::model::{
     id::Name,
     mutex::lock,
     shell::{RUN_LEASE_MS, RUN_OUTPUT_BYTES_MAX, ShellReply},
 };
-use rustix::process::{Pid, Signal, kill_process_group};
+use kraken_os::process::{PATH_DEFAULT, Process, with_pipes};
 use tokio::{
     io::AsyncReadExt as _,
     net::unix::pipe,
-    process::{Child, Command},
+    process::Command,
     sync::{Notify, watch},
     task,
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +32,6 @@ const WAIT: Duration = Duration::from_secs(2);
 const GRACE: Duration = Duration::from_secs(2);
 /// How long output is read after the command has ended: a daemon may keep the pipe open.
 const DRAIN: Duration = Duration::from_millis(200);
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 struct Job {
     reply: watch::Sender<ShellReply>,
@@ -99,16 +97,19 @@ impl Jobs {
     }
 }
 
-fn spawn(words: &[String], node: &Name) -> io::Result<(Child, io::PipeReader)> {
+fn spawn(words: &[String], node: &Name) -> io::Result<(Process, pipe::Receiver)> {
     let (program, args) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    let (reader, writer) = io::pipe()?;
     let mut command = Command::new(program);
     // The agent's own environment may contain its join token.
-    command.env_clear().envs([("PATH", PATH), ("LANG", "C.UTF-8"), ("KRAKEN_NODE", node.as_str())]);
+    command.env_clear().envs([
+        ("PATH", PATH_DEFAULT),
+        ("LANG", "C.UTF-8"),
+        ("KRAKEN_NODE", node.as_str()),
+    ]);
     command.envs(std::env::home_dir().map(|home| ("HOME", home))).args(args).current_dir("/");
-    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
-    let child = command.process_group(0).kill_on_drop(true).spawn();
-    Ok((child.map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))?, reader))
+    command.stdin(Stdio::null());
+    Process::spawn_with_output(command)
+        .map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))
 }
 
 async fn run(
@@ -118,20 +119,13 @@ async fn run(
     cancel: &CancellationToken,
 ) -> io::Result<ShellReply> {
     // The program may be on a file system that hangs.
-    let (mut child, reader) = task::spawn_blocking(move || spawn(&words, &node)).await??;
-    let (mut reader, mut output) = (pipe::Receiver::from_owned_fd(reader.into())?, Vec::new());
-    let drained = CancellationToken::new();
-    let reading = drained.run_until_cancelled(async {
-        (&mut reader).take(RUN_OUTPUT_BYTES_MAX as u64 + 1).read_to_end(&mut output).await?;
-        tokio::io::copy(&mut reader, &mut tokio::io::sink()).await
-    });
-    let ending = async {
-        let status = end(&mut child, limit, cancel).await;
-        timeout(DRAIN, drained.cancelled()).await.ok();
-        drained.cancel();
-        status
+    let (process, mut reader) = task::spawn_blocking(move || spawn(&words, &node)).await??;
+    let mut output = Vec::new();
+    let reading = async {
+        drop((&mut reader).take(RUN_OUTPUT_BYTES_MAX as u64 + 1).read_to_end(&mut output).await);
+        drop(tokio::io::copy(&mut reader, &mut tokio::io::sink()).await);
     };
-    let (status, _) = tokio::join!(ending, reading.inspect(|_| drained.cancel()));
+    let status = with_pipes(end(process, limit, cancel), reading, DRAIN).await;
     let is_truncated = output.len() > RUN_OUTPUT_BYTES_MAX;
     output.truncate(RUN_OUTPUT_BYTES_MAX);
     Ok(ShellReply::Ended {
@@ -143,21 +137,18 @@ async fn run(
 
 /// Waits for a command, or kills its process group.
 async fn end(
-    child: &mut Child,
+    mut process: Process,
     limit: Duration,
     cancel: &CancellationToken,
 ) -> Result<i32, String> {
-    let why = match cancel.run_until_cancelled(timeout(limit, child.wait())).await {
-        Some(Ok(Ok(status))) => return status.code().ok_or_else(|| format!("killed by {status}")),
-        Some(Ok(Err(error))) => return Err(error.to_string()),
-        Some(Err(_)) => format!("timed out after {limit:?}"),
+    let why = match cancel.run_until_cancelled(process.wait(limit)).await {
+        Some(Ok(Some(status))) => {
+            return status.code().ok_or_else(|| format!("killed by {status}"));
+        }
+        Some(Err(error)) => return Err(error.to_string()),
+        Some(Ok(None)) => format!("timed out after {limit:?}"),
         None => "cancelled".to_owned(),
     };
-    if let Some(group) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-        // The leader is not reaped in between, so the id of the group cannot be reused.
-        kill_process_group(group, Signal::TERM).ok();
-        sleep(GRACE).await;
-        kill_process_group(group, Signal::KILL).ok();
-    }
+    process.terminate(GRACE).await;
     Err(why)
 }

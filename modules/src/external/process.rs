@@ -12,6 +12,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use kraken_engine::model::program::ProgramLimits;
+use kraken_os::process::PATH_DEFAULT;
 use nix::{
     sys::signal::Signal,
     unistd::{Uid, User},
@@ -27,7 +28,6 @@ use crate::{
     node::service::{members::Members, process::Identity},
     runtime::{
         cgroup::{Group, Place},
-        command::PATH_DEFAULT,
         limits::Limit,
         processes,
         shim::{

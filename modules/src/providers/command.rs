@@ -7,6 +7,7 @@ use std::{
 };
 
 use kraken_actors::module::ObjectView;
+use kraken_os::process::PATH_DEFAULT;
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde_json::{Value as Json, json};
 
@@ -14,11 +15,7 @@ use super::{
     Account, CHANGE_TIMEOUT, Change, Creation, Failure, LIST_TIMEOUT, Provider, Reply, Resource,
     cloud, refused,
 };
-use crate::runtime::{
-    command::{self, PATH_DEFAULT},
-    secrets,
-    shim::call::Call,
-};
+use crate::runtime::{command, secrets, shim::call::Call};
 
 /// `EX_TEMPFAIL`: with this a script says that it does not know what came of its request.
 const ANSWER_LOST: i32 = 75;

@@ -5,22 +5,14 @@
 use std::{
     collections::VecDeque,
     env, io,
-    os::fd::OwnedFd,
     path::Path,
     process::{ExitStatus, Stdio},
     time::Duration,
 };
 
-use nix::{
-    sys::signal::{Signal, killpg},
-    unistd::Pid,
-};
+use kraken_os::process::{Process, with_pipes};
 use tokio::{
-    io::AsyncReadExt,
-    net::unix::pipe::Receiver,
-    process::{Child, Command},
-    runtime::Handle,
-    time::{Instant, timeout},
+    io::AsyncReadExt, net::unix::pipe::Receiver, process::Command, runtime::Handle, time::Instant,
 };
 
 use super::{
@@ -110,36 +102,23 @@ pub(crate) async fn capture(
     limit: Duration,
 ) -> io::Result<(Finished, Vec<u8>)> {
     let ((errors, errors_end), (data, data_end)) = (io::pipe()?, io::pipe()?);
-    let child = Command::from(call.command())
-        .stdin(input)
-        .stdout(data_end)
-        .stderr(errors_end)
-        .process_group(0)
-        .spawn();
-    let mut group = Group(child.map_err(|source| {
+    let mut command = Command::from(call.command());
+    command.stdin(input).stdout(data_end).stderr(errors_end);
+    let process = Process::spawn(command).map_err(|source| {
         io::Error::other(Error::Start { program: call.program.clone(), source })
-    })?);
+    })?;
     let (mut errors, mut data) = (
         Receiver::from_owned_fd(errors.into())?,
         Receiver::from_owned_fd(data.into())?.take(DATA_BYTES_MAX),
     );
     let (mut tail, mut printed) = (Tail::default(), Vec::new());
-    let status = {
-        let mut reading = std::pin::pin!(futures_util::future::maybe_done(async {
-            tokio::join!(tail.read_all(&mut errors), data.read_to_end(&mut printed))
-        }));
-        let ending = async {
-            tokio::select! {
-                status = group.0.wait() => status,
-                () = &mut reading => group.0.wait().await,
-            }
-        };
-        let status = timeout(limit, ending).await.map_err(|_| {
-            io::Error::other(format!("{:?} did not exit within {limit:?}", call.program))
-        })??;
-        drop(timeout(10 * DRAIN, reading).await);
-        status
+    let reading = async {
+        drop(tokio::join!(tail.read_all(&mut errors), data.read_to_end(&mut printed)));
     };
+    let status =
+        with_pipes(process.finish(limit), reading, 10 * DRAIN).await?.ok_or_else(|| {
+            io::Error::other(format!("{:?} did not exit within {limit:?}", call.program))
+        })?;
     Ok((Finished { status, output: tail.text() }, printed))
 }
 
@@ -147,21 +126,15 @@ async fn finish(command: Command, call: &Call, limit: Duration) -> Result<Finish
     let program = call.program.clone();
     let deadline = Instant::now() + limit;
     let started = start_aside(command, call.command(), limit.min(START_MAX)).await;
-    let (mut group, mut output) =
+    let (process, mut output) =
         started.map_err(|source| Error::Start { program: program.clone(), source })?;
     let mut tail = Tail::default();
-    let status = loop {
-        tokio::select! {
-            status = group.0.wait() => break status,
-            () = tail.read(&mut output) => {}
-            () = tokio::time::sleep_until(deadline) => {
-                return Err(Error::TimedOut { program, limit, output: tail.text() });
-            }
-        }
-    };
-    drop(timeout(DRAIN, tail.read_all(&mut output)).await);
-    let status = status.map_err(|source| Error::Start { program, source })?;
-    Ok(Finished { status, output: tail.text() })
+    let ending = process.finish(deadline.saturating_duration_since(Instant::now()));
+    match with_pipes(ending, tail.read_all(&mut output), DRAIN).await {
+        Ok(Some(status)) => Ok(Finished { status, output: tail.text() }),
+        Ok(None) => Err(Error::TimedOut { program, limit, output: tail.text() }),
+        Err(source) => Err(Error::Start { program, source }),
+    }
 }
 
 /// Starts a command on a thread of its own: that ends only when its folder is entered and its
@@ -170,12 +143,12 @@ async fn start_aside(
     command: Command,
     sought: std::process::Command,
     limit: Duration,
-) -> io::Result<(Group, Receiver)> {
+) -> io::Result<(Process, Receiver)> {
     let runtime = Handle::current();
     let work = move || {
         reach(&sought).map_err(io::Error::other)?;
         let _within = runtime.enter();
-        start(command)
+        Process::spawn_with_output(command)
     };
     Mounts::of_process().run(&[], limit, work).await.map_err(io::Error::other)?
 }
@@ -200,54 +173,18 @@ fn reach(command: &std::process::Command) -> Result<(), Unanswered> {
     Ok(())
 }
 
-/// Takes the command, which holds the writing end of the pipe: without it the end of output is
-/// seen.
-fn start(mut command: Command) -> io::Result<(Group, Receiver)> {
-    let (reader, writer) = io::pipe()?;
-    let child = command.stdout(writer.try_clone()?).stderr(writer).process_group(0).spawn()?;
-    Ok((Group(child), Receiver::from_owned_fd(OwnedFd::from(reader))?))
-}
-
-/// Kills the group of a child that has not ended when it is dropped.
-struct Group(Child);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        // The id is there only until the child was reaped, so that it cannot be another's.
-        if let Some(pid) = self.0.id().and_then(|pid| i32::try_from(pid).ok())
-            && let Err(error) = killpg(Pid::from_raw(pid), Signal::SIGKILL)
-        {
-            tracing::debug!(pid, %error, "a command's process group has already exited");
-        }
-    }
-}
-
 #[derive(Default)]
 struct Tail {
     bytes: VecDeque<u8>,
-    ended: bool,
 }
 
 impl Tail {
-    /// Reads once; at the end of output it never returns, so that others may be waited for.
-    async fn read(&mut self, output: &mut Receiver) {
-        if self.ended {
-            return std::future::pending().await;
-        }
-        let mut buffer = [0; 1_024];
-        match output.read(&mut buffer).await {
-            Ok(0) | Err(_) => self.ended = true,
-            Ok(count) => {
-                self.bytes.extend(&buffer[..count]);
-                let excess = self.bytes.len().saturating_sub(OUTPUT_BYTES_MAX);
-                self.bytes.drain(..excess);
-            }
-        }
-    }
-
     async fn read_all(&mut self, output: &mut Receiver) {
-        while !self.ended {
-            self.read(output).await;
+        let mut buffer = vec![0; 1_024];
+        while let Ok(count @ 1..) = output.read(&mut buffer).await {
+            self.bytes.extend(&buffer[..count]);
+            let excess = self.bytes.len().saturating_sub(OUTPUT_BYTES_MAX);
+            self.bytes.drain(..excess);
         }
     }
 
@@ -257,13 +194,11 @@ impl Tail {
     }
 }
 
-/// Where programs are looked for unless the service's environment says otherwise.
-pub(crate) const PATH_DEFAULT: &str =
-    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+
+    use nix::{sys::signal::Signal, unistd::Pid};
 
     use super::*;
     use crate::runtime::{processes, shim};

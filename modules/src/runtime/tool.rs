@@ -2,8 +2,10 @@
 
 use std::{fs, time::Duration};
 
+use kraken_os::process::PATH_DEFAULT;
+
 use super::{
-    command::{self, Finished, PATH_DEFAULT, after_colon},
+    command::{self, Finished, after_colon},
     shim::call::Call,
 };
 

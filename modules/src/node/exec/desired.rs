@@ -8,15 +8,13 @@ use std::{
 };
 
 use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
+use kraken_os::process::PATH_DEFAULT;
 
 use super::{CHECK_MAX, SPEC_INPUTS, TIMEOUT_MS_DEFAULT};
 use crate::runtime::{
     shim::call::Call,
     spec_reader::{SpecReader, UnknownVariable},
 };
-
-/// Where programs are looked for unless `env` says otherwise.
-const PATH_DEFAULT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// What is asked of one exec.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use std::{
 
 use kraken_actors::module::MutateError;
 use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
+use kraken_os::process::PATH_DEFAULT;
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,6 @@ use super::{
     READY_TIMEOUT_MS_DEFAULT, SPEC_INPUTS, STOP_GRACE_MS_DEFAULT, taken::Follows,
 };
 use crate::runtime::{
-    command::PATH_DEFAULT,
     limits::Limits,
     mounts::{Touched, Unanswered, ask_names, touch},
     shim::fresh::Owner,

@@ -3,10 +3,11 @@
 use std::fs::File;
 
 use kraken_actors::module::{Kit, ObjectView};
+use kraken_os::process::PATH_DEFAULT;
 
 use super::{Samples, TIMEOUT};
 use crate::runtime::{
-    command::{self, PATH_DEFAULT, after_colon},
+    command::{self, after_colon},
     secrets,
     shim::call::Call,
 };
