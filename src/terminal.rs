@@ -5,4 +5,5 @@ pub(crate) mod console;
 pub(crate) mod look;
 pub(crate) mod output;
 pub(crate) mod printable;
+pub(crate) mod risk;
 pub(crate) mod table;

@@ -15,6 +15,7 @@ use super::{
     look::Look,
     output::Format,
     printable::{guarded, message, printable},
+    risk::{Answer, Risk},
 };
 use crate::exit::Failure;
 
@@ -92,6 +93,12 @@ impl Console {
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer).ok()?;
         (read > 0).then(|| answer.trim().to_owned())
+    }
+
+    /// Asks for confirmation, and fails if it is not given. Callers skip this for `--yes`.
+    pub(crate) fn confirm(&self, risk: Risk) -> Result<Answer, Failure> {
+        let typed = io::stdin().is_terminal().then(|| self.ask(&risk.prompt()).unwrap_or_default());
+        risk.decide(typed.as_deref())
     }
 
     /// Writes data and a line end.

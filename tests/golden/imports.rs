@@ -120,5 +120,13 @@ async fn the_files_of_kubernetes_and_of_earlier_systems_are_read() -> Result<()>
     ] {
         book.ends(cli, "predecessors", line, status).await?;
     }
+
+    // A script may replace credentials, but needs --yes to change the address.
+    let replace = ["kube", "register", "-k", "kubeconfig", "--replace", "--no-check"];
+    cli.run(&replace).await?;
+    fs::write(folder.join("kubeconfig"), KUBECONFIG.replace("127.0.0.1", "localhost"))?;
+    let refused = cli.try_run(&replace).await?;
+    assert!(refused.code == 1 && refused.err.contains("add --yes"), "{refused:?}");
+    cli.run(&[&replace[..], &["--yes"]].concat()).await?;
     book.close()
 }

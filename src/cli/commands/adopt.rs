@@ -1,7 +1,5 @@
 //! `kraken adopt`.
 
-use std::io::IsTerminal as _;
-
 use anyhow::Context as _;
 use kraken_client::Client;
 use kraken_engine::model::id::Name;
@@ -14,7 +12,7 @@ use crate::{
     cli::selection::{Scope, Word},
     exit::Failure,
     remote::{fleet, objects},
-    terminal::console::Console,
+    terminal::{console::Console, risk::Risk},
 };
 
 /// Add an existing machine to a group as a further replica, without a restart
@@ -37,22 +35,6 @@ pub(crate) struct Args {
 pub(super) async fn plan(client: &Client, txn: &Json) -> Result<DryRun, Failure> {
     let answer = client.raw_post("/v1/txn?dryRun=plan", txn).await?;
     Ok(serde_json::from_slice(&answer.body).context("cannot read the plan")?)
-}
-
-/// Fails unless a person agrees. A script is not asked.
-pub(super) fn agree(question: &str, console: &Console) -> Result<(), Failure> {
-    let agrees = !std::io::stdin().is_terminal()
-        || console.ask(&format!("{question} [y/N]")).is_some_and(|it| it.starts_with(['y', 'Y']));
-    agrees.then_some(()).ok_or_else(|| Failure::failed("nothing was changed"))
-}
-
-/// Fails in a script, which needs `--yes` for an action that cannot be undone.
-pub(super) fn require_terminal(action: &str) -> Result<(), Failure> {
-    if std::io::stdin().is_terminal() {
-        return Ok(());
-    }
-    let hint = format!("to {action} without a terminal, add --yes");
-    Err(Failure::failed("nothing was changed").hint(hint))
 }
 
 impl Args {
@@ -97,7 +79,7 @@ impl Args {
         ))?;
         console.note("the group may destroy it when it is outdated or surplus");
         if !self.yes {
-            agree("Adopt it?", console)?;
+            console.confirm(Risk::Requested { question: "Adopt it?" })?;
         }
         console.print(report(&client.txn(&txn).await?))
     }

@@ -13,7 +13,7 @@ use super::{plan, set::report};
 use crate::{
     cli::manifests::{Manifests, SetArgs},
     exit::Failure,
-    terminal::{console::Console, output::Output},
+    terminal::{console::Console, output::Output, risk::Risk},
 };
 
 /// Create or update the objects in files and folders, in one transaction
@@ -57,9 +57,8 @@ fn confirm(
     if yes || !how.prune {
         return Ok(());
     }
-    super::adopt::require_terminal("prune")?;
     how.expect.get_or_insert(plan.revision);
-    super::adopt::agree("Delete them?", console)
+    console.confirm(Risk::Irreversible { question: "Delete them?", action: "prune" }).map(drop)
 }
 
 impl Args {

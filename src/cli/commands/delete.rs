@@ -20,7 +20,7 @@ use crate::{
     },
     exit::Failure,
     remote::{fleet, objects::Objects},
-    terminal::{console::Console, output::quoted},
+    terminal::{console::Console, output::quoted, risk::Risk},
 };
 
 /// Delete objects, after bringing them to their absent state
@@ -63,8 +63,9 @@ impl Args {
         }
         if !self.yes && !plan.objects.is_empty() {
             let clusters = clusters_among(&deleted, client).await?;
-            warn_about_clusters(&clusters, client, console).await?;
-            super::adopt::agree("Delete them?", console)?;
+            let question = "Delete them?";
+            let risk = warn_about_clusters(&clusters, question, client, console).await;
+            console.confirm(risk.unwrap_or(Risk::Requested { question }))?;
         }
         console.print(report(&client.apply_set(text, &how).await.map_err(named)?))
     }
@@ -97,8 +98,8 @@ impl Args {
         }
         if kind == CLUSTER && !self.yes {
             let clusters = Objects::find(client, CLUSTER, Some(&which)).await?.items;
-            if warn_about_clusters(&clusters, client, console).await? {
-                super::adopt::agree("Delete?", console)?;
+            if let Some(risk) = warn_about_clusters(&clusters, "Delete?", client, console).await {
+                console.confirm(risk)?;
             }
         }
         match client.txn(&json!({ "ops": operations })).await {
@@ -158,7 +159,7 @@ async fn confirm(operations: &[Json], client: &Client, console: &Console) -> Res
     ));
     let placements = planned.objects.iter().filter(|it| it.object.starts_with("placement/"));
     placements.flat_map(|it| &it.plan.moves).for_each(|line| console.note(line));
-    super::adopt::agree("Delete them?", console)
+    console.confirm(Risk::Requested { question: "Delete them?" }).map(drop)
 }
 
 /// The clusters among objects that are named as `kind/namespace/name`.
@@ -174,14 +175,15 @@ async fn clusters_among(objects: &[&str], client: &Client) -> Result<Vec<ObjectV
 }
 
 /// Lists the applications that a deletion moves and the servers that it destroys, and returns
-/// whether there are any. It stops a script that would destroy servers.
+/// the risk to confirm if there are any.
 async fn warn_about_clusters(
     clusters: &[ObjectView],
+    question: &'static str,
     client: &Client,
     console: &Console,
-) -> Result<bool, Failure> {
+) -> Option<Risk> {
     if clusters.is_empty() {
-        return Ok(false);
+        return None;
     }
     let (mut effects, mut destroys_servers) = (Vec::new(), false);
     let placements = match Objects::find(client, PLACEMENT, None).await {
@@ -209,7 +211,7 @@ async fn warn_about_clusters(
         console.note(effect);
     }
     if destroys_servers {
-        super::adopt::require_terminal("destroy servers")?;
+        return Some(Risk::Irreversible { question, action: "destroy servers" });
     }
-    Ok(!effects.is_empty())
+    (!effects.is_empty()).then_some(Risk::Requested { question })
 }

@@ -24,7 +24,7 @@ use crate::{
     },
     exit::{Exit, Failure},
     remote::objects,
-    terminal::console::Console,
+    terminal::{console::Console, risk::Answer},
 };
 
 /// How often a text is opened again because of what is wrong with it.
@@ -149,16 +149,8 @@ impl Edit {
             ));
         }
         console.print(plan::told(&planned))?;
-        let answer = if self.yes { "yes".to_owned() } else { editor.ask(console).await? };
-        match answer.to_ascii_lowercase().as_str() {
-            "y" | "yes" => {}
-            "e" | "edit" => return Ok(Next::Again(String::new())),
-            _ => {
-                return Err(Failure::new(
-                    Exit::Refused,
-                    "it was not confirmed; nothing was changed",
-                ));
-            }
+        if !self.yes && editor.confirm(console).await? == Answer::EditAgain {
+            return Ok(Next::Again(String::new()));
         }
         match client.put_text(kind, &self.name, body, how).await {
             Ok(written) => Ok(Next::Done(report(&written))),

@@ -19,7 +19,12 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::app::target::{Constraints, Target};
-use crate::{cli::selection::Word, exit::Failure, paths, terminal::console::Console};
+use crate::{
+    cli::selection::Word,
+    exit::Failure,
+    paths,
+    terminal::{console::Console, risk::Risk},
+};
 
 /// How long the acting node has to try a new kubeconfig.
 const CONNECT_WITHIN: Duration = Duration::from_mins(1);
@@ -65,6 +70,9 @@ struct Registration {
     /// Register the cluster without connecting to it
     #[arg(long)]
     no_check: bool,
+    /// Do not ask for confirmation if the address of the cluster changes
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -143,12 +151,21 @@ impl Registration {
         let called = format!("{}/{name}", target.namespace);
         if !target.plan {
             let held = if self.replace { client.get(CLUSTER, &called).await?.cfg } else { None };
-            if held.is_some_and(|cfg| cfg["annotations"]["server"] != flat.server) {
+            if let Some(held) = held.filter(|cfg| cfg["annotations"]["server"] != flat.server) {
                 console.note(format!(
                     "warning: the applications of {called} will be deployed at {}",
                     flat.server
                 ));
-                super::adopt::agree("Is that the same cluster?", console)?;
+                let question = "Is that the same cluster?";
+                // A cluster that was declared in a manifest has no recorded address to compare.
+                let risk = if held["annotations"]["server"].is_string() {
+                    Risk::Irreversible { question, action: "change its address" }
+                } else {
+                    Risk::Requested { question }
+                };
+                if !self.yes {
+                    console.confirm(risk)?;
+                }
             }
             super::adopt::plan(client, &txn).await?;
             set_secret(client, &secret, flat.text).await?;

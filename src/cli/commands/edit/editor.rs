@@ -16,8 +16,11 @@ use tokio::{
 };
 
 use crate::{
-    exit::{Exit, Failure},
-    terminal::console::Console,
+    exit::Failure,
+    terminal::{
+        console::Console,
+        risk::{Answer, Risk},
+    },
 };
 
 /// What opens a text where nobody has said what does.
@@ -57,15 +60,11 @@ impl Editor {
     }
 
     /// Asks whether to write.
-    pub(super) async fn ask(&mut self, console: &Console) -> Result<String, Failure> {
+    pub(super) async fn confirm(&mut self, console: &Console) -> Result<Answer, Failure> {
         let asked = console.clone();
-        let question = "write this? y: yes, e: edit it again, anything else: no:";
         tokio::select! {
-            answer = task::spawn_blocking(move || asked.ask(question)) => {
-                answer.ok().flatten().ok_or_else(|| {
-                    let hint = "without a terminal, confirm in advance: kraken edit --yes";
-                    Failure::new(Exit::Refused, "there is no terminal to confirm it").hint(hint)
-                })
+            answer = task::spawn_blocking(move || asked.confirm(Risk::Edited)) => {
+                answer.context("cannot read the answer")?
             }
             _ = self.interrupt.recv() => Err(Failure::failed("it was interrupted")),
         }
