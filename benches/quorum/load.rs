@@ -19,7 +19,7 @@ use super::{
 /// How long one request may take.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 /// Objects of one transaction.
-pub(crate) const TXN_OBJECTS: u64 = 100;
+const TXN_OBJECTS: u64 = 100;
 /// Clients that fill a system.
 const FILLERS: usize = 16;
 /// The share of the time before anything is counted.
@@ -174,18 +174,10 @@ pub(crate) fn with_warm_up(time: Duration) -> Duration {
 pub(crate) async fn run(system: &System, plan: Plan) -> Result<Outcome> {
     // The first client goes to the leader, the others evenly to all.
     let leader = system.leader().await?;
-    drive(plan, |client| system.place(leader + client), &system.processes()?).await
-}
-
-/// Has each client ask at its place, and counts the processor time of `members`.
-pub(crate) async fn drive(
-    plan: Plan,
-    place: impl Fn(usize) -> Place,
-    members: &[Process],
-) -> Result<Outcome> {
+    let members = &system.processes()?;
     let mut clients = Vec::new();
     for number in 0..plan.clients {
-        clients.push(Client::new(number, place(number), plan).await?);
+        clients.push(Client::new(number, system.place(leader + number), plan).await?);
     }
     let begun = Instant::now();
     let from = begun + plan.time / WARM_UP_PART;

@@ -45,7 +45,7 @@ impl Group {
 }
 
 /// How many clients there are, row by row.
-pub(super) fn clients(bench: &Bench<'_>) -> &'static [usize] {
+fn clients(bench: &Bench<'_>) -> &'static [usize] {
     if bench.args.quick { &CLIENTS_QUICK } else { &CLIENTS }
 }
 

@@ -16,7 +16,7 @@ use self::{
     told::{note, tell},
 };
 
-/// That of the program, for the members that run in this process.
+/// The load generator uses the same allocator as the program.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -2,8 +2,6 @@
 
 mod endure;
 mod held;
-mod layers;
-mod limits;
 mod load;
 mod loads;
 mod lost;
@@ -132,7 +130,6 @@ pub(crate) async fn measure(
     fs::create_dir_all(&args.folder).with_context(named)?;
     let mut bench = Bench { args, program, take };
     loads::measure(&mut bench).await?;
-    limits::measure(&mut bench).await?;
     tls::measure(&mut bench).await?;
     held::measure(&mut bench).await?;
     endure::measure(&mut bench).await

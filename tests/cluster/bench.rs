@@ -16,13 +16,9 @@ use crate::{
 };
 
 /// A row of each sort, in the small form.
-const ROWS: [&str; 13] = [
+const ROWS: [&str; 9] = [
     "tls.put.64",
     "put.16",
-    "limit.16",
-    "limit.16.consensus",
-    "limit.16.store",
-    "limit.16.member",
     "read_linearizable.16",
     "read_stale.1",
     "txn100",
@@ -73,12 +69,6 @@ async fn the_quorum_is_measured_beside_etcd() -> Result<()> {
     }
     let cpu = figures.iter().find(|figure| figure.name() == "quorum.cpu_per_put.16");
     assert!(cpu.is_some_and(|figure| figure.unit() == "us"), "{cpu:?}");
-    let parts = figures.iter().filter(|figure| figure.name().starts_with("quorum.limit.16."));
-    assert_eq!(
-        parts.filter(|part| part.unit() == "us" && part.value() > 0.0).count(),
-        8,
-        "{figures:?}"
-    );
     let failed = figures.iter().filter(|figure| figure.name().ends_with(".failed"));
     assert!(failed.clone().count() > 0);
     for figure in failed {

@@ -5,7 +5,6 @@
 //! Tests wait for conditions with [`wait_until`] and [`PATIENCE`], and assert no speed.
 
 pub mod appends;
-pub mod bare;
 pub mod browser;
 mod chance;
 pub mod cli;
