@@ -482,9 +482,10 @@ mod tests {
 
     const DOCUMENTED: &str = include_str!("../examples/kraken.toml");
     /// The same file of each earlier release.
-    const RELEASED: [&str; 2] = [
+    const RELEASED: [&str; 3] = [
         include_str!("../tests/cluster/releases/d7cf694/kraken.toml"),
         include_str!("../tests/cluster/releases/6fce232/kraken.toml"),
+        include_str!("../tests/cluster/releases/f904faa/kraken.toml"),
     ];
 
     /// The documented file with its commented-out keys put in force.

@@ -15,12 +15,20 @@ mod lamp_of_6fce232;
 mod lamp_of_d7cf694;
 #[cfg(test)]
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
+#[path = "../../cluster/releases/f904faa/lamp.rs"]
+mod lamp_of_f904faa;
+#[cfg(test)]
+#[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/6fce232/skeleton.rs"]
 mod skeleton_of_6fce232;
 #[cfg(test)]
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/d7cf694/skeleton.rs"]
 mod skeleton_of_d7cf694;
+#[cfg(test)]
+#[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
+#[path = "../../cluster/releases/f904faa/skeleton.rs"]
+mod skeleton_of_f904faa;
 
 /// Paths of 6fce232 whose definitions are in other crates or modules now.
 #[cfg(test)]
