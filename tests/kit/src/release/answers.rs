@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::edge::{Edge, call};
 
 /// Members of answers that tell of the machine or of the moment.
-const OF_THE_MOMENT: [&str; 2] = ["dsc", "status"];
+const OF_THE_MOMENT: [&str; 3] = ["dsc", "dscAgeMs", "status"];
 
 /// A request as it stands in a file: `METHOD PATH`, and what it sends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
