@@ -98,8 +98,11 @@ pub struct Store {
 /// The feature level that this release knows. Whoever changes what apply does, or adds a command or
 /// a field that it must understand, counts this up and does so from that level on: members of two
 /// releases else come to hold different things.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 
+/// The feature level from which labels that templates read need permissions, only a member can
+/// register a node, and agents keep the content of a file that declares none.
+pub const SAFETY_LEVEL: u32 = 4;
 /// The feature level of profiles, templates, operating system modules and staged rollouts.
 pub const SITE_LEVEL: u32 = 3;
 /// The feature level of the first release, and of whatever names none.
@@ -380,8 +383,8 @@ impl Store {
                 self.level = self.level.max(*level);
                 Ok(self.applied(self.revision, Vec::new()))
             }
-            Command::Txn(txn) => self.transact(index, proposal.at, txn),
-            Command::Packed(packed) => self.transact(index, proposal.at, &packed.unpack()),
+            Command::Txn(txn) => self.transact(index, proposal, txn),
+            Command::Packed(packed) => self.transact(index, proposal, &packed.unpack()),
             Command::Advance(advance) => Ok(self.advance(index, advance)),
             Command::Pause { policy, is_paused } => self.pause(policy, *is_paused),
             Command::Declare { manifests } => self.declare(index, manifests),

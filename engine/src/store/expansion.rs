@@ -146,7 +146,7 @@ impl Store {
         let (mut after, next) = (self.clone(), Revision::new(self.revision.get() + 1));
         let mut bytes = 0_usize;
         // If apply refuses it, the proposal reports why.
-        for change in txn::apply(&mut after, next, Millis::ZERO, txn).unwrap_or_default() {
+        for change in txn::apply(&mut after, next, Millis::ZERO, None, txn).unwrap_or_default() {
             let size = after.replica_bytes(change.object());
             if size > change.before().map_or(0, |before| self.replica_bytes(before)) {
                 bytes = bytes.saturating_add(size);

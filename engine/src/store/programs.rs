@@ -10,7 +10,7 @@ use super::{
     txn::{self, Staged},
 };
 use crate::model::{
-    command::{Op, Refusal, Target, Txn},
+    command::{Op, Proposal, Refusal, Target, Txn},
     id::{Name, Revision, Uid},
     manifest::{Manifest, NODE_KIND, SetBy},
     object::{Labels, Object, ObjectRef},
@@ -158,9 +158,10 @@ impl Store {
     pub(super) fn transact(
         &mut self,
         index: Revision,
-        at: Millis,
+        proposal: &Proposal,
         txn: &Txn,
     ) -> Result<Applied, Refusal> {
+        let (at, by) = (proposal.at, proposal.by.as_ref());
         let chooses = |op: &Op| match op {
             Op::Put { object, .. } | Op::Merge { target: Target::One(object), .. } => {
                 self.is_program(object)
@@ -171,11 +172,11 @@ impl Store {
             _ => false,
         };
         if self.packages.is_empty() || !txn.ops.iter().any(chooses) {
-            let changes = txn::apply(self, index, at, txn)?;
+            let changes = txn::apply(self, index, at, by, txn)?;
             return Ok(self.applied(index, changes));
         }
         self.atomically(|store| {
-            let changes = txn::apply(store, index, at, txn)?;
+            let changes = txn::apply(store, index, at, by, txn)?;
             let changed = changes
                 .iter()
                 .map(|change| &change.object().key)
@@ -217,7 +218,7 @@ impl Store {
             let cfg = State::try_from(values.collect::<BTreeMap<_, _>>()).unwrap_or_default();
             txn.ops.push(Op::Put { object: key_of(&module), labels: None, owner: None, cfg });
         }
-        let changes = txn::apply(self, index, at, &txn)?;
+        let changes = txn::apply(self, index, at, None, &txn)?;
         Ok(self.applied(index, changes))
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 pub(super) use self::checks::check_cfg;
 use self::checks::{check_labels, check_namespace, check_preconditions, invalid, kind_of};
-use super::{Change, Store, freeze, tenure};
+use super::{Change, SAFETY_LEVEL, Store, freeze, tenure};
 use crate::{
     model::{
         command::{OPS_MAX, Op, Refusal, Target, Txn},
@@ -18,6 +18,7 @@ use crate::{
         manifest::SetBy,
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         path::Path,
+        security::{By, Proof},
         state::State,
         time::Millis,
     },
@@ -29,6 +30,7 @@ pub(super) fn apply(
     store: &mut Store,
     index: Revision,
     at: Millis,
+    by: Option<&By>,
     txn: &Txn,
 ) -> Result<Vec<Change>, Refusal> {
     if txn.ops.len() > OPS_MAX {
@@ -45,11 +47,21 @@ pub(super) fn apply(
     store.permit_changes(&staged.touched)?;
     staged.follow_workloads()?;
     staged.assign_programs(false)?;
-    let is_registration = txn.note.as_deref() == Some(inherit::REGISTRATION_NOTE);
-    let profiles = staged.assign_profiles(is_registration)?;
+    let profiles = staged.assign_profiles(is_registration(store, by, txn))?;
     let Staged { touched, .. } = staged;
     store.profiles = profiles;
     Ok(store.lay(touched))
+}
+
+/// Whether a member creates a node that has just attached, which a conflict between profiles must
+/// not keep out.
+fn is_registration(store: &Store, by: Option<&By>, txn: &Txn) -> bool {
+    if store.level < SAFETY_LEVEL {
+        // Members of an earlier release apply the same entries, and must get the same result.
+        return txn.note.as_deref() == Some(inherit::REGISTRATION_NOTE);
+    }
+    by.is_some_and(|by| by.proof == Proof::Engine)
+        && matches!(txn.ops.as_slice(), [Op::Put { cfg, .. }] if cfg.is_empty())
 }
 
 /// Decision paths of one object, as they are written.

@@ -23,6 +23,9 @@ profiles() {
   [[ ! -e n3/$FILES/ntp ]]
   says '/vars/ntp*two*profile/gpu' kraken describe n2
   fails '/vars/ntp*base and other' profile other role=compute 'vars: {ntp: three}'
+  profile other other=yes 'vars: {ntp: three}'
+  says 'base and other*422' curl -sS -w '%{http_code}' "$URL/v1/nodes?note=registered+when+it+first+attached" \
+    -H 'content-type: application/json' -d '{"name": "n9", "labels": {"role": "compute", "other": "yes"}}'
 
   kraken get nodes n2 -o yaml >n2.yaml
   says 'nothing to change' kraken apply -f n2.yaml

@@ -14,6 +14,7 @@ use crate::{
         object::{Object, ObjectRef},
         path::Path,
         resource,
+        security::By,
         shared_values::PackedTxn,
         staging::Advance,
         time::Millis,
@@ -85,8 +86,10 @@ fn a_node_that_registers_into_a_conflict_joins_without_that_resource() {
     let ops = vec![put("node", "n1", &[])];
     assert!(fleet.txn(ops.clone()).unwrap_err().to_string().contains("profiles p and q"));
     let note = Some(inherit::REGISTRATION_NOTE.to_owned());
-    let joined = fleet.try_command(Command::Txn(Txn { ops, note, ..Txn::default() })).unwrap();
-    let cfg = &fleet.store.enforced_changes(&joined.changes)[0].cfg;
+    let noted = Command::Txn(Txn { ops: ops.clone(), note, ..Txn::default() });
+    assert!(fleet.try_command(noted).is_err(), "anybody can write that note");
+    fleet.txn_as(&By::engine(&name("m1")), ops).unwrap();
+    let cfg = &fleet.store.enforced(fleet.store.find(&node("n1")).unwrap()).cfg;
     assert!(cfg.text(inherit::CONFLICT).is_some() && !resource::exists(cfg, "/files/"));
     fleet.apply_txn(vec![profile("b")]);
     assert_eq!((enforced(&fleet), fleet.cfg("n1").get(inherit::CONFLICT)), ("b".into(), None));
