@@ -97,7 +97,9 @@ impl Agent for BuiltInAgent<'_> {
         host::inventory()
     }
 
-    fn prepare(&self, arguments: &Arguments, Setup { cfg, nodes }: Setup) -> Result<Prepared> {
+    fn prepare(&self, arguments: &Arguments, setup: Setup) -> Result<Prepared> {
+        let Setup { mut cfg, kept_files, nodes } = setup;
+        cfg.put_all(&kept_files);
         let config = agent_config(arguments)?;
         let (name, data) =
             (config.name().context("kraken.node")?, config.node.data.join(MODULES_FOLDER));

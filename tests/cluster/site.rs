@@ -40,6 +40,11 @@ async fn files_come_from_templates_sources_and_trees() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn existing_files_keep_their_content_and_only_created_ones_are_removed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "existing_files").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn many_resources_converge_in_order_beside_a_hanging_one() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "order").await
 }

@@ -30,7 +30,7 @@ impl Boot {
         };
         if !wants_setup {
             // The first process of an earlier release would write templates as empty files.
-            let later = resource::needing_upgrade(schema, &node.cfg);
+            let later = resource::withheld(schema, &node.cfg, false);
             let cfg = resource::without(&node.cfg, |prefix| later.contains(prefix));
             return Ok(nest(cfg.under(&Path::constant("/files"))));
         }
@@ -51,7 +51,10 @@ impl Boot {
         });
         let nodes =
             if is_used("nodes") { self.api.state.read(inventory).await? } else { Vec::new() };
-        Ok(json!({ SETUP_FIELD: Setup { cfg, nodes } }))
+        let kept = resource::withheld(schema, &node.cfg, true);
+        let kept_files = resource::without(&cfg.section("/files/"), |it| !kept.contains(it));
+        let cfg = resource::without(&cfg, |prefix| kept.contains(prefix));
+        Ok(json!({ SETUP_FIELD: Setup { cfg, kept_files, nodes } }))
     }
 }
 

@@ -2,7 +2,12 @@
 
 use kraken_engine::{
     explain::Scene,
-    model::{manifest::NODE_KIND, object::Object, resource::FILE_CONTENTS, template::NodeEntry},
+    model::{
+        manifest::NODE_KIND,
+        object::Object,
+        resource::{self, FILE_CONTENTS},
+        template::NodeEntry,
+    },
     store::Store,
 };
 use kraken_template::{Job, isolated};
@@ -31,7 +36,8 @@ pub(super) fn of_files(
         let Some((key, value)) =
             FILE_CONTENTS.into_iter().rev().find_map(|key| Some((key, value(key)?)))
         else {
-            return Ok(String::new());
+            let is_kept = resource::keeps_content(&node.cfg, &format!("/files/{file}/"));
+            return Ok(if is_kept { "(its content on the node)\n" } else { "" }.to_owned());
         };
         let text = value.as_str().unwrap_or_default();
         match key {

@@ -11,9 +11,9 @@
 //! | DRIFTED: somebody changed or removed it, or it is something else | Repair, Discard |
 //!
 //! Repair and Discard are excluded by `onDrift = REPORT`. A file that `path` moves is removed from
-//! its old place if it is as it was written. Capabilities of a program do not outlive its bytes, as
-//! the kernel has it. An agent that dies while it writes a file in place finishes that when it is
-//! started again.
+//! its old place if this module created it and it is unchanged. Capabilities of a program do not
+//! outlive its bytes, as the kernel has it. An agent that dies while it writes a file in place
+//! finishes that when it is started again.
 //!
 //! What was written is kept on record in the module's folder, to tell drift from a change of Cfg.
 //! Looked at every 5 s. Restarted by the module host on a panic and on a changed configuration;
@@ -257,7 +257,7 @@ fn extension() -> Extension {
                 .doc("Set to PRESENT or ABSENT; reports the actual state."),
         )
         .path(input("/files/*/path", "Its path on disk; the name of the file by default."))
-        .path(input("/files/*/content", "The content; empty by default."))
+        .path(input("/files/*/content", "The content; an existing file keeps its own by default."))
         .path(input(
             "/files/*/secret",
             "The secret to use as content; the mode then defaults to 0600.",

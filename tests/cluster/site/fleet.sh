@@ -120,6 +120,38 @@ END
   [[ -z $(kraken get profile -o name) ]]
 }
 
+existing_files() {
+  local files=n1/$FILES inode
+  kraken label n1 role=old
+  echo mine | tee "$files"/{shadow,hosts,cleared}
+  inode=$(stat -c %i "$files/shadow")
+  profile old role=old 'files: {shadow: {mode: "0640"}, log: {mode: "0600"}, flag: {mode: "0644"},
+    cleared: {content: ""}, hosts: {content: ours}, made: {content: ours}, passed: {content: ours}}'
+  converged n1
+  holds n1 shadow mine
+  [[ $(stat -c '%i %a' "$files/shadow") = "$inode 640" && -f $files/log && ! -s $files/cleared ]]
+  echo written >>"$files/log"
+  chmod 666 "$files/log"
+  soon says 600 stat -c %a "$files/log"
+
+  kraken set profile/old node/files/{hosts/path=hosts2,made/path=made2,log/path=log2} \
+    node/files/{passed/path=passed2,heir/path=passed}
+  converged n1
+  [[ -e $files/hosts && ! -e $files/made ]]
+  holds n1 log written
+  holds n1 passed ours
+
+  ln -s shadow "$files/link"
+  kraken set profile/old node/files/link/mode=0600
+  soon says 'target of the link' kraken why n1
+  echo written >"$files/log2"
+  kraken delete -k profile old
+  converged n1
+  [[ -L $files/link && ! -e $files/flag ]]
+  holds n1 shadow mine
+  holds n1 log2 written
+}
+
 order() {
   kraken label n1 role=big
   fails cycle profile big role=big 'files: {a: {after: [files/b]}, b: {after: [files/a]}}'

@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -16,7 +16,7 @@ use super::{
     Keeper, TOP, Target, WRITE_MAX,
     disk::{Staged, remove_unchanged},
     polling::Busy,
-    wanted::place,
+    wanted::{Wanted, place},
 };
 use crate::runtime::{
     batcher::Batcher, mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool,
@@ -112,7 +112,7 @@ impl Keeper {
             chosen
         };
         self.remove(of(Action::Remove), object, &mut outcomes).await;
-        self.write(of(Action::Write), &mut outcomes).await;
+        self.write(of(Action::Write), object, &mut outcomes).await;
         let look = self.reporter.look();
         let seen = self.see(changes.iter().map(|it| it.target.clone()).collect()).await;
         for ((change, seen), outcome) in changes.iter().zip(&seen).zip(&mut outcomes) {
@@ -137,15 +137,8 @@ impl Keeper {
     ) {
         targets.reverse();
         // A file that has only got another name in Cfg stays.
-        let mut wanted = BTreeSet::new();
-        if targets.iter().any(|(_, it)| it.is_released) {
-            let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
-            let present =
-                all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"));
-            wanted.extend(
-                present.flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root())),
-            );
-        }
+        let has_released = targets.iter().any(|(_, it)| it.is_released);
+        let wanted = if has_released { self.present_paths(object) } else { BTreeSet::new() };
         let items =
             targets.iter().map(|(_, it)| (it.at.clone(), (it.clone(), wanted.contains(&*it.at))));
         let keeper = self.clone();
@@ -163,7 +156,20 @@ impl Keeper {
         }
     }
 
-    async fn write(self: &Arc<Self>, targets: Vec<(usize, Arc<Target>)>, outcomes: &mut [Outcome]) {
+    /// The paths at which the node is to have a file.
+    fn present_paths(&self, object: &ObjectView) -> BTreeSet<PathBuf> {
+        let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
+        all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"))
+            .flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root()))
+            .collect()
+    }
+
+    async fn write(
+        self: &Arc<Self>,
+        targets: Vec<(usize, Arc<Target>)>,
+        object: &ObjectView,
+        outcomes: &mut [Outcome],
+    ) {
         let (keeper, syncs) = (self.clone(), targets.len() < SYNC_TOGETHER_MIN);
         let stage = move |_: &Path, it: Arc<Target>| {
             keeper.folder.stage(&keeper.node, &it.name, &it.cfg, syncs)
@@ -198,7 +204,12 @@ impl Keeper {
             outcomes[index] =
                 result.map(|old| moved.extend(old.map(|it| (it.at.as_path().into(), it))));
         }
-        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| remove_unchanged(&old)).await;
+        if !moved.is_empty() {
+            // Another resource may manage the previous path now.
+            let wanted = self.present_paths(object);
+            moved.retain(|(_, old): &(_, Wanted)| !wanted.contains(&old.at));
+        }
+        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| remove_unchanged(old)).await;
         for error in removed.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a file remains at its old path");
         }
@@ -230,7 +241,9 @@ async fn check(
     target: &Target,
 ) -> Result<Option<Staged>, MutateError> {
     let (staged, command) = (staged?, check_command(target));
-    let Some(file) = staged.as_ref().filter(|_| !command.is_empty()) else { return Ok(staged) };
+    let Some(file) = staged.as_ref().filter(|it| !command.is_empty() && !it.keeps_content()) else {
+        return Ok(staged);
+    };
     let path = file
         .path()
         .ok_or_else(|| MutateError::transient("check needs a temporary file beside the file"))?;

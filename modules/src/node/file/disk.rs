@@ -79,6 +79,14 @@ pub(super) enum Error {
         /// What is there.
         what: String,
     },
+    /// Not a regular file, and Cfg declares nothing to replace it with.
+    #[error("{path:?} is not a regular file, and no content is declared; {remedy}")]
+    NotRegular {
+        /// The place.
+        path: PathBuf,
+        /// What to declare.
+        remedy: &'static str,
+    },
     /// Drift that Cfg says to leave.
     #[error("{path:?} has drifted, and onDrift is REPORT: {drift}")]
     OnlyReported {
@@ -116,7 +124,7 @@ struct Record {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Origin {
-    /// It was already as desired, or an earlier release wrote it.
+    /// Its content was already as desired, or an earlier release wrote it.
     #[default]
     Adopted,
     Replaced,
@@ -135,7 +143,7 @@ impl Error {
         match self {
             Self::Wanted(error) => error.is_permanent(),
             // Whoever put something there may move it away.
-            Self::InTheWay { .. } => false,
+            Self::InTheWay { .. } | Self::NotRegular { .. } => false,
             Self::OnlyReported { .. } => true,
             Self::Io { source, .. } => {
                 let kinds = [io::ErrorKind::InvalidInput, io::ErrorKind::InvalidFilename];
@@ -172,11 +180,13 @@ impl Folder {
     }
 
     fn compare(&self, name: &Name, wanted: Wanted) -> Observation {
-        let found = match look(&wanted.at) {
+        let record = self.record(name).filter(|record| record.written.at == wanted.at);
+        let needs_bytes =
+            !wanted.keeps_content || record.as_ref().is_some_and(|it| !it.written.keeps_content);
+        let found = match look(&wanted.at, needs_bytes) {
             Ok(found) => found,
             Err(error) => Found::Other(format!("unreadable: {error}")),
         };
-        let record = self.record(name).filter(|record| record.written.at == wanted.at);
         let observation =
             Observation::of(&found, &wanted, record.as_ref().map(|record| &record.written));
         let (Found::File(file) | Found::Directory(file) | Found::Link(file)) = found else {
@@ -211,10 +221,8 @@ impl Folder {
 
     /// Stops managing a file. It is removed if it was created here, is unchanged and not kept.
     pub(super) fn release(&self, name: &Name, is_kept: bool) -> Result<(), Error> {
-        if let Some(record) =
-            self.record(name).filter(|it| it.origin == Origin::Created && !is_kept)
-        {
-            remove_unchanged(&record.written);
+        if let Some(created) = self.record(name).and_then(Record::created).filter(|_| !is_kept) {
+            remove_unchanged(created);
         }
         self.remove_record(name)
     }
@@ -313,6 +321,11 @@ impl Record {
             origin,
         }
     }
+
+    /// What was written, if this module created the file. No other file is removed unasked.
+    fn created(self) -> Option<Wanted> {
+        (self.origin == Origin::Created).then_some(self.written)
+    }
 }
 
 /// What a new file is to have beside its bytes: what is asked, else what the file has in whose
@@ -329,8 +342,8 @@ fn attributes(wanted: &Wanted, had: Option<Access>) -> io::Result<Attributes> {
     Ok(Attributes { mode, uid, gid, extended })
 }
 
-/// Looks at a place, without following a link there and without waiting for a pipe.
-pub(super) fn look(path: &Path) -> io::Result<Found> {
+/// Inspects a path, without following a link there and without waiting for a pipe.
+pub(super) fn look(path: &Path, needs_bytes: bool) -> io::Result<Found> {
     let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
     let file = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
         Ok(file) => file,
@@ -357,7 +370,9 @@ pub(super) fn look(path: &Path) -> io::Result<Found> {
         return Ok(Found::Other("not a regular file".to_owned()));
     }
     let mut bytes = Vec::new();
-    file.take(PROPOSAL_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if needs_bytes {
+        file.take(PROPOSAL_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    }
     Ok(Found::File(Contents { bytes, length: metadata.len(), access: Access::of(&metadata) }))
 }
 
@@ -365,10 +380,12 @@ fn is_nothing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Removes a file from the place that it was moved from, if nobody has changed it.
-pub(super) fn remove_unchanged(written: &Wanted) {
-    let unchanged =
-        look(&written.at).is_ok_and(|found| observation::difference(&found, written).is_none());
+/// Removes a file that this module created, if nobody has changed it. A file without declared
+/// content must still be empty.
+pub(super) fn remove_unchanged(created: Wanted) {
+    let written = &Wanted { keeps_content: false, ..created };
+    let unchanged = look(&written.at, true)
+        .is_ok_and(|found| observation::difference(&found, written).is_none());
     if !unchanged {
         return;
     }

@@ -101,7 +101,7 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
         Found::Link(_) => return Some("it is a symbolic link".to_owned()),
     };
     let mut differences = Vec::new();
-    let differs = !wanted.is_content(&file.bytes);
+    let differs = !wanted.keeps_content && !wanted.is_content(&file.bytes);
     if differs && wanted.form == Form::Link {
         differences.push(format!("it points to {:?}", String::from_utf8_lossy(&file.bytes)));
     } else if differs && wanted.form == Form::Derived {
@@ -134,6 +134,7 @@ mod tests {
             at: "/x".into(),
             content: content.to_owned(),
             mode: 0o644,
+            keeps_content: false,
             secret: None,
             mode_asked: true,
             form: Form::Literal,

@@ -72,7 +72,10 @@ pub(super) struct Wanted {
     pub(super) at: PathBuf,
     /// The content; for a secret, see [`SecretAs`].
     pub(super) content: String,
-    /// Whether that is a secret.
+    /// Whether Cfg declares no content. An existing file keeps its own, and a new one is empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keeps_content: bool,
+    /// Whether the content is a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<SecretAs>,
     /// The permissions; of a new file only, where they are not looked at.
@@ -95,7 +98,7 @@ pub(super) struct Wanted {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Form {
-    /// A regular file with `content` or `secret`.
+    /// A regular file with `content`, `secret` or neither.
     #[default]
     Literal,
     /// A regular file with `template` or `base64`. As with a secret, only its hash is recorded.
@@ -178,7 +181,7 @@ fn is_so(asked: &bool) -> bool {
     *asked
 }
 
-/// Reads what is asked of a file; relative paths start at `root`.
+/// Reads the desired state of a file; relative paths start at `root`.
 pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Result<Wanted, Error> {
     let asked = asked(name, cfg);
     let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
@@ -198,6 +201,7 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
     Ok(Wanted {
         at: place(node, name, cfg, root)?,
         content: content.to_owned(),
+        keeps_content: form == Form::Literal && !is_secret && asked.value("content").is_none(),
         secret,
         mode: asked.text("mode").map_or(Ok(default_mode), mode)?,
         mode_asked: form != Form::Link && (asked.text("mode").is_some() || is_secret),

@@ -19,7 +19,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::attributes::{Access, give_owner};
+use super::attributes::{Access, Attributes, give_owner};
 use crate::node::file::wanted::Wanted;
 
 /// What is asked of an existing file beside its bytes; absent: left as it is.
@@ -42,6 +42,23 @@ pub(super) fn make_directory(wanted: &Wanted) -> io::Result<()> {
     give_owner(&directory, (wanted.uid, wanted.gid), Access::of(&directory.metadata()?))?;
     if is_new || wanted.mode_asked {
         directory.set_permissions(Permissions::from_mode(wanted.mode))?;
+    }
+    Ok(())
+}
+
+/// Creates an empty file with the attributes `new`, or corrects the owner and mode of the existing
+/// one in place, so that programs that have it open lose nothing.
+pub(super) fn touch(wanted: &Wanted, new: &Attributes) -> io::Result<()> {
+    match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&wanted.at) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        // A later attempt would take a half-made file for somebody else's.
+        created => return new.give(&created?).inspect_err(|_| drop(fs::remove_file(&wanted.at))),
+    }
+    let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
+    let file = OpenOptions::new().read(true).custom_flags(flags).open(&wanted.at)?;
+    give_owner(&file, (wanted.uid, wanted.gid), Access::of(&file.metadata()?))?;
+    if wanted.mode_asked {
+        file.set_permissions(Permissions::from_mode(wanted.mode))?;
     }
     Ok(())
 }

@@ -22,6 +22,7 @@ use crate::{
         Catalog,
         declared::{self, Declared},
     },
+    store::SAFETY_LEVEL,
 };
 
 /// Cfg that was offered and is not sent yet.
@@ -80,10 +81,11 @@ impl Session {
 
     /// An object without the resources that a child of an earlier release would get wrong.
     fn understood(&self, object: Arc<Object>) -> Arc<Object> {
-        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level.is_none());
+        let Some(level) = self.hello.as_ref().map(|hello| hello.level) else { return object };
+        let is_old = level < Some(SAFETY_LEVEL);
         let catalog = self.catalog.as_deref().filter(|_| is_old && object.key.is_node());
         let Some(schema) = catalog.and_then(Catalog::node_schema) else { return object };
-        let withheld = resource::needing_upgrade(schema, &object.cfg);
+        let withheld = resource::withheld(schema, &object.cfg, level.is_some());
         if withheld.is_empty() {
             return object;
         }

@@ -25,7 +25,8 @@ pub(in crate::node::file) struct Staged {
     wanted: Wanted,
     before: Option<Record>,
     origin: Origin,
-    /// An error if the file can only be overwritten in place. `None` for a directory.
+    /// An error if the file can only be overwritten in place. `None` if there is no content to
+    /// write.
     file: io::Result<Option<Temporary>>,
     record: Option<Temporary>,
     /// The file system of the temporary file.
@@ -33,6 +34,11 @@ pub(in crate::node::file) struct Staged {
 }
 
 impl Staged {
+    /// Whether the content is left as it is.
+    pub(in crate::node::file) fn keeps_content(&self) -> bool {
+        self.wanted.keeps_content
+    }
+
     /// The new file.
     pub(in crate::node::file) fn path(&self) -> Option<&Path> {
         Some(self.file.as_ref().ok()?.as_ref()?.path())
@@ -60,27 +66,28 @@ impl Folder {
                 return Ok(None);
             }
         }
-        if let Some(found) =
-            existing.as_ref().filter(|it| it.is_dir() != (wanted.form == Form::Directory))
-        {
-            let what = if found.is_dir() { "a folder" } else { "not a folder" }.to_owned();
-            return Err(Error::InTheWay { path, what });
-        }
+        existing.as_ref().map(|found| check_type(found, &wanted)).transpose()?;
         let failed = |what, source| Error::Io { what, path: path.clone(), source };
         if let Some(parent) = path.parent().filter(|it| existing.is_none() && !it.is_dir()) {
             parents::create(parent, wanted.uid).map_err(|it| failed("create the folder of", it))?;
         }
         let before = self.record(name);
         let origin = match before.as_ref().filter(|it| it.written.at == path) {
-            Some(record) => record.origin.max(Origin::Replaced),
+            Some(record) => record.origin,
             None if existing.is_none() => Origin::Created,
-            None => Origin::Replaced,
+            None => Origin::Adopted,
         };
+        let origin = if wanted.keeps_content { origin } else { origin.max(Origin::Replaced) };
         let record_path = self.record_path(name);
         let tag = format!("{:016x}", xxh3_64(record_path.as_os_str().as_encoded_bytes()));
         let regular =
             before.as_ref().filter(|it| matches!(it.written.form, Form::Literal | Form::Derived));
         let file = match create(&wanted, &tag, regular.and_then(|it| it.had), syncs) {
+            // It must never reach the step that overwrites a file in place.
+            Err(error) if wanted.keeps_content => {
+                let what = if existing.is_some() { "set the mode or owner of" } else { "create" };
+                return Err(failed(what, error));
+            }
             Err(error) if !writing::is_only_in_the_way(&error) => {
                 return Err(failed("write", error));
             }
@@ -98,7 +105,7 @@ impl Folder {
         Ok(Some(staged))
     }
 
-    /// The second step. Returns what was written at another path before.
+    /// The second step. Returns the file at the previous path, if this module created it.
     pub(in crate::node::file) fn commit(
         &self,
         staged: Staged,
@@ -124,8 +131,26 @@ impl Folder {
         if let Some(Err(error)) = record.map(|it| it.rename(&self.record_path(&name), syncs)) {
             tracing::warn!(%name, %error, "cannot write a record");
         }
-        Ok(before.map(|before| before.written).filter(|before| before.at != wanted.at))
+        Ok(before.and_then(Record::created).filter(|before| before.at != wanted.at))
     }
+}
+
+/// Refuses a path that holds something which the desired file must not replace.
+fn check_type(found: &fs::Metadata, wanted: &Wanted) -> Result<(), Error> {
+    let path = wanted.at.clone();
+    if wanted.keeps_content && !found.is_file() {
+        let remedy = match found {
+            _ if found.is_dir() => "add `directory: true` to manage a folder",
+            _ if found.is_symlink() => "set `path` to the target of the link",
+            _ => "correct `path`",
+        };
+        return Err(Error::NotRegular { path, remedy });
+    }
+    if found.is_dir() != (wanted.form == Form::Directory) {
+        let what = if found.is_dir() { "a folder" } else { "not a folder" }.to_owned();
+        return Err(Error::InTheWay { path, what });
+    }
+    Ok(())
 }
 
 /// `had` is the owner and mode of the file before it was removed or moved.
@@ -140,6 +165,9 @@ fn create(
         Form::Link => {
             let link = Temporary::link(&wanted.at, tag, &wanted.content)?;
             lchown(link.path(), wanted.uid, wanted.gid).map(|()| Some(link))
+        }
+        Form::Literal if wanted.keeps_content => {
+            writing::touch(wanted, &attributes(wanted, had)?).map(|()| None)
         }
         Form::Literal | Form::Derived => {
             let has = attributes(wanted, had)?;
