@@ -4,6 +4,7 @@
 //! mutation and path.
 
 mod builder;
+mod stored;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::value::Value;
 
-/// The suffix that [`PathSpec::code`] adds to the description of a path.
+/// The sentence that ends the description of a path whose field `code` is set.
 pub const CODE: &str = "Writing it needs the verb run.";
 /// The kind of the machines that run agents.
 pub const NODE_KIND: &str = "node";
@@ -103,8 +104,8 @@ fn node_kind() -> String {
 }
 
 /// One path, or one pattern of paths, of a kind.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self", rename_all = "camelCase", deny_unknown_fields)]
 pub struct PathSpec {
     /// The pattern.
     pub path: String,
@@ -140,6 +141,10 @@ pub struct PathSpec {
     /// default. Use [`u32::MAX`] for something that ends by itself, such as a process.
     #[serde(default)]
     pub flaps_max: Option<u32>,
+    /// Whether the path decides which code runs, or as which user. Writing it needs the permission
+    /// `run`.
+    #[serde(default, skip_serializing)]
+    pub code: bool,
 }
 
 /// The type of a path's values.

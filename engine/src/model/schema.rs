@@ -54,6 +54,7 @@ struct Tree {
 
 /// What the schema says of one pattern of paths.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent properties")]
 pub struct PathRule {
     /// The paths.
     pub pattern: Pattern,
@@ -67,6 +68,8 @@ pub struct PathRule {
     pub doc: String,
     /// What is missing where no module changes them, and what to do.
     pub remedy: Option<String>,
+    /// Whether writing them needs the permission `run`.
+    pub is_code: bool,
     /// Who sets them in Cfg.
     pub set_by: SetBy,
     /// Who sees them in Dsc.

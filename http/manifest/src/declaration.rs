@@ -203,18 +203,6 @@ fn spell_path(path: &mut Tree) {
         let told = PathSpec::new("", Type::Text).doc(doc).remedy(remedy.text().unwrap_or_default());
         path.put("doc", place, Tree::of_text(&told.doc, place));
     }
-    // What is no truth stays, and is refused as a key that is not known.
-    if let Some(&Tree { node: Node::Scalar(Scalar { value: Value::Bool(is_code), .. }), place }) =
-        path.get("code")
-    {
-        path.take("code");
-        if is_code {
-            let doc = path.take("doc").map(|(_, doc)| doc);
-            let told = PathSpec::new("", Type::Text)
-                .doc(doc.as_ref().and_then(Tree::text).unwrap_or_default());
-            path.put("doc", place, Tree::of_text(&told.code().doc, place));
-        }
-    }
     lists(path, &["knownWhile", "digestOf"]);
     itself(path, "seenBy");
 }

@@ -4,13 +4,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    CODE, COST_MS_DEFAULT, ChangeSpec, Context, Extension, From, GoalSpec, KindSpec, Manifest,
+    COST_MS_DEFAULT, ChangeSpec, Context, Extension, From, GoalSpec, KindSpec, Manifest,
     MutationSpec, PathSpec, Retry, SeenBy, SetBy, TIMEOUT_MS_DEFAULT, To, Type, node_kind,
 };
 use crate::model::{time::whole_ms, value::Value};
 
 /// What parts the doc of a path from its remedy.
-const REMEDY: &str = "\nRemedy: ";
+pub(super) const REMEDY: &str = "\nRemedy: ";
 
 impl Manifest {
     /// A manifest that declares nothing yet.
@@ -146,6 +146,7 @@ impl PathSpec {
             absent: None,
             digest_of: Vec::new(),
             flaps_max: None,
+            code: false,
         }
     }
 
@@ -162,7 +163,7 @@ impl PathSpec {
     /// Describes the path in one sentence.
     pub fn doc(mut self, doc: &str) -> Self {
         doc.clone_into(&mut self.doc);
-        self
+        self.normalized()
     }
 
     /// Sets the advice that users get if no module can change the path. It is stored in the
@@ -173,12 +174,9 @@ impl PathSpec {
     }
 
     /// Marks a path that decides which code runs, or as which user. Writing it needs the permission
-    /// `run`. The mark is stored in the description.
+    /// `run`.
     pub fn code(self) -> Self {
-        let doc = self.told().0;
-        let doc = format!("{} {CODE}", doc.strip_suffix(CODE).unwrap_or(doc).trim_end());
-        let remedy = self.told().1.map(|remedy| format!("{REMEDY}{remedy}")).unwrap_or_default();
-        Self { doc: format!("{}{remedy}", doc.trim_start()), ..self }
+        Self { code: true, ..self }.normalized()
     }
 
     /// Splits the stored description into the description and the remedy.

@@ -4,7 +4,6 @@ use crate::{
     model::{
         boot::RECORD_KIND,
         id::Name,
-        manifest::CODE,
         object::{Object, ObjectRef},
         path::Path,
         schema::PathRule,
@@ -32,9 +31,7 @@ pub(super) fn is_code(catalog: &Catalog, key: &ObjectRef, path: &Path) -> bool {
         _ => false,
     };
     let is_variable = key.is_node() && catalog.node_schema().is_some_and(|it| it.is_variable(path));
-    is_built_in
-        || is_variable
-        || rule(catalog, key, path).is_some_and(|rule| rule.doc.ends_with(CODE))
+    is_built_in || is_variable || rule(catalog, key, path).is_some_and(|rule| rule.is_code)
 }
 
 /// Whether a path holds the name of a secret: it is declared as `../secret` or `../secrets/*`.

@@ -52,7 +52,7 @@ fn teams() -> Fleet {
         ["/execs/*/apply", "/execs/*/state", "/execs/*/secrets/*", "/execs/*/env/*", "/ipv4/mac"];
     let paths = paths.map(|path| PathSpec::input(path, Type::Text)).into_iter();
     let paths =
-        paths.chain([PathSpec::input("/script", Type::Text).doc("Ours.").remedy("none").code()]);
+        paths.chain([PathSpec::input("/script", Type::Text).code().doc("Ours.").remedy("none")]);
     fleet
         .declare(
             Manifest::new("more").extension(paths.fold(Extension::new("more"), Extension::path)),
