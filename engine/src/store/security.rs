@@ -154,7 +154,7 @@ impl Security {
             }
             Operation::Role(name, role) => {
                 let both = role.iter().chain(self.roles.get(name)).cloned();
-                may_grant(view, None, both.flat_map(|role| Grant::of(role, "", None)))
+                may_grant(view, None, both.flat_map(|role| Grant::of(role, None, "", None)))
             }
             Operation::Binding(name, None) if !self.bindings.contains_key(name) => {
                 may_grant(view, None, [])
@@ -332,8 +332,12 @@ fn may_grant(
     namespace: Option<&Name>,
     grants: impl IntoIterator<Item = Grant>,
 ) -> Result<(), Refusal> {
-    let there =
-        Grant { source: String::new(), namespace: namespace.cloned(), rule: <_>::default() };
+    let there = Grant {
+        source: String::new(),
+        role: None,
+        namespace: namespace.cloned(),
+        rule: <_>::default(),
+    };
     if !view.holds(Verb::Grant, &there) {
         return Err(forbidden(view, "grant"));
     }

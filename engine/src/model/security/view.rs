@@ -18,6 +18,8 @@ const FLEET_WIDE: [&str; 4] = ["policy", "image", RECORD_KIND, DISCOVERY_KIND];
 pub struct Grant {
     /// Where it comes from, for people: `binding web (role viewer)`.
     pub source: String,
+    /// The role that it is part of.
+    pub role: Option<Name>,
     /// The namespace to which it is confined.
     pub namespace: Option<Name>,
     /// What it allows.
@@ -42,8 +44,18 @@ fn is_within(inner: &str, outer: &Pattern) -> bool {
 
 impl Grant {
     /// What a role grants.
-    pub fn of(role: Role, source: &str, namespace: Option<&Name>) -> Vec<Self> {
-        let grant = |rule| Self { source: source.to_owned(), namespace: namespace.cloned(), rule };
+    pub fn of(
+        role: Role,
+        name: Option<&Name>,
+        source: &str,
+        namespace: Option<&Name>,
+    ) -> Vec<Self> {
+        let grant = |rule| Self {
+            source: source.to_owned(),
+            role: name.cloned(),
+            namespace: namespace.cloned(),
+            rule,
+        };
         role.rules.into_iter().map(grant).collect()
     }
 
@@ -130,13 +142,16 @@ impl View {
     /// The rights of somebody who may do everything.
     pub fn admin(subject: &str, source: &str) -> Self {
         let role = Role { rules: vec![Rule { verbs: Verb::ALL.to_vec(), ..Rule::default() }] };
-        Self { subject: subject.to_owned(), grants: Grant::of(role, source, None) }
+        Self {
+            subject: subject.to_owned(),
+            grants: Grant::of(role, Some(&Name::constant("admin")), source, None),
+        }
     }
 
     /// The grant that allows a verb on all that a selector can match; without one, on everything.
     pub fn on_all(&self, verb: Verb, selector: Option<&Selector>) -> Option<&Grant> {
         let rule = Rule { selector: selector.cloned(), ..Rule::default() };
-        let all = Grant { source: String::new(), namespace: None, rule };
+        let all = Grant { source: String::new(), role: None, namespace: None, rule };
         self.grants.iter().find(|own| own.covers(verb, &all))
     }
 
@@ -200,7 +215,8 @@ mod tests {
         ] {
             let role = Role { rules: vec![serde_json::from_value(rule.clone()).unwrap()] };
             let namespace = namespace.map(|name| Name::new(name).unwrap());
-            let view = View { grants: Grant::of(role, "", namespace.as_ref()), ..View::default() };
+            let view =
+                View { grants: Grant::of(role, None, "", namespace.as_ref()), ..View::default() };
             let both = (view.may(Verb::Read), view.on_all(Verb::Read, None).is_some());
             assert_eq!(both, (may, may), "{rule} in {namespace:?}");
         }

@@ -127,11 +127,7 @@ pub(super) async fn list(call: &Call, at: &Collection) -> Result<Response, Probl
 
 pub(super) async fn me(call: &Call) -> Result<Response, Problem> {
     let rights = call.rights(&*call.security().await?)?;
-    let roles: BTreeSet<_> = rights
-        .grants
-        .iter()
-        .filter_map(|it| it.source.rsplit_once("(role ")?.1.strip_suffix(')'))
-        .collect();
+    let roles: BTreeSet<_> = rights.grants.iter().filter_map(|it| it.role.as_ref()).collect();
     reply::json(&json!({ "user": call.caller.by.subject, "roles": roles }))
 }
 
