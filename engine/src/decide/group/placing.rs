@@ -71,9 +71,7 @@ impl<'a> Round<'a> {
 
     /// Whether an application must stay with its data.
     pub(super) fn is_pinned(&self) -> bool {
-        self.group.spec.is_application
-            && self.group.object.cfg.get("/migration").is_none()
-            && self.live.iter().any(|it| it.has_claims)
+        self.group.spec.is_application && self.live.iter().any(|it| self.group.pins(it))
     }
 
     /// If the same manifest has run elsewhere, a refusal is the fault of the cluster instead.

@@ -1,6 +1,6 @@
 //! Members that cannot stay as they are: unwell, lost, of an old template, or in the wrong place.
 
-use super::{Group, Health, Member, Round, placing::PINNED, report::span};
+use super::{Group, Health, Member, Round, claims::has_claims, placing::PINNED, report::span};
 use crate::{
     decide::scheduler::{Load, Places},
     model::{
@@ -38,6 +38,11 @@ impl Facts for Arrived {
 }
 
 impl Group {
+    /// Whether a copy of an application must stay with its data. The deployed manifest counts.
+    pub(super) fn pins(&self, member: &Member) -> bool {
+        self.spec.is_application && member.has_claims && self.object.cfg.get("/migration").is_none()
+    }
+
     /// Whether a member can be given the template where it is, without being absent on the way.
     pub(in crate::decide) fn is_in_place(
         &self,
@@ -53,6 +58,10 @@ impl Group {
         let Some((template, kind)) = template.zip(store.catalog().kind(&key.kind)) else {
             return false;
         };
+        // Updating it first would let one write both drop a claim and move away from the data.
+        if member.eviction.is_some() && self.pins(member) && !has_claims(&template.cfg) {
+            return false;
+        }
         let stays =
             |path: &str| self.place_path == Some(path) || held.get(path) == template.cfg.get(path);
         if key.kind.as_str() == MACHINE {

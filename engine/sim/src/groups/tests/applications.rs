@@ -125,10 +125,11 @@ fn an_update_that_fails_moves_nothing() {
 
 #[test]
 fn an_application_with_claims_moves_only_if_migration_is_set() {
-    let causes: [fn(&mut Fleet); 5] = [
+    let causes: [fn(&mut Fleet); 6] = [
         |fleet| fleet.set(GREEN, "values/west=1", 0),
         |fleet| fleet.set("cluster/east", "drain=true", 0),
         |fleet| fleet.set(SHOP, "constraints/labels=[location = SK]", 0),
+        |fleet| fleet.set(SHOP, "constraints/labels=[location = SK]; manifest=[y]", 0),
         |fleet| fleet.link("cluster/east", false),
         |fleet| fleet.see(&fleet.live("placement")[0].key.clone(), "check=0 of 1 are ready"),
     ];
