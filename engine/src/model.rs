@@ -31,6 +31,7 @@ pub mod predicate;
 pub mod program;
 pub mod quorum;
 pub mod reach;
+pub mod reason;
 pub mod resource;
 pub mod schema;
 pub mod security;

@@ -125,7 +125,7 @@ async fn a_missing_program_needs_an_operator_and_retries_keep_the_time() -> Resu
     };
     let (failures, since) = after(0).await?;
     assert_eq!(after(failures).await?.1, since);
-    shell.soon("kraken why n1", "an operator: provide").await?;
+    shell.soon("kraken why n1", "an operator, if the error lasts").await?;
     shell.run("kraken set n1 services/web- files/a/state=PRESENT files/a/secret=none").await?;
     shell.soon("kraken why n1", "correct Cfg; file/").await?;
     cluster.pass()

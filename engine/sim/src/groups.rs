@@ -242,6 +242,7 @@ impl Fleet {
             revision: *revision,
             step: None,
             reason: None,
+            reason_code: None,
             waits_for: None,
             since: self.now,
             attempts: 0,

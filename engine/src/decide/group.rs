@@ -45,6 +45,7 @@ use crate::{
         id::{Revision, Uid},
         object::{Object, ObjectRef},
         path::Path,
+        reason::ReasonCode,
         time::Millis,
         value::Value,
         workload::{Action, Cause, DIGEST, MOVES_MAX, Move, ONCE},
@@ -104,6 +105,8 @@ pub(super) struct Moves {
     pub(super) told: BTreeMap<String, usize>,
     /// What keeps it from doing more.
     pub(super) waits: Vec<String>,
+    /// The most urgent code among those reasons.
+    reason_code: Option<ReasonCode>,
     /// Why healing has just paused.
     pub(super) alert: Option<String>,
 }
@@ -267,8 +270,15 @@ impl<'a> Round<'a> {
         false
     }
 
+    /// Like [`wait`](Self::wait), for a reason that has a code.
+    fn wait_with(&mut self, code: ReasonCode, why: String) -> bool {
+        self.out.reason_code = self.out.reason_code.into_iter().chain([code]).min();
+        self.wait(why)
+    }
+
     fn may(&mut self, activity: &str) -> bool {
-        !self.group.spec.suspends(activity) || self.wait(format!("suspend: {activity} is set"))
+        !self.group.spec.suspends(activity)
+            || self.wait_with(ReasonCode::Suspended, format!("suspend: {activity} is set"))
     }
 
     fn may_touch(&mut self, member: &Member) -> bool {
@@ -361,7 +371,10 @@ impl<'a> Round<'a> {
             {
                 self.retire(new, Cause::Upkeep, "it is no longer needed");
             } else {
-                self.wait(format!("{name} comes first, for {}", old.object.key.name));
+                self.wait_with(
+                    ReasonCode::Scheduled,
+                    format!("{name} comes first, for {}", old.object.key.name),
+                );
             }
         }
     }

@@ -29,6 +29,7 @@ use crate::{
         mutation::Lane,
         object::{HOST_PATH, Object, ObjectRef},
         path::Path,
+        reason::ReasonCode,
         status::{PhaseName, Status},
         time::{Millis, Moment},
         value::Value,
@@ -338,18 +339,14 @@ impl Steward {
             self.places.reserve(&node, search.needs);
             moves.reserved.push((node, search.needs));
         }
-        (
-            moves,
-            Report::waiting(
-                format!("no place fits; {record}"),
-                world.now.steady.after_ms(2 * SWEEP_MS),
-            ),
-        )
+        let wake = world.now.steady.after_ms(2 * SWEEP_MS);
+        let report = Report::waiting(format!("no place fits; {record}"), wake);
+        (moves, Report { reason_code: Some(ReasonCode::NoPlace), ..report })
     }
 
     /// Says what does not stand in Dsc yet.
     fn publish(&mut self, world: &World<'_>, object: &Object, report: Report) {
-        let Report { phase, reason, attempts, next_retry, facts, wake } = report;
+        let Report { phase, reason, reason_code, attempts, next_retry, facts, wake } = report;
         let (dsc, today) = (world.dsc(object.uid), world.now.ahead.day(world.now.steady));
         let held = Status::of_lane(dsc, Lane::Quorum);
         let since = held.as_ref().filter(|it| it.phase == phase).map_or(today, |it| it.since);
@@ -358,6 +355,7 @@ impl Steward {
             revision: object.revision,
             step: None,
             reason: Some(reason),
+            reason_code,
             waits_for: None,
             since,
             attempts: attempts.try_into().unwrap_or(u32::MAX),
@@ -381,6 +379,7 @@ impl Report {
         Self {
             phase: PhaseName::Waiting,
             reason,
+            reason_code: None,
             attempts: 0,
             next_retry: None,
             facts: Vec::new(),

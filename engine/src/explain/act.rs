@@ -9,6 +9,7 @@ use crate::{
         link::{LINK_PATH, Link},
         mutation::Lane,
         namesake::namesake_of,
+        reason::ReasonCode,
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
@@ -16,17 +17,8 @@ use crate::{
     plan::view::Subject,
 };
 
-/// After this many failures of a step, retries alone are unlikely to help.
-const FAILURES_TRANSIENT_MAX: u32 = 5;
-/// How errors say that a program, secret, user or folder is missing. Agents report only the text.
-const MISSING: [&str; 6] = [
-    "was not found",
-    "does not exist",
-    "there is no secret",
-    "is not an executable",
-    "is not a folder",
-    "No such file",
-];
+/// The advice after a failed step. Its error may quote any program, so its words decide nothing.
+const ON_ERROR: &str = "an operator, if the error lasts: fix its cause or correct Cfg";
 
 /// Who must act for an object to move on.
 pub fn who_must_act(
@@ -85,14 +77,7 @@ pub(super) fn with_namesake(acts: String, subject: Subject<'_>, now: Millis) -> 
 fn of_phase(subject: Subject<'_>, status: &Status) -> String {
     let step = status.step.as_deref().unwrap_or("the next step");
     let module = step.split('/').next().unwrap_or_default();
-    let error = status.last_error.as_deref().unwrap_or_default();
     match status.phase {
-        PhaseName::BackingOff if MISSING.iter().any(|phrase| error.contains(phrase)) => format!(
-            "an operator: provide what the error names, or correct Cfg; {step} fails until then"
-        ),
-        PhaseName::BackingOff if status.attempts > FAILURES_TRANSIENT_MAX => {
-            format!("an operator: {step} is retried but keeps failing; fix the cause of the error")
-        }
         PhaseName::Converged => {
             "nobody yet: the engine is about to handle the difference".to_owned()
         }
@@ -104,16 +89,16 @@ fn of_phase(subject: Subject<'_>, status: &Status) -> String {
             let kind = subject.catalog.kind(&subject.object.key.kind);
             let mutation = kind.and_then(|kind| kind.mutation_of(step));
             match mutation.filter(|mutation| mutation.disruptive) {
-                None => format!("nobody: {step} is retried automatically until it succeeds"),
+                None => format!("{ON_ERROR}; {step} is retried"),
                 Some(mutation) => format!(
-                    "nobody yet: {step} is retried, and quarantined after {} failures",
+                    "{ON_ERROR}; {step} is retried, and quarantined after {} failures",
                     mutation.retry.attempts_max
                 ),
             }
         }
         PhaseName::Waiting => match &status.waits_for {
             // What a policy asks for stands in its reason, with who may give it.
-            Some(what) if what.starts_with("policy ") || what.starts_with("a guard of") => {
+            Some(what) if status.reason_code == Some(ReasonCode::Held) => {
                 format!(
                     "{what}: {}",
                     status.reason.as_deref().unwrap_or("no reason is reported yet")
@@ -170,25 +155,26 @@ fn steered(subject: Subject<'_>, status: Option<&Status>) -> Option<String> {
         Some(PhaseName::BackingOff) => {
             "the leader: it retries automatically, and at once if you change the desired state"
         }
-        Some(PhaseName::Waiting) => {
-            for_waiting(status.and_then(|it| it.reason.as_deref()).unwrap_or_default())
-        }
+        Some(PhaseName::Waiting) => for_waiting(status.and_then(|it| it.reason_code)),
         _ => "the leader: it is applying the change",
     };
     Some(who.to_owned())
 }
 
-/// Who ends the wait of a group or an application. The leader reports only the text of its reason.
-pub(super) fn for_waiting(reason: &str) -> &'static str {
-    if reason.contains("place fits") {
-        "an operator: add a node, provider or cluster that fits, or relax the constraints"
-    } else if reason.contains("suspend: ") {
-        "an operator: remove the activity from `suspend` to let the leader continue"
-    } else if ["resumes in", "moves in", "comes first"].iter().any(|it| reason.contains(it)) {
-        "nobody: the leader continues automatically"
-    } else {
-        "an operator, if the wait lasts: fix the cause shown as the reason; the leader then \
-         continues automatically"
+/// Who ends the wait of a group or an application.
+pub(super) fn for_waiting(code: Option<ReasonCode>) -> &'static str {
+    match code {
+        Some(ReasonCode::NoPlace) => {
+            "an operator: add a node, provider or cluster that fits, or relax the constraints"
+        }
+        Some(ReasonCode::Suspended) => {
+            "an operator: remove the activity from `suspend` to let the leader continue"
+        }
+        Some(ReasonCode::Scheduled) => "nobody: the leader continues automatically",
+        Some(ReasonCode::Held) | None => {
+            "an operator, if the wait lasts: fix the cause shown as the reason; the leader then \
+             continues automatically"
+        }
     }
 }
 

@@ -18,6 +18,8 @@ use crate::{
 };
 
 const NOW: Millis = Millis::new(100_000);
+const RETRIED: &str =
+    "an operator, if the error lasts: fix its cause or correct Cfg; m/Start is retried";
 const DISCONNECTED: &str = "an operator: check the agent and network of n1; it is disconnected, so \
                             its status may be outdated";
 
@@ -222,7 +224,7 @@ fn somebody_must_act() {
             "nobody yet: revision 2 is being sent to it; its status is for revision 1",
         ),
         (with("InFlight", &[]), "module m: it is running m/Start"),
-        (with("BackingOff", &[]), "nobody: m/Start is retried automatically until it succeeds"),
+        (with("BackingOff", &[]), RETRIED),
         (with("Waiting", &[]), "nobody yet: the engine is about to evaluate it"),
         (
             with("Waiting", &[("n1", "/engine/self/waitsFor", "module m")]),
@@ -234,6 +236,7 @@ fn somebody_must_act() {
                 &[
                     ("n1", "/engine/self/waitsFor", "policy p: resume"),
                     ("n1", "/engine/self/reason", "to resume it"),
+                    ("n1", "/engine/self/reasonCode", "Held"),
                 ],
             ),
             "policy p: resume: to resume it",
@@ -299,13 +302,14 @@ fn the_graph_of_an_object_marks_its_plan() {
 
 #[test]
 fn a_waiting_group_names_who_has_to_do_what() {
+    use crate::model::reason::ReasonCode::{NoPlace, Scheduled, Suspended};
     for (reason, expected) in [
-        ("no place fits; there is no cluster", "an operator: add a node, provider or cluster"),
-        ("suspend: heal is set", "an operator: remove the activity"),
-        ("healing resumes in 5 s", "nobody: "),
-        ("p1 is unreachable or frozen", "an operator, if the wait lasts: fix"),
+        (Some(NoPlace), "an operator: add a node, provider or cluster"),
+        (Some(Suspended), "an operator: remove the activity"),
+        (Some(Scheduled), "nobody: "),
+        (None, "an operator, if the wait lasts: fix"),
     ] {
-        assert!(act::for_waiting(reason).starts_with(expected), "{reason}");
+        assert!(act::for_waiting(reason).starts_with(expected), "{reason:?}");
     }
 }
 

@@ -176,6 +176,7 @@ fn a_node_that_starts_again_takes_back_what_it_had_said_of_itself() {
         revision: Revision::new(1),
         step: None,
         reason: None,
+        reason_code: None,
         waits_for: None,
         since: NOW,
         attempts: 0,

@@ -14,6 +14,7 @@ use crate::model::{
     namesake::namesake_of,
     object::Object,
     path::Path,
+    reason::ReasonCode,
     state::State,
     time::{Ahead, Millis, Moment},
     value::Value,
@@ -85,6 +86,9 @@ pub struct Status {
     pub step: Option<String>,
     /// Why it stands there.
     pub reason: Option<String>,
+    /// The code of that reason, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<ReasonCode>,
     /// What it waits for.
     pub waits_for: Option<String>,
     /// Since when, in milliseconds since the Unix epoch.
@@ -104,6 +108,7 @@ enum Field {
     Revision,
     Step,
     Reason,
+    ReasonCode,
     WaitsFor,
     Since,
     Attempts,
@@ -111,11 +116,12 @@ enum Field {
     NextRetry,
 }
 
-const FIELDS: [&str; 9] = [
+const FIELDS: [&str; 10] = [
     "phase",
     "revision",
     "step",
     "reason",
+    "reasonCode",
     "waitsFor",
     "since",
     "attempts",
@@ -124,7 +130,7 @@ const FIELDS: [&str; 9] = [
 ];
 
 /// The paths of all fields by lane: they are written and read for every object, all the time.
-static PATHS: LazyLock<[[Path; 9]; 2]> = LazyLock::new(|| {
+static PATHS: LazyLock<[[Path; 10]; 2]> = LazyLock::new(|| {
     [Lane::Itself, Lane::Quorum].map(|lane| {
         FIELDS.map(|field| Path::constant(&format!("/engine/{}/{field}", lane.as_str())))
     })
@@ -166,6 +172,7 @@ impl Status {
             (Field::Revision, Some(number(self.revision.get()))),
             (Field::Step, text(&self.step)),
             (Field::Reason, text(&self.reason)),
+            (Field::ReasonCode, self.reason_code.map(|code| code.as_str().into())),
             (Field::WaitsFor, text(&self.waits_for)),
             (Field::Since, Some(number(self.since.get()))),
             (Field::Attempts, Some(number(self.attempts.into()))),
@@ -185,6 +192,7 @@ impl Status {
             revision: Revision::new(number(Field::Revision)?),
             step: text(Field::Step),
             reason: text(Field::Reason),
+            reason_code: value(Field::ReasonCode).and_then(|it| ReasonCode::parse(it.as_str()?)),
             waits_for: text(Field::WaitsFor),
             since: Millis::new(number(Field::Since).unwrap_or_default()),
             attempts: number(Field::Attempts)
@@ -222,6 +230,7 @@ impl Status {
                 && number(Field::Revision, Some(self.revision.get()))
                 && text(Field::Step, self.step.as_deref())
                 && text(Field::Reason, self.reason.as_deref())
+                && text(Field::ReasonCode, self.reason_code.map(ReasonCode::as_str))
                 && text(Field::WaitsFor, self.waits_for.as_deref())
                 && number(Field::Since, Some(self.since.get()))
                 && number(Field::Attempts, Some(self.attempts.into()))
@@ -241,6 +250,7 @@ impl Status {
         Some(Self {
             phase: PhaseName::Waiting,
             reason: Some("its link is down".to_owned()),
+            reason_code: None,
             waits_for: Some("the node to attach again".to_owned()),
             since: link.seen_at,
             ..said
@@ -296,6 +306,7 @@ impl Status {
             revision: said.revision,
             step: None,
             reason: None,
+            reason_code: None,
             waits_for: None,
             since: said.since,
             attempts: 0,
@@ -383,6 +394,7 @@ mod tests {
             revision: Revision::new(revision),
             step: Some("service/Start(web)".to_owned()),
             reason: None,
+            reason_code: None,
             waits_for: None,
             since: Millis::new(7),
             attempts: 2,

@@ -21,6 +21,7 @@ async fn objects_and_explanations() {
     see(&fixture, "n1", &[("/services/web/state", "STOP".into())]).await;
     let waiting = Status {
         step: Some("sim/PowerOn".to_owned()),
+        reason_code: None,
         waits_for: Some("the node that decides sim/PowerOn".to_owned()),
         ..status(PhaseName::Waiting, 3)
     };

@@ -141,6 +141,7 @@ pub(super) fn status(phase: PhaseName, revision: u64) -> Status {
         revision: Revision::new(revision),
         step: None,
         reason: None,
+        reason_code: None,
         waits_for: None,
         since: Millis::new(1_795_176_918_007),
         attempts: 0,

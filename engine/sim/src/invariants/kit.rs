@@ -71,6 +71,7 @@ pub(super) fn settled(phase: PhaseName, reason: Option<&str>) -> What {
         revision: revision(1),
         step: None,
         reason: reason.map(str::to_owned),
+        reason_code: None,
         waits_for: None,
         since: Millis::ZERO,
         attempts: 0,

@@ -4,7 +4,9 @@
 //! Cfg, so a new leader comes to the same result.
 
 use super::{Health, Member, Round, report::span};
-use crate::model::{share::Share, state::State, time::Millis, value::Value, workload::called};
+use crate::model::{
+    reason::ReasonCode, share::Share, state::State, time::Millis, value::Value, workload::called,
+};
 
 /// A replacement counts as failed if it fails within this time of its creation, in milliseconds.
 const PROBATION_MS: u64 = 600_000;
@@ -135,7 +137,10 @@ impl Round<'_> {
         pause.take_if(|it| failing.is_empty() || now >= end(it) || it.settings != settings());
         if let Some(pause) = pause {
             self.is_paused = true;
-            self.wait(format!("healing resumes in {}", span(end(pause), now)));
+            self.wait_with(
+                ReasonCode::Scheduled,
+                format!("healing resumes in {}", span(end(pause), now)),
+            );
         }
     }
 

@@ -8,6 +8,7 @@ use crate::{
     model::{
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
+        reason::ReasonCode,
         value::Value,
         workload::{
             Action, CLUSTER, Cause, MACHINE, MOVES_MAX, PRESENCE, STARTS_ON, called, key_of,
@@ -184,10 +185,13 @@ impl<'a> Round<'a> {
         let place = self.placer.next.as_mut().and_then(VecDeque::pop_front);
         if place.is_none() && self.group.is_scheduled() {
             let record = self.scope.places.record(&self.search(), None);
-            self.wait(format!(
-                "no {}place fits; {record}",
-                if self.all.is_empty() { "" } else { "other " }
-            ));
+            self.wait_with(
+                ReasonCode::NoPlace,
+                format!(
+                    "no {}place fits; {record}",
+                    if self.all.is_empty() { "" } else { "other " }
+                ),
+            );
             return Err(());
         }
         Ok(place)

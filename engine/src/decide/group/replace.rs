@@ -7,6 +7,7 @@ use crate::{
         object::HOST_PATH,
         path::Path,
         predicate::On,
+        reason::ReasonCode,
         schema::Goal,
         value::Value,
         workload::{Action, Cause, MACHINE, called, site_of},
@@ -348,7 +349,10 @@ impl<'a> Round<'a> {
             && self.tries.count == 0
             && cfg.text("/placed/by") == Some(&search.ask.class)
         {
-            self.wait(format!("{why}; it moves in {}", span(due, self.today())));
+            self.wait_with(
+                ReasonCode::Scheduled,
+                format!("{why}; it moves in {}", span(due, self.today())),
+            );
             return None;
         }
         self.placer.better = Some(called(&better));

@@ -6,6 +6,7 @@ use super::{Group, Health, Member, Memory, Round, Scope, placing::PINNED};
 use crate::{
     model::{
         id::Uid,
+        reason::ReasonCode,
         status::PhaseName,
         time::Millis,
         value::Value,
@@ -22,6 +23,7 @@ const AGAIN_MS: u64 = 1_000;
 pub(in crate::decide) struct Report {
     pub(in crate::decide) phase: PhaseName,
     pub(in crate::decide) reason: String,
+    pub(in crate::decide) reason_code: Option<ReasonCode>,
     pub(in crate::decide) attempts: u64,
     /// A time of day.
     pub(in crate::decide) next_retry: Option<Millis>,
@@ -203,6 +205,7 @@ impl<'a> Round<'a> {
         Report {
             phase,
             reason: said.join("; "),
+            reason_code: self.out.reason_code,
             attempts: self.tries.count,
             next_retry,
             facts,

@@ -5,6 +5,7 @@ use crate::{
     model::{
         event::{EventKind, Happening},
         id::AttemptId,
+        reason::ReasonCode,
         status::{PhaseName, Status},
         time::Millis,
     },
@@ -138,6 +139,8 @@ impl Machine {
             phase: self.name(),
             revision: self.revision,
             reason,
+            reason_code: matches!(self.phase, Phase::Waiting(Waiting::Policy { .. }))
+                .then_some(ReasonCode::Held),
             waits_for,
             since: self.since,
             attempts: count.map_or(0, |count| count.failures),

@@ -80,6 +80,7 @@ impl Explained {
             revision: object.revision,
             step: Some(format!("{kind}/LayDown")),
             reason: None,
+            reason_code: None,
             waits_for: None,
             since: NOW,
             attempts: 0,

@@ -76,6 +76,7 @@ fn status(phase: PhaseName, revision: u64) -> Status {
         revision: Revision::new(revision),
         step: None,
         reason: Some("no way leads there".to_owned()),
+        reason_code: None,
         waits_for: None,
         since: Millis::ZERO,
         attempts: 0,

@@ -100,6 +100,7 @@ fn said(fleet: &mut Fleet, phase: PhaseName, of: u64) {
         revision: revision(of),
         step: None,
         reason: None,
+        reason_code: None,
         waits_for: None,
         since: NOW,
         attempts: 0,

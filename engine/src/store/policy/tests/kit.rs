@@ -252,6 +252,7 @@ impl Yard {
             revision: self.store.revision(),
             step: Some("image/Serve".to_owned()),
             reason: None,
+            reason_code: None,
             waits_for: None,
             since: now,
             attempts: failures,
