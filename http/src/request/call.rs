@@ -106,9 +106,10 @@ impl Call {
     /// Reads the store for a check of other permissions than `read`.
     pub(crate) async fn read_as_caller<R: Send>(
         &self,
+        consistency: Consistency,
         answer: impl FnOnce(&Store) -> R + Send,
     ) -> Result<R, Problem> {
-        self.read_store(Consistency::Linearizable, false, answer).await
+        self.read_store(consistency, false, answer).await
     }
 
     async fn read_store<R: Send>(

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
+use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{
         command::{Command, Condition, Op, Precondition, Proposal, Refusal, Targets, Txn},
@@ -41,7 +42,7 @@ pub(super) async fn put(
 ) -> Result<Response, Problem> {
     let before = match name.map(|it| at.key(it)).transpose()? {
         Some(key) => Some(
-            call.read_as_caller(|store| store.find(&key).cloned())
+            call.read_as_caller(Consistency::Linearizable, |store| store.find(&key).cloned())
                 .await?
                 .ok_or(Refusal::NoSuchObject(key))?,
         ),
@@ -105,7 +106,8 @@ pub(super) async fn delete(
             store.find(&key).filter(|_| force && [APPLICATION, CLUSTER].contains(&at.kind.ours));
         owner.iter().flat_map(|it| store.owned_by(it.uid)).map(|it| it.key.clone()).collect()
     };
-    let objects = [vec![key.clone()], call.read_as_caller(parts).await?].concat();
+    let objects =
+        [vec![key.clone()], call.read_as_caller(Consistency::Linearizable, parts).await?].concat();
     let ops = objects.into_iter().map(|object| Op::Delete { object, force }).collect();
     call.propose(Command::Txn(Txn { ops, ..Txn::default() })).await?;
     let states = awaited(&mut call);

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{mutex::lock, object::Object},
     store::Store,
@@ -38,7 +39,7 @@ async fn permitted(call: &mut Call) -> Result<(Arc<Object>, Arc<SerialConsoles>)
         store.permit_shell(node)?;
         Ok::<_, Problem>(store.enforced(node))
     };
-    let node = call.read_as_caller(find).await??;
+    let node = call.read_as_caller(Consistency::Linearizable, find).await??;
     Ok((node, call.shared.api.serial.clone().ok_or_else(closed)?))
 }
 
@@ -58,10 +59,17 @@ async fn open(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let mut inputs = lock(&consoles.inputs);
     inputs.retain(|_, input| !input.is_closed());
     inputs.insert((node.key.name.clone(), session.clone()), typed);
+    let name = node.key.name.clone();
     let relay = task::spawn((consoles.open)(node, force, (input, output)));
     task::spawn(async move {
         let mut next = printed.recv().await;
         while let Some(bytes) = next {
+            if let Err(why) = shell::still_permitted(&call, &name).await {
+                lines
+                    .write(None, &SerialData { session, bytes: Vec::new(), error: Some(why) })
+                    .await?;
+                return lines.flush().await;
+            }
             lines.write(None, &SerialData { session: session.clone(), bytes, error: None }).await?;
             lines.flush().await?;
             next = timeout(IDLE_INTERVAL, printed.recv()).await.unwrap_or(Some(Vec::new()));

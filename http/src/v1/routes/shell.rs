@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use kraken_actors::shell::Shell;
+use kraken_actors::{quorum::Consistency, shell::Shell};
 use kraken_engine::{
     model::{
         id::Name,
@@ -53,6 +53,14 @@ pub(super) fn node<'a>(store: &'a Store, name: &str) -> Result<&'a Arc<Object>, 
     found.ok_or_else(|| Problem::NoSuchObject(format!("node {name:.128}")))
 }
 
+/// Whether the caller of an open stream still has permission for a node. A change of the node's
+/// labels or secrets can end it, although the caller's roles stay the same.
+pub(super) async fn still_permitted(call: &Call, name: &Name) -> Result<(), String> {
+    let permit = |store: &Store| Ok::<_, Problem>(store.permit_shell(node(store, name.as_str())?)?);
+    let permitted = call.read_as_caller(Consistency::Stale, permit).await.flatten();
+    permitted.map_err(|why| format!("the permission has ended: {why}"))
+}
+
 /// Opens the response, and records the action before it begins.
 pub(super) async fn begin(call: &Call, action: &str) -> Result<(Shell, Lines, Response), Problem> {
     let api = &call.shared.api;
@@ -99,14 +107,14 @@ async fn run(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             "the timeout is 1 ms to a day, and the fan-out 1 to {FANOUT_MAX}"
         )));
     }
-    let store = call.read_as_caller(Store::clone).await?;
+    let store = call.read_as_caller(Consistency::Linearizable, Store::clone).await?;
     let nodes = offload(move || targets(&store, &which)).await??;
     let job = getrandom::u64().map_err(|error| Problem::Internal(error.to_string()))?;
     let action = format!("run {command:?} on {}", nodeset::fold(nodes.iter().map(Name::as_str)));
     let (shell, lines, response) = begin(&call, &action).await?;
     let start = ShellRequest::Start { job, command, timeout_ms };
     task::spawn(fan_out(
-        Run { shell, job, start, cancel: CancellationToken::new() },
+        Run { call: Arc::new(call), shell, job, start, cancel: CancellationToken::new() },
         nodes,
         fanout,
         lines,
@@ -117,6 +125,7 @@ async fn run(mut call: Call, body: Bytes) -> Result<Response, Problem> {
 /// One command.
 #[derive(Clone)]
 struct Run {
+    call: Arc<Call>,
     shell: Shell,
     job: u64,
     start: ShellRequest,
@@ -171,9 +180,15 @@ impl Run {
 
     /// Only the question for the result is repeated, never the start.
     async fn result(&self, node: &Name) -> ShellReply {
+        if let Err(why) = still_permitted(&self.call, node).await {
+            return ShellReply::Failed(why);
+        }
         let (mut reply, mut heard) =
             (self.shell.ask(node, self.start.clone()).await, Instant::now());
         loop {
+            if let Err(why) = still_permitted(&self.call, node).await {
+                return ShellReply::Failed(why);
+            }
             match reply {
                 ShellReply::Running => heard = Instant::now(),
                 ShellReply::Lost if heard.elapsed() < Duration::from_millis(RUN_LEASE_MS) => {
@@ -216,7 +231,7 @@ async fn logs(mut call: Call) -> Result<Response, Problem> {
         store.permit_shell(node)?;
         Ok::<_, Problem>((node.key.name.clone(), source(&store.enforced(node).cfg, &service)))
     };
-    let (node, source) = call.read_as_caller(find).await??;
+    let (node, source) = call.read_as_caller(Consistency::Linearizable, find).await??;
     let (shell, mut lines, response) =
         begin(&call, &format!("read the log of {service} on {node}")).await?;
     task::spawn(async move {
@@ -225,7 +240,8 @@ async fn logs(mut call: Call) -> Result<Response, Problem> {
             let request =
                 ShellRequest::Read { source: source.clone(), cursor: cursor.take(), lines: count };
             let mut part = ContentView::default();
-            match shell.ask(&node, request).await {
+            let reply = shell.ask(&node, request).await;
+            match still_permitted(&call, &node).await.map_or_else(ShellReply::Failed, |()| reply) {
                 ShellReply::Log(text, next) => (part.content, cursor) = (text, next),
                 other => part.error = Some(failure(other)),
             }
