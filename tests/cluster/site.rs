@@ -68,6 +68,14 @@ async fn profiles_labels_and_commands_need_permissions() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_role_has_no_effect_beyond_its_selector_through_labels_or_streams() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    cluster.require_security().await?;
+    scenario(&cluster, "indirect_permissions").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_held_node_keeps_its_previous_state_over_restarts() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 3)).await?;
     scenario(&cluster, "rollout_stops").await?;

@@ -1,11 +1,14 @@
 //! What a template depends on, found by scanning its source. Members of different releases must
 //! agree on this, so it does not use the template library.
 
+mod queries;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+pub(crate) use self::queries::NodeQueries;
 use crate::model::{
     dsc::Dsc,
     id::Name,
@@ -41,9 +44,24 @@ impl NodeEntry {
             addresses
                 .extend(reported.filter(|it| it.parse::<core::net::Ipv4Addr>().is_ok()).take(16));
         }
-        let addresses = addresses.into_iter().map(str::to_owned).collect();
-        Self { name: node.key.name.clone(), labels: node.labels.clone(), addresses }
+        let addresses = addresses.into_iter().map(on_one_line).collect();
+        let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
+        Self { name: node.key.name.clone(), labels: labels.collect(), addresses }
     }
+}
+
+/// Escapes line breaks and other control characters, except tabs, so that no value of one node
+/// starts a line in a file of another.
+fn on_one_line(value: &str) -> String {
+    let mut escaped = String::with_capacity(value.len());
+    for c in value.chars() {
+        if c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}') {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 fn is_word(c: char) -> bool {

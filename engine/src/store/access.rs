@@ -7,6 +7,7 @@ mod changes;
 mod paths;
 mod profiles;
 mod shell;
+mod templates;
 
 use std::sync::Arc;
 

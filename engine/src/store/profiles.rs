@@ -54,7 +54,7 @@ impl Profiles {
         self.versions.is_empty()
     }
 
-    fn listed(&self, list: Option<&Value>) -> Vec<&Profile> {
+    pub(super) fn listed(&self, list: Option<&Value>) -> Vec<&Profile> {
         let ids = list.into_iter().flat_map(Value::texts);
         ids.filter_map(|id| self.versions.get(id)).map(Arc::as_ref).collect()
     }

@@ -9,6 +9,8 @@ FILES=data/modules/file/files
 holds() { diff <(echo "$(<"$1/$FILES/$2")") - <<<"$3"; }
 revision() { curl -fsS "$URL/v1/nodes" | jq -e .revision; }
 is_running() { [[ -s $1 ]] && grep -qs '^State:.[RSD]' "/proc/$(<"$1")/status"; }
+# as TOKEN COMMAND..
+as() { KRAKEN_TOKEN=$1 KRAKEN_CA=$CURL_CA_BUNDLE KRAKEN_SERVER=${URL/http:/https:} "${@:2}"; }
 
 profiles() {
   kraken label 'n[1-2]' role=compute
@@ -232,7 +234,6 @@ END
   deployer=$(kraken token create --for program --name deployer --role deployer)
   operator=$(kraken token create --for program --name operator --role operator)
   profile db role=db 'files: {password: {secret: db}}'
-  as() { KRAKEN_TOKEN=$1 KRAKEN_CA=$CURL_CA_BUNDLE KRAKEN_SERVER=${URL/http:/https:} "${@:2}"; }
 
   as "$deployer" profile web team=web 'files: {a: {content: mine}}'
   soon holds n1 a mine
@@ -248,6 +249,35 @@ END
   exits 4 run as "$operator" kraken logs n1 sshd
   [[ ! -e ran ]]
   soon says 'token/deployer*allowed' kraken audit
+}
+
+indirect_permissions() {
+  local tenant log command
+  kraken label n1 team=web rack=$'r1\nmore'
+  kraken label m1 role=head
+  kraken role set web --verbs read,update,run --selector team=web
+  tenant=$(kraken token create --for program --name web --role web)
+  profile head role=head "files: {trusted: {template: \"{{ nodes('trusted=yes') | fold }}\"},
+    racks: {template: \"{% for it in nodes('team=web') %}{{ it.labels.rack }}{% endfor %}\"}}"
+  soon holds m1 racks 'r1\nmore'
+  exits 4 'hidden node*nodes()' as "$tenant" kraken label n1 rack=r2
+  exits 4 'hidden node*nodes()' as "$tenant" kraken label n1 trusted=yes
+  as "$tenant" kraken label n1 note=unread
+
+  kraken set n1 services/talk/{state=RUN,command=sh,'args=["-c", "echo first; exec sleep 600"]'}
+  converged n1
+  as "$tenant" timeout 100 kraken logs n1 talk -f &>talk.log &
+  log=$!
+  as "$tenant" kraken run n1 --timeout 100s -- "echo \$\$ >$PWD/run.pid; exec sleep 600" &>run.log &
+  command=$!
+  soon grep first talk.log
+  soon is_running run.pid
+  kraken label n1 team=db
+  not wait "$log"
+  not wait "$command"
+  grep 'permission has ended' talk.log
+  grep 'permission has ended' run.log
+  soon not is_running run.pid
 }
 
 version() { profile app role=app "files: {conf: {content: $1}}, services: {app: {command: $2, args: ['600']}}"; }

@@ -67,7 +67,7 @@ impl Store {
             });
             judged.map_err(|what| forbidden(view, &what))?;
         }
-        Ok(())
+        self.permit_template_inputs(view, touched)
     }
 
     /// Whether writing a path needs the verb `run` too.
