@@ -13,7 +13,7 @@ use kraken_engine::model::{
     reach::{ReachError, Response},
     template::NodeEntry,
 };
-use kraken_template::{Job, isolated};
+use kraken_template::Job;
 use tokio::{
     sync::{Mutex, OnceCell},
     task,
@@ -115,13 +115,13 @@ impl Cache {
 }
 
 fn answer(job: Job, nodes: Arc<[NodeEntry]>) -> Answer {
-    if !job.uses_nodes() {
+    if !job.uses_nodes().map_err(ReachError::Refused)? {
         return Err(ReachError::Refused("the template does not call nodes()".to_owned()));
     }
-    if !job.is_shared() {
+    if !job.is_shared().map_err(ReachError::Refused)? {
         return Ok(Response::Nodes(digest(&nodes), nodes));
     }
     tracing::info!(nodes = nodes.len(), "renders a shared template");
-    let text = isolated::render(&[job], &nodes).swap_remove(0).map_err(ReachError::Refused)?;
+    let text = job.render(&nodes).map_err(ReachError::Refused)?;
     Ok(Response::Rendered(digest(&text), text.into()))
 }

@@ -45,6 +45,11 @@ async fn existing_files_keep_their_content_and_only_created_ones_are_removed() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn members_and_agents_outlive_templates_that_exhaust_memory_or_stack() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "costly_templates").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn many_resources_converge_in_order_beside_a_hanging_one() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "order").await
 }

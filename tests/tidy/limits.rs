@@ -37,6 +37,8 @@ const ROWS: &[(&str, &str)] = &[
     ("entries of a source tree", "TREE_ENTRIES_MAX"),
     ("result of a template", "RENDERED_BYTES_MAX"),
     ("instructions of one rendering", "TEMPLATE_STEPS_MAX"),
+    ("processor time of one rendering, in seconds", "CPU_SECONDS_MAX"),
+    ("address space of the process that renders", "server::MEMORY_BYTES_MAX"),
     ("inheriting nodes that a plan shows in detail", "DETAILED_NODES_MAX"),
     ("diffs that a plan shows", "DIFFS_MAX"),
     ("length of a remote command", "shell::COMMAND_BYTES_MAX"),

@@ -1,6 +1,8 @@
 //! The dialect of templates and its limits.
 
-use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior, syntax::SyntaxConfig};
+use minijinja::{
+    AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, syntax::SyntaxConfig,
+};
 
 /// Most instructions that one rendering executes.
 const TEMPLATE_STEPS_MAX: u64 = 5_000_000;
@@ -26,13 +28,18 @@ pub(crate) fn environment<'a>() -> Environment<'a> {
 /// Formats an error as `line N: cause`.
 pub(crate) fn describe(error: &Error, source: &str) -> String {
     let line = error.line().unwrap_or(1);
+    if error.kind() == ErrorKind::OutOfFuel {
+        return format!("line {line}: over {TEMPLATE_STEPS_MAX} instructions; shorten its loops");
+    }
     match error.detail().or_else(|| source.get(error.range()?)) {
         Some(detail) => format!("line {line}: {}: {detail:.200}", error.kind()),
         None => format!("line {line}: {}", error.kind()),
     }
 }
 
-/// Checks the syntax of a template. The error begins with the line.
-pub fn check(source: &str) -> Result<(), String> {
-    environment().template_from_str(source).map(drop).map_err(|error| describe(&error, source))
+/// Compiles a template in this process, and returns the global names that it uses.
+pub(crate) fn variables(source: &str) -> Result<Vec<String>, String> {
+    let environment = environment();
+    let template = environment.template_from_str(source).map_err(|it| describe(&it, source))?;
+    Ok(template.undeclared_variables(false).into_iter().collect())
 }

@@ -1,89 +1,94 @@
-//! Renders in a child process with limits on memory and processor time. The library cannot limit
-//! memory, and a template for some node must not be able to take a member down.
+//! Compiles and renders templates in a child process, so that none can exhaust the memory or the
+//! stack of a member or an agent. Compiling is as dangerous as rendering: it evaluates constants.
+//!
+//! A program that has not called [`serve_if_asked`], such as a unit test, does the work itself.
+
+mod server;
+mod worker;
 
 use std::{
-    io::{self, Write as _},
-    process::{Command, ExitCode, Stdio},
+    process::ExitCode,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::{Duration, Instant},
 };
 
-use kraken_engine::model::template::NodeEntry;
-use rustix::process::{Resource, Rlimit, setrlimit};
+use kraken_engine::model::template::{self, NodeEntry};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::Job;
+use self::{server::Request, worker::Worker};
+use crate::{Job, environment};
 
 /// The argument that makes the program a rendering process.
 const ARGUMENT: &str = "__render";
-/// The address space of that process, of which the allocator reserves 1 GiB at its start.
-const MEMORY_BYTES_MAX: u64 = 1_536 << 20;
-const CPU_SECONDS_MAX: u64 = 5;
 /// The size of results after which the remaining jobs are skipped.
 const RESULTS_BYTES_MAX: usize = 32 << 20;
+/// The time after which they are skipped.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 static IS_OFFERED: AtomicBool = AtomicBool::new(false);
-/// One process runs at a time.
-static TURN: Mutex<()> = Mutex::new(());
-
-type Results = Vec<Result<String, String>>;
+/// There are two, so that the syntax check of a write never waits for a slow rendering.
+static COMPILER: Worker = Worker::new();
+static RENDERER: Worker = Worker::new();
 
 /// Call this first in `main`, and exit with its result if there is one.
 pub fn serve_if_asked() -> Option<ExitCode> {
     IS_OFFERED.store(true, Ordering::Relaxed);
     std::env::args_os().nth(1).filter(|first| first == ARGUMENT)?;
-    Some(serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+    Some(server::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
-fn serve() -> io::Result<()> {
-    for (resource, limit) in
-        [(Resource::As, MEMORY_BYTES_MAX), (Resource::Cpu, CPU_SECONDS_MAX), (Resource::Core, 0)]
-    {
-        // It fails only where the limit is lower already.
-        setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) }).ok();
+/// Checks the syntax of a template. A syntax error begins with its line. Blocks.
+pub fn check(source: &str) -> Result<(), String> {
+    variables(source).map(drop)
+}
+
+/// The global names that a template uses. Blocks.
+fn variables(source: &str) -> Result<Vec<String>, String> {
+    if !IS_OFFERED.load(Ordering::Relaxed) {
+        return environment::variables(source);
     }
-    let (jobs, nodes): (Vec<Job>, _) =
-        rmp_serde::from_read(io::stdin().lock()).map_err(io::Error::other)?;
-    let bytes = rmp_serde::to_vec(&render_here(&jobs, &nodes)).map_err(io::Error::other)?;
-    io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush())
+    COMPILER.ask(xxh3_64(source.as_bytes()), &Request::Compile(source.to_owned()), None)?
 }
 
-fn render_here(jobs: &[Job], nodes: &Arc<[NodeEntry]>) -> Results {
-    let mut bytes = 0;
+impl Job {
+    /// Whether the template calls `nodes()`. Blocks.
+    pub fn uses_nodes(&self) -> Result<bool, String> {
+        Ok(template::mentions(&self.source, "nodes") && self.uses_any(&["nodes"])?)
+    }
+
+    /// Whether all nodes with the same [`digest`](Self::digest) get the same result. Blocks.
+    pub fn is_shared(&self) -> Result<bool, String> {
+        Ok(!self.uses_any(&["node", "facts", "secret"])?)
+    }
+
+    fn uses_any(&self, names: &[&str]) -> Result<bool, String> {
+        let used = variables(&self.source).map_err(|why| self.error(&why))?;
+        Ok(used.iter().any(|name| names.contains(&name.as_str())))
+    }
+
+    /// Renders the template. An error names the template, and the line if there is one. Blocks.
+    pub fn render(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
+        if !IS_OFFERED.load(Ordering::Relaxed) {
+            return self.render_here(nodes);
+        }
+        let request = Request::Render(Box::new(self.clone()));
+        RENDERER.ask(self.digest(), &request, Some(nodes)).map_err(|why| self.error(&why))?
+    }
+}
+
+/// Renders the jobs of one request, as far as its limits allow. Blocks.
+pub fn render(jobs: &[Job], nodes: &Arc<[NodeEntry]>) -> Vec<Result<String, String>> {
+    let (mut bytes, since) = (0, Instant::now());
     let render = |job: &Job| {
-        if bytes > RESULTS_BYTES_MAX {
-            return Err("too much output for one request; see `kraken render`".to_owned());
+        if bytes > RESULTS_BYTES_MAX || since.elapsed() > BATCH_TIMEOUT {
+            return Err("too much to render for one request; see `kraken render`".to_owned());
         }
         job.render(nodes).inspect(|text| bytes += text.len())
     };
     jobs.iter().map(render).collect()
-}
-
-/// Renders jobs, with secrets masked. Blocks. A program that has not called [`serve_if_asked`]
-/// renders them itself.
-pub fn render(jobs: &[Job], nodes: &Arc<[NodeEntry]>) -> Results {
-    if jobs.is_empty() || !IS_OFFERED.load(Ordering::Relaxed) {
-        return render_here(jobs, nodes);
-    }
-    let _turn = TURN.lock();
-    ask_child(jobs, nodes).unwrap_or_else(|error| vec![Err(error.to_string()); jobs.len()])
-}
-
-fn ask_child(jobs: &[Job], nodes: &[NodeEntry]) -> io::Result<Results> {
-    let request = rmp_serde::to_vec(&(jobs, nodes)).map_err(io::Error::other)?;
-    let mut command = Command::new("/proc/self/exe");
-    let mut child = command
-        .args(loader_arguments())
-        .arg(ARGUMENT)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()?;
-    // If this fails, there is no result either.
-    drop(child.stdin.take().map(|mut input| input.write_all(&request)));
-    rmp_serde::from_slice(&child.wait_with_output()?.stdout)
-        .map_err(|_| io::Error::other("a template needs too much memory or time"))
 }
 
 /// The arguments with which `/proc/self/exe` becomes this program again. There are none, unless

@@ -29,14 +29,13 @@ pub const RENDERED_BYTES_MAX: usize = 4 << 20;
 pub struct Job {
     /// What errors call it.
     name: String,
-    source: String,
+    pub(crate) source: String,
     node: Name,
     labels: Labels,
     /// The variables, or the whole effective Cfg if the template may read that.
     cfg: State,
     facts: State,
     /// The values of secrets. Without them, each is rendered as `(secret NAME)`.
-    #[serde(skip)]
     pub secrets: Option<BTreeMap<String, String>>,
 }
 
@@ -79,20 +78,9 @@ impl Job {
         template::secrets(&self.source).collect()
     }
 
-    /// Whether the template calls `nodes()`.
-    pub fn uses_nodes(&self) -> bool {
-        template::mentions(&self.source, "nodes") && self.uses_any(&["nodes"])
-    }
-
-    /// Whether all nodes with the same [`digest`](Self::digest) get the same result.
-    pub fn is_shared(&self) -> bool {
-        !self.uses_any(&["node", "facts", "secret"])
-    }
-
-    fn uses_any(&self, names: &[&str]) -> bool {
-        let used =
-            environment().template_from_str(&self.source).map(|it| it.undeclared_variables(false));
-        used.is_ok_and(|used| names.iter().any(|name| used.contains(*name)))
+    /// Puts the name of the template before an error.
+    pub(crate) fn error(&self, why: &str) -> String {
+        format!("{}, {why}", self.name)
     }
 
     /// A digest of the template and its variables.
@@ -102,7 +90,7 @@ impl Job {
     }
 
     /// Renders the template in this process. An error names the template and the line.
-    pub fn render(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
+    pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
         let (mut environment, nodes, secrets) =
             (environment(), nodes.clone(), self.secrets.clone());
         environment.add_function("nodes", move |selector: Rest<String>| select(&nodes, &selector));
@@ -133,7 +121,7 @@ impl Job {
             }
             Err(error) => describe(&error, &self.source),
         };
-        Err(format!("{}, {why}", self.name))
+        Err(self.error(&why))
     }
 
     fn context(&self) -> Jinja {

@@ -9,6 +9,6 @@ mod job;
 mod tests;
 
 pub use self::{
-    environment::check,
+    isolated::check,
     job::{Job, RENDERED_BYTES_MAX},
 };

@@ -56,7 +56,10 @@ fn mistakes_and_excesses_are_errors() {
         ("{{ '10.0.0.0/24' | ipadd(256) }}", "out of range"),
         ("{{ secret(vars.raw) }}", "literally"),
         ("{% macro m() %}{{ m() }}{% endmacro %}{{ m() }}", "recursion"),
-        ("{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}", "fuel"),
+        (
+            "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}",
+            "over 5000000 instructions",
+        ),
         ("{{ 'x' * 4194305 }}", "limited to 4194304 bytes"),
     ] {
         let error = render(source).unwrap_err();
@@ -75,8 +78,12 @@ fn an_error_does_not_quote_a_secret() {
 
 #[test]
 fn only_templates_that_ignore_their_node_are_shared() {
-    assert!(job("{% for node in nodes() %}{{ node.name }}{{ vars.raw }}{% endfor %}").is_shared());
+    assert!(
+        job("{% for node in nodes() %}{{ node.name }}{{ vars.raw }}{% endfor %}")
+            .is_shared()
+            .unwrap()
+    );
     for own in ["node.name", "facts.os", "secret('a')"] {
-        assert!(!job(&format!("{{{{ nodes() }}}}{{{{ {own} }}}}")).is_shared());
+        assert!(!job(&format!("{{{{ nodes() }}}}{{{{ {own} }}}}")).is_shared().unwrap());
     }
 }

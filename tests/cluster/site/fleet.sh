@@ -154,6 +154,25 @@ existing_files() {
   holds n1 log2 written
 }
 
+costly_templates() {
+  local node
+  kraken label m1,n1 role=any
+  profile good role=any "files: {big: {content: kept}, $(seq -f 'f%g: {template: "{{ node.name }}"},' 50)}"
+  converged m1,n1
+  # It overflows the stack of the compiler.
+  echo "{kind: node, name: n1, cfg: {files/deep/template: '{{ a$(printf '|e%.0s' {1..400000}) }}'}}" >deep.yaml
+  says 'nested too deeply' curl -sS -H 'content-type: application/yaml' --data-binary @deep.yaml "$URL/v1/apply"
+  profile bad role=any "files: {big: {template: '{% set s = namespace(all=[]) %}{% for i in range(10000) %}
+    {% set s.all = [s.all, \"c[1-10000]\" | expand] %}{% endfor %}'}}" 10
+  for node in m1 n1; do soon says 'too much memory' kraken why "$node"; done
+  fails 'too much memory' kraken render n1 files/big
+  kraken set profile/good 'node/files/f1/template={{ 6 * 7 }}'
+  soon holds n1 f1 42
+  holds n1 big kept
+  kraken delete -k profile bad
+  converged m1,n1
+}
+
 order() {
   kraken label n1 role=big
   fails cycle profile big role=big 'files: {a: {after: [files/b]}, b: {after: [files/a]}}'

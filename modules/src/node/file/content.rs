@@ -1,6 +1,10 @@
 //! Gets the content of files that is not literal: secrets, templates and Base64.
 
-use std::{ops::Bound, sync::Arc, time::Duration};
+use std::{
+    ops::Bound,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_actors::module::ObjectView;
@@ -18,6 +22,8 @@ use super::{Keeper, OPENED, TOP, Target, observation::Observation, wanted::place
 
 /// How long a poll waits for a member if it has an earlier result.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a failed rendering stands while its inputs are the same, so that it delays no others.
+const RETRY_DELAY: Duration = Duration::from_mins(5);
 
 /// The last result of a template.
 #[derive(Clone)]
@@ -25,7 +31,8 @@ pub(super) struct Rendering {
     job: Arc<Job>,
     /// What a member sent for `nodes()`.
     nodes: Option<Response>,
-    base64: Value,
+    base64: Result<Value, String>,
+    at: Instant,
 }
 
 pub(super) fn base64_of(name: &Name, cfg: &State) -> Result<Option<String>, String> {
@@ -102,30 +109,32 @@ impl Keeper {
             crate::runtime::secrets::variables(&named, self.reporter.secrets(), age).await;
         job.secrets = Some(secrets.map_err(|error| error.to_string())?);
         let last = lock(&self.renderings).get(name).cloned();
-        let known = last
-            .as_ref()
-            .filter(|it| it.job.digest() == job.digest())
-            .and_then(|it| it.nodes.clone());
+        let (digest, job) = (job.digest(), Arc::new(job));
+        let known = last.as_ref().filter(|it| it.job.digest() == digest).map(|it| it.nodes.clone());
+        let uses_nodes = if let Some(nodes) = &known {
+            nodes.is_some()
+        } else {
+            let job = job.clone();
+            task::spawn_blocking(move || job.uses_nodes()).await.map_err(|it| it.to_string())??
+        };
         let nodes =
-            if job.uses_nodes() { Some(self.nodes(name, &job, known).await?) } else { None };
-        if let Some(last) = last.filter(|it| *it.job == job && it.nodes == nodes) {
-            return Ok(last.base64);
+            if uses_nodes { Some(self.nodes(name, &job, known.flatten()).await?) } else { None };
+        let is_current = |it: &Rendering| it.base64.is_ok() || it.at.elapsed() < RETRY_DELAY;
+        if let Some(last) = last.filter(|it| it.job == job && it.nodes == nodes && is_current(it)) {
+            return last.base64;
         }
         let render = move || {
             let text = match &nodes {
-                Some(Response::Rendered(_, text)) => text.to_string(),
-                Some(Response::Nodes(_, all)) => job.render(all)?,
-                _ => job.render(&Arc::default())?,
+                Some(Response::Rendered(_, text)) => Ok(text.to_string()),
+                Some(Response::Nodes(_, all)) => job.render(all),
+                _ => job.render(&Arc::default()),
             };
-            Ok::<_, String>(Rendering {
-                job: Arc::new(job),
-                nodes,
-                base64: STANDARD.encode(text).into(),
-            })
+            let base64 = text.map(|text| STANDARD.encode(text).into());
+            Rendering { job, nodes, base64, at: Instant::now() }
         };
-        let rendering = task::spawn_blocking(render).await.map_err(|error| error.to_string())??;
+        let rendering = task::spawn_blocking(render).await.map_err(|error| error.to_string())?;
         lock(&self.renderings).insert(name.clone(), rendering.clone());
-        Ok(rendering.base64)
+        rendering.base64
     }
 
     /// Asks a member. While none answers, the last answer stands.
