@@ -49,6 +49,7 @@
 //! The actor is restarted by the module host; the commands that it ran are then killed.
 
 mod desired;
+mod failure;
 mod observation;
 mod orphan;
 mod record;

@@ -31,9 +31,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     desired::{DesiredSpec, Reader},
+    failure::{ended, failed, failure_of, is_missing, still_to_do},
     observation::{Checked, KEYS, State},
     orphan,
-    record::{End, Failure, Folder, Past, RUN_VARIABLE, Record},
+    record::{Failure, Folder, Past, RUN_VARIABLE, Record},
 };
 use crate::runtime::{
     command::{self, Finished},
@@ -425,59 +426,6 @@ async fn write(slot: &Slot, record: Record) -> Outcome {
         Ok(written) => written.map_err(MutateError::transient),
         // The module ends.
         Err(_) => Err(MutateError::Cancelled),
-    }
-}
-
-/// What became of a run of `apply`.
-fn ended(run: Result<Finished, command::Error>) -> End {
-    match run {
-        Ok(finished) => {
-            let well = finished.status.success();
-            let failure = (!well).then(|| failure_of(&finished, "apply"));
-            End { exit_code: finished.status.code(), failure }
-        }
-        Err(error) => End { exit_code: None, failure: Some(failed(error, "apply")) },
-    }
-}
-
-/// What is wrong after a good run of `apply`, if anything is.
-fn still_to_do(checked: Option<&Checked>) -> Option<Failure> {
-    match checked {
-        None | Some(Checked::Passed) => None,
-        Some(Checked::Unclear(failure)) => Some(failure.clone()),
-        Some(Checked::Failed(failure)) => {
-            let error = format!("apply exited with status 0, but {}", failure.error);
-            Some(Failure { error, ..failure.clone() })
-        }
-    }
-}
-
-fn failure_of(finished: &Finished, what: &str) -> Failure {
-    use std::os::unix::process::ExitStatusExt;
-    let error = match (finished.status.code(), finished.status.signal()) {
-        (Some(code), _) => format!("{what} exited with status {code}"),
-        (None, Some(signal)) => format!("{what} was killed by signal {signal}"),
-        (None, None) => format!("{what} exited with an unknown status"),
-    };
-    Failure::printed(error, &finished.output)
-}
-
-fn failed(error: command::Error, what: &str) -> Failure {
-    match error {
-        command::Error::TimedOut { limit, output, .. } => {
-            let error = format!("{what} did not exit within {limit:?} and was killed");
-            Failure::printed(error, &output)
-        }
-        error @ command::Error::Start { .. } => Failure::told(format!("{what}: {error}")),
-    }
-}
-
-fn is_missing(error: &command::Error) -> bool {
-    match error {
-        command::Error::Start { source, .. } => {
-            matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
-        }
-        command::Error::TimedOut { .. } => false,
     }
 }
 
