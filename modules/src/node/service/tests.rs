@@ -525,11 +525,30 @@ async fn the_policy_is_honoured_and_a_stop_or_a_change_lifts_it() {
     }
 }
 
+/// The error of a start, on a clock that runs a hundred times slower. Without a probe, a process
+/// counts as ready after a moment, and a busy machine may need longer than that to let it exit.
+async fn failed_start(world: &World) -> String {
+    tokio::time::pause();
+    let slow_clock = async {
+        loop {
+            // A paused clock does not skip ahead while a blocking task runs.
+            let wait = || std::thread::sleep(Duration::from_millis(100));
+            tokio::task::spawn_blocking(wait).await.unwrap();
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = world.mutate("Start") => outcome,
+        never = slow_clock => never,
+    };
+    tokio::time::resume();
+    outcome.unwrap_err().to_string()
+}
+
 #[tokio::test]
 async fn a_process_that_ends_at_once_fails_its_start_with_its_last_words() {
     let mut world = World::script("echo no such table; exit 3");
-    world.set("ready/exec", texts(&["false"]));
-    let error = world.mutate("Start").await.unwrap_err().to_string();
+    let error = failed_start(&world).await;
     assert!(error.contains("exited with code 3 before it was ready"), "{error}");
     assert!(error.contains("its last line: no such table"), "{error}");
     let seen = world.until("the error", |seen| seen.text("error") == error).await;
@@ -538,10 +557,8 @@ async fn a_process_that_ends_at_once_fails_its_start_with_its_last_words() {
 
 #[tokio::test]
 async fn a_program_that_goes_to_the_background_is_told_to_stay() {
-    let mut world = World::script("sleep 600 & exit 0");
-    // Without a check it would count as ready if it were slow to exit.
-    world.set("ready/exec", texts(&["false"]));
-    let error = world.mutate("Start").await.unwrap_err().to_string();
+    let world = World::script("sleep 600 & exit 0");
+    let error = failed_start(&world).await;
     assert!(error.contains("exited with code 0 (it forked into the background"), "{error}");
     assert!(error.contains("run it in the foreground) before it was ready"), "{error}");
 }
