@@ -6,6 +6,8 @@ pub mod conformance;
 pub mod factory;
 pub mod fake;
 pub mod harness;
+#[doc(hidden)]
+pub mod mask;
 pub mod messages;
 pub(crate) mod panel;
 pub mod reach;

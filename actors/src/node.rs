@@ -335,7 +335,7 @@ async fn start_host(
         reports,
         ends: ends_tx,
         home: Home::Own,
-        secrets: Secrets::of(options.tls.clone()),
+        secrets: Secrets::of(options.tls.clone(), options.data.join("masks")),
         seed,
         spans: options.spans.clone(),
     });

@@ -31,10 +31,7 @@ use crate::{
     runtime::{NoConfig, tool},
     scheduler,
 };
-pub use crate::{
-    node::file::early::{Sources, secret_names},
-    system::before_init,
-};
+pub use crate::{node::file::early::Sources, runtime::secrets::secret_names, system::before_init};
 
 /// How long the result of a switch gets to reach the leader before the agent is stopped.
 const REPORT_TIME: Duration = Duration::from_millis(500);

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     is_root, needs,
     shell::Shell,
@@ -77,6 +78,21 @@ async fn a_role_has_no_effect_beyond_its_selector_through_labels_or_streams() ->
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
     cluster.require_security().await?;
     scenario(&cluster, "indirect_permissions").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_from_a_file_is_masked_in_errors_also_after_a_restart() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    scenario(&cluster, "print_secret").await?;
+    scenario(&cluster, "secret_is_masked").await?;
+    cluster.kill9("n1")?;
+    cluster.linked(&["n1"], "DOWN", PATIENCE).await?;
+    // The file keeps the previous version, because its check rejects this one.
+    cluster.shell()?.run("printf rejected | kraken secret set db").await?;
+    cluster.start_node("n1")?;
+    cluster.linked(&["n1"], "UP", PATIENCE).await?;
+    scenario(&cluster, "previous_secret_is_masked").await?;
     cluster.pass()
 }
 

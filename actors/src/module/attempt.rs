@@ -41,17 +41,19 @@ pub fn deadline_in(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(TIMEOUT_MAX)
 }
 
-/// Has a module carry out a mutation. Ends at the latest [`CANCEL_GRACE`] after the deadline.
+/// Has a module run a mutation, and masks secrets in its error. Ends at the latest
+/// [`CANCEL_GRACE`] after the deadline.
 pub async fn carry_out(
     module: Recipient<Mutate>,
     mutate: Mutate,
     ends: Ends,
 ) -> (Result<(), AttemptError>, Conduct) {
     let (deadline, cancel) = (mutate.deadline, mutate.cancel.clone());
+    let secrets = mutate.reporter.secrets().clone();
     // Not `.timeout()`, which does not run while the request waits outside of a full mailbox.
     let answer = module.send(mutate);
     tokio::pin!(answer);
-    tokio::select! {
+    let (outcome, conduct) = tokio::select! {
         biased;
         answer = &mut answer => translate(answer, &ends),
         () = ends.lost.cancelled() => module_lost(),
@@ -59,7 +61,8 @@ pub async fn carry_out(
             cancel.cancel();
             after_deadline(answer, ends.lost).await
         }
-    }
+    };
+    (outcome.map_err(|error| AttemptError { text: secrets.mask(error.text), ..error }), conduct)
 }
 
 /// Has a module look. Ends at the latest after [`POLL_TIMEOUT`].

@@ -23,6 +23,10 @@ use crate::upstream::Upstream;
 /// Reports that wait to be taken by the node; at the bound the module waits.
 pub const REPORTS_MAX: usize = 1_024;
 
+/// The last segments of the paths that hold messages, besides those that end in `Error`. Other
+/// values are compared or used as names, so masking a part of one would break them.
+const MESSAGE_KEYS: [&str; 6] = ["drift", "error", "exit", "message", "output", "reason"];
+
 /// The target of the lines that modules log.
 pub const LOG_TARGET: &str = "module";
 
@@ -111,6 +115,7 @@ impl Reporter {
 
     /// Writes a line to the agent's log. The last ones are shown by `kraken module logs`.
     pub fn log(&self, line: &str) {
+        let line = self.secrets.mask(line);
         tracing::info!(target: LOG_TARGET, module = %self.module, "{line}");
         let ms = self.stamps.clock.wall().get();
         let (hours, minutes, seconds) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60);
@@ -120,12 +125,12 @@ impl Reporter {
     /// Records why the module is about to stop. It is shown at `/modules/NAME/error`.
     pub fn fail(&self, why: &str) {
         self.log(why);
-        self.panel.swap_failure(Some(why.to_owned()));
+        self.panel.swap_failure(Some(self.secrets.mask(why)));
     }
 
     /// Sets or clears an error that prevents all observation, shown at `/modules/NAME/error`.
     pub fn cannot_look(&self, why: Option<String>) {
-        self.panel.set_blindness(why);
+        self.panel.set_blindness(why.map(|why| self.secrets.mask(why)));
     }
 
     /// Begins an observation of data that was read `age` ago.
@@ -150,15 +155,31 @@ impl Reporter {
 
     /// Reports the progress of an attempt.
     pub async fn progress(&self, attempt: &AttemptId, text: impl Into<String>) {
-        self.send(Report::Progress { attempt: attempt.clone(), text: text.into() }).await;
+        self.send(Report::Progress { attempt: attempt.clone(), text: self.secrets.mask(text) })
+            .await;
     }
 
     /// Records an event for an object, which `kraken events` shows.
     pub async fn event(&self, uid: Uid, text: impl Into<String>) {
-        self.send(Report::Event { uid, text: text.into() }).await;
+        self.send(Report::Event { uid, text: self.secrets.mask(text) }).await;
     }
 
-    fn admit(&self, values: Values) -> Values {
+    fn mask(&self, value: &Value) -> Value {
+        match value {
+            Value::Str(text) => self.secrets.mask(&**text).into(),
+            Value::List(items) => items.iter().map(|item| self.mask(item)).collect(),
+            Value::Bool(_) | Value::Int(_) | Value::Float(_) => value.clone(),
+        }
+    }
+
+    /// Masks secrets in messages, and drops the paths that the module does not declare.
+    fn admit(&self, mut values: Values) -> Values {
+        for (path, value) in &mut values {
+            let key = path.as_str().rsplit('/').next().unwrap_or_default();
+            if MESSAGE_KEYS.contains(&key) || key.ends_with("Error") {
+                *value = value.as_ref().map(|value| self.mask(value));
+            }
+        }
         let Some(authority) = &self.authority else { return values };
         let (admitted, refused) = authority.admit(values);
         if !refused.is_empty() {

@@ -3,16 +3,20 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use kraken_engine::model::{
     id::{Name, Uid},
+    mutex::lock,
     workload::{HOOK_SECRET_PREFIX, JOIN_SECRET_PREFIX},
 };
 use kraken_tls::{EnrolError, Tls};
 use tokio::time::{Instant, timeout};
+
+use super::mask::Opened;
 
 /// How long an answer is waited for if there is one from before.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,6 +40,7 @@ type Slot = tokio::sync::Mutex<Option<(Instant, Result<Secret, String>)>>;
 pub struct Secrets {
     tls: Tls,
     slots: Arc<Mutex<BTreeMap<Name, Arc<Slot>>>>,
+    opened: Arc<Mutex<Opened>>,
 }
 
 impl fmt::Debug for Secret {
@@ -49,6 +54,11 @@ impl Secret {
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
+}
+
+/// Whether it is a hook token or a join token.
+fn is_derived(name: &str) -> bool {
+    [HOOK_SECRET_PREFIX, JOIN_SECRET_PREFIX].iter().any(|it| name.starts_with(it))
 }
 
 impl Secrets {
@@ -65,10 +75,40 @@ impl Secrets {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .retain(|it, _| it.as_str() != name);
+        lock(&self.opened).remove(name);
     }
 
-    pub(crate) fn of(tls: Tls) -> Self {
-        Self { tls, slots: Arc::default() }
+    /// Replaces each secret that this node has opened with `(secret)`. The node does this for the
+    /// errors, events and log lines of all modules.
+    pub fn mask(&self, text: impl Into<String>) -> String {
+        let mut text = text.into();
+        lock(&self.opened).mask(&mut text, false);
+        text
+    }
+
+    /// Like [`mask`](Self::mask), for an excerpt that may begin or end within a secret.
+    pub fn mask_excerpt(&self, text: &mut String) {
+        lock(&self.opened).mask(text, true);
+    }
+
+    /// Whether this process has opened a secret, and so can mask it.
+    pub fn can_mask(&self, name: &Name) -> bool {
+        lock(&self.opened).has(name)
+    }
+
+    /// Makes sure that a secret is masked before any module gets it.
+    async fn remember(&self, name: &Name, bytes: &[u8]) {
+        let save = lock(&self.opened).add(name, bytes).filter(|_| !is_derived(name.as_str()));
+        if let Some(save) = save
+            && let Ok(Err(error)) = tokio::task::spawn_blocking(save).await
+        {
+            tracing::warn!(%name, %error, "cannot save the hashes that mask a secret after a restart");
+        }
+    }
+
+    /// `masks` is the folder for the hashes of opened secrets.
+    pub(crate) fn of(tls: Tls, masks: PathBuf) -> Self {
+        Self { tls, slots: Arc::default(), opened: Arc::new(Mutex::new(Opened::load(masks))) }
     }
 
     /// These secrets and no others, for tests.
@@ -76,7 +116,11 @@ impl Secrets {
         let slot =
             |text: &String| Slot::new(Some((Instant::now(), Ok(Secret(text.as_bytes().into())))));
         let slots = texts.iter().map(|(name, text)| (name.clone(), Arc::new(slot(text))));
-        Self { tls: Tls::default(), slots: Arc::new(Mutex::new(slots.collect())) }
+        let secrets = Self { slots: Arc::new(Mutex::new(slots.collect())), ..Self::default() };
+        for (name, text) in texts {
+            lock(&secrets.opened).add(name, text.as_bytes());
+        }
+        secrets
     }
 
     /// Opens a secret that an object of this node names at a path `../secret` or `../secrets/*`.
@@ -85,7 +129,7 @@ impl Secrets {
     /// answer stands.
     pub async fn open(&self, name: &str, age: Duration) -> Result<Secret, SecretError> {
         // The name comes from Cfg, and a member may derive these for any object.
-        if [HOOK_SECRET_PREFIX, JOIN_SECRET_PREFIX].iter().any(|it| name.starts_with(it)) {
+        if is_derived(name) {
             return Err(SecretError {
                 name: name.to_owned(),
                 why: "that name is reserved".to_owned(),
@@ -120,7 +164,10 @@ impl Secrets {
         };
         let patience = if held.is_some() { REFRESH_TIMEOUT } else { 10 * REFRESH_TIMEOUT };
         let answer = match timeout(patience, Box::pin(self.tls.secret(&name))).await {
-            Ok(Ok(bytes)) => Ok(Secret(bytes.into())),
+            Ok(Ok(bytes)) => {
+                self.remember(&name, &bytes).await;
+                Ok(Secret(bytes.into()))
+            }
             Ok(Err(error @ (EnrolError::Refused(_) | EnrolError::Denied(_)))) => {
                 Err(error.to_string())
             }

@@ -1,14 +1,21 @@
-//! Secrets as variables of the environment, for services and commands.
+//! Secrets in the environment and in the output of services and commands.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use kraken_actors::module::secrets::{SecretError, Secrets};
+use kraken_actors::module::{
+    mask,
+    secrets::{SecretError, Secrets},
+};
+use kraken_engine::model::{id::Name, state::State};
+use tokio::time::{Instant, timeout_at};
 
 /// How old a secret may be that is used for a look. What acts asks anew.
 pub(crate) const AGE_FOR_LOOKS: Duration = Duration::from_mins(1);
-const MARK: &str = "(secret)";
-/// Bytes from which a part of a secret is taken out.
-const PART_MIN: usize = 4;
+/// How long output waits for the secrets that it may contain.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens the secrets of variables. As with `$(cat file)`, line ends at the end are left out.
 pub(crate) async fn variables(
@@ -24,28 +31,37 @@ pub(crate) async fn variables(
     Ok(opened)
 }
 
-/// Takes secrets out of what a command has printed, which becomes Dsc. Line by line, as only the
-/// end of the output is kept.
-pub(crate) fn redact(output: &mut String, opened: &BTreeMap<String, String>) {
-    let mut lines: Vec<&str> =
-        opened.values().flat_map(|text| text.lines().map(str::trim)).collect();
-    // One may be part of another.
-    lines.sort_by_key(|line| std::cmp::Reverse(line.len()));
-    for line in lines.into_iter().filter(|line| !line.is_empty()) {
-        *output = output.replace(line, MARK);
-        // The output may begin or end in the middle of it.
-        let cuts = || line.char_indices().map(|(at, _)| line.split_at(at));
-        if let Some((_, rest)) =
-            cuts().find(|(_, rest)| rest.len() >= PART_MIN && output.starts_with(rest))
-        {
-            output.replace_range(..rest.len(), MARK);
-        }
-        if let Some((start, _)) =
-            cuts().rfind(|(start, _)| start.len() >= PART_MIN && output.ends_with(start))
-        {
-            output.replace_range(output.len() - start.len().., MARK);
+/// The secrets that the files of a node contain.
+pub fn secret_names(cfg: &State) -> BTreeSet<Name> {
+    let named = cfg.below("/files/").filter(|(rest, _)| {
+        let (file, key) = rest.split_once('/').unwrap_or_default();
+        (key == "secret" || key.starts_with("secrets/"))
+            && cfg.text(&format!("/files/{file}/state")) != Some("ABSENT")
+    });
+    named.filter_map(|(_, name)| Name::new(name.as_str()?).ok()).collect()
+}
+
+/// Masks all secrets of the node in an excerpt of a command's output. Files outlive the agent, so
+/// the output may contain a secret that this process has yet to open.
+pub(crate) async fn mask_output(output: &mut String, secrets: &Secrets, cfg: &State) {
+    if output.is_empty() {
+        return;
+    }
+    let deadline = Instant::now() + OPEN_TIMEOUT;
+    for name in secret_names(cfg).iter().filter(|name| !secrets.can_mask(name)) {
+        let opened = timeout_at(deadline, Box::pin(secrets.open(name.as_str(), AGE_FOR_LOOKS)));
+        if !matches!(opened.await, Ok(Ok(_))) {
+            *output = format!("(hidden: it may contain the secret {name}, which cannot be opened)");
+            return;
         }
     }
+    secrets.mask_excerpt(output);
+}
+
+/// Masks the secrets of a command's own environment in an excerpt of its output.
+pub(crate) fn redact(output: &mut String, opened: &BTreeMap<String, String>) {
+    let patterns: Vec<String> = opened.values().flat_map(|it| mask::patterns(it)).collect();
+    mask::mask(output, patterns.iter(), true);
 }
 
 #[cfg(test)]

@@ -299,6 +299,29 @@ indirect_permissions() {
   soon not is_running run.pid
 }
 
+print_secret() {
+  local print="cat $PWD/n1/$FILES/conf; exit 1"
+  printf hunter2-hunter2 | kraken secret set db
+  kraken label n1 role=db
+  profile db role=db "files: {conf: {template: \"password={{ secret('db') }}\",
+      check: [grep, -qv, rejected, '\${file}']}},
+    services: {db: {command: sh, args: [-c, 'echo; $print'], ready: {exec: ['false']}}},
+    execs: {setup: {apply: [sh, -c, '$print']}}"
+}
+
+secret_is_masked() {
+  soon says 'execs/setup/output*password=(secret)' kraken describe n1
+  soon says 'last line: password=(secret)' kraken events n1
+  { kraken why n1; kraken get nodes n1 -o json; kraken events --limit 1000; } >shown
+  not grep -r hunter2 shown m1 n1/data/{masks,modules/exec}
+}
+
+previous_secret_is_masked() {
+  profile later role=db "execs: {later: {apply: [sh, -c, 'cat $PWD/n1/$FILES/conf; exit 1']}}"
+  soon says 'password=(secret)' sh -c 'kraken describe n1 | grep execs/later/output'
+  secret_is_masked
+}
+
 version() { profile app role=app "files: {conf: {content: $1}}, services: {app: {command: $2, args: ['600']}}"; }
 
 rollout_stops() {

@@ -68,6 +68,8 @@ struct Slot {
     folder: Folder,
     secrets: Secrets,
     desired: Mutex<DesiredSpec>,
+    /// The node, whose files say which secrets the output may contain.
+    node: Mutex<Arc<ObjectView>>,
     /// A look at it waits or runs: another would find no more.
     is_looked_at: AtomicBool,
     /// Held by whoever runs its commands.
@@ -244,7 +246,7 @@ impl Runner {
         ask.reporter.progress(&ask.attempt, format!("{} begun", apply.join(" "))).await;
         let mut call = calls.call(apply);
         call.env.insert(RUN_VARIABLE.to_owned(), slot.folder.run(&record.nonce));
-        let mut end = ended(run(call, &opened, desired.limit).await);
+        let mut end = ended(run(slot, call, &opened, desired.limit).await);
         if end.failure.is_none() && calls.check.is_some() {
             check(slot, desired, known).await;
             end.failure = still_to_do(known.checked(desired));
@@ -290,13 +292,14 @@ impl Runner {
     }
 
     /// The exec of a name, with what is asked of it now.
-    fn slot(&self, name: &Name, object: &ObjectView) -> Arc<Slot> {
+    fn slot(&self, name: &Name, object: &Arc<ObjectView>) -> Arc<Slot> {
         let folder = Folder::new(&self.data, name);
         let reader = Reader { node: &self.node, exec: name, data: &folder.work() };
         let desired = reader.read(&object.cfg);
         let mut slots = lock(&self.slots);
         if let Some(slot) = slots.get(name.as_str()) {
             *lock(&slot.desired) = desired;
+            *lock(&slot.node) = object.clone();
             return slot.clone();
         }
         let known = ExecState { past: folder.past(), is_unsaved: false, checked: None, done: None };
@@ -305,6 +308,7 @@ impl Runner {
             folder,
             secrets: self.reporter.secrets().clone(),
             desired: Mutex::new(desired),
+            node: Mutex::new(object.clone()),
             is_looked_at: AtomicBool::new(false),
             known: tokio::sync::Mutex::new(known),
         });
@@ -347,16 +351,21 @@ async fn check(slot: &Slot, desired: &DesiredSpec, known: &mut ExecState) {
     }
 }
 
-/// Runs a command without what the agent was given by who has started it.
+/// Runs a command without the agent's environment, and masks secrets in its output.
 async fn run(
+    slot: &Slot,
     mut call: Call,
     opened: &BTreeMap<String, String>,
     limit: Duration,
 ) -> Result<Finished, command::Error> {
     call.env.extend(opened.clone());
     let mut ran = command::run(&call, shim::offered().as_deref(), limit).await;
-    if let Ok(Finished { output, .. }) | Err(command::Error::TimedOut { output, .. }) = &mut ran {
-        secrets::redact(output, opened);
+    // Only the output of a failure is reported.
+    if !ran.as_ref().is_ok_and(|it| it.status.success())
+        && let Ok(Finished { output, .. }) | Err(command::Error::TimedOut { output, .. }) = &mut ran
+    {
+        let node = lock(&slot.node).clone();
+        secrets::mask_output(output, &slot.secrets, &node.cfg).await;
     }
     ran
 }
@@ -370,7 +379,7 @@ async fn run_check(
     if let Err(error) = slot.folder.create() {
         return Checked::Unclear(Failure::told(error.to_string()));
     }
-    match run(call, opened, limit).await {
+    match run(slot, call, opened, limit).await {
         Ok(finished) if finished.status.success() => Checked::Passed,
         Ok(finished) => {
             let failure = failure_of(&finished, "the check");

@@ -21,14 +21,6 @@ pub struct Sources {
     pub nodes: Arc<[NodeEntry]>,
 }
 
-/// The secrets that the files of a node name.
-pub fn secret_names(cfg: &State) -> BTreeSet<Name> {
-    let named = cfg
-        .below("/files/")
-        .filter(|(rest, _)| matches!(rest.split('/').nth(1), Some("secret" | "secrets")));
-    named.filter_map(|(_, name)| Name::new(name.as_str()?).ok()).collect()
-}
-
 impl Sources {
     /// The Cfg of the files that can be written now, with their contents. The agent writes the
     /// others, or reports why it cannot.

@@ -2,7 +2,8 @@
 
 use std::{str::FromStr, sync::atomic::Ordering, time::Duration};
 
-use kraken_actors::module::MutateError;
+use kraken_actors::module::{MutateError, secrets::Secrets};
+use kraken_engine::model::state::State;
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use super::{
     spec::StopRule,
     stop_all::LOG_MAX,
 };
+use crate::runtime::secrets::mask_output;
 
 /// Said of a process that has ended well and left others behind.
 pub(super) const IN_BACKGROUND: &str =
@@ -56,10 +58,11 @@ pub(super) fn end_of(identity: &Identity, exit: Exit, asked: bool) -> End {
     End { success: exit.is_success(), asked, text }
 }
 
-/// What to say of a process that ended before it was ready.
-pub(super) fn early_end(slot: &Slot) -> String {
+/// The error for a process that exited before it was ready. `cfg` is that of its node.
+pub(super) async fn early_end(slot: &Slot, secrets: &Secrets, cfg: &State) -> String {
     let exit = slot.exit().unwrap_or_default();
-    let last = log::last_line(&slot.folder.log());
+    let mut last = log::last_line(&slot.folder.log());
+    mask_output(&mut last, secrets, cfg).await;
     let last = if last.is_empty() { last } else { format!("; its last line: {last}") };
     format!("{exit} before it was ready{last}")
 }

@@ -41,7 +41,7 @@ use super::{
 };
 use crate::runtime::{
     cgroup::{Group, Place},
-    processes, secrets, shim,
+    processes, shim,
     spec_reader::names,
 };
 
@@ -263,8 +263,7 @@ impl Keeper {
             return Ok(());
         }
         if up.gone.is_cancelled() {
-            let mut why = ending::early_end(slot);
-            secrets::redact(&mut why, &prepared.secrets);
+            let why = ending::early_end(slot, self.reporter.secrets(), &ask.object.cfg).await;
             return Err(MutateError::transient(why));
         }
         // The attempt's token may be cancelled already; what it began is ended all the same.
@@ -276,7 +275,7 @@ impl Keeper {
         let Prepared { launch, ready, secrets } = prepared;
         let pid = up.identity.pid;
         let deadline = Instant::now() + ready.timeout;
-        let subject = self.subject(up, launch, secrets);
+        let subject = self.subject(up, launch, secrets, &ask.object);
         let probing = async {
             if ready.probe == Probe::Alive {
                 tokio::time::sleep(SETTLE).await;

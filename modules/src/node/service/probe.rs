@@ -3,6 +3,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use kraken_actors::module::secrets::Secrets;
+use kraken_engine::model::state::State;
 use kraken_outbound::{Client, Options, root_cause};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -24,6 +26,10 @@ pub(super) struct Subject<'a> {
     pub(super) launch: &'a Launch,
     /// Its variables that hold secrets.
     pub(super) secrets: &'a BTreeMap<String, String>,
+    /// All secrets of its node, which are masked in output.
+    pub(super) node_secrets: &'a Secrets,
+    /// The desired state of its node.
+    pub(super) cfg: &'a State,
     /// Its mark.
     pub(super) run: String,
     /// The file that puts a process into its control group, if it has one.
@@ -69,15 +75,15 @@ pub(super) async fn exec(
     let call =
         Call { env, folder: launch.folder.clone(), beside: Some(beside), ..Call::new(words) };
     let mut finished = command::run(&call, Some(subject.shim), limit).await;
+    if finished.as_ref().is_ok_and(|it| it.status.success()) {
+        return Ok(());
+    }
     if let Ok(command::Finished { output, .. }) | Err(command::Error::TimedOut { output, .. }) =
         &mut finished
     {
-        secrets::redact(output, subject.secrets);
+        secrets::mask_output(output, subject.node_secrets, subject.cfg).await;
     }
     let finished = finished.map_err(|error| error.to_string())?;
-    if finished.status.success() {
-        return Ok(());
-    }
     let output = command::after_colon(&finished.output);
     Err(format!("{:?}: {}{output}", call.program, finished.status))
 }
@@ -125,8 +131,15 @@ mod tests {
     async fn check_within(probe: &Probe, limit: Duration) -> Result<(), String> {
         let (launch, shim) = (launch(), crate::runtime::shim::tests::command());
         let run = "/nowhere/1".to_owned();
-        let subject =
-            Subject { launch: &launch, secrets: &BTreeMap::new(), run, group: None, shim: &shim };
+        let subject = Subject {
+            launch: &launch,
+            secrets: &BTreeMap::new(),
+            node_secrets: &Secrets::default(),
+            cfg: &State::new(),
+            run,
+            group: None,
+            shim: &shim,
+        };
         attempt(probe, &subject, limit).await
     }
 

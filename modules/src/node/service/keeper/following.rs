@@ -80,13 +80,8 @@ impl Keeper {
         })?;
         let opened = self.open_secrets(slot, object, secrets::AGE_FOR_LOOKS).await;
         let opened = opened.or_else(|error| up.secrets.get().cloned().ok_or(error.to_string()))?;
-        let initial = up.secrets.get_or_init(|| opened.clone());
-        probe::exec(words, &self.subject(up, &launch, &opened), limit).await.map_err(|mut why| {
-            if *initial != opened {
-                secrets::redact(&mut why, initial);
-            }
-            why
-        })
+        up.secrets.get_or_init(|| opened.clone());
+        probe::exec(words, &self.subject(up, &launch, &opened, object), limit).await
     }
 
     /// The run of a service, for commands that are to run as it does.
@@ -95,9 +90,11 @@ impl Keeper {
         up: &Up,
         launch: &'a Launch,
         secrets: &'a BTreeMap<String, String>,
+        object: &'a ObjectView,
     ) -> Subject<'a> {
         let group = up.members.group().map(Group::entry);
-        Subject { launch, secrets, run: up.run.clone(), group, shim: &self.shim }
+        let (node_secrets, cfg) = (self.reporter.secrets(), &object.cfg);
+        Subject { launch, secrets, node_secrets, cfg, run: up.run.clone(), group, shim: &self.shim }
     }
 
     /// How a service is started, which is found out on its file systems.
