@@ -35,6 +35,17 @@ fn heard_of(fleet: &Fleet, lost: &BTreeSet<Uid>) -> usize {
     fleet.store.of_kind("task").filter(|it| !lost.contains(&it.uid)).count()
 }
 
+/// Replacements that kept failing pause healing until an operator runs the command that the status
+/// names. The limits keep their defaults, and a group that asks for nothing gets no help.
+fn reset_failed_replacements(fleet: &mut Fleet) {
+    let status = fleet.status(fleet.store.find(&key(WEB)).unwrap()).unwrap();
+    if status.reason.unwrap().contains("run kraken set group/default/web healing-") {
+        let (target, unset) = (Target::One(key(WEB)), vec![Path::constant("/healing")]);
+        fleet.transact(vec![Op::Merge { target, set: State::new(), unset }]).unwrap();
+        fleet.run(60);
+    }
+}
+
 #[test]
 fn no_group_outgrows_its_surge_and_all_is_well_when_faults_end() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(48, |it| it.parse().unwrap());
@@ -87,8 +98,8 @@ fn no_group_outgrows_its_surge_and_all_is_well_when_faults_end() {
         for site in fleet.away.clone() {
             fleet.link(&format!("{}/{}", site.kind, site.name), true);
         }
-        // So many faults may have paused healing.
-        fleet.set(WEB, "template/cfg/command=v3; maxUnhealthy=100%; triesMax=1000", 60);
+        fleet.set(WEB, "template/cfg/command=v3", 60);
+        reset_failed_replacements(&mut fleet);
         fleet.says(WEB, "Converged");
         fleet.says(SHOP, "Converged");
         assert_eq!(
