@@ -172,6 +172,9 @@ mod tests {
     #[test]
     fn the_command_line_is_sound() {
         Cli::command().debug_assert();
+        let twice = || Cli::command().args(["a", "b"].map(|id| clap::Arg::new(id).long("same")));
+        let is_checked = std::panic::catch_unwind(|| twice().debug_assert()).is_err();
+        assert!(is_checked, "clap checks nothing unless its debug assertions are on");
     }
 
     #[test]
