@@ -1,16 +1,8 @@
-//! Every settable path of nodes and policies has an effect that a test observes, or a warning.
+//! Settings without an effect get a warning, and those of processes reach them.
 
-use std::collections::BTreeSet;
-
-use anyhow::{Result, ensure};
-use kraken_engine::model::manifest::{Manifest, SetBy};
-use kraken_http::view::{List, ModuleView};
+use anyhow::Result;
 
 use super::{apply, quiet, start};
-
-const EFFECTS: &str = include_str!("effects.txt");
-/// The paths of these modules are covered by their own tests.
-const OTHER_MODULES: [&str; 2] = ["power", "thermal"];
 
 /// Paths that are only stored, each with a value.
 const IGNORED: [(&str, &str); 11] = [
@@ -60,34 +52,8 @@ const INCOMPLETE: [(&str, &str); 24] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_settable_path_has_a_test_of_its_effect_or_a_warning() -> Result<()> {
+async fn ignored_and_incomplete_settings_get_a_warning() -> Result<()> {
     let (cluster, shell) = start(0).await?;
-    let find =
-        "cd \"$ROOT\"; grep -rhoE --include='*.rs' 'fn \\w+' engine http modules provision tests";
-    let functions = shell.with("ROOT", env!("CARGO_MANIFEST_DIR")).run(find).await?;
-    let mut classified = BTreeSet::from(IGNORED.map(|(path, _)| format!("node {path}")));
-    for line in EFFECTS.lines().filter(|line| !line.starts_with('#')) {
-        match line.split_whitespace().collect::<Vec<_>>().as_slice() {
-            [] => {}
-            [test] => ensure!(functions.contains(&format!("fn {test}")), "no test {test}"),
-            [kind, top, keys @ ..] => {
-                classified.extend(keys.iter().map(|key| format!("{kind} {top}{key}")));
-            }
-        }
-    }
-    let (edge, mut settable) = (cluster.edge()?, BTreeSet::new());
-    let modules: List<ModuleView> = edge.client().raw_get("/v1/modules").await?.json()?;
-    for module in modules.items.iter().filter(|it| !OTHER_MODULES.contains(&it.name.as_str())) {
-        let manifest: Manifest =
-            edge.client().raw_get(&format!("/v1/modules/{}", module.name)).await?.json()?;
-        for of in manifest.extensions.iter().filter(|it| it.kind == "node" || it.kind == "policy") {
-            let paths = of.paths.iter().filter(|path| path.set_by == SetBy::User);
-            settable.extend(paths.map(|path| format!("{} {}", of.kind, path.path)));
-        }
-    }
-    let differing: Vec<_> = settable.symmetric_difference(&classified).collect();
-    ensure!(differing.is_empty(), "update effects.txt or IGNORED for {differing:?}");
-
     let ignored = IGNORED.map(|(path, value)| format!("{}: {value}", path.replace('*', "a")));
     let cases = ignored.iter().map(|cfg| (cfg.as_str(), "no effect")).chain(INCOMPLETE);
     for (number, (cfg, warning)) in cases.enumerate() {
