@@ -100,7 +100,9 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
             ("m3", "n1", new),
         ] {
             if node == "n1" {
-                crate::site::scenario(&cluster, "old_agent").await?;
+                let is_level_3 = release.commit() == "f904faa";
+                let scenario = if is_level_3 { "level_3_agent" } else { "old_agent" };
+                crate::site::scenario(&cluster, scenario).await?;
             }
             cluster.cli().hand_lead_to(leader).await?;
             cluster.terminate(node, PATIENCE).await?;

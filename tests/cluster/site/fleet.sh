@@ -374,11 +374,28 @@ old_agent() {
   soon says upgrade kraken why n1
   [[ ! -e n1/$FILES/new ]]
   fails upgrade kraken run n1 -- true
+  mode_is_withheld
+}
+
+level_3_agent() {
+  kraken label n1 role=old
+  profile plain role=old 'files: {new: {template: "{{ node.name }}"}}'
+  converged n1
+  mode_is_withheld
+}
+
+mode_is_withheld() {
+  echo mine >"n1/$FILES/shadow"
+  profile modes role=old 'files: {shadow: {mode: "0600"}, beside: {content: x}}'
+  soon holds n1 beside x
+  soon says 'files/shadow*upgrade' kraken why n1
 }
 
 upgraded_agent() {
   converged n1
   holds n1 new n1
+  holds n1 shadow mine
+  says 600 stat -c %a "n1/$FILES/shadow"
 }
 
 "$1"

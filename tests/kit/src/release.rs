@@ -149,11 +149,16 @@ impl Release {
         Ok(Answers { stored, clients: answers::ask(edge, clients).await? })
     }
 
+    /// Its commit, after which its folder is named.
+    pub fn commit(&self) -> &str {
+        self.folder.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+
     /// Its binary, which `tests/upgrade` builds.
     pub fn binary(&self) -> Result<PathBuf> {
         let built =
             std::env::var_os("RELEASE_BINARIES").context("run this through tests/upgrade")?;
-        Ok(Path::new(&built).join(self.folder.file_name().unwrap_or_default()).join("kraken"))
+        Ok(Path::new(&built).join(self.commit()).join("target/kraken"))
     }
 
     /// Its backup.
