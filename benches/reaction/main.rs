@@ -1,4 +1,4 @@
-//! `cargo bench --bench reaction`: how soon members react to lost agents and misbehaving clients.
+//! `cargo bench --bench reaction`: how soon members react to lost nodes and misbehaving clients.
 
 // The tests run the same file once.
 #[path = "measure.rs"]

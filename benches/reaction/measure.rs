@@ -10,13 +10,20 @@ use kraken::Figure;
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
+    wait_until,
 };
 use serde_json::json;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
 /// The rows, with their targets in seconds.
-const ROWS: [(&str, f64); 4] =
-    [("stuck_watcher", 2.0), ("stalled_handshakes", 1.0), ("agent_lost", 6.0), ("revoked", 1.0)];
+const ROWS: [(&str, f64); 6] = [
+    ("stuck_watcher", 2.0),
+    ("stalled_handshakes", 1.0),
+    ("agent_lost", 6.0),
+    ("revoked", 1.0),
+    ("leader_stopped", 3.0),
+    ("leader_killed", 2.0),
+];
 /// Writes of 32 KiB that fill the socket buffers of a watcher that does not read.
 const WRITES: usize = 300;
 
@@ -57,9 +64,19 @@ async fn stall(cluster: &TestCluster, bytes: &[u8]) -> Result<TcpStream> {
     Ok(stream)
 }
 
-async fn run(program: &str) -> Result<[Duration; 4]> {
+/// The time until each member but `lost` has taken a write.
+async fn first_writes(cluster: &TestCluster, lost: &str) -> Result<Duration> {
+    let since = Instant::now();
+    for member in cluster.members().into_iter().filter(|member| member != lost) {
+        let (edge, change) = (cluster.edge_of(&member)?, json!({ "vars": { "via": member } }));
+        wait_until("a write", PATIENCE, async || edge.patch("w", &change).await).await?;
+    }
+    Ok(since.elapsed())
+}
+
+async fn run(program: &str) -> Result<[Duration; 6]> {
     let mut cluster =
-        TestCluster::start(program, &Shape { relays: 1, ..Shape::of(3, 2) }.measured()).await?;
+        TestCluster::start(program, &Shape { relays: 1, alone: true, ..Shape::of(3, 2) }).await?;
     cluster.require_security().await?;
     let (shell, edge) = (cluster.shell()?, cluster.edge_of("m1")?);
 
@@ -86,6 +103,17 @@ async fn run(program: &str) -> Result<[Duration; 4]> {
     let since = Instant::now();
     shell.run("kraken node revoke n2").await?;
     cluster.linked(&["n2"], "DOWN", PATIENCE).await?;
-    let times = [slowest_write, request, lost, since.elapsed()];
+    let revoked = since.elapsed();
+
+    let leader = cluster.leader().await?;
+    cluster.pause(&leader)?;
+    let stopped = first_writes(&cluster, &leader).await?;
+    cluster.resume(&leader)?;
+    // It has caught up once it answers a linearizable read.
+    wait_until("a read", PATIENCE, async || cluster.edge_of(&leader)?.node("w").await).await?;
+    let leader = cluster.leader().await?;
+    cluster.kill9(&leader)?;
+    let killed = first_writes(&cluster, &leader).await?;
+    let times = [slowest_write, request, lost, revoked, stopped, killed];
     cluster.pass().map(|()| times)
 }

@@ -1,7 +1,7 @@
 //! Measurements in a small form. That of convergence, with its leader killed: what it proves must
 //! hold however small it is. That of the quorum beside its peer: each row is there, for both.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
@@ -54,6 +54,7 @@ async fn nothing_begins_twice_when_a_leader_is_killed_amid_a_measurement() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn the_quorum_is_measured_beside_etcd() -> Result<()> {
     if !needs("etcd", etcd_program().is_some())? {
         return Ok(());
@@ -78,6 +79,7 @@ async fn the_quorum_is_measured_beside_etcd() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn the_edge_is_measured() -> Result<()> {
     let args = edge::Args::try_parse_from(["edge", "--quick"])?;
     let mut figures: Vec<Figure> = Vec::new();
@@ -92,6 +94,7 @@ async fn the_edge_is_measured() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn applications_are_measured_beside_kubernetes() -> Result<()> {
     if kraken_testkit::kube::programs()?.is_none() {
         return Ok(());
@@ -106,6 +109,7 @@ async fn applications_are_measured_beside_kubernetes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn switching_machines_on_is_measured_beside_ipmitool() -> Result<()> {
     if !needs("openipmi and ipmitool", tool::has("ipmi_sim") && tool::has("ipmitool"))? {
         return Ok(());
@@ -123,17 +127,24 @@ async fn switching_machines_on_is_measured_beside_ipmitool() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reaction_times_are_measured() -> Result<()> {
+#[ignore = "run .ci/run long benchmarks"]
+async fn reaction_times_meet_their_targets() -> Result<()> {
     if needs("curl", tool::has("curl"))? {
         let figures =
-            reaction::measure(&reaction::Args::try_parse_from(["reaction", "--runs=1"])?, KRAKEN)
+            reaction::measure(&reaction::Args::try_parse_from(["reaction", "--runs=3"])?, KRAKEN)
                 .await?;
-        assert_eq!(figures.iter().filter(|figure| figure.value() > 0.0).count(), 4, "{figures:?}");
+        for figure in &figures {
+            kraken_testkit::measured(figure.name(), Duration::from_secs_f64(figure.value()));
+        }
+        let is_met =
+            |figure: &&Figure| figure.value() > 0.0 && Some(figure.value()) <= figure.aim();
+        assert_eq!(figures.iter().filter(is_met).count(), 6, "{figures:?}");
     }
     Ok(())
 }
 
 #[test]
+#[ignore = "run .ci/run long benchmarks"]
 fn the_site_benchmark_has_all_rows() -> Result<()> {
     if needs("python3 and pgrep", tool::has("python3") && tool::has("pgrep"))? {
         let _lock = Lock::share()?;

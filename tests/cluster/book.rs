@@ -151,6 +151,7 @@ async fn a_fleet_is_secured_as_its_pages_say() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn measurements_run_in_small() -> Result<()> {
     read(&mut Terminal::set(false)?, &["docs/benchmarks.md"]).await.map(drop)
 }

@@ -40,6 +40,7 @@ port.send(bytes.fromhex('0180c200000e 020000000009 88cc 0207 04020000000009 0407
                         '0602 0078 0a03 737731 0000'))";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long machines"]
 async fn three_machines_outlive_their_leader_and_go_from_image_to_image() -> Result<()> {
     let Some(up) = Up::start(&["--machines", "3", "--no-restart"]).await? else { return Ok(()) };
     let since = Instant::now();
@@ -94,6 +95,7 @@ fn options(line: &str) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long machines"]
 async fn an_unknown_machine_is_accepted_as_its_page_says() -> Result<()> {
     let typed = block("discovery", "--unknown 1")?;
     let (first, rest) = typed.split_once('\n').context("more than one line")?;
@@ -162,6 +164,7 @@ async fn on_a_bridge(options: &[&str]) -> Result<Option<Up>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long machines"]
 async fn machines_boot_from_members_alone_and_an_unknown_one_is_accepted() -> Result<()> {
     let Some(up) = on_a_bridge(&["--bridge", "--machines", "3", "--unknown", "1"]).await? else {
         return Ok(());

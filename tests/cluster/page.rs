@@ -496,6 +496,7 @@ async fn newcomer_is_told_what_to_type() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn frames_of_a_changing_fleet_are_measured() -> Result<()> {
     if !needs("chromium", Browser::program().is_some())? {
         return Ok(());

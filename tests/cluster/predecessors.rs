@@ -19,8 +19,8 @@ use crate::{KRAKEN, groups::Fleet};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/predecessors");
 
-fn has_tools() -> Result<bool> {
-    needs("target/predecessors from .ci/run", Path::new(TOOLS).is_dir())
+fn has_tool(name: &str) -> Result<bool> {
+    needs(format!("target/predecessors/{name} from .ci/run"), Path::new(TOOLS).join(name).is_dir())
 }
 
 /// Runs functions of a script one after the other, each with three free ports.
@@ -52,9 +52,10 @@ fn with_clouds(members: usize) -> Shape {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long predecessors"]
 async fn krakes_client_runs_its_quickstart_and_a_running_krake_is_taken_over() -> Result<()> {
     let Some(programs) = kube::programs()? else { return Ok(()) };
-    if !has_tools()? {
+    if !has_tool("krake")? {
         return Ok(());
     }
     let listen = ports::free()?;
@@ -77,9 +78,10 @@ async fn krakes_client_runs_its_quickstart_and_a_running_krake_is_taken_over() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long predecessors"]
 async fn clusters_are_registered_created_and_deleted_while_leaders_die() -> Result<()> {
     let Some(programs) = kube::programs()? else { return Ok(()) };
-    if !has_tools()? {
+    if !has_tool("im")? {
         return Ok(());
     }
     let mut shape = with_clouds(3);
@@ -99,7 +101,7 @@ async fn clusters_are_registered_created_and_deleted_while_leaders_die() -> Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_imported_group_on_ec2_replaces_an_instance_once_while_the_leader_dies() -> Result<()> {
-    if !has_tools()? || !needs("root", is_root())? {
+    if !has_tool("cloud")? || !needs("root", is_root())? {
         return Ok(());
     }
     let Fleet { mut cluster, shell } = Fleet::start(&with_clouds(3)).await?;
@@ -118,7 +120,7 @@ async fn an_imported_group_on_ec2_replaces_an_instance_once_while_the_leader_die
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_other_clouds_work_with_the_responses_that_libcloud_has_recorded() -> Result<()> {
-    if !has_tools()? {
+    if !has_tool("cloud")? {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
@@ -126,8 +128,9 @@ async fn the_other_clouds_work_with_the_responses_that_libcloud_has_recorded() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long predecessors"]
 async fn metrics_come_from_influxdb_and_ksqldb_by_the_example_commands() -> Result<()> {
-    if !needs("InfluxDB from .ci/run", Path::new(TOOLS).join("influxdb").is_dir())? {
+    if !has_tool("influxdb")? {
         return Ok(());
     }
     let fleet = Fleet::start(&Shape::of(1, 0)).await?;

@@ -144,6 +144,7 @@ async fn operating_system_modules_change_a_container() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long machines"]
 async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
     on_machines("kernel").await
 }

@@ -31,6 +31,7 @@ async fn isolated(interpreter: &str, script: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long slurm"]
 async fn the_slurm_example_survives_updates_and_faults() -> Result<()> {
     let has_debian = Path::new(ROOT).join("target/slurm/root").is_dir();
     if !needs("root, and target/slurm from .ci/run", is_root() && has_debian)? {

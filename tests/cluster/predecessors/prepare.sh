@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the programs that these tests run beside Kraken: prepare.sh FOLDER
+# Installs the programs that these tests run beside Kraken: prepare.sh FOLDER TOOL..
 set -euo pipefail
 mkdir -p "$1" && cd "$1"
 
@@ -33,7 +33,7 @@ influxdb() {
   rm influxdb_*.deb
 }
 
-for tool in krake cloud im influxdb; do
+for tool in "${@:2}"; do
   [[ ! -e $tool/installed ]] || continue
   rm -rf "$tool"
   "$tool"
