@@ -15,6 +15,7 @@ use crate::{
     model::{
         dsc::Dsc,
         id::{AttemptId, Revision},
+        inherit,
         mutation::{Instance, Lane},
         object::Object,
         path::Path,
@@ -108,7 +109,10 @@ impl Resource {
 
 impl Resources {
     fn is_current(&self, subject: Subject<'_>) -> bool {
+        // After an upgrade of the relay, withheld resources arrive without a new revision.
+        let withheld = subject.object.cfg.get(inherit::UPGRADE);
         self.basis == (subject.object.revision, subject.catalog.digest())
+            && self.rest.as_ref().is_some_and(|rest| rest.cfg.get(inherit::UPGRADE) == withheld)
     }
 
     /// Divides a new Cfg among the resources.

@@ -156,6 +156,18 @@ impl World {
     }
 }
 
+#[test]
+fn withheld_resources_are_applied_when_they_arrive_at_the_same_revision() {
+    let mut world = World::new();
+    let whole = std::mem::take(&mut world.node.cfg);
+    world.node.cfg.put(crate::model::inherit::UPGRADE, Some("files/0".into()));
+    world.decide(None);
+    world.node.cfg = whole;
+    world.decide(None);
+    world.settle(0);
+    assert!((0..FILES).all(|n| world.is_converged(n)));
+}
+
 proptest! {
     #[test]
     fn resources_keep_their_order_and_a_hanging_one_holds_up_no_other(
