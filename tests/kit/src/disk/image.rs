@@ -48,6 +48,10 @@ impl Image {
     /// Gives it power again. Nobody may be using it.
     pub fn restore_power(&self) -> Result<()> {
         run("umount", [], &self.folder)?;
+        // A mount namespace that another test has made keeps the failed file system alive, until
+        // its mount point is removed.
+        fs::remove_dir(&self.folder)?;
+        fs::create_dir(&self.folder)?;
         self.attach()
     }
 
