@@ -93,7 +93,7 @@ impl<'a> Uses<'a> {
         let (rest, kind) = if kind == Kind::List { after_list(rest) } else { (rest, kind) };
         let is_last = rest.trim_start_matches([' ', '-']).starts_with(TAG_END);
         match (words, kind) {
-            (["for" | "set", ..], _) => true,
+            (["for" | "set", ..] | [_, "for", _], _) => true,
             (["if", ..], _) if is_last => true,
             ([name, "set", _], _) if is_last => {
                 name.chars().all(is_word) && self.name_fields(name, kind)
@@ -101,8 +101,14 @@ impl<'a> Uses<'a> {
             (["in", name, "for"], Kind::List) if is_last || rest.starts_with("if ") => {
                 name.chars().all(is_word) && self.name_fields(name, Kind::Node)
             }
+            (["in", name, key], Kind::List) if key.ends_with(',') => {
+                filter(rest)
+                    .is_some_and(|it| it.0 == "groupby" && literal(it.1, '(', ",)").is_some())
+                    && self.name_fields(name, Kind::List)
+            }
+            (["(", ..], Kind::Node) if rest.starts_with(')') => field_name(&rest[1..]).is_some(),
             (_, Kind::List) => filter(rest).is_some_and(|(name, rest)| {
-                SUMMARY_FILTERS.contains(&name) || name == "map" && rest.starts_with("(attribute")
+                SUMMARY_FILTERS.contains(&name) || name == "map" && has_literal_attribute(rest)
             }),
             (_, Kind::Node) => field_name(rest).is_some(),
         }
@@ -115,14 +121,27 @@ fn filter(text: &str) -> Option<(&str, &str)> {
     Some(text.split_at(text.find(|c| !is_word(c))?))
 }
 
+/// Whether the arguments of a filter begin with `attribute="NAME"`.
+fn has_literal_attribute(arguments: &str) -> bool {
+    arguments.strip_prefix("(attribute").and_then(|it| literal(it, '=', ",)")).is_some()
+}
+
 /// Skips the arguments and list filters that follow a list, and an index that picks one node.
 fn after_list(mut text: &str) -> (&str, Kind) {
+    let is_literal = |it: &str| {
+        !it.trim_start().starts_with('(')
+            || literal(it, '(', ",)").is_some()
+            || has_literal_attribute(it)
+    };
     loop {
         let arguments = text.strip_prefix('(').and_then(|it| it.split_once(')'));
         text = arguments.map_or(text, |(_, rest)| rest).trim_start();
         let index = text.strip_prefix('[').and_then(|it| it.split_once(']'));
         match (filter(text), index) {
-            (Some((name, rest)), _) if LIST_FILTERS.contains(&name) => text = rest,
+            (Some((name, rest)), _) if LIST_FILTERS.contains(&name) && is_literal(rest) => {
+                text = rest
+            }
+            (Some(("first" | "last", rest)), _) => return (rest, Kind::Node),
             (_, Some((index, rest))) if index.parse::<i32>().is_ok() => return (rest, Kind::Node),
             _ => return (text, Kind::List),
         }
@@ -144,12 +163,13 @@ fn tags(source: &str) -> String {
     code
 }
 
-/// The content of a plain string literal that stands alone between two brackets.
-fn literal(text: &str, open: char, close: char) -> Option<&str> {
+/// The content of a plain string literal that stands alone between `open` and one of `close`.
+fn literal<'a>(text: &'a str, open: char, close: &str) -> Option<&'a str> {
     let quoted = text.trim_start().strip_prefix(open)?.trim_start();
     let quote = quoted.chars().next().filter(|c| matches!(c, '"' | '\''))?;
     let (content, rest) = quoted[1..].split_once(quote)?;
-    (rest.trim_start().starts_with(close) && !content.contains('\\')).then_some(content)
+    (rest.trim_start().starts_with(|c| close.contains(c)) && !content.contains('\\'))
+        .then_some(content)
 }
 
 /// Reads what follows the word `nodes`.
@@ -157,15 +177,18 @@ fn query(rest: &str) -> Query {
     if rest.starts_with("()") {
         return Query::All;
     }
-    literal(rest, '(', ')').and_then(|it| it.parse().ok()).map_or(Query::Computed, Query::Matching)
+    literal(rest, '(', ")").and_then(|it| it.parse().ok()).map_or(Query::Computed, Query::Matching)
 }
 
-/// Reads the access to a field: `.rack` or `["rack"]`.
+/// Reads the access to a field: `.rack`, `["rack"]` or `.get("rack")`.
 fn field_name(rest: &str) -> Option<String> {
     let Some(field) = rest.strip_prefix('.') else {
-        return literal(rest, '[', ']').map(str::to_owned);
+        return literal(rest, '[', "]").map(str::to_owned);
     };
     let (name, rest) = field.split_at(field.find(|c| !is_word(c)).unwrap_or(field.len()));
+    if name == "get" {
+        return literal(rest, '(', ",)").map(str::to_owned);
+    }
     // In `map(attribute="labels.a-b")`, the name goes on.
     let is_whole =
         !name.is_empty() && !rest.starts_with('-') && !rest.trim_start().starts_with('(');
@@ -197,7 +220,18 @@ mod tests {
             ("{% for h in nodes() %}{{ h[vars.key] }}{% endfor %}", "role rack a-b"),
             ("{% set h = nodes()[0] %}{{ h.items() }}", "role rack a-b"),
             ("{{ nodes() | map(attribute='labels.a-b') }}", "role rack a-b"),
-            ("{{ nodes()[0].labels.get('rack') }}", "role rack a-b"),
+            ("{{ nodes()[0].labels.get('rack', 1) }}", "rack"),
+            ("{{ nodes() | selectattr(vars.key) | fold }}", "role rack a-b"),
+            ("{{ (nodes() | first).name }}", ""),
+            (
+                "{% for r, all in nodes() | groupby('labels.rack') %}{{ all | fold }}{% endfor %}",
+                "rack",
+            ),
+            (
+                "{% for r, all in nodes() | groupby('labels.rack') %}{{ all }}{% endfor %}",
+                "role rack a-b",
+            ),
+            ("{{ nodes() | map(attribute=vars.key) }}", "role rack a-b"),
             ("{{ nodes()[0]['labels'].rack }}", "role rack a-b"),
             ("{{ nodes() | tojson }}", "role rack a-b"),
             ("{{ nodes('role=' ~ vars.role) | fold }}", "role rack a-b"),
