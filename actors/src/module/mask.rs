@@ -39,7 +39,7 @@ fn forms(line: &str) -> [String; 7] {
     let html_safe = "<>&'".chars().fold(json.clone(), escape);
     let word = shlex::try_quote(line).unwrap_or(line.into()).into_owned();
     let html = ENTITIES.iter().fold(line.to_owned(), |text, (c, entity)| text.replace(*c, entity));
-    let python = line.replace('\\', "\\\\");
+    let python = line.replace('\\', "\\\\").replace('\t', "\\t");
     [line.to_owned(), json, html_safe, word, html, python.replace('\'', "\\'"), python]
 }
 

@@ -102,7 +102,8 @@ impl Secrets {
         if let Some(save) = save
             && let Ok(Err(error)) = tokio::task::spawn_blocking(save).await
         {
-            tracing::warn!(%name, %error, "cannot save the hashes that mask a secret after a restart");
+            tracing::warn!(%name, %error, "cannot save the hashes of a secret for masking");
+            lock(&self.opened).unsaved.insert(name.clone());
         }
     }
 

@@ -26,6 +26,10 @@ pub(in crate::module) struct Opened {
     /// For new secrets. They share one, so that a message is hashed only once.
     salt: Salt,
     secrets: BTreeMap<Name, History>,
+    /// The files that cannot be read. While one is there, output may hold an unknown secret.
+    damaged: Vec<PathBuf>,
+    /// The secrets whose hashes could not be saved. That is tried again when they are next opened.
+    pub(in crate::module) unsaved: BTreeSet<Name>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,17 +61,26 @@ impl fmt::Debug for Opened {
 impl Opened {
     /// Reads the hashes that earlier processes have kept. Blocks.
     pub(in crate::module) fn load(folder: PathBuf) -> Self {
+        let mut damaged = Vec::new();
         let read = |entry: fs::DirEntry| {
             let name = Name::new(entry.file_name().to_str()?.strip_suffix(".json")?).ok()?;
             let history = fs::read(entry.path()).and_then(|it| Ok(serde_json::from_slice(&it)?));
-            let warn =
-                |error| tracing::warn!(%name, %error, "cannot mask earlier versions of a secret");
+            let warn = |error| {
+                tracing::warn!(%name, %error, "cannot mask earlier versions of a secret");
+                damaged.push(entry.path());
+            };
             history.map_err(warn).ok().map(|history: History| (name, history))
         };
         let secrets: BTreeMap<_, _> =
             fs::read_dir(&folder).into_iter().flatten().flatten().filter_map(read).collect();
         let salt = secrets.values().next().map(|it| it.salt).or_else(|| random().ok());
-        Self { folder: Some(folder), salt: salt.unwrap_or_default(), secrets }
+        Self {
+            folder: Some(folder),
+            salt: salt.unwrap_or_default(),
+            secrets,
+            damaged,
+            unsaved: BTreeSet::new(),
+        }
     }
 
     /// Adds a version. If it is new, returns the blocking work that saves its hashes.
@@ -82,7 +95,8 @@ impl Opened {
         let hashes: Vec<_> =
             patterns.iter().map(|it| (hash(&history.salt, it.as_bytes()), it.len())).collect();
         let versions = &mut history.versions;
-        let is_saved = versions.last().is_some_and(|it| it.hashes == hashes);
+        let is_saved =
+            !self.unsaved.remove(name) && versions.last().is_some_and(|it| it.hashes == hashes);
         // Two versions that differ only after their first bytes have the same hashes.
         let is_whole = hashes.iter().all(|(_, length)| *length <= HASHED_BYTES_MAX);
         versions.retain(|it| match &it.patterns {
@@ -109,6 +123,10 @@ impl Opened {
     }
 
     pub(in crate::module) fn mask(&self, text: &mut String, is_excerpt: bool) {
+        if is_excerpt && let Some(file) = self.damaged.first() {
+            let file = file.display();
+            *text = format!("(hidden: {file} is damaged; remove it and restart the agent)");
+        }
         let versions = self.secrets.values().flat_map(|it| &it.versions);
         let (known, earlier) =
             (versions.flat_map(|it| &it.patterns).flatten(), self.recognize(text));
@@ -140,6 +158,14 @@ impl Opened {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn output_is_hidden_while_hashes_are_damaged() {
+        let (folder, mut output) = (tempfile::tempdir().unwrap(), "hunter2".to_owned());
+        fs::write(folder.path().join("db.json"), "{").unwrap();
+        Opened::load(folder.path().to_owned()).mask(&mut output, true);
+        assert!(output.contains("db.json is damaged") && !output.contains("hunter2"), "{output}");
+    }
 
     #[test]
     fn the_last_versions_are_masked_after_a_restart_and_are_not_on_disk() {
