@@ -262,6 +262,12 @@ END
   exits 4 run as "$operator" kraken label n2 team=web
   as "$operator" kraken label n2 rack=r2
 
+  hook() { kraken apply -f - <<<"{kind: extension, name: hook, paths: [{path: /hook, type: text, seenBy: nobody, $1}]}"; }
+  hook 'code: true, doc: Ours.'
+  exits 4 run as "$operator" kraken set n2 hook=true
+  says '/hook no longer needs the verb run' hook 'doc: Reworded.'
+  as "$operator" kraken set n2 hook=true
+
   says allowed as "$deployer" kraken run n1 -- echo allowed
   not as "$deployer" kraken run n2 -- touch "$PWD/ran"
   exits 4 run as "$operator" kraken run n1 -- touch "$PWD/ran"

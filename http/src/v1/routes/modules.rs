@@ -107,7 +107,28 @@ pub(super) async fn declare(
     if !declared.packages.is_empty() {
         call.read(Consistency::Linearizable, Store::check_programs_level).await??;
     }
-    warnings::propose(call, declared.into()).await
+    let lost = call.read(Consistency::Stale, |store| lost_protections(store, &declared)).await?;
+    let (done, warnings) = warnings::propose(call, declared.into()).await?;
+    Ok((done, [lost, warnings].concat()))
+}
+
+/// A warning for each path that needs the permission `run` now, and would no longer.
+fn lost_protections(store: &Store, declared: &Declarations) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for manifest in &declared.manifests {
+        let held =
+            store.manifests().get(&manifest.module).into_iter().flat_map(|it| &it.extensions);
+        for old in held {
+            let new = manifest.extensions.iter().filter(|it| it.kind == old.kind);
+            let lost = new.flat_map(|it| &it.paths).filter(|new| {
+                !new.code && old.paths.iter().any(|old| old.code && old.path == new.path)
+            });
+            warnings.extend(lost.map(|it| {
+                format!("{} no longer needs the verb run; to keep that, add code: true", it.path)
+            }));
+        }
+    }
+    warnings
 }
 
 async fn add(mut call: Call, body: Bytes) -> Result<Response, Problem> {
