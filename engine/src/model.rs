@@ -16,6 +16,7 @@ pub mod id;
 pub mod inherit;
 pub mod installation;
 mod intern;
+pub mod kept_files;
 pub mod link;
 pub mod manifest;
 pub mod members;

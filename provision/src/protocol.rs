@@ -44,9 +44,6 @@ pub const SETUP_FIELD: &str = "setup";
 pub struct Setup {
     /// The part of the node's Cfg that applies at boot.
     pub cfg: State,
-    /// The files that declare no content. They are not in `cfg`, because the first process of an
-    /// earlier release would empty them.
-    pub kept_files: State,
     /// All nodes, if a template lists them.
     pub nodes: Vec<NodeEntry>,
 }

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use anyhow::{Context as _, Result};
 use kraken_actors::registrar::IDENTITY_FOLDER;
 use kraken_engine::model::{
-    boot::HOST_KEY_SECRET, id::Name, path::Path, security::Class, value::Value,
+    boot::HOST_KEY_SECRET, id::Name, kept_files::unguarded, path::Path, security::Class,
+    value::Value,
 };
 use kraken_modules::{
     boot::{self, Sources},
@@ -97,9 +98,8 @@ impl Agent for BuiltInAgent<'_> {
         host::inventory()
     }
 
-    fn prepare(&self, arguments: &Arguments, setup: Setup) -> Result<Prepared> {
-        let Setup { mut cfg, kept_files, nodes } = setup;
-        cfg.put_all(&kept_files);
+    fn prepare(&self, arguments: &Arguments, Setup { cfg, nodes }: Setup) -> Result<Prepared> {
+        let cfg = unguarded(&cfg).unwrap_or(cfg);
         let config = agent_config(arguments)?;
         let (name, data) =
             (config.name().context("kraken.node")?, config.node.data.join(MODULES_FOLDER));

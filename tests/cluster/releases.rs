@@ -120,6 +120,15 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
         }
         cluster.converged(&["n1"], PATIENCE).await?;
         assert_eq!(cluster.services().await?, services, "{release:?}: a service was restarted");
+        if release.commit() == "f904faa" {
+            for node in ["n1", "m1", "m2", "m3"] {
+                cluster.terminate(node, PATIENCE).await?;
+            }
+            fs::remove_file(&link)?;
+            symlink(old, &link)?;
+            cluster.start_node("n1")?;
+            crate::site::scenario(&cluster, "downgraded_agent").await?;
+        }
         cluster.pass()?;
     }
     Ok(())

@@ -227,25 +227,6 @@ pub fn needing_upgrade<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str>
     cfg.iter().filter_map(|(path, _)| split(path.as_str())).filter(is_new).map(|it| it.0).collect()
 }
 
-/// Whether the file with this prefix is to exist, and has no declared content.
-pub fn keeps_content(cfg: &State, prefix: &str) -> bool {
-    let is_set =
-        |key: &&str| cfg.get(&format!("{prefix}{key}")).is_some_and(|it| *it != false.into());
-    prefix.starts_with("/files/")
-        && !FILE_CONTENTS.iter().any(is_set)
-        && cfg.text(&format!("{prefix}state")) == Some("PRESENT")
-}
-
-/// The resources that an agent below feature level 4 must not get. It would empty a file that has
-/// no declared content.
-pub fn withheld<'a>(schema: &Schema, cfg: &'a State, has_level_3: bool) -> BTreeSet<&'a str> {
-    let mut withheld = if has_level_3 { BTreeSet::new() } else { needing_upgrade(schema, cfg) };
-    if schema.resource_type("/files/").is_some() {
-        withheld.extend(prefixes(cfg).into_iter().filter(|prefix| keeps_content(cfg, prefix)));
-    }
-    withheld
-}
-
 /// A copy of a state without some resources.
 pub fn without(cfg: &State, is_dropped: impl Fn(&str) -> bool) -> State {
     cfg.filtered(|path| !split(path.as_str()).is_some_and(|(prefix, _)| is_dropped(prefix)))

@@ -236,7 +236,7 @@ impl State {
     }
 
     /// Puts all values of another state, as [`put`](Self::put) does, in one pass.
-    pub fn put_all(&mut self, other: &Self) {
+    pub(crate) fn put_all(&mut self, other: &Self) {
         let fitting = other.filtered(|path| self.check_shape(path).is_ok());
         if !fitting.is_empty() {
             self.entries =

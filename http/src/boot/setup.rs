@@ -4,6 +4,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     fleet::Fleet,
     model::{
+        kept_files::guarded,
         object::Object,
         path::Path,
         resource,
@@ -30,9 +31,9 @@ impl Boot {
         };
         if !wants_setup {
             // The first process of an earlier release would write templates as empty files.
-            let later = resource::withheld(schema, &node.cfg, false);
+            let later = resource::needing_upgrade(schema, &node.cfg);
             let cfg = resource::without(&node.cfg, |prefix| later.contains(prefix));
-            return Ok(nest(cfg.under(&Path::constant("/files"))));
+            return Ok(nest(guarded(&cfg).unwrap_or(cfg).under(&Path::constant("/files"))));
         }
         let is_used = |word| {
             let mut files = node.cfg.below("/files/");
@@ -51,10 +52,8 @@ impl Boot {
         });
         let nodes =
             if is_used("nodes") { self.api.state.read(inventory).await? } else { Vec::new() };
-        let kept = resource::withheld(schema, &node.cfg, true);
-        let kept_files = resource::without(&cfg.section("/files/"), |it| !kept.contains(it));
-        let cfg = resource::without(&cfg, |prefix| kept.contains(prefix));
-        Ok(json!({ SETUP_FIELD: Setup { cfg, kept_files, nodes } }))
+        let cfg = guarded(&cfg).unwrap_or(cfg);
+        Ok(json!({ SETUP_FIELD: Setup { cfg, nodes } }))
     }
 }
 

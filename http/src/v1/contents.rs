@@ -3,9 +3,7 @@
 use kraken_engine::{
     explain::Scene,
     model::{
-        manifest::NODE_KIND,
-        object::Object,
-        resource::{self, FILE_CONTENTS},
+        kept_files::keeps_content, manifest::NODE_KIND, object::Object, resource::FILE_CONTENTS,
         template::NodeEntry,
     },
     store::Store,
@@ -36,7 +34,7 @@ pub(super) fn of_files(
         let Some((key, value)) =
             FILE_CONTENTS.into_iter().rev().find_map(|key| Some((key, value(key)?)))
         else {
-            let is_kept = resource::keeps_content(&node.cfg, &format!("/files/{file}/"));
+            let is_kept = keeps_content(&node.cfg, &format!("/files/{file}/"));
             return Ok(if is_kept { "(its content on the node)\n" } else { "" }.to_owned());
         };
         let text = value.as_str().unwrap_or_default();

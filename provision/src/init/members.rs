@@ -113,7 +113,7 @@ pub(super) fn take_setup() -> Result<Setup> {
     match answer.get(SETUP_FIELD) {
         Some(setup) => Setup::deserialize(setup).context(FILES),
         // A member of an earlier release sends only files.
-        None => Ok(Setup { cfg: flatten(&answer).map_err(Error::msg)?.set, ..Setup::default() }),
+        None => Ok(Setup { cfg: flatten(&answer).map_err(Error::msg)?.set, nodes: Vec::new() }),
     }
 }
 

@@ -380,21 +380,31 @@ old_agent() {
   soon says upgrade kraken why n1
   [[ ! -e n1/$FILES/new ]]
   fails upgrade kraken run n1 -- true
-  mode_is_withheld
+  content_is_kept
 }
 
 level_3_agent() {
   kraken label n1 role=old
   profile plain role=old 'files: {new: {template: "{{ node.name }}"}}'
   converged n1
-  mode_is_withheld
+  content_is_kept
 }
 
-mode_is_withheld() {
+content_is_kept() {
   echo mine >"n1/$FILES/shadow"
-  profile modes role=old 'files: {shadow: {mode: "0600"}, beside: {content: x}}'
-  soon holds n1 beside x
-  soon says 'files/shadow*upgrade' kraken why n1
+  profile modes role=old 'files: {shadow: {mode: "0600"}, flag: {mode: "0600"}, beside: {content: x}}'
+  soon test -e "n1/$FILES/flag"
+  soon says 'shadow/state*DRIFTED' kraken why n1
+  holds n1 shadow mine
+}
+
+# The agent has been downgraded, and no member runs.
+downgraded_agent() {
+  for _ in 1 2; do
+    rm "n1/$FILES/beside"
+    soon holds n1 beside x
+  done
+  holds n1 shadow mine
 }
 
 upgraded_agent() {

@@ -13,7 +13,7 @@ use crate::{
     },
     model::{
         id::{Revision, Uid},
-        inherit,
+        inherit, kept_files,
         manifest::NODE_KIND,
         object::Object,
         resource,
@@ -81,11 +81,10 @@ impl Session {
 
     /// An object without the resources that a child of an earlier release would get wrong.
     fn understood(&self, object: Arc<Object>) -> Arc<Object> {
-        let Some(level) = self.hello.as_ref().map(|hello| hello.level) else { return object };
-        let is_old = level < Some(SAFETY_LEVEL);
+        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level.is_none());
         let catalog = self.catalog.as_deref().filter(|_| is_old && object.key.is_node());
         let Some(schema) = catalog.and_then(Catalog::node_schema) else { return object };
-        let withheld = resource::withheld(schema, &object.cfg, level.is_some());
+        let withheld = resource::needing_upgrade(schema, &object.cfg);
         if withheld.is_empty() {
             return object;
         }
@@ -94,6 +93,12 @@ impl Session {
         let names: Vec<&str> = wanted.take(8).map(|it| it.trim_matches('/')).collect();
         cfg.put(inherit::UPGRADE, (!names.is_empty()).then(|| names.join(", ").into()));
         Arc::new(object.with_cfg(cfg))
+    }
+
+    /// An object in which a child of an earlier release empties no file.
+    fn guarded(&self, object: Arc<Object>) -> Arc<Object> {
+        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level < Some(SAFETY_LEVEL));
+        if is_old { kept_files::on_node(object, kept_files::guarded) } else { object }
     }
 
     /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes
@@ -127,7 +132,7 @@ impl Session {
         }
         let (mut objects, mut examples) = (Vec::new(), Vec::new());
         for (uid, object) in wanted {
-            if let Some(object) = object.map(|object| self.understood(object)) {
+            if let Some(object) = object.map(|object| self.guarded(self.understood(object))) {
                 let held = self.sent.get(&uid).map(Arc::as_ref).filter(|held| !is_complete(held));
                 if held.is_some_and(|held| std::ptr::eq(held, &raw const *object)) {
                     continue;
