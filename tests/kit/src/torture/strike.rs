@@ -25,6 +25,8 @@ const REASONS_TO_END: [&str; 2] = ["No space left on device", "Input/output erro
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
 /// How long a member may take to be one again.
 const JOIN_MAX: Duration = Duration::from_mins(1);
+/// How long an attack looks for the leader. There is none while another has stopped all members.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What has to be undone in the end.
 enum Undo {
@@ -89,15 +91,16 @@ impl Field<'_> {
     async fn target(&self, whom: Whom, chance: &mut Chance) -> Option<String> {
         let mut open = self.cluster.members();
         open.retain(|member| self.is_open(member));
+        let leader =
+            async { tokio::time::timeout(LEADER_TIMEOUT, self.cluster.leader()).await.ok()?.ok() };
         match whom {
             Whom::Leader => {
                 // While there is no leader, somebody else has to do.
-                let leader = self.cluster.leader().await.ok();
-                let leader = leader.filter(|leader| open.contains(leader));
+                let leader = leader.await.filter(|leader| open.contains(leader));
                 leader.or_else(|| chance.of(&open).cloned())
             }
             Whom::Follower => {
-                let leader = self.cluster.leader().await.ok()?;
+                let leader = leader.await?;
                 open.retain(|member| *member != leader);
                 chance.of(&open).cloned()
             }
