@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::model::{
     id::{ClusterId, Epoch, Revision},
+    kept_files,
     manifest::Manifest,
     object::Object,
 };
@@ -54,6 +55,11 @@ pub enum CacheError {
 }
 
 impl CachedCfg {
+    /// An object as it is cached. After a downgrade, an earlier release starts from this cache.
+    pub(super) fn guard(object: &Arc<Object>) -> Arc<Object> {
+        kept_files::on_node(object.clone(), kept_files::guarded)
+    }
+
     /// As it is written: a magic word, the format, a checksum, and the rest.
     pub fn encode(&self) -> Vec<u8> {
         // Plain data always encodes.

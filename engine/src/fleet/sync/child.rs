@@ -52,7 +52,6 @@ use crate::{
         event::Event,
         id::{ClusterId, Epoch, Name, Revision, SessionEpoch, Uid},
         installation::Installation,
-        kept_files,
         manifest::Manifest,
         object::{Labels, Object},
         time::Millis,
@@ -216,13 +215,11 @@ impl Child {
     /// What is to be kept of it, which is what it decides itself; `None` before it holds any Cfg.
     pub fn kept(&self) -> Option<CachedCfg> {
         let belongs = self.cluster != ClusterId::default();
-        // After a downgrade, an earlier release starts from this cache.
-        let guard = |it: &Arc<Object>| kept_files::on_node(it.clone(), kept_files::guarded);
         belongs.then(|| CachedCfg {
             cluster: self.cluster,
             epoch: self.cfg_epoch,
             revision: self.revision,
-            objects: self.objects.of(&self.identity.node).map(guard).collect(),
+            objects: self.objects.of(&self.identity.node).map(CachedCfg::guard).collect(),
             manifests: self.manifests.iter().flatten().map(|(_, held)| held.clone()).collect(),
         })
     }

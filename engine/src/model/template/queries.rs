@@ -139,7 +139,7 @@ fn after_list(mut text: &str) -> (&str, Kind) {
         let index = text.strip_prefix('[').and_then(|it| it.split_once(']'));
         match (filter(text), index) {
             (Some((name, rest)), _) if LIST_FILTERS.contains(&name) && is_literal(rest) => {
-                text = rest
+                text = rest;
             }
             (Some(("first" | "last", rest)), _) => return (rest, Kind::Node),
             (_, Some((index, rest))) if index.parse::<i32>().is_ok() => return (rest, Kind::Node),

@@ -159,8 +159,9 @@ impl World {
 #[test]
 fn withheld_resources_are_applied_when_they_arrive_at_the_same_revision() {
     let mut world = World::new();
-    let whole = std::mem::take(&mut world.node.cfg);
-    world.node.cfg.put(crate::model::inherit::UPGRADE, Some("files/0".into()));
+    let whole = world.node.cfg.clone();
+    world.node.cfg = whole.section("/files/0/");
+    world.node.cfg.put(crate::model::inherit::UPGRADE, Some("files/1".into()));
     world.decide(None);
     world.node.cfg = whole;
     world.decide(None);
