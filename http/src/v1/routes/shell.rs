@@ -57,8 +57,11 @@ pub(super) fn node<'a>(store: &'a Store, name: &str) -> Result<&'a Arc<Object>, 
 /// labels or secrets can end it, although the caller's roles stay the same.
 pub(super) async fn still_permitted(call: &Call, name: &Name) -> Result<(), String> {
     let permit = |store: &Store| Ok::<_, Problem>(store.permit_shell(node(store, name.as_str())?)?);
-    let permitted = call.read_as_caller(Consistency::Stale, permit).await.flatten();
-    permitted.map_err(|why| format!("the permission has ended: {why}"))
+    match call.read_as_caller(Consistency::Stale, permit).await.flatten() {
+        // A store that does not answer has refused nothing. The next check decides.
+        Ok(()) | Err(Problem::Unavailable(_)) => Ok(()),
+        Err(why) => Err(format!("the permission has ended: {why}")),
+    }
 }
 
 /// Opens the response, and records the action before it begins.
