@@ -23,7 +23,8 @@ use super::{Keeper, OPENED, TOP, Target, observation::Observation, wanted::place
 /// How long a poll waits for a member if it has an earlier result.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a failed rendering stands while its inputs are the same, so that it delays no others.
-const RETRY_DELAY: Duration = Duration::from_mins(5);
+/// The renderer itself refuses a template that has exhausted it for longer.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The last result of a template.
 #[derive(Clone)]
