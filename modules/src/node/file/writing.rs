@@ -37,13 +37,7 @@ pub(super) fn make_directory(wanted: &Wanted) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
         made => made.map(|()| true)?,
     };
-    let flags = (OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY).bits();
-    let directory = OpenOptions::new().read(true).custom_flags(flags).open(&wanted.at)?;
-    give_owner(&directory, (wanted.uid, wanted.gid), Access::of(&directory.metadata()?))?;
-    if is_new || wanted.mode_asked {
-        directory.set_permissions(Permissions::from_mode(wanted.mode))?;
-    }
-    Ok(())
+    set_access(wanted, OFlag::O_DIRECTORY, is_new || wanted.mode_asked)
 }
 
 /// Creates an empty file with the attributes `new`, or corrects the owner and mode of the existing
@@ -54,10 +48,15 @@ pub(super) fn touch(wanted: &Wanted, new: &Attributes) -> io::Result<()> {
         // A later attempt would take a half-made file for somebody else's.
         created => return new.give(&created?).inspect_err(|_| drop(fs::remove_file(&wanted.at))),
     }
-    let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
+    set_access(wanted, OFlag::O_NONBLOCK, wanted.mode_asked)
+}
+
+/// Sets the owner in place, and perhaps the mode. If a crash loses that, the next poll finds it.
+fn set_access(wanted: &Wanted, flag: OFlag, sets_mode: bool) -> io::Result<()> {
+    let flags = (OFlag::O_NOFOLLOW | flag).bits();
     let file = OpenOptions::new().read(true).custom_flags(flags).open(&wanted.at)?;
     give_owner(&file, (wanted.uid, wanted.gid), Access::of(&file.metadata()?))?;
-    if wanted.mode_asked {
+    if sets_mode {
         file.set_permissions(Permissions::from_mode(wanted.mode))?;
     }
     Ok(())
