@@ -1,5 +1,5 @@
 //! A whole `kraken` with a module in under 60 lines: a lamp that the parent of a node switches.
-use std::{fs, process::ExitCode, sync::Arc};
+use std::{fs, io::ErrorKind::NotFound, process::ExitCode, sync::Arc, time::Duration};
 
 use kraken::module::{
     ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Path, Poll,
@@ -7,7 +7,6 @@ use kraken::module::{
     manifest::{Context::Parent, Extension, Manifest, MutationSpec, PathSpec, SeenBy, Type},
 };
 struct Lamp(Kit);
-
 impl Module for Lamp {
     type Config = ();
     fn manifest() -> Manifest {
@@ -18,6 +17,7 @@ impl Module for Lamp {
             .discovers("/lamp")
             .mutation(switch("SwitchOn").changes("/lamp", "OFF", "ON"))
             .mutation(switch("SwitchOff").changes("/lamp", "ON", "OFF"))
+            .poll(Duration::from_secs(5))
     }
     fn build((): (), kit: Kit) -> Result<Self, ConfigureError> {
         Ok(Self(kit))
@@ -28,8 +28,8 @@ async fn look(kit: Kit, nodes: Vec<Arc<ObjectView>>) {
     for node in nodes {
         let look = kit.reporter.look();
         let lamp = fs::read_to_string(kit.data.join(node.key.name.as_str()));
-        let lamp = Some(lamp.unwrap_or("OFF".into()).into());
-        look.saw(node.uid, Path::new("/lamp").map(|path| (path, lamp))).await;
+        let lamp = lamp.map_or_else(|it| (it.kind() == NotFound).then(|| "OFF".into()), Some);
+        look.saw(node.uid, [(Path::constant("/lamp"), lamp.map(|it| it.trim().into()))]).await;
     }
 }
 impl Actor for Lamp {

@@ -1,11 +1,10 @@
-//! A `kraken` with the module `skeleton`, which controls a switch on each node. A file stands in
-//! for the switch: replace it with your hardware or service. `cargo doc --open -p kraken` shows the
-//! reference.
+//! The module `skeleton`, which controls a switch on each node. A file stands in for the switch:
+//! replace it with your hardware or service. `cargo doc --open -p kraken` shows the reference.
 
-use std::{fs, process::ExitCode, sync::Arc};
+use std::{fs, io::ErrorKind, sync::Arc, time::Duration};
 
 use kraken::module::{
-    ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Path, Poll,
+    ConfigureError, Factory, Kit, Module, Mutate, MutateError, ObjectView, Path, Poll,
     actix::{Actor, Context, Handler, ResponseFuture},
     manifest::{Extension, Manifest, MutationSpec, PathSpec, Type},
 };
@@ -25,6 +24,8 @@ impl Module for Skeleton {
             .discovers("/skeleton")
             .mutation(MutationSpec::new("SwitchOn").changes("/skeleton", "OFF", "ON"))
             .mutation(MutationSpec::new("SwitchOff").changes("/skeleton", "ON", "OFF"))
+            // Without polls, a change by hand would go unnoticed.
+            .poll(Duration::from_secs(5))
     }
 
     fn build((): (), kit: Kit) -> Result<Self, ConfigureError> {
@@ -37,9 +38,13 @@ async fn look(kit: Kit, nodes: Vec<Arc<ObjectView>>) {
     for node in nodes {
         // Take the timestamp before reading, so that a concurrent change counts as newer.
         let look = kit.reporter.look();
-        let seen = fs::read_to_string(kit.data.join(node.key.name.as_str()));
-        let seen = seen.unwrap_or_else(|_| "OFF".to_owned());
-        look.saw(node.uid, Path::new("/skeleton").map(|path| (path, Some(seen.into())))).await;
+        let seen = match fs::read_to_string(kit.data.join(node.key.name.as_str())) {
+            Ok(text) => Some(if text.trim() == "ON" { "ON" } else { "OFF" }),
+            Err(error) if error.kind() == ErrorKind::NotFound => Some("OFF"),
+            // Any other error means unknown.
+            Err(_) => None,
+        };
+        look.saw(node.uid, Path::new("/skeleton").map(|path| (path, seen.map(Into::into)))).await;
     }
 }
 
@@ -74,8 +79,13 @@ impl Handler<Poll> for Skeleton {
     }
 }
 
-fn main() -> ExitCode {
-    kraken::run([Skeleton::factory()])
+/// The module, for `kraken::run`.
+pub fn factory() -> Factory {
+    Skeleton::factory()
+}
+
+fn main() -> std::process::ExitCode {
+    kraken::run([factory()])
 }
 
 #[cfg(test)]
@@ -97,6 +107,17 @@ mod tests {
                 module.mutate(mutation, &[], &node).await.unwrap();
                 assert_eq!(module.seen(&node, "/skeleton"), Some(&expected.into()));
             }
+        });
+    }
+
+    #[test]
+    fn a_switch_that_cannot_be_read_is_unknown() {
+        harness::run(Time::Paused, async {
+            let nodes = [fake::node("n1")];
+            let mut module = Harness::start(factory(), ().into()).await.unwrap();
+            fs::create_dir(module.data().join("n1")).unwrap();
+            module.poll(&nodes).await;
+            assert_eq!(module.seen(&nodes[0], "/skeleton"), None);
         });
     }
 
