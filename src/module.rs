@@ -6,12 +6,19 @@
 //!
 //! | to add | implement | register with |
 //! |---|---|---|
+//! | named things with settings | [`Resource`], for [`Factory::resource`] | [`run`](crate::run) |
 //! | paths and mutations | [`Module`], on an [`actix`] actor | [`run`](crate::run) |
 //! | the same for slow or remote objects | [`Backend`], for a [`Tracker`] | [`run`](crate::run) |
 //! | a BMC protocol or power switch | [`power::Driver`] | [`Plugins::power_driver`] |
 //! | a cloud or hypervisor | [`provider::Provider`] | [`Plugins::provider`] |
 //!
-//! # Example
+//! # A resource type
+//!
+//! ```no_run
+#![doc = include_str!("../examples/rules.rs")]
+//! ```
+//!
+//! # An actor
 //!
 //! A module that opens a door, and its test. `kraken::run([Door::factory()])` runs it in a fleet.
 //!
@@ -103,8 +110,8 @@
 pub use actix;
 #[doc(inline)]
 pub use kraken_actors::module::{
-    Configure, ConfigureError, Factory, Kit, Look, Looker, Module, Mutate, MutateError, ObjectView,
-    Poll, Reporter, Stopping, reach, secrets,
+    Configure, ConfigureError, Factory, Inspect, Kit, Look, Looker, Module, Mutate, MutateError,
+    ObjectView, Poll, Reporter, Resource, Stopping, reach, resource, secrets,
 };
 #[doc(inline)]
 pub use kraken_engine::model::{

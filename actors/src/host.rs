@@ -9,6 +9,7 @@
 pub mod attempts;
 mod carrying;
 pub mod handle;
+mod inspection;
 mod jitter;
 mod keeping;
 pub mod messages;

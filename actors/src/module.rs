@@ -1,4 +1,5 @@
-//! The interface between a node and its module actors. Module authors use it as `kraken::module`.
+//! The interface between a node and its module actors. Module authors use it as `kraken::module`,
+//! or depend on this crate alone for a shorter build.
 
 pub mod attempt;
 pub mod authority;
@@ -12,22 +13,43 @@ pub mod messages;
 pub(crate) mod panel;
 pub mod reach;
 pub mod reporter;
+pub mod resource;
 pub mod secrets;
 #[cfg(test)]
 pub(crate) mod wild;
 
 use std::path::PathBuf;
 
+pub use actix;
 use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_engine::model::{id::Name, manifest::Manifest};
+use kraken_engine::model::manifest::Manifest;
+pub use kraken_engine::model::{
+    id::{Name, Uid},
+    manifest,
+    path::Path,
+    state::State,
+    value::Value,
+};
+pub use serde;
 use serde::de::DeserializeOwned;
+pub use serde_json;
+pub use tokio;
 
 pub use self::{
     authority::Authority,
     factory::{Ended, Factory, Home, Running},
-    messages::{Configure, ConfigureError, Looker, Mutate, MutateError, ObjectView, Poll},
+    messages::{Configure, ConfigureError, Inspect, Looker, Mutate, MutateError, ObjectView, Poll},
     reporter::{Look, Report, Reporter, Sighted},
+    resource::Resource,
 };
+
+/// Tests for modules, without a fleet. `harness::run` needs the feature `testing`.
+pub mod testing {
+    pub use super::{
+        conformance, fake,
+        harness::{self, Harness, Time},
+    };
+}
 
 /// Requests that wait in a module's mailbox; at the bound the sender is answered BUSY.
 pub const MODULE_MAILBOX_MAX: usize = 256;
@@ -88,8 +110,14 @@ pub enum Stopping {
 
 /// Reads a module's configuration; an absent table is the default one.
 pub fn read_config<M: Module>(config: serde_json::Value) -> Result<M::Config, ConfigureError> {
+    config_or_default(config)
+}
+
+fn config_or_default<C: DeserializeOwned + Default>(
+    config: serde_json::Value,
+) -> Result<C, ConfigureError> {
     if config.is_null() {
-        return Ok(M::Config::default());
+        return Ok(C::default());
     }
     serde_json::from_value(config).map_err(|error| ConfigureError::Invalid(error.to_string()))
 }

@@ -170,7 +170,7 @@ impl Node {
             Role::Leaf { .. } | Role::Relay { .. } => None,
         };
         let (orders, inputs) = Orders::new();
-        let shell = Shell::new(name.clone(), &options.data, state.clone(), &orders, stop.clone());
+        let shell = Shell::new(name.clone(), &options.data, (&state, &host), &orders, stop.clone());
         let (updates, updated) = mpsc::channel(ANSWERS_MAX);
         let (own_ends, own_ended) = mpsc::channel(ENDS_MAX);
         let driver = DriverOptions {

@@ -1,4 +1,4 @@
-//! Carries the requests of `kraken run` and `kraken logs` down the sync connections to their node.
+//! Carries the requests of `kraken run`, `logs` and `drift` down the sync connections.
 //!
 //! Each request has one prompt reply, so no node on the way keeps anything about a command.
 
@@ -23,12 +23,14 @@ use kraken_engine::{
         mutex::lock,
         shell::{ShellCall, ShellReply, ShellRequest},
     },
+    store::RESOURCE_LEVEL,
 };
 use tokio::{sync::oneshot, task, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::jobs::Jobs;
 use crate::{
+    host::HostHandle,
     orders::{Connections, Orders},
     state::StateHandle,
     wire::FrameWriter,
@@ -47,6 +49,7 @@ struct Inner {
     node: Name,
     data: PathBuf,
     state: StateHandle,
+    host: HostHandle,
     connections: Connections,
     children: Mutex<BTreeMap<Connection, Child>>,
     jobs: Jobs,
@@ -55,6 +58,7 @@ struct Inner {
 /// The connection of a child that takes requests.
 struct Child {
     writer: FrameWriter,
+    level: u32,
     count: u64,
     waiting: BTreeMap<u64, oneshot::Sender<ShellReply>>,
 }
@@ -63,13 +67,21 @@ impl Shell {
     pub(crate) fn new(
         node: Name,
         data: &Path,
-        state: StateHandle,
+        (state, host): (&StateHandle, &HostHandle),
         orders: &Orders,
         stop: CancellationToken,
     ) -> Self {
         let (connections, children) = (orders.connections().clone(), Mutex::default());
-        let jobs = Jobs::new(node.clone(), stop);
-        Self(Arc::new(Inner { node, data: data.to_owned(), state, connections, children, jobs }))
+        let (jobs, state, host) = (Jobs::new(node.clone(), stop), state.clone(), host.clone());
+        Self(Arc::new(Inner {
+            node,
+            data: data.to_owned(),
+            state,
+            host,
+            connections,
+            children,
+            jobs,
+        }))
     }
 
     /// Sends a request from this member to a node, once.
@@ -99,11 +111,14 @@ impl Shell {
     }
 
     async fn execute(&self, request: ShellRequest) -> ShellReply {
-        let Inner { jobs, data, .. } = &*self.0;
+        let Inner { jobs, data, host, .. } = &*self.0;
         match request {
             ShellRequest::Start { job, command, timeout_ms } => {
                 jobs.start(job, command, Duration::from_millis(timeout_ms)).await
             }
+            ShellRequest::Inspect(request) => Box::pin(host.inspect(request))
+                .await
+                .map_or_else(ShellReply::Failed, ShellReply::Inspected),
             ShellRequest::Wait(job) => jobs.wait(job).await,
             ShellRequest::Cancel(job) => jobs.cancel(job),
             ShellRequest::Read { source, cursor, lines } => {
@@ -118,12 +133,16 @@ impl Shell {
             return not_connected();
         };
         let (sender, reply) = oneshot::channel();
-        let registered = lock(&self.0.children).get_mut(&connection).map(|child| {
-            child.count += 1;
-            child.waiting.retain(|_, it| !it.is_closed());
-            child.waiting.insert(child.count, sender);
-            (child.writer.clone(), child.count)
-        });
+        let understands = |child: &&mut Child| {
+            child.level >= RESOURCE_LEVEL || !matches!(call.request, ShellRequest::Inspect(_))
+        };
+        let registered =
+            lock(&self.0.children).get_mut(&connection).filter(understands).map(|child| {
+                child.count += 1;
+                child.waiting.retain(|_, it| !it.is_closed());
+                child.waiting.insert(child.count, sender);
+                (child.writer.clone(), child.count)
+            });
         let Some((writer, number)) = registered else {
             return ShellReply::Unreachable(
                 "its agent, or a node on the way, needs an upgrade".to_owned(),
@@ -137,9 +156,9 @@ impl Shell {
         timeout(REPLY_TIMEOUT, exchange).await.ok().flatten().unwrap_or(ShellReply::Lost)
     }
 
-    pub(crate) fn attach(&self, connection: Connection, writer: FrameWriter) {
+    pub(crate) fn attach(&self, connection: Connection, level: u32, writer: FrameWriter) {
         lock(&self.0.children)
-            .insert(connection, Child { writer, count: 0, waiting: BTreeMap::new() });
+            .insert(connection, Child { writer, level, count: 0, waiting: BTreeMap::new() });
     }
 
     pub(crate) fn detach(&self, connection: Connection) {

@@ -121,7 +121,11 @@ impl ObjectSnapshot {
             is_shown.then(|| (path.clone(), value.clone()))
         });
         let is_own = self.object.key.is_node() && lookers.contains(&Looker::Host);
-        let dsc = dsc.chain(kind.filter(|_| is_own).and_then(|it| displaced(&it.schema)));
+        let dsc = dsc.chain(
+            kind.filter(|_| is_own)
+                .map(|it| about_resources(&it.schema, &self.object))
+                .unwrap_or_default(),
+        );
         Arc::new(ObjectView {
             uid: self.object.uid,
             key: self.object.key.clone(),
@@ -141,15 +145,26 @@ pub(super) fn looks_as_parent(fleet: &Fleet, object: &Object, members: Option<&S
     parent_lookers(kind, object, members).contains(fleet.me())
 }
 
-/// The value of [`resource::DISPLACED`], if there is one.
-fn displaced(schema: &Schema) -> Option<(Path, Value)> {
-    let types = resource::TYPES.iter().filter(|it| {
-        let prefix = format!("/{}/", it.top);
-        let is_declared = || schema.rules().any(|rule| rule.pattern.as_str().starts_with(&prefix));
-        it.is_system() && schema.resource_type(&prefix).is_none() && is_declared()
+/// The values of [`resource::DISPLACED`], [`resource::REVISION`] and [`resource::REFRESHABLE`].
+fn about_resources(schema: &Schema, node: &Object) -> Vec<(Path, Value)> {
+    let displaced = resource::fixed::TYPES.iter().filter(|it| {
+        let is_declared =
+            || schema.rules().any(|rule| resource::type_name(rule.pattern.as_str()) == it.name);
+        !it.explicit_state && !schema.is_built_in(&it.name) && is_declared()
     });
-    let tops: Vec<Value> = types.map(|it| it.top.into()).collect();
-    (!tops.is_empty()).then(|| (Path::constant(resource::DISPLACED), tops.into_iter().collect()))
+    let displaced: Value = displaced.map(|it| it.name.as_str().into()).collect();
+    let declared = || schema.resource_types().filter(|it| it.is_declared());
+    let refreshable =
+        || declared().filter(|it| it.refresh).map(|it| it.name.as_str().into()).collect();
+    let values = [
+        (resource::DISPLACED, Some(displaced).filter(|it| it.texts().next().is_some())),
+        (resource::REVISION, Some(Value::count(node.revision.get()))),
+        (resource::REFRESHABLE, declared().next().map(|_| refreshable())),
+    ];
+    let is_needed =
+        schema.resource_types().next().is_some() || resource::exists(&node.cfg, "/files/");
+    let known = values.into_iter().filter(|it| is_needed || it.0 == resource::DISPLACED);
+    known.filter_map(|(path, value)| Some((Path::constant(path), value?))).collect()
 }
 
 #[cfg(test)]

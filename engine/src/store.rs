@@ -103,6 +103,8 @@ pub const LEVEL: u32 = 4;
 /// The feature level from which labels that templates read need permissions, only a member can
 /// register a node, and agents keep the content of a file that declares none.
 pub const SAFETY_LEVEL: u32 = 4;
+/// The feature level of declared resource types, observe mode, and restoring after an undo.
+pub const RESOURCE_LEVEL: u32 = 4;
 /// The feature level of profiles, templates, operating system modules and staged rollouts.
 pub const SITE_LEVEL: u32 = 3;
 /// The feature level of the first release, and of whatever names none.

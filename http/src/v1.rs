@@ -1,5 +1,6 @@
 //! The API below `/v1`, its OpenAPI document and the web page.
 
+mod comparisons;
 mod contents;
 mod dry_run;
 mod fields;

@@ -17,12 +17,13 @@ mod log;
 mod looks;
 mod process;
 mod requests;
+mod resource;
 mod session;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::{path::PathBuf, rc::Rc, sync::Arc};
+use std::{path::PathBuf, rc::Rc, sync::Arc, time::Duration};
 
 use actix::{
     Actor, ActorContext as _, ActorFutureExt as _, AsyncContext as _, Context, Handler,
@@ -30,15 +31,23 @@ use actix::{
 };
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
 use kraken_actors::{
-    module::{Configure, ConfigureError, Factory, Kit, Mutate, MutateError, Poll, Stopping},
+    module::{
+        Configure, ConfigureError, Factory, Inspect, Kit, Mutate, MutateError, Poll, Stopping,
+        resource::{ResourceType, Runtime},
+    },
     task,
 };
-use kraken_engine::model::program::Program;
+use kraken_engine::model::{program::Program, resource::inspection::Inspected};
 use kraken_module::{Simple, serve_on};
 use serde_json::Value as Json;
+use tokio::{task::AbortHandle, time::timeout};
 
 pub(crate) use self::process::sweep;
-use self::{connection::Peer, session::Session};
+use self::{
+    connection::Peer,
+    resource::ProgramResource,
+    session::{LOOK_TIMEOUT, Session},
+};
 
 /// A program, and where its files are.
 #[derive(Debug, Clone)]
@@ -83,7 +92,16 @@ fn factory(
         let peer = start(&session);
         async move {
             // Also a start that fails closes the session.
-            let mut module = External { session: session.clone(), life: None };
+            let mut module =
+                External { session: session.clone(), life: None, runtime: None, polling: None };
+            if let Some(of) = ResourceType::of_manifest(&session.program.manifest) {
+                let resource = ProgramResource {
+                    session: session.clone(),
+                    timeout: Duration::from_millis(of.timeout_ms),
+                };
+                module.runtime =
+                    Some(Runtime::new(&session.program.manifest, resource, session.kit.clone())?);
+            }
             let mut life =
                 session.clone().live(peer.map_err(ConfigureError::Start)?, lines).boxed_local();
             tokio::select! {
@@ -95,13 +113,17 @@ fn factory(
             Ok(module)
         }
     };
-    Factory::dynamic(declared, build, External::shutdown)
+    Factory::dynamic_inspected(declared, build, External::shutdown)
 }
 
 struct External {
     session: Rc<Session>,
     /// Owns the process, and ends with why that cannot go on.
     life: Option<LocalBoxFuture<'static, String>>,
+    /// Takes all polls and mutations of a program that declares a resource type.
+    runtime: Option<Runtime>,
+    /// The last poll of that runtime.
+    polling: Option<AbortHandle>,
 }
 
 impl External {
@@ -149,7 +171,10 @@ impl Handler<Mutate> for External {
     type Result = Pending<Result<(), MutateError>>;
 
     fn handle(&mut self, mutate: Mutate, _: &mut Context<Self>) -> Self::Result {
-        Pending(self.session.while_open(self.session.clone().attempt(mutate)))
+        Pending(match &mut self.runtime {
+            Some(runtime) => self.session.while_open(runtime.mutate(mutate)),
+            None => self.session.while_open(self.session.clone().attempt(mutate)),
+        })
     }
 }
 
@@ -157,7 +182,27 @@ impl Handler<Poll> for External {
     type Result = Pending<()>;
 
     fn handle(&mut self, poll: Poll, _: &mut Context<Self>) -> Self::Result {
-        Pending(self.session.while_open(self.session.clone().poll(poll.objects)))
+        let Some(runtime) = &self.runtime else {
+            return Pending(self.session.while_open(self.session.clone().poll(poll.objects)));
+        };
+        if self.polling.as_ref().is_some_and(|it| !it.is_finished()) {
+            return Pending(self.session.while_open(async {}));
+        }
+        // A poll that waits behind a long change is no fault of the program.
+        let polling = self.session.spawn(runtime.poll(poll));
+        self.polling = Some(polling.abort_handle());
+        Pending(self.session.while_open(timeout(LOOK_TIMEOUT, polling).map(drop)))
+    }
+}
+
+impl Handler<Inspect> for External {
+    type Result = Pending<Result<Inspected, String>>;
+
+    fn handle(&mut self, request: Inspect, _: &mut Context<Self>) -> Self::Result {
+        let answer = self.runtime.as_ref().map(|it| it.inspect(request));
+        Pending(
+            self.session.while_open(async { answer.ok_or("it declares no resource type")?.await }),
+        )
     }
 }
 

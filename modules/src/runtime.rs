@@ -1,6 +1,5 @@
 //! What the built-in modules share: processes, secrets, HTTP and the tracker actor.
 
-pub(crate) mod batcher;
 pub(crate) mod cgroup;
 pub(crate) mod command;
 pub(crate) mod limits;

@@ -1,7 +1,6 @@
-//! The operating system modules. They share one actor, and each implements [`Manager`].
+//! The operating system modules. Each is a [`Resource`], as a user's resource type is.
 
 mod accounts;
-mod actor;
 mod config_file;
 mod early;
 mod kernel;
@@ -10,123 +9,95 @@ mod packages;
 mod units;
 mod validation;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use kraken_actors::module::{
+    Factory, Kit, Resource,
+    resource::{Actual, Instance, ResourceType, Result, Values},
+};
+use kraken_engine::model::{manifest::Manifest, resource::SITE_EXTENSION, value::Value};
 
-use kraken_actors::module::{Factory, Module as _, ObjectView};
-use kraken_engine::model::{manifest::Type, value::Value};
-
-use self::actor::System;
 pub use self::early::before_init;
 pub(crate) use self::validation::check;
-
-const PRESENT: &str = "PRESENT";
-const ABSENT: &str = "ABSENT";
+use self::{
+    accounts::{UserGroups, Users},
+    kernel::{KernelModules, Sysctl},
+    mounts::MountPoints,
+    packages::Packages,
+    units::Units,
+};
+use crate::runtime::NoConfig;
 
 pub(crate) fn factories() -> [Factory; 7] {
     [
-        System::<packages::Packages>::factory(),
-        System::<units::Units>::factory(),
-        System::<accounts::Users>::factory(),
-        System::<accounts::UserGroups>::factory(),
-        System::<mounts::MountPoints>::factory(),
-        System::<kernel::Sysctl>::factory(),
-        System::<kernel::KernelModules>::factory(),
+        factory(Packages::declaration(), "Installs and removes packages with apt or dnf.", |_| {
+            Packages::default()
+        }),
+        factory(
+            Units::declaration(),
+            "Keeps systemd units running, stopped, enabled or masked.",
+            |kit| Units::new(kit.data.clone()),
+        ),
+        factory(Users::declaration(), "Manages local users and their SSH keys.", |kit| {
+            Users::new(kit.data.clone())
+        }),
+        factory(UserGroups::declaration(), "Manages local groups of users.", |_| UserGroups),
+        factory(
+            MountPoints::declaration(),
+            "Mounts file systems and keeps them in /etc/fstab.",
+            |_| MountPoints::default(),
+        ),
+        factory(Sysctl::declaration(), "Sets kernel parameters, now and at each boot.", |_| Sysctl),
+        factory(
+            KernelModules::declaration(),
+            "Loads kernel modules, now and at each boot.",
+            |_| KernelModules,
+        ),
     ]
 }
 
-/// Observes and changes one type of resource.
-trait Manager: Sized + 'static {
-    /// The name of the module, and the first segment of its paths.
-    const TOP: &str;
-    const DOC: &str;
-    /// The default state, and the other one.
-    const STATES: [&str; 2] = [PRESENT, ABSENT];
-    /// Whether resources are changed in batches, one at a time, or each in a task of its own.
-    const IS_BATCHED: bool = true;
-    const TIMEOUT: Duration = Duration::from_mins(5);
+fn factory<R: Resource>(of: ResourceType, doc: &str, new: fn(&Kit) -> R) -> Factory {
+    let mut manifest = of.manifest().doc(doc);
+    // By this name the module gives way to a user's, and agents of feature level 3 know it.
+    SITE_EXTENSION.clone_into(&mut manifest.extensions[0].name);
+    keep_released_order(&mut manifest);
+    Factory::resource(manifest, move |_: NoConfig, kit| new(kit))
+}
 
-    /// Key, type and description of each setting.
-    fn settings() -> Vec<(&'static str, Type, &'static str)>;
-
-    /// `data` is the module's directory.
-    fn new(data: PathBuf) -> Self;
-
-    /// Observes resources in one pass.
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String>;
-
-    /// Changes a resource that differs from its desired state.
-    async fn apply(&self, resource: &Desired) -> Result<(), String>;
-
-    /// Does what is possible at boot, before the init system starts.
-    async fn prepare(&self, resource: &Desired) -> Result<(), String> {
-        match self.observe(std::slice::from_ref(resource)).await?.pop().transpose()? {
-            Some(Actual { exists: true, drift: None }) => Ok(()),
-            _ => self.apply(resource).await,
-        }
-    }
-
-    /// Changes many.
-    async fn apply_all(&self, resources: &[Desired]) -> Vec<Result<(), String>> {
-        let mut results = Vec::new();
-        for resource in resources {
-            results.push(self.apply(resource).await);
-        }
-        results
+/// Lists the paths of feature level 3 as clients know them. Later ones need level 4.
+fn keep_released_order(manifest: &mut Manifest) {
+    const KEYS: &str = "after name path uid gid group groups comment home shell system \
+        authorizedKeys removeHome value device type options version enabled masked dropIns \
+        restartOn reloadOn released state spec drift error";
+    let rank = |path: &str| KEYS.split(' ').position(|it| path.split('/').nth(3) == Some(it));
+    let [own, shared] = &mut manifest.extensions[..] else { return };
+    shared.paths.extend(own.paths.extract_if(.., |it| rank(&it.path).is_none()));
+    own.paths.sort_by_key(|it| rank(&it.path));
+    for spec in &mut own.paths {
+        spec.digest_of.sort_by_key(|it| rank(it).unwrap_or(usize::MAX));
     }
 }
 
-/// The desired state of one resource.
-#[derive(Clone)]
-struct Desired {
-    /// Its segment in paths.
-    key: String,
-    prefix: String,
-    node: Arc<ObjectView>,
+/// What the system calls a resource.
+fn name(instance: &Instance) -> &str {
+    instance.text("name").unwrap_or(&instance.name)
 }
 
-impl Desired {
-    fn new(top: &str, key: &str, node: &Arc<ObjectView>) -> Self {
-        Self { key: key.to_owned(), prefix: format!("/{top}/{key}/"), node: node.clone() }
-    }
-
-    fn value(&self, key: &str) -> Option<&Value> {
-        self.node.cfg(&format!("{}{key}", self.prefix))
-    }
-
-    fn text(&self, key: &str) -> Option<&str> {
-        self.value(key)?.as_str()
-    }
-
-    fn required(&self, key: &str) -> Result<&str, String> {
-        self.text(key).ok_or_else(|| format!("set {}{key}", self.prefix))
-    }
-
-    fn flag(&self, key: &str) -> Option<bool> {
-        self.value(key)?.as_bool()
-    }
-
-    fn list(&self, key: &str) -> Option<Vec<&str>> {
-        Some(self.value(key)?.texts().collect())
-    }
-
-    /// What the system calls it.
-    fn name(&self) -> &str {
-        self.text("name").unwrap_or(&self.key)
-    }
-
-    /// Whether it is to be present, or to run.
-    fn is_wanted(&self) -> bool {
-        !matches!(self.text("state"), Some(ABSENT | "STOP"))
-    }
+fn validate(instance: &Instance) -> Result {
+    Ok(instance
+        .node
+        .cfg
+        .starting_with(instance.prefix())
+        .try_for_each(|(path, value)| check(path, value))?)
 }
 
-/// The actual state of a resource, or why it is unknown.
-type Observation = Result<Actual, String>;
+/// Observes one instance of a type that observes all in one pass.
+async fn observe_alone(
+    of: &impl Resource<Settings = Values>,
+    instance: &Instance,
+) -> Result<Actual> {
+    Box::pin(of.observe_all(std::slice::from_ref(instance))).await?.swap_remove(0)
+}
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Actual {
-    /// Whether it is present, or runs.
-    exists: bool,
-    /// How else it differs from its desired state.
-    drift: Option<String>,
+/// The settings that have a value.
+fn values<'a>(all: impl IntoIterator<Item = (&'a str, Option<Value>)>) -> Values {
+    all.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }

@@ -5,8 +5,7 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use anyhow::{Context as _, Result};
 use kraken_actors::registrar::IDENTITY_FOLDER;
 use kraken_engine::model::{
-    boot::HOST_KEY_SECRET, id::Name, kept_files::unguarded, path::Path, security::Class,
-    value::Value,
+    boot::HOST_KEY_SECRET, guards::unguarded, id::Name, path::Path, security::Class, value::Value,
 };
 use kraken_modules::{
     boot::{self, Sources},

@@ -244,8 +244,10 @@ impl Driver {
                     sent.map_err(|error| error.to_string())?;
                     if let (Frame::Welcome(_), Some(writer)) = (frame, writer) {
                         self.keep_alive(self.ticks_every(), writer);
-                        if self.downlink().session().child().is_some_and(|it| it.level.is_some()) {
-                            self.options.shell.attach(self.connection, writer.clone());
+                        if let Some(level) =
+                            self.downlink().session().child().and_then(|it| it.level)
+                        {
+                            self.options.shell.attach(self.connection, level, writer.clone());
                         }
                     }
                 }

@@ -125,6 +125,11 @@ impl Objects {
         self.nodes.get(name).copied()
     }
 
+    /// The node of a name.
+    pub(crate) fn view_of_node(&self, name: &Name) -> Option<Arc<ObjectView>> {
+        self.by_uid.get(self.nodes.get(name)?).cloned()
+    }
+
     /// How many objects there are.
     pub(crate) fn len(&self) -> usize {
         self.by_uid.len()

@@ -102,7 +102,7 @@ impl Shared {
 }
 
 /// Has the host do something, and then what is due.
-struct With<F>(F);
+pub(super) struct With<F>(pub(super) F);
 
 impl<R: 'static, F: FnOnce(&mut ModuleHost, &mut Context<ModuleHost>) -> R> Message for With<F> {
     type Result = R;

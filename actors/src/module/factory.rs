@@ -19,7 +19,7 @@ use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Configure, ConfigureError, Kit, MODULE_MAILBOX_MAX, Module, Mutate, Poll, Stopping,
+    Configure, ConfigureError, Inspect, Kit, MODULE_MAILBOX_MAX, Module, Mutate, Poll, Stopping,
     reach::Reach, read_config, secrets::Secrets,
 };
 use crate::{task, upstream::Upstream};
@@ -51,6 +51,8 @@ pub struct Factory {
 
 /// The last work of an actor: see [`Module::shutdown`].
 pub type Shutdown<A> = fn(&mut A, Stopping) -> ResponseFuture<()>;
+/// The mailboxes that only some modules have.
+type Optional = (Option<Recipient<Configure>>, Option<Recipient<Inspect>>);
 type Begin = Box<dyn FnOnce(Lifeline) -> Begun + Send>;
 type Begun = LocalBoxFuture<'static, Result<Mailboxes, ConfigureError>>;
 type Starting = LocalBoxFuture<'static, Result<Running, ConfigureError>>;
@@ -64,6 +66,7 @@ pub struct Running {
     pub poll: Recipient<Poll>,
     /// Takes a changed configuration, where the module takes it live.
     pub configure: Option<Recipient<Configure>>,
+    pub(crate) inspect: Option<Recipient<Inspect>>,
     ask_to_stop: Option<oneshot::Sender<Stopping>>,
     lost: CancellationToken,
     over: CancellationToken,
@@ -85,7 +88,7 @@ pub enum Ended {
 struct Mailboxes {
     mutate: Recipient<Mutate>,
     poll: Recipient<Poll>,
-    configure: Option<Recipient<Configure>>,
+    optional: Optional,
 }
 
 /// What binds an actor to its [`Running`]: tells it when to stop, and the other when it is gone.
@@ -106,19 +109,24 @@ impl Drop for Thread {
 impl Factory {
     /// A module that is restarted when its configuration changes.
     pub fn of<M: Module>() -> Self {
-        Self::with::<M>(|_| None)
+        Self::with::<M>(|_| (None, None))
     }
 
     /// A module that handles configuration changes without a restart.
     pub fn live<M: Module + Handler<Configure>>() -> Self {
-        Self::with::<M>(|address| Some(address.recipient()))
+        Self::with::<M>(|address| (Some(address.recipient()), None))
     }
 
-    fn with<M: Module>(configure: fn(Addr<M>) -> Option<Recipient<Configure>>) -> Self {
+    /// A module that declares a resource type and answers [`Inspect`] itself.
+    pub fn inspected<M: Module + Handler<Inspect>>() -> Self {
+        Self::with::<M>(|address| (None, Some(address.recipient())))
+    }
+
+    fn with<M: Module>(optional: fn(Addr<M>) -> Optional) -> Self {
         let check = |config: &Json| read_config::<M>(config.clone()).map(|_| ());
         let start = starter(
             |config, kit| std::future::ready(build::<M>(config, kit)),
-            configure,
+            optional,
             M::shutdown,
         );
         Self { manifest: Arc::new(M::manifest()), reach: Arc::new(M::reach()), check, start }
@@ -132,7 +140,7 @@ impl Factory {
         let build = move |config, kit| {
             std::future::ready(read_config::<M>(config).map(|config| build(config, kit)))
         };
-        Self { start: starter(build, |_| None, M::shutdown), ..Self::of::<M>() }
+        Self { start: starter(build, |_| (None, None), M::shutdown), ..Self::of::<M>() }
     }
 
     /// A module whose manifest is known only at run time, and whose constructor is async.
@@ -145,8 +153,29 @@ impl Factory {
         A: Actor<Context = Context<A>> + Handler<Mutate> + Handler<Poll> + Handler<Configure>,
         F: Future<Output = Result<A, ConfigureError>> + 'static,
     {
-        let start = starter(build, |address| Some(address.recipient()), shutdown);
+        let start = starter(build, |address| (Some(address.recipient()), None), shutdown);
         Self { manifest: Arc::new(manifest), reach: Arc::new(reach), check: |_| Ok(()), start }
+    }
+
+    /// Like [`dynamic`](Self::dynamic), for a module that also answers [`Inspect`].
+    pub fn dynamic_inspected<A, F>(
+        (manifest, reach): (Manifest, Reach),
+        build: impl Fn(Json, Kit) -> F + Send + Sync + 'static,
+        shutdown: Shutdown<A>,
+    ) -> Self
+    where
+        A: Actor<Context = Context<A>> + Handler<Mutate> + Handler<Poll>,
+        A: Handler<Configure> + Handler<Inspect>,
+        F: Future<Output = Result<A, ConfigureError>> + 'static,
+    {
+        let start =
+            starter(build, |it| (Some(it.clone().recipient()), Some(it.recipient())), shutdown);
+        Self { manifest: Arc::new(manifest), reach: Arc::new(reach), check: |_| Ok(()), start }
+    }
+
+    /// Replaces the check of the module's configuration.
+    pub(super) fn checked_by(self, check: fn(&Json) -> Result<(), ConfigureError>) -> Self {
+        Self { check, ..self }
     }
 
     /// The same module with other secrets and another quorum, for tests.
@@ -200,9 +229,18 @@ impl Running {
         tokens: (CancellationToken, CancellationToken),
         thread: Option<Thread>,
     ) -> Self {
-        let Mailboxes { mutate, poll, configure } = mailboxes;
+        let Mailboxes { mutate, poll, optional: (configure, inspect) } = mailboxes;
         let (lost, over) = tokens;
-        Self { mutate, poll, configure, ask_to_stop: Some(ask_to_stop), lost, over, thread }
+        Self {
+            mutate,
+            poll,
+            configure,
+            inspect,
+            ask_to_stop: Some(ask_to_stop),
+            lost,
+            over,
+            thread,
+        }
     }
 
     /// Fires once the actor is gone, by its own will, by a panic, or because it was stopped.
@@ -297,7 +335,7 @@ fn build<M: Module>(config: Json, kit: Kit) -> Result<M, ConfigureError> {
 /// What builds a module and starts its actor, on the thread where it will live.
 fn starter<A, F>(
     build: impl Fn(Json, Kit) -> F + Send + Sync + 'static,
-    configure: fn(Addr<A>) -> Option<Recipient<Configure>>,
+    optional: fn(Addr<A>) -> Optional,
     shutdown: Shutdown<A>,
 ) -> Arc<StartModule>
 where
@@ -316,7 +354,7 @@ where
                     module
                 });
                 let (mutate, poll) = (address.clone().recipient(), address.clone().recipient());
-                Ok(Mailboxes { mutate, poll, configure: configure(address) })
+                Ok(Mailboxes { mutate, poll, optional: optional(address) })
             })
         };
         match home {

@@ -10,6 +10,7 @@ use kraken_engine::model::{
     id::{AttemptId, Name, Uid},
     manifest::MutationSpec,
     path::Path,
+    resource::inspection::Inspected,
     time::Millis,
     value::Value,
 };
@@ -18,8 +19,8 @@ use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Authority, Configure, ConfigureError, Ended, Factory, Home, Kit, Mutate, ObjectView, Poll,
-    Report, Reporter, Running, Stopping,
+    Authority, Configure, ConfigureError, Ended, Factory, Home, Inspect, Kit, Mutate, ObjectView,
+    Poll, Report, Reporter, Running, Stopping,
     attempt::{AttemptError, Conduct, Ends, Fault, carry_out, deadline_in, look},
     factory::{CONFIGURE_TIMEOUT, SHUTDOWN_GRACE},
     reporter::REPORTS_MAX,
@@ -91,8 +92,10 @@ impl Harness {
         let (queue, reports) = mpsc::channel(REPORTS_MAX);
         let authority = Arc::new(Authority::of(factory.manifest()));
         let stamps = Stamps::new(node.clone(), Clock::new());
+        let data = folder.path().join(module.as_str());
+        std::fs::create_dir(&data).map_err(no_folder)?;
         let reporter = Reporter::new(module, stamps, queue).within(authority.clone());
-        let kit = Kit { node, data: folder.path().to_path_buf(), reporter };
+        let kit = Kit { node, data, reporter };
         let running = factory.start(config.clone(), kit.clone(), Home::Current).await?;
         Ok(Self {
             factory,
@@ -167,6 +170,13 @@ impl Harness {
         let objects = objects.iter().map(|object| Arc::new(self.shown(object))).collect();
         let looking = look(running.poll.clone(), Poll { objects }, running.lost());
         self.listen_during(looking).await
+    }
+
+    /// Asks a module about its resources.
+    pub async fn inspect(&mut self, request: Inspect) -> Result<Inspected, String> {
+        let module = self.running.as_ref().and_then(|it| it.inspect.clone());
+        let answer = module.ok_or("the module has no resource type")?.send(request);
+        self.listen_during(answer).await.map_err(|error| error.to_string())?
     }
 
     /// Changes the configuration, restarting the module if it needs that.

@@ -7,6 +7,7 @@ use kraken_engine::model::{
     id::{AttemptId, Name, Uid},
     object::{Labels, ObjectRef},
     path::{Bindings, Path},
+    resource::inspection::{Inspected, Inspection},
     state::State,
     value::Value,
 };
@@ -48,6 +49,16 @@ pub struct Mutate {
 pub struct Poll {
     /// The objects to observe.
     pub objects: Vec<Arc<ObjectView>>,
+}
+
+/// A request about the module's resources: a comparison, or their saved versions.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "Result<Inspected, String>")]
+pub struct Inspect {
+    /// The node. For a preview it has the proposed Cfg, which must not be enforced or remembered.
+    pub node: Arc<ObjectView>,
+    /// The request.
+    pub request: Inspection,
 }
 
 /// A changed configuration: the module's table as JSON, or null if there is none.

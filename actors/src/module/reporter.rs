@@ -200,7 +200,13 @@ impl Look {
     /// Reports values of one object. `None` marks a path as unknown. Paths that the manifest does
     /// not list in `discovers` are dropped with a warning.
     pub async fn saw(&self, uid: Uid, values: impl IntoIterator<Item = (Path, Option<Value>)>) {
-        let values = self.reporter.admit(values.into_iter().collect());
+        self.saw_with(uid, values.into_iter().collect(), Values::new()).await;
+    }
+
+    /// The same with values of other modules, in one report.
+    pub(super) async fn saw_with(&self, uid: Uid, own: Values, foreign: Values) {
+        let mut values = self.reporter.admit(own);
+        values.extend(foreign);
         if values.is_empty() {
             return;
         }

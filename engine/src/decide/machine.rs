@@ -38,7 +38,7 @@
 //! before it, so that one failing service does not hold up the others. Where none can go, the phase
 //! is that of the one that most needs help.
 //!
-//! Each built-in resource of a node that has work to do gets such a machine of its own.
+//! Each resource of a node that has work to do gets such a machine of its own.
 //!
 //! What may pass by itself is tried for as long as it is wanted. Given up is only what does harm
 //! each time: steps that disrupt, and changes that somebody else takes back. A manifest that
@@ -55,6 +55,7 @@ mod flaps;
 mod flight;
 mod in_flight;
 mod jobs;
+mod observing;
 mod resources;
 #[cfg(test)]
 mod tests;
@@ -466,7 +467,7 @@ fn plan(
     planner: &mut Planner,
 ) -> Result<std::sync::Arc<Plan>, String> {
     let mut goal = view.goal();
-    resources::shorten(&mut goal, view);
+    resources::shorten(&mut goal, &subject.object.cfg, view);
     let question =
         Question { kind: view.kind(), goal: &goal, cfg: &subject.object.cfg, facts: &view };
     let may_resume = batch::has_driver(question.cfg) && !subject.is_leaving();

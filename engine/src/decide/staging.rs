@@ -250,10 +250,13 @@ pub fn is_pending(store: &Store) -> bool {
         || store.has_profiles() && cleaning(store).next().is_some()
 }
 
-/// The nodes that are removing the resources of former profiles.
+/// The nodes that are removing or restoring resources.
 fn cleaning(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
     let is_held = |node: &Object| store.staging().held.contains_key(&node.uid);
-    store.objects().filter(move |it| it.cfg.get(inherit::FORMER).is_some() && !is_held(it))
+    let has_work = |node: &Object| {
+        [inherit::FORMER, inherit::DEPARTURES].iter().any(|it| node.cfg.get(it).is_some())
+    };
+    store.objects().filter(move |it| has_work(it) && !is_held(it))
 }
 
 /// What the leader is to write next. `now` is the time of day.

@@ -7,15 +7,16 @@ use super::{PlanView, Scene};
 use crate::{
     model::{
         command::{Command, OPS_MAX, Outcome, Proposal, Refusal, Txn},
-        dsc::Dsc,
+        dsc::{Dsc, Observed, Stamp},
         footprint::Footprint,
         id::{Revision, Term, Uid},
         inherit,
         object::{Object, ObjectRef},
         program::Declarations,
-        resource,
+        resource::{self, inspection::Comparison},
         security::{By, Proof},
         time::Millis,
+        value::Value,
     },
     plan::{
         planner::{Answer, Planner, Question},
@@ -119,6 +120,28 @@ impl ObjectChange {
     }
 }
 
+impl ChangePlan {
+    /// Plans the node at `index` again, from what it has just found on the machine.
+    pub fn correct(&mut self, index: usize, compared: &BTreeMap<String, Comparison>) {
+        let Some(schema) = self.scene.store.catalog().node_schema() else { return };
+        let change = &mut self.objects[index];
+        let (node, mut dsc) = (&change.object, self.scene.dsc(change.object.uid).clone());
+        let stamp = Stamp { ms: u64::MAX, counter: 0, writer: node.key.name.clone() };
+        for (prefix, comparison) in compared.iter().filter(|it| it.1.state.is_some()) {
+            for (path, goal) in schema.goal(&node.cfg.section(prefix), false) {
+                let value = match path.as_str().strip_prefix(prefix) {
+                    _ if comparison.is_equal() => Some(goal),
+                    Some("state") => comparison.state.as_deref().map(Value::from),
+                    _ => None,
+                };
+                dsc.merge(path, Observed { value, stamp: stamp.clone(), seen_at: Millis::new(1) });
+            }
+        }
+        self.scene.dsc.insert(node.uid, Arc::new(dsc));
+        change.answer = answer(&self.scene, node, &mut Planner::new());
+    }
+}
+
 /// Plans a change; `told` hears how many objects are planned, of how many, and says whether to go
 /// on.
 pub fn plan_change(
@@ -215,8 +238,9 @@ fn planned(
     let is_brief = !in_detail && change.object().cfg.below(inherit::PREFIX).next().is_some();
     if let Some(kind) = scene.store.catalog().kind(&object.key.kind).filter(|_| is_brief) {
         let brief = |node: &Object, own: &Object| {
-            let is_inherited =
-                |it: &str| kind.independent(it).is_some() && !resource::exists(&own.cfg, it);
+            let is_inherited = |it: &str| {
+                kind.independent(&node.cfg, it).is_some() && !resource::exists(&own.cfg, it)
+            };
             Arc::new(node.with_cfg(resource::without(&node.cfg, is_inherited)))
         };
         held = held.zip(before.object(object.uid)).map(|(node, own)| brief(&node, own));

@@ -61,6 +61,7 @@ fn unconfirmed(kind: &KindCatalog, object: &Object, dsc: &Dsc) -> Option<Path> {
     // The goal of a node with profiles cannot be derived from its own Cfg.
     if object.is_leaving()
         || is_steered(kind, object)
+        || kind.schema.is_observing(&object.cfg)
         || resource::exists(&object.cfg, inherit::PREFIX)
     {
         return None;

@@ -384,6 +384,10 @@ fn without_inherited_resources(Subject { object, catalog, .. }: Subject<'_>) -> 
     let kind = object.cfg.get(inherit::PROFILES).and_then(|_| catalog.kind(&object.key.kind));
     kind.map_or_else(
         || object.clone(),
-        |kind| object.with_cfg(resource::without(&object.cfg, |it| kind.independent(it).is_some())),
+        |kind| {
+            object.with_cfg(resource::without(&object.cfg, |it| {
+                kind.independent(&object.cfg, it).is_some()
+            }))
+        },
     )
 }

@@ -280,6 +280,9 @@ pub enum Op {
         /// What becomes of the object when the owner is deleted.
         on_delete: OnDelete,
     },
+    /// Marks the transaction as a rollback or an undo, after which nodes restore the resources that
+    /// it takes away. It needs feature level 4.
+    Undo,
 }
 
 /// The objects of one operation.

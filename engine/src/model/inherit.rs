@@ -3,7 +3,7 @@
 use crate::model::{
     manifest::{Extension, Manifest, PathSpec, SetBy, Type},
     path::Path,
-    resource::SITE_EXTENSION,
+    resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     state::State,
     status::{PhaseName, Status},
 };
@@ -16,6 +16,14 @@ pub const PREFIX: &str = "/effective/";
 pub const PROFILES: &str = "/effective/profiles";
 /// Earlier profiles whose services and files the node has yet to remove.
 pub const FORMER: &str = "/effective/formerProfiles";
+/// The id of what the node has yet to remove or restore. It succeeds [`FORMER`] at feature level 4.
+pub const DEPARTURES: &str = "/effective/departures";
+/// The module that declares profiles.
+pub const MODULE: &str = "profiles";
+/// Whether a profile or a node is enforced.
+pub const MODE: &str = "/mode";
+/// The mode in which differences are only reported.
+pub const OBSERVE: &str = "observe";
 /// Why the profiles of a node that registered itself cannot be merged.
 pub const CONFLICT: &str = "/effective/conflict";
 /// The policies that keep the node on its previous desired state.
@@ -28,7 +36,7 @@ pub const REGISTRATION_NOTE: &str = "registered when it first attached";
 
 /// Whether the store maintains a path.
 pub fn is_recorded(path: &Path) -> bool {
-    [PROFILES, FORMER, CONFLICT, HELD_BY].contains(&path.as_str())
+    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY].contains(&path.as_str())
 }
 
 /// The path of a node that a path of a profile sets.
@@ -57,10 +65,20 @@ pub fn manifest() -> Manifest {
         .path(recorded(CONFLICT, Type::Text, "Why its profiles cannot be merged."))
         .path(recorded(HELD_BY, Type::Text, "The policy for whose rollout it waits."))
         .path(upgrade);
-    Manifest::new("profiles")
+    let newer = |path| Extension::new(RESOURCE_EXTENSION).path(path);
+    let mode = PathSpec::input(MODE, Type::enum_of(["enforce", OBSERVE]))
+        .doc("With observe, differences are reported and nothing is changed; enforce by default.");
+    Manifest::new(MODULE)
         .doc("Desired state that nodes inherit by their labels.")
         .extension(profile)
         .extension(node)
+        .extension(newer(recorded(
+            DEPARTURES,
+            Type::Texts,
+            "What it has yet to remove or restore.",
+        )))
+        .extension(newer(mode.clone()).kind(PROFILE_KIND))
+        .extension(newer(mode.code()))
         .discovers(UPGRADE)
 }
 

@@ -2,16 +2,33 @@
 //!
 //! A resource is identified by the prefix of its paths, with both slashes: `/files/motd/`.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod declaration;
+mod departure;
+pub mod fixed;
+mod identity;
+pub mod inspection;
+mod manifest;
+mod order;
+#[cfg(test)]
+mod tests;
 
-use petgraph::{algo::kosaraju_scc, graph::DiGraph};
+use std::collections::BTreeSet;
 
+pub(crate) use self::identity::conflicts;
+pub use self::{
+    declaration::{OnLeave, Place, ResourceType, Setting},
+    departure::{Transition, irreversible},
+    identity::{describe_conflict, disagreement},
+    order::{Followers, Order, Wait, followers, order},
+};
 use crate::model::{
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
     state::State,
 };
 
+/// The name of the extensions that need feature level 4.
+pub const RESOURCE_EXTENSION: &str = "kraken.resource";
 /// The name of the extensions that need feature level 3. It also distinguishes a built-in module
 /// from a user's module of the same name.
 pub const SITE_EXTENSION: &str = "kraken.site";
@@ -27,19 +44,48 @@ pub const DISPLACED: &str = "/engine/displaced";
 pub const FILE_CONTENTS: [&str; 6] =
     ["content", "secret", "template", "base64", "link", "directory"];
 
-/// A type of resource that a built-in module manages.
-#[derive(Debug)]
-pub struct ResourceType {
-    /// The first segment of its paths.
-    pub top: &'static str,
-    /// Its module.
-    pub module: &'static str,
-    /// Its state in a profile that gives none.
-    pub default_state: &'static str,
-    /// How many may be changed at the same time on one node.
-    pub in_flight_max: usize,
-    /// The types whose first attempts get a head start.
-    pub yields_to: &'static [&'static str],
+/// In the actual state that a module is given: the revision of the node's Cfg.
+pub const REVISION: &str = "/engine/revision";
+/// In the actual state that a module is given: the types that can be restarted or reloaded.
+pub const REFRESHABLE: &str = "/engine/refreshable";
+
+/// The start of the keys below, which users do not write.
+pub const DERIVED: &str = "kraken.";
+/// Marks a resource that is only observed.
+pub const OBSERVED: &str = "kraken.observed";
+/// Marks a tombstone: a resource that is no longer declared, and has yet to be cleaned up.
+pub const LEAVING: &str = "kraken.leaving";
+/// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned.
+pub const UNDONE: &str = "kraken.undone";
+/// Reported of a resource with work that must not wait for its dependencies.
+pub const URGENT: &str = "kraken.urgent";
+/// Reported of a resource that existed before Kraken managed it.
+pub const ADOPTED: &str = "kraken.adopted";
+
+/// The keys by which a resource follows changes of others.
+pub const WATCH_KEYS: [(&str, Refresh); 2] =
+    [("restartOn", Refresh::Restart), ("reloadOn", Refresh::Reload)];
+/// The keys by which a resource has others follow its changes.
+pub const NOTIFY_KEYS: [(&str, Refresh); 2] =
+    [("notify", Refresh::Restart), ("notifyReload", Refresh::Reload)];
+
+/// How a resource takes up a change of another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Refresh {
+    /// It reads its configuration again.
+    Reload,
+    /// It is restarted.
+    Restart,
+}
+
+impl Refresh {
+    /// `reload` or `restart`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Reload => "reload",
+            Self::Restart => "restart",
+        }
+    }
 }
 
 /// How many resources are changed at once by a module that starts a process for each.
@@ -47,45 +93,35 @@ pub const PROCESSES_MAX: usize = 64;
 /// The same for a module that works in batches.
 pub const BATCHED_MAX: usize = 4_096;
 
-const fn system(top: &'static str, in_flight_max: usize) -> ResourceType {
-    ResourceType { top, module: top, default_state: "PRESENT", in_flight_max, yields_to: &[] }
+/// The first segment of a path that has several; otherwise an empty string.
+pub fn type_name(path: &str) -> &str {
+    path.get(1..).and_then(|it| it.split_once('/')).unwrap_or_default().0
 }
 
-/// All built-in resource types.
-pub static TYPES: [ResourceType; 10] = [
-    ResourceType { module: "file", ..system("files", BATCHED_MAX) },
-    ResourceType {
-        module: "exec",
-        default_state: "DONE",
-        yields_to: &["execs"],
-        ..system("execs", PROCESSES_MAX)
-    },
-    ResourceType {
-        module: "service",
-        default_state: "RUN",
-        yields_to: &["execs", "files"],
-        ..system("services", PROCESSES_MAX)
-    },
-    ResourceType { default_state: "RUN", yields_to: &["files"], ..system("units", PROCESSES_MAX) },
-    system("packages", BATCHED_MAX),
-    system("users", PROCESSES_MAX),
-    system("userGroups", PROCESSES_MAX),
-    system("mounts", PROCESSES_MAX),
-    system("sysctl", BATCHED_MAX),
-    system("kernelModules", PROCESSES_MAX),
-];
+/// Whether a key holds references such as `files/motd`.
+pub fn is_reference(key: &str) -> bool {
+    key == "after" || WATCH_KEYS.iter().chain(&NOTIFY_KEYS).any(|it| it.0 == key)
+}
 
-impl ResourceType {
-    /// The type to which a path would belong. See also [`Schema::resource_type`].
-    pub fn of(path: &str) -> Option<&'static Self> {
-        let (top, _) = path.get(1..)?.split_once('/')?;
-        TYPES.iter().find(|it| it.top == top)
-    }
+/// Whether the store derives a key.
+pub fn is_derived(key: &str) -> bool {
+    key.starts_with(DERIVED) || matches!(key, "context" | "released")
+}
 
-    /// Whether an operating system module manages it. Its state then has a default on nodes too.
-    pub fn is_system(&self) -> bool {
-        self.top == self.module
-    }
+/// Whether a resource is only observed.
+pub fn is_observed(cfg: &State, prefix: &str) -> bool {
+    cfg.is_true(&[prefix, OBSERVED].concat())
+}
+
+/// Whether a resource is a tombstone.
+pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
+    cfg.is_true(&[prefix, LEAVING].concat())
+        || fixed::has_released_key(type_name(prefix)) && cfg.is_true(&[prefix, "released"].concat())
+}
+
+/// Whether a resource is declared, and is to be changed if it differs.
+pub fn is_enforced(cfg: &State, prefix: &str) -> bool {
+    exists(cfg, prefix) && !is_observed(cfg, prefix) && !is_leaving(cfg, prefix)
 }
 
 /// Declares the path by which resources of a type are ordered.
@@ -128,52 +164,10 @@ pub fn resolve(cfg: &State, reference: &str) -> Vec<String> {
     found
 }
 
-/// The resources that each resource waits for. Those that wait for none are left out.
-pub fn dependencies(schema: &Schema, cfg: &State) -> BTreeMap<String, Vec<String>> {
-    let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (path, value) in cfg.iter() {
-        let Some((prefix, key)) = split(path.as_str()) else { continue };
-        let is = |top| schema.resource_type(prefix).is_some_and(|it| it.top == top);
-        // A group that is to be removed must not hold up the removal of its user.
-        let implied = |(top, name)| {
-            let state = format!("/{top}/{name}/state");
-            let is_wanted =
-                schema.resource_type(&state).is_some() && cfg.text(&state) != Some("ABSENT");
-            is_wanted.then(|| format!("{top}/{name}"))
-        };
-        let references: Vec<String> = match key {
-            "after" => value.texts().map(str::to_owned).collect(),
-            "restartOn" | "reloadOn" if is("units") => value.texts().map(str::to_owned).collect(),
-            "group" | "groups" if is("users") => {
-                let groups = value.texts().chain(value.as_str());
-                groups.filter_map(|group| implied(("userGroups", group))).collect()
-            }
-            "state" if is("users") && value.as_str() == Some("PRESENT") => {
-                // `useradd` would create the group of the user's name with another id.
-                prefix
-                    .split('/')
-                    .nth(2)
-                    .and_then(|name| implied(("userGroups", name)))
-                    .into_iter()
-                    .collect()
-            }
-            "owner" if is("files") => {
-                let names = value.as_str().unwrap_or_default().split(':');
-                ["users", "userGroups"].into_iter().zip(names).filter_map(implied).collect()
-            }
-            _ => continue,
-        };
-        for other in references.iter().flat_map(|reference| resolve(cfg, reference)) {
-            all.entry(prefix.to_owned()).or_default().push(other);
-        }
-    }
-    all
-}
-
 /// Checks that resources can be ordered, and that each file has its content. An error has the
 /// path and the cause.
 pub fn check(schema: &Schema, cfg: &State) -> Result<(), (String, String)> {
-    if let Some(cycle) = find_cycle(&dependencies(schema, cfg)) {
+    if let Some(cycle) = order::find_cycle(schema, cfg) {
         let names: Vec<&str> = cycle.iter().take(8).map(|it| it.trim_matches('/')).collect();
         let why = format!(
             "the order has a cycle among {}; remove one of these dependencies",
@@ -201,27 +195,13 @@ pub fn check(schema: &Schema, cfg: &State) -> Result<(), (String, String)> {
     Ok(())
 }
 
-fn find_cycle(dependencies: &BTreeMap<String, Vec<String>>) -> Option<Vec<&str>> {
-    let mut graph = DiGraph::<&str, ()>::new();
-    let nodes: BTreeMap<_, _> = dependencies.keys().map(|it| (it, graph.add_node(it))).collect();
-    for (resource, others) in dependencies {
-        for other in others.iter().filter_map(|other| nodes.get(other)) {
-            graph.add_edge(nodes[resource], *other, ());
-        }
-    }
-    let mut components = kosaraju_scc(&graph).into_iter();
-    let mut cycle = components.find(|it| it.len() > 1 || graph.contains_edge(it[0], it[0]))?;
-    cycle.sort_unstable();
-    Some(cycle.into_iter().map(|node| graph[node]).collect())
-}
-
 /// The resources that need an agent of feature level 3. An earlier one would ignore their new
 /// keys, and write an empty file in place of a template.
 pub fn needing_upgrade<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str> {
     let is_new = |(prefix, key): &(&str, &str)| {
         let keys = ["after", "template", "base64", "link", "directory", "check", "released"];
         schema.resource_type(prefix).is_some_and(|it| {
-            it.is_system() || *key == "after" || it.top == "files" && keys.contains(key)
+            !it.explicit_state || *key == "after" || it.name == "files" && keys.contains(key)
         })
     };
     cfg.iter().filter_map(|(path, _)| split(path.as_str())).filter(is_new).map(|it| it.0).collect()

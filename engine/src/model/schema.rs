@@ -8,7 +8,10 @@
 mod tests;
 mod types;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -22,7 +25,7 @@ use crate::model::{
     nearest::nearest,
     path::{Bindings, Path, Pattern},
     program::{HOST_MODULE, module_at},
-    resource::ResourceType,
+    resource::{self, ResourceType},
     state::State,
     value::Value,
 };
@@ -41,6 +44,8 @@ pub struct Schema {
     pub(crate) workload: Option<Name>,
     /// The first segments of the paths that need feature level 3.
     pub(crate) site: BTreeSet<String>,
+    /// The types of resources, by name.
+    pub(crate) types: BTreeMap<String, Arc<ResourceType>>,
 }
 
 /// The segments of patterns, each with what may follow it.
@@ -112,9 +117,21 @@ pub type Goal = BTreeMap<Path, Value>;
 type Inputs<'a> = Vec<(&'a Path, &'a Value)>;
 
 impl Schema {
-    /// The built-in resource type of a path, unless a user's module has taken its place.
-    pub fn resource_type(&self, path: &str) -> Option<&'static ResourceType> {
-        ResourceType::of(path).filter(|it| self.site.contains(it.top))
+    /// The resource type of a path.
+    pub fn resource_type(&self, path: &str) -> Option<&Arc<ResourceType>> {
+        self.types.get(resource::type_name(path))
+    }
+
+    /// All resource types.
+    pub fn resource_types(&self) -> impl Iterator<Item = &Arc<ResourceType>> {
+        self.types.values()
+    }
+
+    /// Whether a node is in observe mode. A user's module may have a path of the same name.
+    pub fn is_observing(&self, cfg: &State) -> bool {
+        let is_ours = |rule: &PathRule| rule.module.as_str() == inherit::MODULE;
+        cfg.text(inherit::MODE) == Some(inherit::OBSERVE)
+            && self.rule_at(&Path::constant(inherit::MODE)).is_some_and(is_ours)
     }
 
     /// Whether this is the schema of the built-in kind `profile`.
@@ -257,12 +274,14 @@ impl Schema {
     /// What a Cfg asks for. Paths that nothing discovers and nothing changes are inputs, not goals.
     /// What is known only while something holds is not asked for where that is asked not to hold: a
     /// machine that is to be off need not run anything.
+    /// A resource that is only observed has no goal.
     /// While an object is being deleted the goal is that every absent value be seen.
     pub fn goal(&self, cfg: &State, deleting: bool) -> Goal {
         let mut goal = Goal::new();
         let mut digested: BTreeMap<(&Pattern, Bindings), Inputs<'_>> = BTreeMap::new();
-        let mut is_conditional = false;
+        let (mut is_conditional, mut observed) = (false, BTreeSet::new());
         for (path, value) in cfg.iter() {
+            observed.extend(path.as_str().strip_suffix(resource::OBSERVED));
             if let Some(rule) = self.rule_at(path).filter(|rule| rule.is_goal()) {
                 is_conditional |= !rule.known_while.is_empty();
                 let value = if deleting { rule.absent.as_ref() } else { Some(value) };
@@ -289,6 +308,11 @@ impl Schema {
                     module_at(path, "program").or(module_at(path, "configured")).is_none()
                 });
             }
+        }
+        if !observed.is_empty() {
+            goal.retain(|path, _| {
+                resource::split(path.as_str()).is_none_or(|it| !observed.contains(it.0))
+            });
         }
         goal
     }

@@ -1,9 +1,12 @@
-//! The requests behind `kraken run` and `kraken logs`. They pass through the sync connections and
+//! The requests behind `kraken run`, `logs` and `drift`. They pass through the sync connections and
 //! are never written to the Raft log.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::id::Name;
+use crate::model::{
+    id::Name,
+    resource::inspection::{Inspected, Inspection},
+};
 
 /// How much of a command's output is kept, in bytes.
 pub const RUN_OUTPUT_BYTES_MAX: usize = 256 << 10;
@@ -48,6 +51,8 @@ pub enum ShellRequest {
         /// Without a cursor: how many of the last lines.
         lines: usize,
     },
+    /// Asks about resources. Only nodes of feature level 4 are sent this.
+    Inspect(Inspection),
 }
 
 /// A log on a node.
@@ -81,4 +86,6 @@ pub enum ShellReply {
     Unreachable(String),
     /// No reply came. The request may have been delivered.
     Lost,
+    /// The answer about resources.
+    Inspected(Inspected),
 }

@@ -107,7 +107,10 @@ impl State {
     }
 
     /// The same paths without a copy.
-    pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (&Path, &Value)> {
+    pub fn starting_with<'a>(
+        &'a self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&'a Path, &'a Value)> {
         self.starting_at(prefix).take_while(move |it| it.0.as_str().starts_with(prefix))
     }
 
@@ -236,7 +239,7 @@ impl State {
     }
 
     /// Puts all values of another state, as [`put`](Self::put) does, in one pass.
-    pub(crate) fn put_all(&mut self, other: &Self) {
+    pub fn put_all(&mut self, other: &Self) {
         let fitting = other.filtered(|path| self.check_shape(path).is_ok());
         if !fitting.is_empty() {
             self.entries =

@@ -14,6 +14,8 @@ use crate::model::{
     id::Name,
     inherit,
     object::{Labels, Object},
+    resource,
+    schema::Schema,
     state::State,
     value::Value,
 };
@@ -103,34 +105,64 @@ pub fn templates(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Adds the context and the secrets of each template to a node's effective Cfg.
-pub(crate) fn add_inputs(cfg: &mut State, labels: &Labels) {
+/// Whether the value of a template setting has anything to render.
+pub fn has_markup(source: &str) -> bool {
+    ["{{", "{%", "{#"].iter().any(|it| source.contains(it))
+}
+
+/// The templates of all resources in a state, each with its prefix and key.
+pub fn of_resources<'a>(schema: &Schema, cfg: &'a State) -> Vec<(&'a str, &'a str, &'a str)> {
+    let mut found = Vec::new();
+    for of in schema.resource_types() {
+        let is_file = of.name == "files";
+        if is_file || of.settings.values().any(|it| it.template) {
+            let top = format!("/{}/", of.name);
+            found.extend(cfg.starting_with(&top).filter_map(|(path, value)| {
+                let ((prefix, key), source) = (resource::split(path.as_str())?, value.as_str()?);
+                let is_template = if is_file {
+                    key == "template"
+                } else {
+                    of.setting_at(key)?.template && has_markup(source)
+                };
+                is_template.then_some((prefix, key, source))
+            }));
+        }
+    }
+    found
+}
+
+/// The context and the secrets of each template, to be added to a node's effective Cfg.
+pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
     let mut digests: BTreeMap<&str, Value> = BTreeMap::new();
-    let mut inputs: Vec<(String, Value)> = Vec::new();
-    for (name, source) in templates(cfg) {
-        let scope =
-            [("cfg", "/"), ("vars", "/vars/")].into_iter().find(|it| mentions(source, it.0));
-        let digest = scope.map_or_else(
-            || "".into(),
-            |(_, prefix)| {
-                digests.entry(prefix).or_insert_with(|| digest_below(cfg, prefix)).clone()
-            },
-        );
-        let labels = labels.iter().filter(|(label, _)| may_read_label(source, label));
-        let labels = labels.map(|(label, value)| format!("{label}={value}").into());
-        inputs.push((
-            format!("/files/{name}/{CONTEXT}"),
-            [digest].into_iter().chain(labels).collect(),
-        ));
-        let named =
-            |secret: Name| (format!("/files/{name}/secrets/{secret}"), secret.as_str().into());
-        inputs.extend(secrets(source).map(named));
-    }
     let mut added = State::new();
-    for (path, value) in inputs {
-        added.put(&path, Some(value));
+    for templates in of_resources(schema, cfg).chunk_by(|a, b| a.0 == b.0) {
+        let (prefix, sources) = (templates[0].0, || templates.iter().map(|it| it.2));
+        let mut scopes = [("cfg", "/"), ("vars", "/vars/")].into_iter();
+        let digest = scopes.find(|scope| sources().any(|it| mentions(it, scope.0))).map_or_else(
+            || "".into(),
+            |(_, top)| digests.entry(top).or_insert_with(|| digest_below(cfg, top)).clone(),
+        );
+        let labels =
+            labels.iter().filter(|(label, _)| sources().any(|it| may_read_label(it, label)));
+        let labels = labels.map(|(label, value)| format!("{label}={value}").into());
+        added
+            .put(&format!("{prefix}{CONTEXT}"), Some([digest].into_iter().chain(labels).collect()));
+        for secret in sources().flat_map(secrets) {
+            added.put(&format!("{prefix}secrets/{secret}"), Some(secret.as_str().into()));
+        }
     }
-    cfg.put_all(&added);
+    added
+}
+
+/// Whether a template may read a variable, given by the first segment of its name.
+pub(crate) fn may_read_variable(source: &str, name: &str) -> bool {
+    after_word(source, "vars").any(|rest| match rest.strip_prefix('.') {
+        Some(key) => {
+            let after = key.trim_start_matches(is_word);
+            key.strip_suffix(after) == Some(name) || after.starts_with('(')
+        }
+        None => true,
+    })
 }
 
 fn digest_below(cfg: &State, prefix: &str) -> Value {
@@ -139,9 +171,9 @@ fn digest_below(cfg: &State, prefix: &str) -> Value {
     format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values).unwrap_or_default())).into()
 }
 
-/// The labels with which a file is rendered. They are the previous ones while a rollout holds
-/// the node.
-pub fn labels_of(cfg: &State, file: &str) -> Labels {
-    let pairs = cfg.texts(&format!("/files/{file}/{CONTEXT}")).filter_map(|it| it.split_once('='));
+/// The labels with which the templates of a resource are rendered. They are the previous ones while
+/// a rollout holds the node.
+pub fn labels_of(cfg: &State, prefix: &str) -> Labels {
+    let pairs = cfg.texts(&format!("{prefix}{CONTEXT}")).filter_map(|it| it.split_once('='));
     pairs.filter_map(|(name, value)| Some((Name::new(name).ok()?, value.to_owned()))).collect()
 }

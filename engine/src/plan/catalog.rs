@@ -72,8 +72,8 @@ pub struct KindCatalog {
     pub goals: Vec<NamedGoal>,
     /// Where its objects must never run twice, how long a host goes on alone.
     pub singleton: Option<Singleton>,
-    /// Paths of built-in resources on which another module's mutations or paths depend.
-    pub(crate) coupled: Vec<Pattern>,
+    /// Paths of resources on which another module's mutations or paths depend.
+    coupled: Vec<resources::Coupling>,
 }
 
 /// A goal that a module names: what is to be reached together.
@@ -241,6 +241,10 @@ impl Compiler {
                         if extension.name == SITE_EXTENSION {
                             let top = path.path.split('/').nth(1).map(str::to_owned);
                             self.kinds.entry(kind.clone()).or_default().schema.site.extend(top);
+                        }
+                        let schema = &mut self.kinds.entry(kind.clone()).or_default().schema;
+                        if let Err(why) = resources::add_type(schema, manifest, extension, path) {
+                            self.problems.push(place.problem(Code::Unreadable, why));
                         }
                         self.add_rule(kind, rule, &place);
                     }

@@ -12,11 +12,11 @@ use crate::{
     plan::catalog::{
         overlap,
         yielding::{
-            displaces, displaces_workloads, has_machines, without_displaced, without_machines,
-            without_site,
+            displaces, displaces_workloads, drop_resource_parts, has_machines, without_displaced,
+            without_machines, without_site,
         },
     },
-    store::SITE_LEVEL,
+    store::{RESOURCE_LEVEL, SITE_LEVEL},
 };
 
 impl Store {
@@ -60,6 +60,11 @@ impl Store {
         let mut theirs = self.manifests.values();
         if self.level < WORKLOADS_LEVEL || theirs.any(|theirs| displaces_workloads(theirs, &own)) {
             own.to_mut().retain(|manifest| !is_workload(manifest));
+        }
+        if self.level < RESOURCE_LEVEL {
+            for manifest in own.to_mut() {
+                drop_resource_parts(manifest, |_| true);
+            }
         }
         let added: Vec<_> = self.added.iter().filter_map(|it| self.manifests.get(it)).collect();
         match added.as_slice() {

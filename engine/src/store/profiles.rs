@@ -4,6 +4,7 @@
 //! one merged state, on top of which each has its own values.
 
 mod assign;
+mod departures;
 mod merge;
 mod profile;
 
@@ -15,7 +16,7 @@ use std::{
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use self::merge::{Merged, add_default_states, overlay};
+use self::merge::{Merged, add_default_states, observed_marks, overlay};
 pub(super) use self::profile::Profile;
 use super::part::Part;
 use crate::{
@@ -32,11 +33,14 @@ use crate::{
     store::{Change, Store},
 };
 
-/// The current and the former profile versions of a node.
-type Layers = [Option<Value>; 2];
+/// The current and the former profile versions of a node, and its departures.
+type Layers = [Option<Value>; 3];
+
+const LAYER_PATHS: [&str; 3] = [inherit::PROFILES, inherit::FORMER, inherit::DEPARTURES];
+const NO_LAYERS: Layers = [None, None, None];
 
 fn layers_of(cfg: &State) -> Layers {
-    [inherit::PROFILES, inherit::FORMER].map(|path| cfg.get(path).cloned())
+    LAYER_PATHS.map(|path| cfg.get(path).cloned())
 }
 
 /// The versions of profiles that are current, or that a node still refers to.
@@ -61,16 +65,23 @@ impl Profiles {
 
     fn merged(&self, layers: &Layers) -> Arc<Merged> {
         self.merged.get(layers).cloned().unwrap_or_else(|| {
-            let [current, former] = layers.each_ref().map(|list| self.listed(list.as_ref()));
-            Arc::new(Merged::of(&current, &former))
+            let [current, former, departures] =
+                layers.each_ref().map(|list| self.listed(list.as_ref()));
+            Arc::new(Merged::of(&current, &former, &departures))
         })
     }
 
     /// The effective Cfg of a node; `None` if it is the node's own.
     pub(super) fn effective(&self, schema: &Schema, own: &State, labels: &Labels) -> Option<State> {
         let layers = layers_of(own);
-        let mut state = (layers != [None, None]).then(|| {
-            let merged = self.merged(&layers);
+        let merged = (layers != NO_LAYERS).then(|| self.merged(&layers));
+        // A tombstone takes the place of the node's own values too.
+        let departures = self.listed(layers[2].as_ref());
+        let rest = departures
+            .first()
+            .map(|it| resource::without(own, |prefix| resource::is_leaving(&it.values, prefix)));
+        let own = rest.as_ref().unwrap_or(own);
+        let mut state = merged.as_ref().map(|merged| {
             let mut state = State::new().over(merged.state.clone());
             overlay(&mut state, own);
             for (path, _) in merged.unresolved(own) {
@@ -84,23 +95,44 @@ impl Profiles {
             let Some(of) = schema.resource_type(prefix) else { continue };
             if let Some(state) = &mut state
                 && state.is_true(&format!("{prefix}released"))
-                && (of.is_system() || own.get(&format!("{prefix}state")).is_some())
+                && (!of.explicit_state || own.get(&format!("{prefix}state")).is_some())
             {
                 // The node has taken over a resource of a former profile.
                 state.put(prefix.trim_end_matches('/'), None);
                 overlay(state, &own.section(prefix));
             }
-            defaulted.extend(of.is_system().then_some(prefix));
+            defaulted.extend((!of.explicit_state).then_some((prefix, of.states[0].as_str())));
         }
         if !defaulted.is_empty() {
             add_default_states(state.get_or_insert_with(|| own.clone()), defaulted);
         }
-        let has_templates = template::templates(state.as_ref().unwrap_or(own)).next().is_some();
-        if has_templates && schema.resource_type("/files/").is_some() {
-            template::add_inputs(state.get_or_insert_with(|| own.clone()), labels);
+        let cfg = state.as_ref().unwrap_or(own);
+        let variables = merged.as_ref().and_then(|it| it.observed_variables.as_ref());
+        for added in [template::inputs(schema, cfg, labels), also_observed(schema, cfg, variables)]
+        {
+            if !added.is_empty() {
+                state.get_or_insert_with(|| own.clone()).put_all(&added);
+            }
         }
         state
     }
+}
+
+/// Marks all resources of a node in observe mode, or else the templates whose result a profile in
+/// that mode may change.
+fn also_observed(schema: &Schema, cfg: &State, variables: Option<&BTreeSet<String>>) -> State {
+    if schema.is_observing(cfg) {
+        let is_declared =
+            |it: &&str| schema.resource_type(it).is_some() && !resource::is_leaving(cfg, it);
+        return observed_marks(resource::prefixes(cfg).into_iter().filter(is_declared));
+    }
+    let Some(variables) = variables else { return State::new() };
+    let is_affected = |source: &str| {
+        source.contains("node.cfg")
+            || variables.iter().any(|it| template::may_read_variable(source, it))
+    };
+    let templates = template::of_resources(schema, cfg).into_iter();
+    observed_marks(templates.filter(|it| is_affected(it.2)).map(|it| it.0))
 }
 
 impl Store {

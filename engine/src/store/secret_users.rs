@@ -29,9 +29,9 @@ impl Store {
                 let secret = value.as_str().unwrap_or_default();
                 paths.entry(secret).or_default().push(path.as_str().trim_start_matches('/'));
             }
-            for (path, value) in
-                object.cfg.iter().filter(|(path, _)| path.as_str().ends_with("/template"))
-            {
+            let is_template =
+                |it: &str| self.holds_template(it.strip_prefix("/node").unwrap_or(it));
+            for (path, value) in object.cfg.iter().filter(|it| is_template(it.0.as_str())) {
                 let named = crate::model::template::secrets(value.as_str().unwrap_or_default());
                 for (secret, _) in named.filter_map(|it| self.security.secrets.get_key_value(&it)) {
                     paths.entry(secret.as_str()).or_default().push(&path.as_str()[1..]);

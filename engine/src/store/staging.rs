@@ -198,21 +198,23 @@ impl Store {
                 rollout.exposed.extend(mem::take(&mut rollout.released).keys().copied());
             }
         }
-        let without = |node: &Object, path| {
-            let cfg = node.cfg.filtered(|it| it.as_str() != path);
+        let without = |node: &Object, paths: &[&str]| {
+            let cfg = node.cfg.filtered(|it| !paths.contains(&it.as_str()));
             Some(Object { revision: index, generation: node.generation + 1, ..node.with_cfg(cfg) })
         };
         let mut touched = BTreeMap::new();
         for (uid, revision) in &advance.cleaned {
             let node = self.objects.get(uid).filter(|node| node.revision == *revision);
-            touched.extend(node.map(|node| (*uid, without(node, inherit::FORMER))));
+            touched.extend(
+                node.map(|node| (*uid, without(node, &[inherit::FORMER, inherit::DEPARTURES]))),
+            );
         }
         for uid in &advance.release {
             let Some((held, node)) = self.staging.held.remove(uid).zip(self.objects.get(uid))
             else {
                 continue;
             };
-            touched.insert(*uid, without(node, inherit::HELD_BY));
+            touched.insert(*uid, without(node, &[inherit::HELD_BY]));
             for policy in self.policies_of(&held, node).iter().map(|it| it.uid).collect::<Vec<_>>()
             {
                 let rollout = self.staging.rollouts.entry(policy).or_default();

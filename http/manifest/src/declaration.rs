@@ -19,6 +19,7 @@
 
 pub mod convert;
 mod program;
+mod resource;
 #[cfg(test)]
 mod tests;
 
@@ -107,9 +108,12 @@ pub fn faults(found: &[Finding]) -> Vec<Fault> {
 fn source(mut tree: Tree, file: Option<&str>) -> Result<Source, Box<Fault>> {
     spell(&mut tree)?;
     let program = Written::take(&mut tree)?;
-    let mut spots = BTreeMap::new();
+    let (resource, mut spots) = (resource::take(&mut tree)?, BTreeMap::new());
     gather(&tree, tree.place, &mut Vec::new(), &mut spots);
     let mut manifest: Manifest = typed::read(tree).map_err(Box::new)?;
+    if let Some(of) = resource {
+        resource::expand(of, program.as_ref().map_or(usize::MAX, Written::parallel), &mut manifest);
+    }
     let program = program.map(|written| written.finish(&mut manifest)).transpose()?;
     Ok(Source { manifest, file: file.map(str::to_owned), spots, program })
 }

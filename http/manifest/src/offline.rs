@@ -1,16 +1,23 @@
 //! Checks manifests without a server, by applying them to an empty store.
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use kraken_engine::{
     model::{
         command::{Command, OPS_MAX, Op, Outcome, Proposal, Txn},
         footprint::EXPANDED_BYTES_MAX,
-        id::{Revision, Term},
-        manifest::Manifest,
+        id::{Name, Revision, Term},
+        inherit::{self, PROFILE_KIND},
+        manifest::{Manifest, NODE_KIND},
+        object::Object,
+        state::State,
+        template,
         time::Millis,
     },
     store::{LEVEL, Store},
 };
-use kraken_types::problem::Fault;
+use kraken_template::Job;
+use kraken_types::problem::{FAULTS_MAX, Fault};
 
 use crate::{
     document::{self, Document, Whole},
@@ -47,7 +54,55 @@ pub fn validate(text: &str, modules: Vec<Manifest>, meaning: Meaning) -> Result<
     for part in ops.chunks(OPS_MAX) {
         apply(&mut store, Command::Txn(Txn { ops: part.to_vec(), ..Txn::default() }))?;
     }
-    Ok(documents.iter().map(|it| it.names.len()).sum())
+    let faults = unrenderable(&store);
+    if faults.is_empty() {
+        Ok(documents.iter().map(|it| it.names.len()).sum())
+    } else {
+        Err(faults)
+    }
+}
+
+/// The templates that fail although they get every variable of the manifests. Those that need a
+/// real node or a fleet are left to `kraken plan`.
+fn unrenderable(store: &Store) -> Vec<Fault> {
+    let Some(schema) = store.catalog().node_schema() else { return Vec::new() };
+    let of_node = |object: &Object| {
+        let mut cfg = if object.key.is_node() { object.cfg.clone() } else { State::new() };
+        for (path, value) in
+            object.cfg.iter().filter_map(|(path, it)| Some((inherit::node_path(path)?, it)))
+        {
+            cfg.put(path.as_str(), Some(value.clone()));
+        }
+        cfg
+    };
+    let objects = || store.of_kind(PROFILE_KIND).chain(store.of_kind(NODE_KIND));
+    let (mut variables, mut tried, mut faults) = (State::new(), BTreeSet::new(), Vec::new());
+    objects().for_each(|it| variables.put_all(&of_node(it).section("/vars/")));
+    for object in objects() {
+        let mut cfg = of_node(object);
+        cfg.put_all(&variables.filtered(|it| cfg.get(it.as_str()).is_none()));
+        let name =
+            if object.key.is_node() { object.key.name.clone() } else { Name::constant("n1") };
+        for (prefix, key, source) in template::of_resources(schema, &cfg) {
+            let plain = source.replace("{{ node.name }}", "").replace("{{node.name}}", "");
+            let needs_fleet = ["facts.", "facts[", "nodes(", "node.", "node["]
+                .iter()
+                .any(|it| plain.contains(it));
+            let job = Job::of_setting(&name, &cfg, prefix, key, std::iter::empty());
+            let job = job.filter(|it| {
+                !needs_fleet && faults.len() < FAULTS_MAX && tried.insert(it.digest())
+            });
+            if let Some(Err(why)) = job.map(|it| it.render(&Arc::default())) {
+                let why =
+                    format!("it cannot be rendered with the variables of these manifests: {why}");
+                faults.push(Fault {
+                    object: Some(object.key.to_string()),
+                    ..Fault::at(prefix.trim_matches('/'), why)
+                });
+            }
+        }
+    }
+    faults
 }
 
 fn apply(store: &mut Store, command: Command) -> Result<(), Vec<Fault>> {

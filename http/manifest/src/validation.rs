@@ -11,7 +11,7 @@ use kraken_engine::{
         manifest::NODE_KIND,
         object::{Labels, Object, ObjectRef},
         path::Path,
-        resource::{self, ResourceType},
+        resource::{self, fixed},
         schema::Schema,
         state::State,
         value::Value,
@@ -48,10 +48,12 @@ impl Sense<'_> {
         {
             return self.check(&Name::constant(NODE_KIND), &inner, value);
         }
-        let is_users = |schema: &Schema| schema.resource_type(path.as_str()).is_none();
-        if ResourceType::of(path.as_str()).is_some_and(ResourceType::is_system)
-            && self.catalog.node_schema().is_some_and(is_users)
-        {
+        let of = self.catalog.kind(kind).and_then(|it| it.schema.resource_type(path.as_str()));
+        if let Some(setting) = of.and_then(|it| it.setting_at(resource::split(path.as_str())?.1)) {
+            values::check_setting(setting, value)?;
+        }
+        let is_users = |schema: &Schema| !schema.is_built_in(resource::type_name(path.as_str()));
+        if fixed::is_system(path.as_str()) && self.catalog.node_schema().is_some_and(is_users) {
             return Ok(());
         }
         let is_boot = |schema: &Schema| {
@@ -106,7 +108,7 @@ impl Sense<'_> {
         };
         let schema = self.catalog.node_schema()?;
         let (prefix, key) = resource::split(inner.as_str())?;
-        (matches!(key, "source" | "templateFile") && schema.resource_type(prefix)?.top == "files")
+        (matches!(key, "source" | "templateFile") && schema.resource_type(prefix)?.name == "files")
             .then(|| "a local file is read only from a manifest; use `kraken apply -f`".to_owned())
     }
 
@@ -117,7 +119,11 @@ impl Sense<'_> {
             }
             Op::Merge { target, set, .. } => (target, Some(set), None),
             Op::Label { target, set, .. } => (target, None, Some(set)),
-            Op::Delete { .. } | Op::Remove { .. } | Op::Release { .. } | Op::Own { .. } => {
+            Op::Delete { .. }
+            | Op::Remove { .. }
+            | Op::Release { .. }
+            | Op::Own { .. }
+            | Op::Undo => {
                 return Vec::new();
             }
         };

@@ -4,7 +4,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     fleet::Fleet,
     model::{
-        kept_files::guarded,
+        guards::guarded,
         object::Object,
         path::Path,
         resource,
@@ -29,6 +29,9 @@ impl Boot {
         let Some(schema) = catalog.node_schema().filter(|_| node.frozen.is_none()) else {
             return Ok(json!({}));
         };
+        let is_left_alone =
+            |it: &str| resource::is_observed(&node.cfg, it) || resource::is_leaving(&node.cfg, it);
+        let node = &node.with_cfg(resource::without(&node.cfg, is_left_alone));
         if !wants_setup {
             // The first process of an earlier release would write templates as empty files.
             let later = resource::needing_upgrade(schema, &node.cfg);

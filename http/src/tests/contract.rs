@@ -447,6 +447,7 @@ async fn ask_site(contract: &mut Contract) {
         ("PATCH /v1/nodes/n1", json!({ "files": { "a": { "content": "x" } } })),
         ("GET /v1/nodes/n1?view=effective&fields=origins", none.clone()),
         ("GET /v1/render/n1?file=a", none.clone()),
+        ("GET /v1/drift", none.clone()),
         ("GET /v1/rollouts", none.clone()),
         ("POST /v1/rollouts/p/pause", none.clone()),
         ("POST /v1/rollouts/p/resume", none.clone()),
@@ -457,7 +458,9 @@ async fn ask_site(contract: &mut Contract) {
 }
 
 /// What takes an issuer or a second machine; `tests/cluster` has them.
-const NEEDS_A_PEER: [&str; 8] = [
+const NEEDS_A_PEER: [&str; 10] = [
+    "saved.list",
+    "saved.restore",
     "run",
     "logs",
     "serial.open",

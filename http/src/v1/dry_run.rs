@@ -3,6 +3,7 @@
 //! of how far it is.
 
 mod moves;
+mod preview;
 mod resources;
 
 use std::{
@@ -42,6 +43,7 @@ use warp::reply::Response;
 
 use self::moves::Moves;
 use super::{
+    comparisons::Asker,
     routes::check_base,
     warnings::{self, Scope},
 };
@@ -80,14 +82,16 @@ pub(crate) async fn answer(
     let far = Arc::new(Far::default());
     let told = far.clone();
     let (members, now) = (members(call), call.shared.api.clock.moment());
-    let scope = Scope::of(call, &txn);
+    let (scope, asker) = (Scope::of(call, &txn), Asker::of(call));
     let work = move || {
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
-        let plan = plan_change(proposed, |done, of| told.tell(done, of))?;
+        let mut plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let mut moves = moves::of(&store, &plan, &members, now);
-        resources::describe(&store, &plan, &mut moves);
+        let answered = preview::add(asker, &store, &mut plan, &mut moves);
+        resources::describe(&store, &plan, &answered, &mut moves);
+        let unrenderable = resources::unrenderable(&plan);
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
-        Ok(Foreseen { moves, plan, declares, warnings })
+        Ok(Foreseen { moves, plan, declares, unrenderable, warnings })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
@@ -118,6 +122,7 @@ struct Foreseen {
     moves: Moves,
     plan: ChangePlan,
     declares: Vec<Declares>,
+    unrenderable: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -242,6 +247,7 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
         cut: *cut,
         writes: plan.writes,
         declares: declares.clone(),
+        unrenderable: foreseen.unrenderable.clone(),
     }
 }
 
@@ -249,7 +255,7 @@ fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Planned
     let ObjectChange { before, object, removed, owners, .. } = change;
     let after = Some(&**object).filter(|_| !removed);
     let Alteration { mut paths, labels, .. } = Alteration::between(before.as_deref(), after);
-    paths.retain(|it| !object.key.is_node() || !resources::is_bookkeeping(&it.path));
+    paths.retain(|it| !object.key.is_node() || !resources::is_bookkeeping(&object.cfg, &it.path));
     let hold = forecast.held.get(&object.uid);
     let hold = hold.map(|hold| format!("{}: {}", hold.waits_for(), hold.reason()));
     let frozen = object.frozen.as_ref().filter(|_| !removed);

@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 mod debug;
 mod document;
+mod drift;
 mod events;
 mod explain;
 mod family;
@@ -22,6 +23,7 @@ mod operations;
 mod page;
 mod render;
 mod rollouts;
+mod saved;
 mod security;
 mod serial;
 mod shell;
@@ -88,6 +90,8 @@ pub(crate) fn handlers() -> Handlers {
         images::routes,
         console::routes,
         render::routes,
+        drift::routes,
+        saved::routes,
         rollouts::routes,
         shell::routes,
         cluster::routes,

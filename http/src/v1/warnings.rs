@@ -58,6 +58,8 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::omitted,
     removals::left_behind,
     profiles::inherited,
+    profiles::not_undone,
+    profiles::suspended,
 ];
 
 /// A warning about one object.

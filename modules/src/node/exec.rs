@@ -58,11 +58,16 @@ mod runner;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll};
+use kraken_actors::module::{
+    ConfigureError, Factory, Inspect, Kit, Module, Mutate, MutateError, Poll,
+};
 use kraken_engine::model::{
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
-    resource,
+    resource::{
+        self,
+        inspection::{Inspected, Inspection},
+    },
     state::State,
 };
 use serde::Deserialize;
@@ -109,6 +114,11 @@ impl Module for Exec {
             .timeout(limit)
             .cancellable();
         let discoveries = discoveries();
+        let declaration = resource::ResourceType::new("execs")
+            .states(["DONE", "PENDING"])
+            .explicit_state()
+            .irreversible()
+            .yields_to("execs");
         discoveries
             .paths
             .iter()
@@ -117,8 +127,13 @@ impl Module for Exec {
             .extension(inputs())
             .extension(discoveries)
             .extension(resource::extension("execs"))
+            .extension(declaration.extension())
             .mutation(apply)
             .poll(POLL_INTERVAL)
+    }
+
+    fn factory() -> Factory {
+        Factory::inspected::<Self>()
     }
 
     fn build(_: Config, kit: Kit) -> Result<Self, ConfigureError> {
@@ -156,6 +171,26 @@ impl Handler<Poll> for Exec {
             // A node hosts itself; only nodes run commands.
             if let Some(object) = poll.objects.first() {
                 runner.poll(object).await;
+            }
+        })
+    }
+}
+
+impl Handler<Inspect> for Exec {
+    type Result = ResponseFuture<Result<Inspected, String>>;
+
+    fn handle(
+        &mut self,
+        Inspect { node, request }: Inspect,
+        _: &mut Self::Context,
+    ) -> Self::Result {
+        let runner = self.runner.clone();
+        Box::pin(async move {
+            match request {
+                Inspection::Compare { prefixes, .. } => {
+                    Ok(Inspected::Compared(runner.compare(&node, prefixes).await))
+                }
+                _ => Err("a command cannot be undone, so nothing is saved of it".to_owned()),
             }
         })
     }

@@ -15,14 +15,19 @@
 //! outlive its bytes, as the kernel has it. An agent that dies while it writes a file in place
 //! finishes that when it is started again.
 //!
+//! After an undo, each step but Look first restores what the undo has taken back. Restore does
+//! only that.
+//!
 //! What was written is kept on record in the module's folder, to tell drift from a change of Cfg.
 //! Looked at every 5 s. Restarted by the module host on a panic and on a changed configuration;
 //! then only the memory of which drift was told is lost, and it is told again.
 
 mod attributes;
 mod disk;
+mod inspection;
 mod observation;
 mod parents;
+mod snapshot;
 mod wanted;
 mod writing;
 
@@ -31,16 +36,23 @@ use std::{
     io,
     path::PathBuf,
     rc::Rc,
-    sync::{Arc, Mutex},
+    sync::{Arc, LazyLock, Mutex},
     time::Duration,
 };
 
 use actix::{Actor, Context, Handler, ResponseFuture};
-use kraken_actors::module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Reporter};
+use kraken_actors::module::{
+    ConfigureError, Factory, Inspect, Kit, Module, Mutate, MutateError, ObjectView, Poll, Reporter,
+    resource::{
+        Place, ResourceType, Setting,
+        batcher::Batcher,
+        roster::{Latest, Roster},
+    },
+};
 use kraken_engine::model::{
     id::Name,
-    manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SetBy, To, Type},
-    resource,
+    manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To, Type},
+    resource::{self, FILE_CONTENTS, inspection::Inspected},
     state::State,
 };
 use serde::Deserialize;
@@ -50,7 +62,7 @@ use self::{
     changes::Change, content::Rendering, disk::Folder, observation::State as FileState,
     polling::Index,
 };
-use crate::runtime::{batcher::Batcher, mounts::Mounts, spec_reader::names};
+use crate::runtime::{mounts::Mounts, spec_reader::names};
 
 /// How often all files are looked at.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,6 +91,16 @@ const OPENED: &str = "opened";
 /// file's new content, so that the node never counts as done in between.
 const SERVICE_STATES: &str = "/services/*/state";
 
+static DECLARATION: LazyLock<ResourceType> = LazyLock::new(|| {
+    let files = ResourceType::new("files").batch().explicit_state();
+    let plain = FILE_CONTENTS.into_iter().chain(["mode"]);
+    plain
+        .fold(files, |files, key| files.setting(key, Setting::default()))
+        .setting("path", Setting::default().identity().place(Place::Entry))
+        .setting("owner", Setting::default().refers_to("users").refers_to("userGroups"))
+        .setting("save", Setting::default().parameter().irreversible())
+});
+
 /// The actor.
 pub struct Files {
     keeper: Arc<Keeper>,
@@ -94,6 +116,13 @@ struct Target {
     cfg: State,
     /// Whether it has left the node's profiles.
     is_released: bool,
+    roster: Arc<Roster>,
+}
+
+impl Target {
+    fn prefix(&self) -> String {
+        format!("{TOP}/{}/", self.name)
+    }
 }
 
 /// The table `[modules.file]` of a node's configuration.
@@ -115,6 +144,21 @@ struct Keeper {
     held: Mutex<BTreeMap<String, String>>,
     renderings: Mutex<BTreeMap<Name, Rendering>>,
     index: Mutex<Index>,
+    latest: Latest,
+}
+
+impl Keeper {
+    fn read_roster(&self, node: &ObjectView) -> Roster {
+        Roster::new(&DECLARATION, node, |name| {
+            let name = Name::new(name).ok()?;
+            let at = wanted::place(&self.node, &name, &node.cfg, self.folder.root()).ok()?;
+            Some(disk::claim(&name, &at, &node.cfg))
+        })
+    }
+
+    fn roster(&self, node: &ObjectView) -> Arc<Roster> {
+        self.latest.get(node, || self.read_roster(node), |it| self.folder.follow(it))
+    }
 }
 
 impl Module for Files {
@@ -123,7 +167,14 @@ impl Module for Files {
     fn manifest() -> Manifest {
         let write =
             |name: &str| MutationSpec::new(name).changes("/files/*/spec", From::Any, To::Cfg);
-        ["state", "spec", "drift", "at", "error"]
+        let (undone, mut shared) =
+            (format!("/files/*/{}", resource::UNDONE), DECLARATION.extension());
+        for path in shared.paths.iter_mut().filter(|it| it.path == undone) {
+            path.seen_by = SeenBy::Itself;
+        }
+        let save = PathSpec::input("/files/*/save", Type::Bool)
+            .doc("Whether it is saved before a change; true by default.");
+        ["state", "spec", "drift", "at", "error", resource::UNDONE]
             .iter()
             .fold(Manifest::new("file"), |manifest, fact| {
                 manifest.discovers(&format!("/files/*/{fact}"))
@@ -132,6 +183,7 @@ impl Module for Files {
             .doc("Manages the content, mode and owner of files.")
             .extension(extension())
             .extension(sources())
+            .extension(shared.path(save))
             .mutation(write("Create").changes("/files/*/state", "ABSENT", "PRESENT"))
             .mutation(write("Update").requires("/files/*/state = PRESENT"))
             .mutation(
@@ -151,7 +203,12 @@ impl Module for Files {
                     .changes("/files/*/state", From::Unknown, "ABSENT")
                     .cost(Duration::from_millis(50)),
             )
+            .mutation(MutationSpec::new("Restore").changes(&undone, From::Any, To::Cfg))
             .poll(POLL_INTERVAL)
+    }
+
+    fn factory() -> Factory {
+        Factory::inspected::<Self>()
     }
 
     fn build(config: Config, kit: Kit) -> Result<Self, ConfigureError> {
@@ -162,8 +219,9 @@ impl Module for Files {
         let folder = Folder::open(&data, root.map_err(start)?).map_err(start)?;
         let (node, reporter) = (kit.node, kit.reporter);
         let mounts = Mounts::of_process();
-        let (told, held, renderings, index) = <_>::default();
-        let keeper = Keeper { node, folder, mounts, reporter, told, held, renderings, index };
+        let (told, held, renderings, index, latest) = <_>::default();
+        let keeper =
+            Keeper { node, folder, mounts, reporter, told, held, renderings, index, latest };
         Ok(Self { keeper: Arc::new(keeper), batcher: None })
     }
 }
@@ -174,6 +232,7 @@ pub fn lay(node: &Name, cfg: &State, data: &std::path::Path) -> io::Result<()> {
     let folder = Folder::open(data, data.join("files"))?;
     for name in names(cfg, TOP).into_iter().flat_map(Name::new) {
         if cfg.get(&format!("{TOP}/{name}/state")) == Some(&"PRESENT".into())
+            && resource::is_enforced(cfg, &format!("{TOP}/{name}/"))
             && let Ok(Some(staged)) = folder.stage(node, &name, cfg, true)
         {
             drop(folder.commit(staged, true));
@@ -218,6 +277,14 @@ impl Handler<Poll> for Files {
                 keeper.poll(object).await;
             }
         })
+    }
+}
+
+impl Handler<Inspect> for Files {
+    type Result = ResponseFuture<Result<Inspected, String>>;
+
+    fn handle(&mut self, request: Inspect, _: &mut Self::Context) -> Self::Result {
+        Box::pin(self.keeper.clone().inspect(request))
     }
 }
 

@@ -151,6 +151,11 @@ impl Module for Service {
     type Config = Config;
 
     fn manifest() -> Manifest {
+        let declaration = resource::ResourceType::new("services")
+            .process()
+            .explicit_state()
+            .yields_to("execs")
+            .yields_to("files");
         let states = ["STOP", "INIT", "DONE", "FAILED"];
         let start_max = Duration::from_millis(READY_TIMEOUT_MS_MAX + STOP_GRACE_MS_MAX + 30_000);
         let start = MutationSpec::new("Start")
@@ -193,6 +198,7 @@ impl Module for Service {
             .extension(inputs())
             .extension(discoveries())
             .extension(resource::extension("services"))
+            .extension(declaration.extension())
             .mutation(start)
             .mutation(restart)
             .mutation(refresh)

@@ -1,12 +1,8 @@
 //! Reading what Cfg asks of the things that a module keeps by name below one path, such as
 //! `/files/motd/content`. What the schema would have refused counts as absent.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use kraken_actors::module::ObjectView;
 use kraken_engine::model::{path::Path, resource, state::State, value::Value};
 
 /// A variable that is not ours to give.
@@ -146,11 +142,6 @@ impl<'a> SpecReader<'a> {
     }
 }
 
-/// Whether a built-in resource type belongs to a user's module in this fleet.
-pub(crate) fn is_displaced(object: &ObjectView, top: &str) -> bool {
-    object.dsc.get(resource::DISPLACED).is_some_and(|tops| tops.texts().any(|it| it == top))
-}
-
 /// The names of the files that references such as `files/motd` stand for.
 pub(crate) fn referenced_files<'a>(
     cfg: &State,
@@ -160,17 +151,6 @@ pub(crate) fn referenced_files<'a>(
     prefixes
         .filter_map(|it| Some(it.strip_prefix("/files/")?.strip_suffix('/')?.to_owned()))
         .collect()
-}
-
-/// The report that withdraws the resources below a path which Cfg no longer has.
-pub(crate) fn withdrawn(object: &ObjectView, top: &str) -> Vec<(Path, Option<Value>)> {
-    let top = format!("{top}/");
-    let below = object.dsc.range::<str, _>((Bound::Included(top.as_str()), Bound::Unbounded));
-    let paths = below.map(|(path, _)| path).take_while(|path| path.as_str().starts_with(&top));
-    let is_gone = |path: &&Path| {
-        resource::split(path.as_str()).is_some_and(|it| !resource::exists(&object.cfg, it.0))
-    };
-    paths.filter(is_gone).map(|path| (path.clone(), None)).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,11 @@
 //! Runs the system's own tools, without a shell and with untranslated messages.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::fd::OwnedFd,
+    time::Duration,
+};
 
 use kraken_os::process::PATH_DEFAULT;
 
@@ -58,8 +63,23 @@ pub(crate) async fn query_within(
     words: &[impl AsRef<str>],
     limit: Duration,
 ) -> Result<String, String> {
+    exchange(words, "", limit).await
+}
+
+/// Runs a command with a short input, which other users must not see among its arguments.
+pub(crate) async fn feed(words: &[impl AsRef<str>], input: &str) -> Result<(), String> {
+    exchange(words, input, CHANGE_TIMEOUT).await.map(drop)
+}
+
+async fn exchange(
+    words: &[impl AsRef<str>],
+    input: &str,
+    limit: Duration,
+) -> Result<String, String> {
+    let filled = io::pipe()
+        .and_then(|(reader, mut writer)| writer.write_all(input.as_bytes()).map(|()| reader));
     let (call, input) =
-        (call(words), fs::File::open("/dev/null").map_err(|error| error.to_string())?);
+        (call(words), fs::File::from(OwnedFd::from(filled.map_err(|error| error.to_string())?)));
     let (finished, output) = Box::pin(command::capture(&call, input, limit))
         .await
         .map_err(|it| format!("{}: {it}", call.program))?;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path, sync::Arc};
 
-use kraken_actors::module::ObjectView;
+use kraken_actors::module::{
+    ObjectView, Resource as _,
+    resource::{Instance, ResourceType, roster::names},
+};
 use kraken_engine::model::{
     id::{Name, Uid},
     manifest::NODE_KIND,
@@ -11,16 +14,12 @@ use kraken_engine::model::{
 };
 
 use super::{
-    Desired, Manager,
     accounts::{UserGroups, Users},
-    actor::validate,
     kernel::KernelModules,
     units::Units,
+    validate,
 };
-use crate::{
-    node::file::{self, early::Sources},
-    runtime::spec_reader::names,
-};
+use crate::node::file::{self, early::Sources};
 
 /// Applies what it can. `data` is the directory of the agent's modules. The agent retries and
 /// reports what fails here.
@@ -42,20 +41,32 @@ pub async fn before_init(
         cfg,
         dsc: BTreeMap::new(),
     });
-    prepare::<UserGroups>(&view, data).await;
-    prepare::<Users>(&view, data).await;
+    for group in due(&UserGroups::declaration(), &view) {
+        if UserGroups.observe(&group).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {
+            UserGroups.apply(&group).await.ok();
+        }
+    }
+    let users = Users::new(data.join("users"));
+    for user in due(&Users::declaration(), &view) {
+        // An account of a directory service exists without settings.
+        if users.observe(&user).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {
+            users.apply(&user).await.ok();
+        }
+    }
     file::lay(node, &files, &data.join("file"))?;
-    prepare::<KernelModules>(&view, data).await;
-    prepare::<Units>(&view, data).await;
+    for module in due(&KernelModules::declaration(), &view) {
+        KernelModules::write_files(&module).ok();
+    }
+    for unit in due(&Units::declaration(), &view) {
+        Units::new(data.join("units")).note_boot(&unit).ok();
+    }
     Ok(())
 }
 
-async fn prepare<M: Manager>(node: &Arc<ObjectView>, data: &Path) {
-    let manager = M::new(data.join(M::TOP));
-    for key in names(&node.cfg, &format!("/{}", M::TOP)) {
-        let desired = Desired::new(M::TOP, &key, node);
-        if desired.is_wanted() && desired.value("after").is_none() && validate(&desired).is_ok() {
-            manager.prepare(&desired).await.ok();
-        }
-    }
+/// The instances that are to be present, and wait for nothing.
+fn due(of: &ResourceType, node: &Arc<ObjectView>) -> Vec<Instance> {
+    let all = names(node, &of.name).into_iter().flat_map(|name| Instance::of(of, node, name));
+    let is_free = |it: &Instance| node.cfg.get(&format!("{}after", it.prefix())).is_none();
+    all.filter(|it| it.is_present && it.is_enforced && is_free(it) && validate(it).is_ok())
+        .collect()
 }

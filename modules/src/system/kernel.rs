@@ -1,15 +1,19 @@
 //! The modules `sysctl` and `kernelModules`. Each changes the running kernel first, so that a
 //! setting which it rejects is not kept for the next boot.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
+use std::{collections::BTreeMap, fs, path::Path};
+
+use kraken_actors::module::{
+    Resource,
+    resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
 };
+use kraken_engine::model::resource::PROCESSES_MAX;
 
-use kraken_engine::model::manifest::Type;
-
-use super::{Actual, Desired, Manager, Observation, config_file};
+use super::{config_file, name, observe_alone, validate, values};
 use crate::runtime::tool;
+
+/// The start of the path of each parameter's file. It sorts after `99-sysctl.conf`.
+const SYSCTL_PREFIX: &str = "/etc/sysctl.d/zz-kraken-";
 
 pub(super) struct Sysctl;
 
@@ -22,118 +26,184 @@ fn live_path(name: &str) -> String {
     format!("/proc/sys/{}", parts.join("/"))
 }
 
-/// The path and the desired content of a parameter's file, which sorts after `99-sysctl.conf`.
-fn sysctl_file(desired: &Desired) -> Result<(String, Option<String>), String> {
-    let value = desired.is_wanted().then(|| desired.required("value")).transpose()?;
-    let line = value.map(|value| format!("{} = {value}\n", desired.name()));
-    Ok((format!("/etc/sysctl.d/zz-kraken-{}.conf", desired.key), line))
+/// The files that this module has written, by their parameter. A renamed resource keeps its file.
+fn sysctl_files() -> BTreeMap<String, String> {
+    let paths = fs::read_dir("/etc/sysctl.d").into_iter().flatten().flatten();
+    let paths = paths
+        .map(|it| it.path().display().to_string())
+        .filter(|it| it.starts_with(SYSCTL_PREFIX) && it.rsplit('.').next() == Some("conf"));
+    paths
+        .filter_map(|path| {
+            Some((config_file::text(&path).ok()?.split_once(" = ")?.0.to_owned(), path))
+        })
+        .collect()
 }
 
-impl Manager for Sysctl {
-    const TOP: &str = "sysctl";
-    const DOC: &str = "Sets kernel parameters, now and at each boot.";
+fn sysctl_line(parameter: &Instance) -> Option<String> {
+    Some(format!(
+        "{} = {}\n",
+        name(parameter),
+        parameter.text("value").filter(|_| parameter.is_present)?
+    ))
+}
 
-    fn settings() -> Vec<(&'static str, Type, &'static str)> {
-        vec![
-            ("name", Type::Text, "The parameter; the resource's name by default."),
-            ("value", Type::Text, "Its value, as the kernel prints it."),
-        ]
+fn set_live(parameter: &Instance) -> Result {
+    let Some(value) = parameter.text("value") else { return Ok(()) };
+    let written = fs::write(live_path(name(parameter)), format!("{value}\n"));
+    Ok(written.map_err(|error| format!("cannot set {}: {error}", name(parameter)))?)
+}
+
+fn set(parameter: &Instance, files: &BTreeMap<String, String>) -> Result {
+    if parameter.is_present {
+        set_live(parameter)?;
+    }
+    let new = || format!("{SYSCTL_PREFIX}{}.conf", name(parameter).replace('/', "_"));
+    Ok(config_file::write(
+        files.get(name(parameter)).cloned().unwrap_or_else(new),
+        sysctl_line(parameter),
+    )?)
+}
+
+impl Sysctl {
+    pub(super) fn declaration() -> ResourceType {
+        ResourceType::new("sysctl")
+            .batch()
+            .on_leave(OnLeave::Keep)
+            .setting(
+                "name",
+                Setting::text("The parameter; the resource's name by default.").identity(),
+            )
+            .setting("value", Setting::text("Its value, as the kernel prints it.").required())
+    }
+}
+
+impl Resource for Sysctl {
+    type Settings = Values;
+
+    fn check(&self, parameter: &Instance) -> Result {
+        validate(parameter)
     }
 
-    fn new(_: PathBuf) -> Self {
-        Self
+    async fn observe(&self, parameter: &Instance) -> Result<Actual> {
+        observe_alone(self, parameter).await
     }
 
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String> {
-        let observe = |desired: &Desired| {
-            let (path, content) = sysctl_file(desired)?;
-            let mut drift = config_file::drift(&path, content.as_deref())?;
-            if desired.is_wanted() {
-                let live = config_file::text(live_path(desired.name()))?;
-                if !live.split_whitespace().eq(desired.required("value")?.split_whitespace()) {
-                    drift = Some(format!("its value is {:?}", live.trim()));
-                }
-            }
-            Ok(Actual { exists: Path::new(&path).exists(), drift })
+    async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
+        let files = sysctl_files();
+        let observe = |parameter: &Instance| {
+            let live = match config_file::read(live_path(name(parameter))) {
+                Err(_) if !parameter.is_present => None,
+                live => live?.map(|it| String::from_utf8_lossy(&it).trim().to_owned()),
+            };
+            let is_same = |it: &&str| {
+                live.as_ref().is_some_and(|live| live.split_whitespace().eq(it.split_whitespace()))
+            };
+            let value = parameter.text("value").filter(is_same).or(live.as_deref());
+            let (file, line) = (files.get(name(parameter)), sysctl_line(parameter));
+            let drift = file
+                .zip(line)
+                .map(|(file, line)| config_file::drift(file, Some(&line)))
+                .transpose()?;
+            Ok(Actual::new(file.is_some(), values([("value", value.map(Into::into))]))
+                .drift(drift.flatten()))
         };
-        Ok(resources.iter().map(observe).collect())
+        Ok(all.iter().map(observe).collect())
     }
 
-    async fn apply(&self, desired: &Desired) -> Result<(), String> {
-        if desired.is_wanted() {
-            let written =
-                fs::write(live_path(desired.name()), format!("{}\n", desired.required("value")?));
-            written.map_err(|error| format!("cannot set {}: {error}", desired.name()))?;
-        }
-        let (path, content) = sysctl_file(desired)?;
-        config_file::write(path, content)
+    async fn apply(&self, parameter: &Instance) -> Result {
+        set(parameter, &sysctl_files())
+    }
+
+    async fn apply_all(&self, all: &[Instance]) -> Vec<Result> {
+        let files = sysctl_files();
+        all.iter().map(|it| set(it, &files)).collect()
+    }
+
+    /// Unlike `ABSENT`, this gives the running kernel its earlier value too.
+    async fn restore(&self, parameter: &Instance, _: &Saved) -> Result {
+        set_live(parameter)?;
+        self.apply(parameter).await
     }
 }
 
 pub(super) struct KernelModules;
 
 /// The paths and desired contents of the files that load a module and give it options.
-fn module_files(desired: &Desired) -> [(String, Option<String>); 2] {
-    let name = desired.name();
-    let options = desired.text("options").map(|options| format!("options {name} {options}\n"));
+fn module_files(module: &Instance) -> [(String, Option<String>); 2] {
+    let name = &module.name;
+    let options = module.text("options").map(|options| format!("options {name} {options}\n"));
     [("modules-load.d", Some(format!("{name}\n"))), ("modprobe.d", options)].map(
         |(directory, content)| {
             (
                 format!("/etc/{directory}/zz-kraken-{name}.conf"),
-                content.filter(|_| desired.is_wanted()),
+                content.filter(|_| module.is_present),
             )
         },
     )
 }
 
-impl Manager for KernelModules {
-    const TOP: &str = "kernelModules";
-    const DOC: &str = "Loads kernel modules, now and at each boot.";
-
-    fn settings() -> Vec<(&'static str, Type, &'static str)> {
-        vec![("options", Type::Text, "Its parameters. They apply when it is next loaded.")]
+impl KernelModules {
+    pub(super) fn declaration() -> ResourceType {
+        ResourceType::new("kernelModules")
+            .batch()
+            .parallel(PROCESSES_MAX)
+            .on_leave(OnLeave::Keep)
+            .setting("options", Setting::text("Its parameters. They apply when it is next loaded."))
     }
 
-    fn new(_: PathBuf) -> Self {
-        Self
+    /// Writes the files from which udev and systemd load a module.
+    pub(super) fn write_files(module: &Instance) -> Result {
+        Ok(module_files(module)
+            .into_iter()
+            .try_for_each(|(path, content)| config_file::write(path, content))?)
+    }
+}
+
+impl Resource for KernelModules {
+    type Settings = Values;
+
+    fn check(&self, module: &Instance) -> Result {
+        validate(module)
     }
 
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String> {
-        let release = config_file::text("/proc/sys/kernel/osrelease")?;
-        let built_in =
-            config_file::text(format!("/lib/modules/{}/modules.builtin", release.trim()))?
-                .replace('-', "_");
-        let observe = |desired: &Desired| {
-            let name = desired.name().replace('-', "_");
-            let exists = Path::new("/sys/module").join(&name).exists()
-                || built_in.contains(&format!("/{name}.ko\n"));
-            let [load, options] =
-                module_files(desired).map(|(path, it)| config_file::drift(&path, it.as_deref()));
-            Ok(Actual { exists, drift: load?.or(options?) })
+    async fn observe(&self, module: &Instance) -> Result<Actual> {
+        let name = module.name.replace('-', "_");
+        let exists = Path::new("/sys/module").join(&name).exists() || {
+            let release = config_file::text("/proc/sys/kernel/osrelease")?;
+            let built_in =
+                config_file::text(format!("/lib/modules/{}/modules.builtin", release.trim()))?;
+            built_in.replace('-', "_").contains(&format!("/{name}.ko\n"))
         };
-        Ok(resources.iter().map(observe).collect())
+        let files = module_files(module);
+        let line = config_file::text(&files[1].0)?;
+        let options = line.trim_end_matches('\n').splitn(3, ' ').nth(2).map(Into::into);
+        let [load, other] = files.map(|(path, it)| config_file::drift(&path, it.as_deref()));
+        Ok(Actual::new(exists, values([("options", options)])).drift(load?.or(other?)))
     }
 
-    async fn apply(&self, desired: &Desired) -> Result<(), String> {
-        let name = desired.name();
-        if desired.is_wanted() {
-            tool::run(
-                &["modprobe", "--", name]
-                    .into_iter()
-                    .chain(desired.text("options").into_iter().flat_map(str::split_whitespace))
-                    .collect::<Vec<_>>(),
-            )
-            .await?;
+    async fn apply(&self, module: &Instance) -> Result {
+        let name = module.name.as_str();
+        if module.is_present {
+            let options = module.text("options").into_iter().flat_map(str::split_whitespace);
+            tool::run(&["modprobe", "--", name].into_iter().chain(options).collect::<Vec<_>>())
+                .await?;
         } else if Path::new("/sys/module").join(name.replace('-', "_")).exists() {
             tool::run(&["modprobe", "--remove", "--", name]).await?;
         }
-        self.prepare(desired).await
+        Self::write_files(module)
     }
 
-    /// Only writes the files, from which udev and systemd load the module.
-    async fn prepare(&self, desired: &Desired) -> Result<(), String> {
-        module_files(desired)
-            .into_iter()
-            .try_for_each(|(path, content)| config_file::write(path, content))
+    /// A module may have been loaded without being loaded at boot.
+    async fn save(&self, module: &Instance) -> Result<Saved> {
+        Ok([("state".to_owned(), config_file::text(&module_files(module)[0].0)?)].into())
+    }
+
+    async fn restore(&self, module: &Instance, saved: &Saved) -> Result {
+        self.apply(module).await?;
+        let Some(content) = saved.get("state") else { return Ok(()) };
+        Ok(config_file::write(
+            &module_files(module)[0].0,
+            Some(content).filter(|it| !it.is_empty()),
+        )?)
     }
 }

@@ -2,23 +2,30 @@
 //! that a wrong line cannot stop the next boot. Nothing is unmounted by force.
 
 mod fstab;
+mod options;
 
 use std::{
+    cell::RefCell,
+    collections::BTreeMap,
     fs,
-    os::unix::fs::MetadataExt as _,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use futures_util::future::join_all;
-use kraken_engine::model::manifest::Type;
+use kraken_actors::module::{
+    Resource,
+    resource::{Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values},
+};
+use rustix::fs::{major, minor};
 
 use self::fstab::Entry;
-use super::{Actual, Desired, Manager, Observation, config_file};
+use super::{config_file, validate, values};
 use crate::runtime::{
     mounts::{
         Mounts, Touched,
-        table::{Mount, mounts},
+        table::{Mount, mounts, unescaped},
         touch,
     },
     tool,
@@ -27,177 +34,329 @@ use crate::runtime::{
 const FSTAB: &str = "/etc/fstab";
 /// How long a file system may take to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The options that are read back from the kernel, each with its opposite.
-const FLAGS: [(&str, &str); 4] =
-    [("ro", "rw"), ("nosuid", "suid"), ("nodev", "dev"), ("noexec", "exec")];
 
-pub(super) struct MountPoints;
-
-fn entry(desired: &Desired) -> Result<Entry, String> {
-    let options = desired.text("options").unwrap_or("defaults").to_owned();
-    let fs_type = desired.text("type").unwrap_or("auto").to_owned();
-    Ok(Entry { device: desired.required("device")?.to_owned(), fs_type, options })
+#[derive(Default)]
+pub(super) struct MountPoints {
+    /// For each mount point: a mount, and the label or UUID that it is known to have.
+    confirmed: RefCell<BTreeMap<PathBuf, (Mount, String)>>,
 }
 
-fn has_option(options: &str, option: &str) -> bool {
-    options.split(',').any(|it| it == option)
+fn table() -> Result<Vec<u8>> {
+    Ok(config_file::read(FSTAB)?.unwrap_or_default())
 }
 
-fn is_bind(entry: &Entry) -> bool {
-    has_option(&entry.options, "bind") || has_option(&entry.options, "rbind")
+/// The desired line. A setting that is not declared stays as it is listed or mounted.
+fn entry(point: &Instance, listed: Option<&Entry>, mount: Option<&Mount>) -> Result<Entry> {
+    let device = point.required("device")?;
+    let fs_type =
+        point.text("type").or(listed.filter(|it| it.device == device).map(|it| &*it.fs_type));
+    let mounted = mount.map(options::reported);
+    let options = point.text("options").or(listed.map(|it| &*it.options)).or(mounted.as_deref());
+    let [device, fs_type, options] =
+        [device, fs_type.unwrap_or("auto"), options.unwrap_or("defaults")].map(str::to_owned);
+    Ok(Entry { device, fs_type, options })
 }
 
 async fn probe<T: Send + 'static>(
     path: &str,
     work: impl FnOnce(&Path) -> T + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T> {
     let own = PathBuf::from(path);
-    let done = Mounts::of_process()
+    Ok(Mounts::of_process()
         .run(&[Touched::Target(Path::new(path))], PROBE_TIMEOUT, move || work(&own))
-        .await;
-    done.map_err(|error| error.to_string())
+        .await?)
+}
+
+/// Whether a later mount lies over a directory above this one.
+fn is_hidden(mount: &Mount, all: &[Mount]) -> bool {
+    let parent = |it: &&Mount| all.iter().find(|other| other.id == it.parent && other.id != it.id);
+    std::iter::successors(Some(mount), parent).take(all.len()).any(|it| {
+        let is_over = |other: &Mount| other.point != it.point && it.point.starts_with(&other.point);
+        all.iter().any(|other| {
+            other.parent == it.parent
+                && other.id != it.parent
+                && other.point.parent().is_some()
+                && is_over(other)
+        })
+    })
 }
 
 /// What is mounted at a path. A mount point itself is not touched, because it may hang.
-async fn mounted(path: &str) -> Result<Option<Mount>, String> {
+async fn mounted(path: &str) -> Result<Option<Mount>> {
     let all = mounts(&config_file::read("/proc/self/mountinfo")?.unwrap_or_default());
-    let at = |path: &Path| all.iter().rfind(|it| it.point == path).cloned();
+    let at = |path: &Path| all.iter().rfind(|it| it.point == path && !is_hidden(it, &all)).cloned();
     match at(Path::new(path)) {
         None => Ok(probe(path, Path::canonicalize).await?.ok().and_then(|path| at(&path))),
         found => Ok(found),
     }
 }
 
-/// Whether a mount is known to be another file system than the entry's.
-async fn is_other(path: &str, mount: &Mount, entry: &Entry) -> Result<bool, String> {
-    let device = PathBuf::from(&entry.device);
-    if is_bind(entry) {
-        let id = |path: &Path| {
-            touch(Touched::Target(path))
-                .ok()
-                .and_then(|()| fs::metadata(path).ok())
-                .map(|it| (it.dev(), it.ino()))
-        };
-        return probe(path, move |path| id(path).zip(id(&device)).is_some_and(|(a, b)| a != b))
-            .await;
-    }
-    let family =
-        |it: &str| it.split('.').next().unwrap_or(it).trim_end_matches(char::is_numeric).to_owned();
-    let is_typed =
-        entry.fs_type != "auto" && mount.fs_type != "autofs" && !mount.fs_type.starts_with("fuse");
-    let is_other_export = family(&mount.fs_type) == "nfs" && Path::new(&mount.source) != device;
-    Ok(is_typed && family(&entry.fs_type) != family(&mount.fs_type) || is_other_export)
-}
-
-fn missing_flag(mount: &Mount, entry: &Entry) -> Option<&'static str> {
-    FLAGS
-        .into_iter()
-        .map(|it| it.0)
-        .find(|it| has_option(&entry.options, it) && !has_option(&mount.options, it))
-}
-
-async fn observe(desired: &Desired, table: &[u8]) -> Observation {
-    let path = desired.required("path")?;
-    let (mount, listed) = (mounted(path).await?, fstab::find(table, path));
-    let wanted = desired.is_wanted().then(|| entry(desired)).transpose()?;
-    let mut drift = (listed != wanted).then(|| format!("its line in {FSTAB} differs"));
-    if let Some((mount, wanted)) = mount.as_ref().zip(wanted).filter(|_| drift.is_none()) {
-        probe(path, |path| rustix::fs::statvfs(path).map(drop))
-            .await?
-            .map_err(|error| format!("{path}: {error}"))?;
-        drift = missing_flag(mount, &wanted).map(|flag| format!("it is mounted without {flag}"));
-        if is_other(path, mount, &wanted).await? {
-            drift = Some(format!("{} is mounted there", mount.source));
+/// What mounting or unmounting would do to files.
+async fn consequence(point: &Instance, path: &str, mount: Option<&Mount>) -> Option<String> {
+    let text = match mount {
+        None if point.is_present => "mounting hides the files in",
+        Some(it) if !point.is_present && it.fs_type == "tmpfs" && it.root == "/" => {
+            "unmounting destroys the files in"
         }
-    }
-    Ok(Actual { exists: mount.is_some(), drift })
+        _ => return None,
+    };
+    let has_files = probe(path, |path| path.read_dir().is_ok_and(|mut it| it.next().is_some()));
+    has_files.await.ok()?.then(|| format!("{text} {path}"))
 }
 
-async fn mount(path: &str, entry: &Entry) -> Result<(), String> {
+fn is_tag(device: &str) -> bool {
+    ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="].iter().any(|it| device.starts_with(it))
+}
+
+/// Whether a block device or an image file is what is mounted. Blocks.
+fn is_device(path: &Path, mount: &Mount) -> bool {
+    let number = |path: &Path| {
+        Some(fs::metadata(path).ok().filter(|it| it.file_type().is_block_device())?.rdev())
+    };
+    match number(path) {
+        // Btrfs reports a number of its own.
+        Some(id) => {
+            format!("{}:{}", major(id), minor(id)) == mount.device
+                || number(mount.source.as_ref()) == Some(id)
+        }
+        None => fs::read_to_string(format!("/sys/dev/block/{}/loop/backing_file", mount.device))
+            .is_ok_and(|file| path.canonicalize().is_ok_and(|it| it == Path::new(file.trim_end()))),
+    }
+}
+
+async fn mount(path: &str, entry: &Entry) -> Result {
     let made =
         probe(path, |path| if path.exists() { Ok(()) } else { fs::create_dir_all(path) }).await?;
     made.map_err(|error| format!("cannot create {path}: {error}"))?;
     let Entry { device, fs_type, options } = entry;
-    tool::run(&["mount", "-t", fs_type, "-o", options, "--source", device, "--target", path]).await
+    tool::run(&["mount", "-t", fs_type, "-o", options, "--source", device, "--target", path])
+        .await?;
+    // With `nofail`, mount succeeds although the device is missing.
+    Ok(mounted(path).await?.map(drop).ok_or_else(|| format!("{device} does not exist"))?)
 }
 
-async fn unmount(path: &str) -> Result<(), String> {
+async fn unmount(path: &str) -> Result {
     if ["/", "/proc", "/sys", "/dev", "/run", "/usr"]
         .iter()
         .any(|it| Path::new(it) == Path::new(path))
     {
-        return Err(format!("{path} is never unmounted"));
+        return Err(format!("{path} is never unmounted").into());
     }
-    tool::run(&["umount", "--", path]).await
+    Ok(tool::run(&["umount", "--", path]).await?)
 }
 
-/// Changes a mounted file system. `listed` is its line in the table.
-async fn change(
-    path: &str,
-    current: &Mount,
-    listed: Option<&Entry>,
-    wanted: &Entry,
-) -> Result<(), String> {
-    let is_replaced = listed
-        .filter(|it| it.device != wanted.device && [&it.fs_type, &wanted.fs_type] != ["tmpfs"; 2]);
-    if let Some(old) = is_replaced {
-        unmount(path).await?;
-        let mounted = mount(path, wanted).await;
-        if mounted.is_err() {
-            mount(path, old).await?;
+/// Mounts `new` in place of `old`, or else `old` again.
+async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
+    if is_tag(&new.device) {
+        tool::query(&["findfs", &new.device]).await?;
+    }
+    unmount(path).await?;
+    let mounted = mount(path, new).await;
+    if mounted.is_err() {
+        mount(path, old).await?;
+    }
+    mounted
+}
+
+impl MountPoints {
+    pub(super) fn declaration() -> ResourceType {
+        let path = Setting::text("The mount point. It is created if it is missing.");
+        let device = Setting::text("What is mounted, such as server:/home or LABEL=scratch.");
+        ResourceType::new("mounts")
+            .on_leave(OnLeave::Keep)
+            .setting("path", path.identity().required().place(Place::Mount))
+            .setting("device", device.required())
+            .setting("type", Setting::text("The type of the file system; auto by default."))
+            .setting("options", Setting::text("The mount options, separated by commas."))
+    }
+
+    /// Whether a mount is the file system of an entry.
+    async fn is_same(&self, path: &str, mount: &Mount, entry: &Entry) -> Result<bool> {
+        let (device, own) = (PathBuf::from(&entry.device), mount.clone());
+        if options::is_bind(&entry.options) {
+            let id = |path: &Path| {
+                touch(Touched::Target(path)).ok()?;
+                fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
+            };
+            return probe(path, move |path| id(path) == id(&device)).await;
         }
-        return mounted;
-    }
-    if is_other(path, current, wanted).await? {
-        return Err(format!("{} is mounted at {path}; unmount it first", current.source));
-    }
-    let old = listed.map_or("defaults", |it| &it.options);
-    if old == wanted.options && missing_flag(current, wanted).is_none() {
-        return Ok(());
-    }
-    let cleared = FLAGS.into_iter().filter(|it| has_option(old, it.0)).map(|it| it.1);
-    let options: Vec<&str> =
-        ["remount"].into_iter().chain(cleared).chain([&*wanted.options]).collect();
-    tool::run(&["mount", "-o", &options.join(","), "--source", &wanted.device, "--target", path])
-        .await
-}
-
-impl Manager for MountPoints {
-    const TOP: &str = "mounts";
-    const DOC: &str = "Mounts file systems and keeps them in /etc/fstab.";
-    const IS_BATCHED: bool = false;
-
-    fn settings() -> Vec<(&'static str, Type, &'static str)> {
-        vec![
-            ("path", Type::Text, "The mount point. It is created if it is missing."),
-            ("device", Type::Text, "What is mounted, such as server:/home or LABEL=scratch."),
-            ("type", Type::Text, "The type of the file system; auto by default."),
-            ("options", Type::Text, "The mount options, separated by commas."),
-        ]
-    }
-
-    fn new(_: PathBuf) -> Self {
-        Self
+        if mount.fs_type == "autofs"
+            || mount.fs_type.starts_with("fuse") && mount.fs_type != "fuseblk"
+        {
+            return Ok(true);
+        }
+        let family = |it: &str| it.trim_end_matches(char::is_numeric).to_owned();
+        let is_typed = entry.fs_type != "auto" && mount.fs_type != "fuseblk";
+        let source = PathBuf::from(&*String::from_utf8_lossy(&unescaped(mount.source.as_bytes())));
+        let known = (mount.clone(), entry.device.clone());
+        Ok(match () {
+            () if is_typed && family(&entry.fs_type) != family(&mount.fs_type) => false,
+            () if source == device || self.confirmed.borrow().get(&mount.point) == Some(&known) => {
+                true
+            }
+            () if is_tag(&entry.device) => {
+                let found = tool::query(&["findfs", &entry.device]).await;
+                let is_same = found.is_ok_and(|it| is_device(it.trim().as_ref(), mount));
+                self.confirmed.borrow_mut().extend(is_same.then(|| (mount.point.clone(), known)));
+                is_same
+            }
+            () if device.is_absolute() => {
+                probe(&entry.device, move |it| is_device(it, &own)).await?
+            }
+            // File systems in memory take any name, and clustered ones report other forms.
+            () => {
+                is_typed
+                    && !source.is_absolute()
+                    && !["nfs", "zfs"].contains(&&*family(&mount.fs_type))
+            }
+        })
     }
 
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String> {
-        let table = config_file::read(FSTAB)?.unwrap_or_default();
-        Ok(join_all(resources.iter().map(|desired| observe(desired, &table))).await)
-    }
-
-    async fn apply(&self, desired: &Desired) -> Result<(), String> {
-        let (path, table) =
-            (desired.required("path")?, || config_file::read(FSTAB).map(Option::unwrap_or_default));
-        let wanted = desired.is_wanted().then(|| entry(desired)).transpose()?;
-        match (mounted(path).await?, &wanted) {
+    /// Mounts, remounts or unmounts. Returns the line for the table.
+    async fn change(&self, point: &Instance) -> Result<Option<Entry>> {
+        let path = point.required("path")?;
+        let (current, listed) = (mounted(path).await?, fstab::find(&table()?, path));
+        let wanted = point
+            .is_present
+            .then(|| entry(point, listed.as_ref(), current.as_ref()))
+            .transpose()?;
+        match (current, &wanted) {
             (None, None) => {}
             (None, Some(wanted)) => mount(path, wanted).await?,
             (Some(_), None) => unmount(path).await?,
             (Some(current), Some(wanted)) => {
-                change(path, &current, fstab::find(&table()?, path).as_ref(), wanted).await?;
+                self.remount(path, &current, listed.as_ref(), wanted).await?;
             }
         }
+        Ok(wanted)
+    }
+
+    /// Changes a mounted file system. It is only unmounted if `listed` can bring it back.
+    async fn remount(
+        &self,
+        path: &str,
+        current: &Mount,
+        listed: Option<&Entry>,
+        wanted: &Entry,
+    ) -> Result {
+        let is_in_memory = matches!(&*current.fs_type, "tmpfs" | "ramfs")
+            && !listed.is_some_and(|it| options::is_bind(&it.options));
+        let old = match listed {
+            Some(old) if !is_in_memory && self.is_same(path, current, old).await? => Some(old),
+            _ => None,
+        };
+        // For some types, only the table shows that the device has changed.
+        let is_renamed =
+            !current.source.starts_with('/') && old.is_some_and(|it| it.device != wanted.device);
+        if is_renamed || !self.is_same(path, current, wanted).await? {
+            let (source, device) = (&current.source, &wanted.device);
+            let other = || {
+                format!(
+                    "{source} is mounted at {path}, and not {device}; \
+                     correct device or type, or unmount it"
+                )
+            };
+            return replace(path, old.ok_or_else(other)?, wanted).await;
+        }
+        let before = listed.map_or("defaults", |it| &it.options);
+        if (before == wanted.options
+            || options::reported(current) == wanted.options && listed.is_none())
+            && options::missing(current, &wanted.options).is_none()
+        {
+            return Ok(());
+        }
+        match options::remount(current, before, &wanted.options) {
+            Ok(all) => {
+                Ok(tool::run(&["mount", "-o", &all, "--source", &wanted.device, "--target", path])
+                    .await?)
+            }
+            Err(option) => {
+                Err(format!("a remount cannot drop {option}; keep that option, or unmount {path}")
+                    .into())
+            }
+        }
+    }
+}
+
+impl Resource for MountPoints {
+    type Settings = Values;
+
+    fn check(&self, point: &Instance) -> Result {
+        validate(point)
+    }
+
+    async fn observe(&self, point: &Instance) -> Result<Actual> {
+        let path = point.required("path")?;
+        let (mount, listed) = (mounted(path).await?, fstab::find(&table()?, path));
+        let mut drift = Vec::from_iter(consequence(point, path, mount.as_ref()).await);
+        if listed.is_some() != point.is_present && mount.is_some() == point.is_present {
+            drift.push(format!("it is {}in {FSTAB}", if listed.is_some() { "" } else { "not " }));
+        }
+        let mut found = listed.clone().or_else(|| {
+            let mount = mount.as_ref().filter(|it| it.root == "/")?;
+            Some(Entry {
+                device: mount.source.clone(),
+                fs_type: mount.fs_type.clone(),
+                options: options::reported(mount),
+            })
+        });
+        if let Some(mount) = mount.as_ref().filter(|_| point.is_present) {
+            probe(path, |path| rustix::fs::statvfs(path).map(drop))
+                .await?
+                .map_err(|error| format!("{path}: {error}"))?;
+            let wanted = entry(point, listed.as_ref(), Some(mount))?;
+            drift.extend(
+                point
+                    .text("options")
+                    .and_then(|it| options::missing(mount, it))
+                    .map(|it| format!("it is mounted without {it}")),
+            );
+            if !self.is_same(path, mount, &wanted).await? {
+                drift.push(format!("{} is mounted there", mount.source));
+            } else if listed.is_none() {
+                let options = if options::is_bind(&wanted.options) {
+                    format!("bind,{}", mount.options)
+                } else {
+                    options::reported(mount)
+                };
+                found = Some(Entry { options, ..wanted });
+            }
+        }
+        let fields = found
+            .into_iter()
+            .flat_map(|it| [("device", it.device), ("type", it.fs_type), ("options", it.options)]);
+        Ok(Actual::new(mount.is_some(), values(fields.map(|(key, it)| (key, Some(it.into())))))
+            .drift(drift))
+    }
+
+    /// A file system that hangs must not delay the others.
+    async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
+        Ok(join_all(all.iter().map(|it| self.observe(it))).await)
+    }
+
+    async fn apply(&self, point: &Instance) -> Result {
+        let (wanted, path) = (self.change(point).await?, point.required("path")?);
         // Nothing is awaited between reading and writing, so other mounts lose no line.
-        config_file::write(FSTAB, Some(fstab::with(&table()?, path, wanted.as_ref())))
+        let table = table()?;
+        if fstab::find(&table, path) != wanted {
+            config_file::write(FSTAB, Some(fstab::with(&table, path, wanted.as_ref())))?;
+        }
+        Ok(())
+    }
+
+    async fn save(&self, point: &Instance) -> Result<Saved> {
+        let lines = fstab::lines_of(&table()?, point.required("path")?);
+        Ok([("state".to_owned(), serde_json::to_string(&lines)?)].into())
+    }
+
+    async fn restore(&self, point: &Instance, saved: &Saved) -> Result {
+        let Some(lines) = saved.get("state") else { return self.apply(point).await };
+        let (lines, path): (Vec<_>, _) = (serde_json::from_str(lines)?, point.required("path")?);
+        // A declaration that never took effect has left nothing to take back.
+        let is_unchanged = fstab::with_lines(&table()?, path, &lines) == table()?;
+        if !is_unchanged || mounted(path).await?.is_some() != point.is_present {
+            self.change(point).await?;
+        }
+        Ok(config_file::write(FSTAB, Some(fstab::with_lines(&table()?, path, &lines)))?)
     }
 }

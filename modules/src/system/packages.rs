@@ -1,18 +1,24 @@
-//! The module `packages`, with apt or dnf. It never removes a package that is not declared absent.
+//! The module `packages`, with apt or dnf. No transaction may contradict a declared package.
+
+mod declared;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     rc::Rc,
     time::{Duration, SystemTime},
 };
 
-use kraken_engine::model::manifest::Type;
+use kraken_actors::module::{
+    Resource,
+    resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
+};
 use tokio::time::Instant;
 
-use super::{Actual, Desired, Manager, Observation};
+use self::declared::{Declared, bare};
+use super::{config_file, name, observe_alone, validate, values};
 use crate::runtime::tool;
 
 /// How long one transaction may take, with the wait for the lock.
@@ -84,38 +90,57 @@ fn parse(listing: &str) -> Installed {
     installed
 }
 
-async fn transaction(parts: &[&[&str]]) -> Result<(), String> {
-    tool::run_within(&parts.concat(), TRANSACTION_TIMEOUT).await
+async fn transaction(parts: &[&[&str]]) -> Result {
+    Ok(tool::run_within(&parts.concat(), TRANSACTION_TIMEOUT).await?)
 }
 
-async fn remove(packages: &[&Desired]) -> Result<(), String> {
-    let names: Vec<&str> = packages.iter().map(|it| it.name()).collect();
-    if !uses_apt() {
-        // It fails if another package needs one of these, which dnf would remove too.
-        transaction(&[&["rpm", "--erase", "--test", "--allmatches"], &names]).await?;
-        return transaction(&[
-            &DNF,
-            &["--setopt=clean_requirements_on_remove=false", "remove"],
-            &names,
-        ])
-        .await;
+/// The packages that `apt autoremove` takes once nothing needs them.
+fn automatic() -> Result<BTreeSet<String>> {
+    let states =
+        if uses_apt() { config_file::text("/var/lib/apt/extended_states")? } else { String::new() };
+    let stanzas = states.split("\n\n").filter(|it| it.lines().any(|it| it == "Auto-Installed: 1"));
+    Ok(stanzas
+        .flat_map(str::lines)
+        .filter_map(|it| Some(it.strip_prefix("Package: ")?.to_owned()))
+        .collect())
+}
+
+/// Runs apt if its plan agrees with all declarations.
+async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
+    let plan =
+        tool::query_within(&[&APT[..], &["--simulate"], command].concat(), TRANSACTION_TIMEOUT)
+            .await?;
+    let is_removal = packages.iter().all(|it| !it.is_present);
+    // Undoing an installation also takes what came with the package and cannot stay without it.
+    let may_go = if is_removal && packages.iter().all(|it| !it.is_enforced) {
+        automatic()?
+    } else if is_removal {
+        BTreeSet::new()
+    } else {
+        // A package that comes back takes the place of its replacement.
+        packages.last().map(|it| declared::undone(it)).unwrap_or_default()
+    };
+    Declared::beside(packages).check(&plan, is_removal, &may_go)?;
+    let removes = plan.lines().any(|it| it.starts_with("Remv "));
+    transaction(&[&APT, if removes { &[] } else { &["--no-remove"] }, command]).await
+}
+
+async fn remove(packages: &[&Instance]) -> Result {
+    let names: Vec<&str> = packages.iter().map(|it| name(it)).collect();
+    if uses_apt() {
+        return apt(&[&["remove"], &names[..]].concat(), packages).await;
     }
-    let plan = tool::query(&[&APT[..], &["--simulate", "remove"], &names].concat()).await?;
-    let removed =
-        plan.lines().filter_map(|line| line.strip_prefix("Remv ")?.split([' ', ':']).next());
-    let others: Vec<&str> =
-        removed.filter(|it| !names.iter().any(|name| name.split(':').next() == Some(it))).collect();
-    if !others.is_empty() {
-        return Err(format!(
-            "it is needed by {:.300}; declare those ABSENT too",
-            others.join(", ")
-        ));
-    }
-    transaction(&[&APT, &["remove"], &names]).await
+    // It fails if another package needs one of these, which dnf would remove too.
+    transaction(&[&["rpm", "--erase", "--test", "--allmatches"], &names]).await?;
+    transaction(&[&DNF, &["--setopt=clean_requirements_on_remove=false", "remove"], &names]).await
+}
+
+fn has_version(installed: &Installed, name: &str, version: Option<&str>) -> bool {
+    installed.get(name).into_iter().flatten().any(|it| version.is_none_or(|version| it == version))
 }
 
 impl Packages {
-    async fn installed(&self) -> Result<Rc<Installed>, String> {
+    async fn installed(&self) -> Result<Rc<Installed>> {
         let (databases, command) = if uses_apt() {
             (&DATABASES[..1], &["dpkg-query", "--show", DPKG_FORMAT][..])
         } else {
@@ -138,38 +163,88 @@ impl Packages {
         Ok(installed)
     }
 
-    async fn install(&self, packages: &[&Desired]) -> Result<(), String> {
-        let (base, install, refresh, separator): (&[&str], &[&str], &[&str], _) = if uses_apt() {
-            (&APT, &["install", "--no-remove", "--allow-downgrades"], &["update"], '=')
-        } else {
-            (&DNF, &["install"], &["makecache", "--refresh"], '-')
-        };
-        let word = |it: &&Desired| {
-            it.text("version").map_or_else(
-                || it.name().to_owned(),
-                |version| format!("{}{separator}{version}", it.name()),
+    pub(super) fn declaration() -> ResourceType {
+        ResourceType::new("packages")
+            .batch()
+            .on_leave(OnLeave::Keep)
+            .timeout(Duration::from_hours(1))
+            .setting(
+                "name",
+                Setting::text("The package; the resource's name by default.").identity(),
             )
+            .setting("version", Setting::text("The exact version; any by default.").irreversible())
+    }
+
+    async fn try_install(&self, packages: &[&Instance]) -> Result {
+        let (installed, declared) = (self.installed().await?, Declared::beside(packages));
+        let separator = if uses_apt() { '=' } else { '-' };
+        let word = |name: &str, version: Option<&str>| {
+            version.map_or_else(|| name.to_owned(), |it| format!("{name}{separator}{it}"))
         };
-        let words: Vec<String> = packages.iter().map(word).collect();
-        let command = [base, install, &words.iter().map(String::as_str).collect::<Vec<_>>()];
-        let Err(error) = transaction(&command).await else { return Ok(()) };
-        let remedy = if error.contains("dpkg was interrupted") {
+        // Naming a package that is installed would upgrade it.
+        let missing =
+            packages.iter().filter(|it| !has_version(&installed, name(it), it.text("version")));
+        let mut words: Vec<String> = missing.map(|it| word(name(it), it.text("version"))).collect();
+        let count = words.len();
+        if uses_apt() {
+            // So that apt leaves out a package that is only recommended.
+            let absent = declared.absent.iter().filter(|it| !declared.present.contains_key(*it));
+            words.extend(
+                absent
+                    .filter(|it| !installed.contains_key(**it))
+                    .map(|it| format!("?exact-name({it})-")),
+            );
+        } else {
+            let held = declared
+                .present
+                .iter()
+                .filter(|(name, it)| it.is_some() && has_version(&installed, name, **it));
+            words.extend(held.map(|(name, version)| word(name, *version)));
+            words.extend(declared.absent.iter().map(|it| format!("--exclude={it}")));
+        }
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        match count {
+            0 => {}
+            _ if uses_apt() => {
+                apt(&[&["install", "--allow-downgrades"], &words[..]].concat(), packages).await?;
+            }
+            _ => transaction(&[&DNF, &["install"], &words]).await?,
+        }
+        let automatic = automatic()?;
+        let marked: Vec<&str> =
+            packages.iter().map(|it| name(it)).filter(|it| automatic.contains(bare(it))).collect();
+        if marked.is_empty() {
+            Ok(())
+        } else {
+            transaction(&[&["apt-mark", "manual"], &marked]).await
+        }
+    }
+
+    async fn install(&self, packages: &[&Instance]) -> Result {
+        let Err(error) = self.try_install(packages).await else { return Ok(()) };
+        let remedy = if error.to_string().contains("dpkg was interrupted") {
             transaction(&[&["dpkg", "--force-confold", "--configure", "--pending"]]).await
         } else if self.refreshed.get().is_none_or(|at| at.elapsed() > REFRESH_INTERVAL) {
             self.refreshed.set(Some(Instant::now()));
-            transaction(&[base, refresh]).await
+            transaction(if uses_apt() {
+                &[&APT, &["update"]]
+            } else {
+                &[&DNF, &["makecache", "--refresh"]]
+            })
+            .await
         } else {
             return Err(error);
         };
         // One broken repository fails the refresh, although the others may have the package.
-        transaction(&command)
-            .await
-            .map_err(|error| [error].into_iter().chain(remedy.err()).collect::<Vec<_>>().join("; "))
+        match (self.try_install(packages).await, remedy) {
+            (Err(error), Err(other)) => Err(format!("{error}; {other}").into()),
+            (result, _) => result,
+        }
     }
 
     /// All of `packages` are to be installed, or all removed.
-    async fn change(&self, packages: &[&Desired]) -> Result<(), String> {
-        let result = if packages.iter().all(|it| it.is_wanted()) {
+    async fn change(&self, packages: &[&Instance]) -> Result {
+        let result = if packages.iter().all(|it| it.is_present) {
             self.install(packages).await
         } else {
             remove(packages).await
@@ -179,55 +254,74 @@ impl Packages {
     }
 }
 
-impl Manager for Packages {
-    const TOP: &str = "packages";
-    const DOC: &str = "Installs and removes packages with apt or dnf.";
-    const TIMEOUT: Duration = Duration::from_hours(1);
+impl Resource for Packages {
+    type Settings = Values;
 
-    fn settings() -> Vec<(&'static str, Type, &'static str)> {
-        vec![
-            ("name", Type::Text, "The package; the resource's name by default."),
-            ("version", Type::Text, "The exact version; any by default."),
-        ]
+    fn check(&self, package: &Instance) -> Result {
+        validate(package)
     }
 
-    fn new(_: PathBuf) -> Self {
-        Self::default()
+    async fn observe(&self, package: &Instance) -> Result<Actual> {
+        observe_alone(self, package).await
     }
 
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String> {
-        let installed = self.installed().await?;
-        let observe = |desired: &Desired| {
-            let versions = installed.get(desired.name());
-            let drift = match (versions.map(Vec::as_slice), desired.text("version")) {
-                (Some([]), _) => Some("its installation is incomplete".to_owned()),
-                (Some(all @ [first, ..]), Some(wanted)) if !all.iter().any(|it| it == wanted) => {
-                    Some(format!("version {first} is installed"))
-                }
-                _ => None,
-            };
-            Ok(Actual { exists: versions.is_some(), drift })
+    async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
+        let (installed, automatic) = (self.installed().await?, automatic()?);
+        let observe = |package: &Instance| {
+            let Some(versions) = installed.get(name(package)) else { return Actual::absent() };
+            let version =
+                versions.iter().find(|it| package.text("version") == Some(it)).or(versions.first());
+            // With several architectures, the mark may be that of another.
+            let is_alone = installed.get(bare(name(package))).is_some_and(|it| it.len() == 1);
+            let is_automatic =
+                package.is_present && is_alone && automatic.contains(bare(name(package)));
+            Actual::present(values([("version", version.map(|it| it.as_str().into()))]))
+                .drift(versions.is_empty().then(|| "its installation is incomplete".to_owned()))
+                .drift(
+                    is_automatic
+                        .then(|| "it is marked as automatic, so autoremove may take it".to_owned()),
+                )
         };
-        Ok(resources.iter().map(observe).collect())
+        Ok(all.iter().map(|it| Ok(observe(it))).collect())
     }
 
-    async fn apply(&self, desired: &Desired) -> Result<(), String> {
-        self.change(&[desired]).await
+    async fn apply(&self, package: &Instance) -> Result {
+        self.change(&[package]).await
     }
 
     /// One transaction removes, then one installs. One that fails is halved until the cause is
     /// found, so that a misspelt name does not keep the other packages out.
-    async fn apply_all(&self, resources: &[Desired]) -> Vec<Result<(), String>> {
-        let (wanted, unwanted): (Vec<_>, Vec<_>) = resources.iter().partition(|it| it.is_wanted());
+    async fn apply_all(&self, all: &[Instance]) -> Vec<Result> {
+        let (wanted, unwanted): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.is_present);
         let (mut groups, mut errors) = (vec![&wanted[..], &unwanted[..]], BTreeMap::new());
         while let Some(group) = groups.pop() {
             match group {
                 [] => {}
-                [one] => errors.extend(self.apply(one).await.err().map(|error| (&one.key, error))),
+                [one] => errors.extend(self.apply(one).await.err().map(|error| (&one.name, error))),
                 _ if self.change(group).await.is_ok() => {}
                 _ => groups.extend(group.chunks(group.len().div_ceil(2))),
             }
         }
-        resources.iter().map(|it| errors.remove(&it.key).map_or(Ok(()), Err)).collect()
+        // A package that others need can go once its replacement is there.
+        for package in unwanted.iter().filter(|_| !wanted.is_empty()) {
+            if errors.contains_key(&package.name) && self.apply(package).await.is_ok() {
+                errors.remove(&package.name);
+            }
+        }
+        all.iter().map(|it| errors.remove(&it.name).map_or(Ok(()), Err)).collect()
+    }
+
+    async fn save(&self, package: &Instance) -> Result<Saved> {
+        let is_automatic = automatic()?.contains(bare(name(package)));
+        Ok(is_automatic.then(|| ("state".to_owned(), "automatic".to_owned())).into_iter().collect())
+    }
+
+    async fn restore(&self, package: &Instance, saved: &Saved) -> Result {
+        self.apply(package).await?;
+        if saved.is_empty() || !package.is_present {
+            Ok(())
+        } else {
+            transaction(&[&["apt-mark", "auto", name(package)]]).await
+        }
     }
 }

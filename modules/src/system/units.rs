@@ -1,260 +1,256 @@
 //! The module `units`: systemd units, and their restart after a change of their files.
 
 mod record;
+mod systemd;
 
-use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use kraken_engine::model::manifest::Type;
+use kraken_actors::module::{
+    Resource,
+    resource::{
+        Actual, Instance, Refresh, ResourceType, Result, Saved, Setting, Values, roster::names,
+    },
+};
+use kraken_engine::model::{manifest::Type, resource};
 use tokio::time::sleep;
 
-use self::record::{Inputs, Lag, Record, Records};
-use super::{Actual, Desired, Manager, Observation, config_file};
-use crate::runtime::tool;
+use self::{
+    record::{Inputs, Record, Records},
+    systemd::{Unit, drop_ins, load, show, show_one, start, systemctl},
+};
+use super::{config_file, name, observe_alone, validate, values};
 
-/// How long systemd may take for one job.
-const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long a unit must stay up. Starting one of `Type=simple` succeeds even if it exits at once.
 const PROBATION: Duration = Duration::from_secs(1);
-const PROPERTIES: &str =
-    "--property=Id,LoadState,ActiveState,SubState,UnitFileState,NeedDaemonReload,InvocationID";
-const DROP_IN_PREFIX: &str = "kraken-";
 
 pub(super) struct Units {
     records: Records,
 }
 
-/// The properties of a unit, as `systemctl show` prints them.
-struct Unit(String);
-
-impl Unit {
-    fn get(&self, property: &str) -> &str {
-        self.0
-            .lines()
-            .find_map(|it| it.strip_prefix(property)?.strip_prefix('='))
-            .unwrap_or_default()
-    }
-
-    fn is_active(&self) -> bool {
-        matches!(self.get("ActiveState"), "active" | "reloading")
-    }
-
-    fn is_stopped(&self) -> bool {
-        matches!(self.get("ActiveState"), "inactive" | "failed")
-    }
-
-    /// The `systemctl` commands that give its unit file the desired state.
-    fn file_commands(&self, desired: &Desired) -> Vec<&'static str> {
-        let state = self.get("UnitFileState");
-        let (is_masked, masked) = (
-            state.starts_with("masked") || self.get("LoadState") == "masked",
-            desired.flag("masked"),
-        );
-        // Units in these other states cannot be enabled.
-        let is_enabled = matches!(state, "enabled" | "static" | "generated" | "indirect" | "alias");
-        let commands = [
-            ("unmask", is_masked && masked == Some(false)),
-            ("enable", !is_enabled && desired.flag("enabled") == Some(true)),
-            ("disable", state == "enabled" && desired.flag("enabled") == Some(false)),
-            ("mask", !is_masked && masked == Some(true)),
-        ];
-        commands.into_iter().filter(|it| it.1).map(|it| it.0).collect()
-    }
-
-    /// The paths of the drop-ins that differ, with their desired content.
-    fn drop_in_changes(&self, desired: &Desired) -> Result<Vec<(String, Option<String>)>, String> {
-        let directory = format!("/etc/systemd/system/{}.d", self.get("Id"));
-        let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
-        let ours = entries
-            .filter_map(|it| it.file_name().into_string().ok())
-            .filter(|it| it.starts_with(DROP_IN_PREFIX));
-        let mut all: BTreeMap<String, Option<&str>> = ours.map(|name| (name, None)).collect();
-        let prefix = format!("{}dropIns/", desired.prefix);
-        all.extend(
-            desired
-                .node
-                .cfg
-                .below(&prefix)
-                .map(|(name, it)| (format!("{DROP_IN_PREFIX}{name}.conf"), it.as_str())),
-        );
-        let mut changes = Vec::new();
-        for (name, content) in all {
-            let path = format!("{directory}/{name}");
-            changes.extend(
-                config_file::drift(&path, content)?.map(|_| (path, content.map(str::to_owned))),
-            );
-        }
-        Ok(changes)
+fn command(how: Refresh) -> &'static str {
+    match how {
+        Refresh::Reload => "reload-or-restart",
+        Refresh::Restart => "restart",
     }
 }
 
-async fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
-    let output = tool::query(&[&["systemctl", "show", PROPERTIES, "--"], names].concat()).await?;
-    let units: Vec<Unit> = output.split("\n\n").map(|it| Unit(it.to_owned())).collect();
-    let is_complete = units.len() == names.len() && units.iter().all(|it| !it.get("Id").is_empty());
-    if is_complete { Ok(units) } else { Err("systemd does not report its units".to_owned()) }
+fn with_hint(why: &str, desired: &Instance) -> Result {
+    Err(format!("{why}; see `kraken logs {} {}`", desired.node.key.name, name(desired)).into())
 }
 
-async fn show_one(name: &str) -> Result<Unit, String> {
-    Ok(show(&[name]).await?.swap_remove(0))
+async fn check_stays_up(desired: &Instance) -> Result {
+    let started = show_one(name(desired)).await?;
+    sleep(PROBATION).await;
+    let later = show_one(name(desired)).await?;
+    let is_up = later.is_active() && later.get("InvocationID") == started.get("InvocationID");
+    if is_up { Ok(()) } else { with_hint("it did not stay up", desired) }
 }
 
-async fn systemctl(command: &str, name: &str) -> Result<(), String> {
-    tool::run_within(&["systemctl", "--no-ask-password", command, "--", name], JOB_TIMEOUT).await
-}
-
-/// Writes the drop-ins of a unit, and has systemd read what has changed.
-async fn load(name: &str, desired: &Desired) -> Result<Unit, String> {
-    let unit = show_one(name).await?;
-    let changes = unit.drop_in_changes(desired)?;
-    if changes.is_empty()
-        && unit.get("NeedDaemonReload") != "yes"
-        && unit.get("LoadState") != "not-found"
-    {
-        return Ok(unit);
+/// Stops a unit that is to be stopped, and then writes its drop-ins. It is stopped with those that
+/// it was started with.
+async fn stop_and_load(desired: &Instance) -> Result<Unit> {
+    if !desired.is_present && !show_one(name(desired)).await?.is_stopped() {
+        systemctl("stop", name(desired)).await?;
     }
-    changes.into_iter().try_for_each(|(path, content)| config_file::write(path, content))?;
-    tool::run(&["systemctl", "daemon-reload"]).await?;
-    show_one(name).await
-}
-
-fn is_released(desired: &Desired) -> bool {
-    desired.flag("released") == Some(true)
+    load(name(desired), &drop_ins(desired)).await
 }
 
 impl Units {
-    fn compare(&self, desired: &Desired, unit: &Unit) -> Observation {
-        if is_released(desired) {
-            return Ok(Actual { exists: self.records.read(desired).is_some(), drift: None });
-        }
-        let exists = if desired.is_wanted() { unit.is_active() } else { !unit.is_stopped() };
+    /// `data` is the module's directory.
+    pub(super) fn new(data: PathBuf) -> Self {
+        Self { records: Records::new(data) }
+    }
+
+    pub(super) fn declaration() -> ResourceType {
+        let name = Setting::text("The unit; the resource's name by default.");
+        let flag = |doc| Setting::new(Type::Bool, doc);
+        ResourceType::new("units")
+            .process()
+            .refresh()
+            .recover()
+            .yields_to("files")
+            .timeout(Duration::from_mins(7))
+            .setting("name", name.identity().suffix(".service"))
+            .setting("enabled", flag("Whether it starts at boot; unchanged by default."))
+            .setting("masked", flag("Whether it is masked; unchanged by default."))
+            .setting(
+                "dropIns/*",
+                Setting::text("The content of a drop-in. A change restarts the unit."),
+            )
+    }
+
+    /// See [`Records::note_boot`].
+    pub(super) fn note_boot(&self, desired: &Instance) -> Result {
+        self.records.note_boot(desired)
+    }
+
+    async fn compare(&self, desired: &Instance, unit: &Unit) -> Result<Actual> {
+        let exists = if desired.is_present { unit.is_active() } else { !unit.is_stopped() };
         let inputs = self.records.inputs(desired);
-        let lag = self.records.follow(desired, unit, &inputs)?.lag(&inputs);
-        let drift = if exists != desired.is_wanted() {
-            Some(format!("it is {} ({})", unit.get("ActiveState"), unit.get("SubState")))
-        } else if let Some(command) = unit.file_commands(desired).first() {
-            Some(format!("it needs `systemctl {command}`"))
-        } else if let Some((path, _)) = unit.drop_in_changes(desired)?.first() {
-            Some(format!("{path} differs"))
+        let record = self.records.follow(desired, unit, &inputs)?;
+        let enabled = match desired.flag("enabled") {
+            Some(declared) => Some(unit.is_enabled().await?.unwrap_or(declared).into()),
+            None => None,
+        };
+        let mut settings =
+            values([("enabled", enabled), ("masked", Some(unit.is_masked().into()))]);
+        let (found, declared) = (unit.drop_ins()?, drop_ins(desired));
+        let drift = if desired.is_present && !exists && unit.get("LoadState") == "not-found" {
+            Some("no such unit is installed yet".to_owned())
+        } else if exists != desired.is_present {
+            let (state, detail) = (unit.get("ActiveState"), unit.get("SubState"));
+            (!matches!(state, "active" | "inactive")).then(|| format!("it is {state} ({detail})"))
+        } else if let Some(name) = found.keys().find(|it| !declared.contains_key(*it)) {
+            Some(format!("it has the drop-in kraken-{name}.conf"))
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {
             Some("its unit file has changed".to_owned())
         } else {
-            (exists && lag != Lag::None).then(|| "it was started with older files".to_owned())
+            let lags = exists && found == declared && record.lag(&inputs).is_some();
+            unit.crash_loop().or_else(|| lags.then(|| "it was started with older files".to_owned()))
         };
-        Ok(Actual { exists, drift })
+        settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
+        let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
+        let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
+        actual.was_created = !record.ran_before;
+        Ok(actual)
     }
 
-    /// Stops a unit that has left the node's profiles, if this module was the one to start it.
-    async fn release(&self, desired: &Desired) -> Result<(), String> {
-        let Some(record) = self.records.read(desired) else { return Ok(()) };
-        let others = crate::runtime::spec_reader::names(&desired.node.cfg, "/units").into_iter();
-        let mut others = others.map(|key| Desired::new(Self::TOP, &key, &desired.node));
-        let short = |name: &str| name.trim_end_matches(".service").to_owned();
-        // The resource may only have been renamed.
-        if !others.any(|it| !is_released(&it) && short(it.name()) == short(&record.name)) {
-            let unit = load(&record.name, desired).await?;
-            if !record.ran_before && !unit.is_stopped() {
-                systemctl("stop", &record.name).await?;
-            }
-            if record.was_enabled_here && unit.get("UnitFileState") == "enabled" {
-                systemctl("disable", &record.name).await?;
-            }
+    /// Restarts a unit that has left, unless an interrupted attempt has done so. The unit may be
+    /// the agent's own.
+    async fn restart_once(&self, desired: &Instance, command: &str, unit: &Unit) -> Result {
+        let mark = desired.node.cfg.get(&[desired.prefix(), resource::UNDONE].concat());
+        let cause = format!("{mark:?} {:?} ", desired.refreshes);
+        let (note, invocation) = (self.records.restart_note(desired), unit.get("InvocationID"));
+        let is_done =
+            config_file::text(&note)?.strip_prefix(&cause).is_some_and(|it| it != invocation);
+        if !(is_done && unit.is_active()) {
+            config_file::write(&note, Some(cause + invocation))?;
+            start(command, unit, name(desired)).await?;
         }
-        self.records.write(desired, None)
+        check_stays_up(desired).await?;
+        Ok(config_file::write(note, None::<&str>)?)
     }
 
     async fn run(
         &self,
-        desired: &Desired,
+        desired: &Instance,
         unit: &Unit,
         mut record: Record,
         inputs: Inputs,
-    ) -> Result<(), String> {
-        let name = desired.name();
-        let command = match record.lag(&inputs) {
+    ) -> Result {
+        let command = match (record.lag(&inputs), unit.crash_loop()) {
             _ if unit.is_stopped() => "start",
-            Lag::Restart => "restart",
-            Lag::Reload => "reload-or-restart",
-            Lag::None if unit.is_active() => return Ok(()),
-            Lag::None => "start",
+            (Some(how), _) => command(how),
+            // Another start would only reset the count of restarts.
+            (None, Some(why)) => return with_hint(&why, desired),
+            (None, None) if unit.is_active() => return Ok(()),
+            (None, None) => "start",
         };
-        if unit.get("ActiveState") == "failed" {
-            // The start limit would refuse a corrected unit.
-            systemctl("reset-failed", name).await?;
-        }
         record.has_crashed = false;
         record.pending = Some((unit.get("InvocationID").to_owned(), inputs.digests.clone()));
         self.records.write(desired, Some(&record))?;
-        systemctl(command, name).await?;
+        start(command, unit, name(desired)).await?;
         (record.pending, record.taken) = (None, inputs.digests);
         self.records.write(desired, Some(&record))?;
-        let started = show_one(name).await?;
-        sleep(PROBATION).await;
-        let later = show_one(name).await?;
-        if later.is_active() && later.get("InvocationID") == started.get("InvocationID") {
-            return Ok(());
-        }
+        let result = check_stays_up(desired).await;
         // With `Restart=always` it may look active, but it has not accepted its files.
-        record.has_crashed = true;
-        self.records.write(desired, Some(&record))?;
-        Err(format!("it did not stay up; see `kraken logs {} {name}`", desired.node.key.name))
+        record.has_crashed = result.is_err();
+        self.records.write(desired, Some(&record)).and(result)
     }
 }
 
-impl Manager for Units {
-    const TOP: &str = "units";
-    const DOC: &str = "Keeps systemd units running, stopped, enabled or masked.";
-    const STATES: [&str; 2] = ["RUN", "STOP"];
-    const IS_BATCHED: bool = false;
-    const TIMEOUT: Duration = Duration::from_mins(7);
+impl Resource for Units {
+    type Settings = Values;
 
-    fn settings() -> Vec<(&'static str, Type, &'static str)> {
-        vec![
-            ("name", Type::Text, "The unit; the resource's name by default."),
-            ("enabled", Type::Bool, "Whether it starts at boot; unchanged by default."),
-            ("masked", Type::Bool, "Whether it is masked; unchanged by default."),
-            ("dropIns/*", Type::Text, "The content of a drop-in. A change restarts the unit."),
-            ("restartOn", Type::Texts, "Files whose change restarts it, such as files/chrony."),
-            ("reloadOn", Type::Texts, "Files whose change reloads it."),
-            ("released", Type::Bool, "Whether it has left the node's profiles."),
-        ]
+    fn check(&self, desired: &Instance) -> Result {
+        validate(desired)
     }
 
-    fn new(data: PathBuf) -> Self {
-        Self { records: Records(data) }
+    async fn observe(&self, desired: &Instance) -> Result<Actual> {
+        observe_alone(self, desired).await
     }
 
-    async fn observe(&self, resources: &[Desired]) -> Result<Vec<Observation>, String> {
-        // Where there is no systemd, taking the units out of the profile must end the error.
-        if resources.iter().all(is_released) {
-            return Ok(resources.iter().map(|it| self.compare(it, &Unit(String::new()))).collect());
+    async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
+        let (units, mut seen) =
+            (show(&all.iter().map(name).collect::<Vec<_>>()).await?, Vec::new());
+        for (desired, unit) in all.iter().zip(&units) {
+            seen.push(self.compare(desired, unit).await);
         }
-        let units = show(&resources.iter().map(Desired::name).collect::<Vec<_>>()).await?;
-        Ok(resources
-            .iter()
-            .zip(units)
-            .map(|(desired, unit)| self.compare(desired, &unit))
-            .collect())
+        Ok(seen)
     }
 
-    async fn prepare(&self, desired: &Desired) -> Result<(), String> {
-        self.records.note_boot(desired)
-    }
-
-    async fn apply(&self, desired: &Desired) -> Result<(), String> {
-        if is_released(desired) {
-            return self.release(desired).await;
+    async fn apply(&self, desired: &Instance) -> Result {
+        let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
+        let mut record = self.records.follow(desired, &found, &inputs)?;
+        if found.drop_ins()? != drop_ins(desired) {
+            // It may have been restarted with a drop-in that somebody has edited.
+            record.taken.remove(record::DROP_INS);
+            self.records.write(desired, Some(&record))?;
         }
-        let (name, inputs) = (desired.name(), self.records.inputs(desired));
-        let unit = load(name, desired).await?;
-        let mut record = self.records.follow(desired, &unit, &inputs)?;
-        if !desired.is_wanted() && !unit.is_stopped() {
-            systemctl("stop", name).await?;
-        }
-        for command in unit.file_commands(desired) {
+        let unit = stop_and_load(desired).await?;
+        for command in unit.file_commands(desired).await? {
             record.was_enabled_here |= command == "enable" && !record.ran_before;
             self.records.write(desired, Some(&record))?;
-            systemctl(command, name).await?;
+            systemctl(command, name(desired)).await?;
         }
-        if desired.is_wanted() { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
+        if desired.is_present { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
+    }
+
+    /// Starts a unit again with the files that are there.
+    async fn recover(&self, desired: &Instance) -> Result {
+        start("start", &show_one(name(desired)).await?, name(desired)).await?;
+        check_stays_up(desired).await
+    }
+
+    async fn refresh(&self, desired: &Instance, how: Refresh) -> Result {
+        // The record of an enforced unit has the ids of its refreshes, so `apply` has done this.
+        if desired.is_enforced {
+            return Ok(());
+        }
+        let found = show_one(name(desired)).await?.drop_ins()?;
+        self.restart_once(desired, command(how), &load(name(desired), &found).await?).await
+    }
+
+    async fn restore(&self, desired: &Instance, _: &Saved) -> Result {
+        if desired.is_enforced {
+            return self.apply(desired).await;
+        }
+        let unit = stop_and_load(desired).await?;
+        for command in unit.file_commands(desired).await? {
+            systemctl(command, name(desired)).await?;
+        }
+        let record = self.records.find(desired);
+        let lags = record.as_ref().is_some_and(|it| it.has_other_drop_ins(desired));
+        if desired.is_present
+            && (!unit.is_active() || lags && !desired.refreshes.contains_key(&Refresh::Restart))
+        {
+            self.restart_once(desired, "restart", &unit).await?;
+        }
+        if record.is_some() { self.records.write(desired, None) } else { Ok(()) }
+    }
+
+    /// Removes the drop-ins, and stops and disables a unit if Kraken was the one to start it.
+    async fn leave(&self, desired: &Instance, was_created: bool) -> Result {
+        let Some(record) = self.records.read(&desired.name).filter(|it| !it.name.is_empty()) else {
+            return Ok(());
+        };
+        // At feature level 3, a tombstone has no name, and a renamed unit has a tombstone too.
+        let (cfg, of) = (&desired.node.cfg, Self::declaration());
+        let is_bare = cfg.get(&[desired.prefix(), resource::LEAVING].concat()).is_none();
+        let mut others =
+            names(&desired.node, "units").into_iter().map(|it| format!("/units/{it}/"));
+        if !others.any(|it| !resource::is_leaving(cfg, &it) && record.is_of(&of.identity(cfg, &it)))
+        {
+            if (was_created || is_bare && !record.ran_before)
+                && !show_one(&record.name).await?.is_stopped()
+            {
+                systemctl("stop", &record.name).await?;
+            }
+            let unit = load(&record.name, &BTreeMap::new()).await?;
+            if record.was_enabled_here && unit.is_enabled().await? == Some(true) {
+                systemctl("disable", &record.name).await?;
+            }
+        }
+        self.records.write(desired, None)
     }
 }

@@ -2,7 +2,7 @@
 
 use kraken_engine::model::{
     path::Path,
-    resource::{self, ResourceType},
+    resource::{self, fixed},
     value::Value,
 };
 
@@ -24,19 +24,19 @@ fn is_name_of(top: &str, name: &str) -> bool {
 
 /// Checks one value of an operating system resource. Other paths pass.
 pub(crate) fn check(path: &Path, value: &Value) -> Result<(), String> {
-    let of = ResourceType::of(path.as_str()).filter(|it| it.is_system());
+    let of = fixed::type_of(path.as_str()).filter(|it| !it.explicit_state);
     let Some((of, (_, key))) = of.zip(resource::split(path.as_str())) else { return Ok(()) };
     let name = path.segments().nth(1).unwrap_or_default();
-    if !is_name_of(of.top, name) {
-        return Err(format!("{name:?} is not a valid name in {}", of.top));
+    if !is_name_of(&of.name, name) {
+        return Err(format!("{name:?} is not a valid name in {}", of.name));
     }
     for text in value.texts().chain(value.as_str()).filter(|_| !key.starts_with("dropIns/")) {
-        let (is_valid, expected) = match (of.top, key) {
+        let (is_valid, expected) = match (of.name.as_str(), key) {
             _ if text.chars().any(|c| c.is_control() && c != '\t') => (false, "a single line"),
             (top, "name" | "group" | "groups") => (is_name_of(top, text), "a valid name"),
             (_, "version") => (is_name(text, "+.:~^-") && !text.ends_with('-'), "an exact version"),
             (_, "restartOn" | "reloadOn") => {
-                (text.starts_with("files/"), "a file, as in files/motd")
+                (text.contains('/') && !text.starts_with('/'), "a resource, as in files/motd")
             }
             (_, "path" | "home" | "shell") => {
                 (text.starts_with('/') && !text.split('/').any(|it| it == ".."), "an absolute path")

@@ -50,7 +50,12 @@ fn hold(name: &str, manifest: &Manifest) {
 fn tables(manifest: &Manifest) -> String {
     let (of_nodes, of_others): (Vec<_>, Vec<_>) =
         manifest.extensions.iter().partition(|extension| extension.kind == NODE_KIND);
-    let paths = || of_nodes.iter().flat_map(|extension| &extension.paths);
+    let paths = || {
+        of_nodes
+            .iter()
+            .flat_map(|extension| &extension.paths)
+            .filter(|it| !it.path.contains("/kraken."))
+    };
     let is_fact = |path: &&PathSpec| path.set_by == SetBy::Nobody;
     let mut written = String::new();
     let head = "| path | meaning | values |\n|---|---|---|";

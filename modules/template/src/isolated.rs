@@ -79,14 +79,14 @@ impl Job {
     }
 }
 
-/// Renders the jobs of one request, as far as its limits allow. Blocks.
-pub fn render(jobs: &[Job], nodes: &Arc<[NodeEntry]>) -> Vec<Result<String, String>> {
+/// Renders the jobs of one request, and gives `None` for those past its limits. Blocks.
+pub fn render(jobs: &[Job], nodes: &Arc<[NodeEntry]>) -> Vec<Option<Result<String, String>>> {
     let (mut bytes, since) = (0, Instant::now());
     let render = |job: &Job| {
         if bytes > RESULTS_BYTES_MAX || since.elapsed() > BATCH_TIMEOUT {
-            return Err("too much to render for one request; see `kraken render`".to_owned());
+            return None;
         }
-        job.render(nodes).inspect(|text| bytes += text.len())
+        Some(job.render(nodes).inspect(|text| bytes += text.len()))
     };
     jobs.iter().map(render).collect()
 }

@@ -48,8 +48,19 @@ impl Job {
         file: &str,
         facts: impl Iterator<Item = (&'a Path, &'a Value)>,
     ) -> Option<Self> {
-        let source = cfg.text(&format!("/files/{file}/template"))?;
-        let name = cfg.text(&format!("/files/{file}/templateFile")).unwrap_or("template");
+        Self::of_setting(node, cfg, &format!("/files/{file}/"), "template", facts)
+    }
+
+    /// The same for a setting of any resource, which is given by its prefix.
+    pub fn of_setting<'a>(
+        node: &Name,
+        cfg: &State,
+        prefix: &str,
+        key: &str,
+        facts: impl Iterator<Item = (&'a Path, &'a Value)>,
+    ) -> Option<Self> {
+        let source = cfg.text(&[prefix, key].concat())?;
+        let name = cfg.text(&format!("{prefix}{key}File")).unwrap_or(key);
         let uses_facts = template::mentions(source, "facts");
         let mut host = State::new();
         for (path, value) in facts.take_while(|_| uses_facts) {
@@ -64,7 +75,7 @@ impl Job {
             name: name.to_owned(),
             source: source.to_owned(),
             node: node.clone(),
-            labels: template::labels_of(cfg, file),
+            labels: template::labels_of(cfg, prefix),
             cfg: scope
                 .map(|it| cfg.section(it.1).filtered(|path| !inherit::is_recorded(path)))
                 .unwrap_or_default(),

@@ -112,6 +112,7 @@ async fn print(
         let planned = plans.whole_with(|done, of| bar.set(done, of)).await.map_err(named)?;
         drop(bar);
         console.print(if format == Format::Json { json(&planned) } else { yaml(&planned) }?)?;
+        check_templates(&planned.outlook)?;
         return Ok(!planned.objects.is_empty() || !planned.outlook.declares.is_empty());
     }
     let (mut bar, mut rows, mut count) = (PlanProgress::new(console), String::new(), 0);
@@ -135,15 +136,24 @@ async fn print(
                 bar.clear();
                 if format != Format::Name {
                     console.print(rows + &lines(end(count, revision, &outlook)))?;
+                    check_templates(&outlook)?;
                     console.note(advice(revision, &outlook, command));
                 } else if !rows.is_empty() {
                     console.print(rows)?;
                 }
-                return Ok(count > 0 || !outlook.declares.is_empty());
+                return check_templates(&outlook)
+                    .map(|()| count > 0 || !outlook.declares.is_empty());
             }
         }
     }
     Err(named(plans.cut()))
+}
+
+fn check_templates(outlook: &Outlook) -> Result<(), Failure> {
+    match outlook.unrenderable.as_slice() {
+        [] => Ok(()),
+        all => Err(Failure::failed(format!("cannot render {}", all.join("; ")))),
+    }
 }
 
 /// What a write would do, all of it.

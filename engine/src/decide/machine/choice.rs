@@ -6,7 +6,7 @@ use super::{
     Flight, LOOK_AGAIN_MS, Machine, Phase, SERVICE_RETRY_MS, STUCK_LOOK_MS, Scope, Waiting,
     counts::{Failure, Marks, Tries},
     flaps::flaps_max,
-    jobs,
+    jobs, observing,
 };
 use crate::{
     model::{
@@ -103,7 +103,8 @@ impl Machine {
         if mutation.context.lane() != scope.lane {
             return wait(Waiting::Lane { step }, Millis::NEVER);
         }
-        if let Some(what) = self.blocker(instance).or_else(|| unmet(instance, plan, subject)) {
+        let blocker = observing::hold(instance, subject).or_else(|| self.blocker(instance));
+        if let Some(what) = blocker.or_else(|| unmet(instance, plan, subject)) {
             let until = scope.now.after_ms(STUCK_LOOK_MS);
             return wait(Waiting::Related { step, what }, until);
         }
@@ -203,6 +204,7 @@ impl Machine {
             if flight.is(step) {
                 return before.commutes_with(&own)
                     && unmet(&step.instance, &plan, subject).is_none()
+                    && observing::hold(&step.instance, subject).is_none()
                     && quorum_hold(&step.instance, subject, scope).is_none()
                     && Self::jobs_hold(&step.instance, subject).is_none()
                     && (!step.instance.mutation.disruptive

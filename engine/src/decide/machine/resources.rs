@@ -1,7 +1,8 @@
 //! Decides for each independent resource of a node in a machine of its own.
 //!
 //! A resource is planned only while it differs from its goal, and from its own paths alone. Its
-//! attempts run beside those of other resources, in the order that `after` gives.
+//! attempts run beside those of other resources, in the order that `after` gives. That order
+//! holds back changes, but no recovery.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +20,7 @@ use crate::{
         mutation::{Instance, Lane},
         object::Object,
         path::Path,
-        resource::{self, ResourceType},
+        resource::{self, Order, Place, ResourceType, Wait},
         schema::Goal,
         state::State,
         status::{PhaseName, Status},
@@ -42,7 +43,7 @@ type Succession = (Option<AttemptId>, Option<AttemptId>);
 
 #[derive(Debug)]
 struct Resource {
-    of: &'static ResourceType,
+    of: Arc<ResourceType>,
     cfg: State,
     goal: Vec<(Path, Value)>,
     /// Absent until the resource first differs from its goal.
@@ -51,6 +52,10 @@ struct Resource {
     inputs: u64,
     /// Since when it has differed from its goal.
     pending_since: Option<Millis>,
+    /// Whether it has converged on its present Cfg before.
+    has_converged: bool,
+    /// Whether its machine is doing only the urgent part of its work.
+    is_recovering: bool,
 }
 
 /// The resources of one node.
@@ -61,13 +66,13 @@ pub(super) struct Resources {
     /// The node without its independent resources.
     rest: Option<Arc<Object>>,
     all: BTreeMap<Arc<str>, Resource>,
-    dependencies: BTreeMap<String, Vec<String>>,
+    dependencies: Order,
     /// The resources of `rest` that have dependencies.
     ordered_rest: Vec<String>,
     attempts: BTreeMap<AttemptId, Arc<str>>,
     successions: Vec<Succession>,
     /// By resource type.
-    in_flight: BTreeMap<&'static str, BTreeSet<Arc<str>>>,
+    in_flight: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// The resources that have not converged, in the order of [`rank`].
     unsettled: BTreeSet<(u8, Arc<str>)>,
     /// Whether a resource waits for the end of another's attempt.
@@ -92,7 +97,35 @@ fn is_reached((path, value): (&Path, &Value), dsc: &Dsc) -> bool {
     dsc.get(path.as_str()).is_some_and(|it| !it.is_remembered() && it.value.as_ref() == Some(value))
 }
 
+fn reports(dsc: &Dsc, prefix: &str, key: &str) -> bool {
+    dsc.value(&[prefix, key].concat()) == Some(&true.into())
+}
+
 impl Resource {
+    fn has_failed(&self) -> bool {
+        self.status().is_some_and(|it| {
+            it.attempts > 0 || matches!(it.phase, PhaseName::Stuck | PhaseName::Quarantined)
+        })
+    }
+
+    /// Whether it is a process that ran as declared and has ended.
+    fn has_ended(&self, prefix: &str, dsc: &Dsc) -> bool {
+        let state = dsc.value(&format!("{prefix}state")).and_then(Value::as_str);
+        self.of.process
+            && self.has_converged
+            && state.is_some_and(|it| it != self.of.states[0] && it != "OUTDATED")
+    }
+
+    /// The Cfg from which its machine decides.
+    fn task(&self, prefix: &str) -> State {
+        if !self.is_recovering {
+            return self.cfg.clone();
+        }
+        let mut cfg = State::new();
+        cfg.put(&[prefix, resource::URGENT].concat(), Some(false.into()));
+        cfg
+    }
+
     fn attempt(&self) -> Option<&AttemptId> {
         Some(&self.machine.as_ref()?.flight()?.attempt)
     }
@@ -120,21 +153,24 @@ impl Resources {
         let (node, mut before) = (subject.object, mem::take(&mut self.all));
         let keeps_goals = self.basis.1 == subject.catalog.digest() && !node.deleting;
         for prefix in resource::prefixes(&node.cfg) {
-            let Some(of) = kind.independent(prefix) else { continue };
+            let Some(of) = kind.independent(&node.cfg, prefix) else { continue };
             let new = || Resource {
-                of,
+                of: of.clone(),
                 cfg: State::new(),
                 goal: Vec::new(),
                 machine: None,
                 inputs: 0,
                 pending_since: None,
+                has_converged: false,
+                is_recovering: false,
             };
             let (key, mut resource) =
                 before.remove_entry(prefix).unwrap_or_else(|| (prefix.into(), new()));
             let cfg = node.cfg.section(prefix);
             if cfg != resource.cfg || !keeps_goals {
                 resource.goal = kind.schema.goal(&cfg, node.deleting).into_iter().collect();
-                (resource.cfg, resource.pending_since) = (cfg, None);
+                resource.has_converged &= cfg == resource.cfg;
+                (resource.of, resource.cfg, resource.pending_since) = (of.clone(), cfg, None);
             }
             self.all.insert(key, resource);
         }
@@ -145,27 +181,69 @@ impl Resources {
         self.dependencies = if node.deleting {
             BTreeMap::new()
         } else {
-            resource::dependencies(&kind.schema, &node.cfg)
+            resource::order(&kind.schema, &node.cfg, |it| {
+                reports(subject.dsc, it, resource::ADOPTED)
+            })
         };
-        self.ordered_rest =
-            self.dependencies.keys().filter(|it| kind.independent(it).is_none()).cloned().collect();
-        let rest = resource::without(&node.cfg, |prefix| kind.independent(prefix).is_some());
+        self.ordered_rest = self
+            .dependencies
+            .keys()
+            .filter(|it| kind.independent(&node.cfg, it).is_none())
+            .cloned()
+            .collect();
+        let rest =
+            resource::without(&node.cfg, |prefix| kind.independent(&node.cfg, prefix).is_some());
         self.rest = Some(Arc::new(node.with_cfg(rest)));
         self.basis = (node.revision, subject.catalog.digest());
     }
 
-    /// The first dependency of a resource that has not converged.
-    fn unmet_dependency(&self, prefix: &str, subject: Subject<'_>) -> Option<String> {
-        let others = self.dependencies.get(prefix)?;
-        let schema = subject.catalog.node_schema()?;
-        let is_converged = |other: &str| match self.all.get(other) {
-            Some(resource) => resource.is_converged(subject.dsc),
-            None => schema
-                .goal(&subject.object.cfg.section(other), false)
-                .iter()
-                .all(|it| is_reached(it, subject.dsc)),
+    /// The dependencies of a resource that hold it back.
+    fn unmet<'a>(&'a self, prefix: &str, subject: Subject<'a>) -> impl Iterator<Item = &'a str> {
+        let is_met = move |wait: &Wait| match self.all.get(&*wait.on) {
+            Some(other) => other.is_converged(subject.dsc) || wait.is_soft && other.has_failed(),
+            None => subject.catalog.node_schema().is_none_or(|schema| {
+                let goal = schema.goal(&subject.object.cfg.section(&wait.on), false);
+                goal.iter().all(|it| is_reached(it, subject.dsc))
+            }),
         };
-        others.iter().find(|other| !is_converged(other)).map(|it| it.trim_matches('/').to_owned())
+        let waits = self.dependencies.get(prefix).into_iter().flatten();
+        waits.filter(move |it| !is_met(it)).map(|it| it.on.as_str())
+    }
+
+    fn unmet_dependency(&self, prefix: &str, subject: Subject<'_>) -> Option<String> {
+        Some(self.unmet(prefix, subject).next()?.trim_matches('/').to_owned())
+    }
+
+    /// Whether a resource has urgent work that goes ahead of its dependencies. A process still lets
+    /// them make their first attempt, and is never started without its file systems.
+    fn may_recover(&self, prefix: &str, resource: &Resource, subject: Subject<'_>) -> bool {
+        let is_urgent = if resource.of.recover {
+            reports(subject.dsc, prefix, resource::URGENT)
+                && resource::is_enforced(&resource.cfg, prefix)
+        } else {
+            resource.has_ended(prefix, subject.dsc)
+        };
+        let is_passed = |other: &str| {
+            self.all.get(other).is_none_or(|it| {
+                it.has_failed() || it.status().is_some_and(|it| it.phase == PhaseName::Waiting)
+            })
+        };
+        is_urgent
+            && (!resource.of.process
+                || self.unmet(prefix, subject).all(is_passed) && !self.lacks_mount(prefix, subject))
+    }
+
+    /// Whether a resource waits for a mount, directly or through others.
+    fn lacks_mount(&self, prefix: &str, subject: Subject<'_>) -> bool {
+        let (mut open, mut found) = (vec![prefix], BTreeSet::new());
+        while let Some(next) = open.pop() {
+            open.extend(self.unmet(next, subject).filter(|it| found.insert(*it)));
+        }
+        let types =
+            found.into_iter().filter_map(|it| subject.catalog.node_schema()?.resource_type(it));
+        types.into_iter().any(|it| {
+            !it.is_declared() || it.settings.values().any(|it| it.place == Some(Place::Mount))
+        })
     }
 
     /// A resource in its first attempt that another lets go ahead, and until when.
@@ -186,11 +264,12 @@ impl Resources {
     /// Decides for each resource that differs from its goal.
     pub(super) fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
         (self.wake, self.has_waiting) = (Millis::NEVER, false);
-        let pending = self
-            .all
-            .iter()
-            .filter(|(_, it)| it.status().is_some() || !it.is_converged(subject.dsc));
-        for prefix in pending.map(|(prefix, _)| prefix.clone()).collect::<Vec<_>>() {
+        let pending = self.all.iter_mut().filter_map(|(prefix, it)| {
+            let is_pending = it.status().is_some() || !it.is_converged(subject.dsc);
+            it.has_converged |= !is_pending && !it.goal.is_empty();
+            is_pending.then(|| prefix.clone())
+        });
+        for prefix in pending.collect::<Vec<_>>() {
             self.step(&prefix, None, subject, scope);
         }
     }
@@ -203,28 +282,35 @@ impl Resources {
         scope: &mut Scope<'_>,
     ) {
         let resource = &self.all[prefix];
-        let flying = self.in_flight.get(resource.of.top).map_or(0, BTreeSet::len);
-        if resource.attempt().is_none() && flying >= resource.of.in_flight_max {
+        let flying = self.in_flight.get(&resource.of.name).map_or(0, BTreeSet::len);
+        if resource.attempt().is_none() && flying >= resource.of.parallel {
             self.has_waiting = true;
             return;
         }
         let dependency = self.unmet_dependency(prefix, subject).map(|it| (it, Millis::NEVER));
-        let (blocker, until) =
-            dependency.or_else(|| self.head_start(prefix, resource, scope.now)).unzip();
-        self.has_waiting |= blocker.is_some();
+        let recovers = dependency.is_some() && self.may_recover(prefix, resource, subject);
+        let wait = dependency.or_else(|| self.head_start(prefix, resource, scope.now));
+        let is_recovering = if resource.attempt().is_some() {
+            resource.is_recovering
+        } else {
+            recovers && resource.of.recover
+        };
+        self.has_waiting |= wait.is_some() || is_recovering;
+        let (blocker, until) = wait.filter(|_| !recovers).unzip();
         let mut hasher = DefaultHasher::new();
-        (self.basis, &blocker).hash(&mut hasher);
+        (self.basis, &blocker, is_recovering).hash(&mut hasher);
         for (_, seen) in subject.dsc.section(prefix) {
             (&seen.value, seen.stamp.ms, seen.stamp.counter).hash(&mut hasher);
         }
         let Some(resource) = self.all.get_mut(prefix) else { return };
         let before = (resource.attempt().cloned(), resource.status().map(rank));
         let has_news = mem::replace(&mut resource.inputs, hasher.finish()) != hasher.finish();
-        let machine =
-            resource.machine.get_or_insert_with(|| Box::new(Machine::new(subject.object.uid)));
+        resource.is_recovering = is_recovering;
+        let mut machine =
+            resource.machine.take().unwrap_or_else(|| Box::new(Machine::new(subject.object.uid)));
         if has_news || answer.is_some() || machine.wake_at() <= scope.now {
             machine.blocked = blocker.map(|it| (prefix.to_string(), it)).into_iter().collect();
-            let object = &subject.object.with_cfg(resource.cfg.clone());
+            let object = &subject.object.with_cfg(resource.task(prefix));
             match answer {
                 Some(what) => machine.answered(what, Subject { object, ..subject }, scope),
                 None => machine.advance(Subject { object, ..subject }, scope),
@@ -232,9 +318,16 @@ impl Resources {
             machine.published = Some(machine.status());
         }
         self.wake = self.wake.min(machine.wake_at()).min(until.unwrap_or(Millis::NEVER));
+        resource.machine = Some(machine);
+        resource.has_converged |= resource.is_converged(subject.dsc);
+        let has_recovered = is_recovering && before.0.is_some() && resource.status().is_none();
         resource.pending_since =
             resource.status().map(|_| resource.pending_since.unwrap_or(scope.now));
         self.reindex(prefix, before, scope.now);
+        if has_recovered {
+            // The rest of its work is still to do, so it must not count as converged.
+            self.step(prefix, None, subject, scope);
+        }
     }
 
     /// Updates the indexes, given the attempt and the rank that a resource had.
@@ -254,7 +347,7 @@ impl Resources {
             return;
         }
         ended.as_ref().map(|attempt| self.attempts.remove(attempt));
-        let flying = self.in_flight.entry(resource.of.top).or_default();
+        let flying = self.in_flight.entry(resource.of.name.clone()).or_default();
         if let Some(attempt) = &begun {
             self.attempts.insert(attempt.clone(), prefix.clone());
             flying.insert(prefix.clone());
@@ -347,11 +440,11 @@ impl Machine {
 
 /// Leaves one unconverged independent resource in a large goal. The leader takes no step for
 /// them, and only needs to know whether the node is done.
-pub(super) fn shorten(goal: &mut Goal, view: View<'_>) {
+pub(super) fn shorten(goal: &mut Goal, cfg: &State, view: View<'_>) {
     if goal.len() <= GOAL_PATHS_MAX {
         return;
     }
-    let is_independent = |path: &Path| view.kind().independent(path.as_str()).is_some();
+    let is_independent = |path: &Path| view.kind().independent(cfg, path.as_str()).is_some();
     let first =
         goal.iter().find(|(path, value)| is_independent(path) && view.seen(path) != Some(value));
     let kept = first.and_then(|(path, _)| resource::split(path.as_str())).map(|it| it.0.to_owned());

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::model::{
+    guards,
     id::{ClusterId, Epoch, Revision},
-    kept_files,
     manifest::Manifest,
     object::Object,
 };
@@ -57,7 +57,7 @@ pub enum CacheError {
 impl CachedCfg {
     /// An object as it is cached. After a downgrade, an earlier release starts from this cache.
     pub(super) fn guard(object: &Arc<Object>) -> Arc<Object> {
-        kept_files::on_node(object.clone(), kept_files::guarded)
+        guards::on_node(object.clone(), guards::guarded)
     }
 
     /// As it is written: a magic word, the format, a checksum, and the rest.

@@ -5,7 +5,7 @@ use super::overlap;
 use crate::model::{
     manifest::{Extension, Manifest, NODE_KIND, PathSpec},
     path::Pattern,
-    resource::SITE_EXTENSION,
+    resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     workload::is_workload,
 };
 
@@ -86,7 +86,32 @@ fn is_of_site(extension: &Extension) -> bool {
 
 /// Whether a whole module needs feature level 3.
 fn is_site_module(manifest: &Manifest) -> bool {
-    !manifest.extensions.is_empty() && manifest.extensions.iter().all(is_of_site)
+    let extensions = || manifest.extensions.iter();
+    extensions().any(is_of_site) && extensions().all(|it| is_of_site(it) || is_of_resources(it))
+}
+
+fn is_of_resources(extension: &Extension) -> bool {
+    extension.name == RESOURCE_EXTENSION
+}
+
+/// Whether a part of a manifest needs feature level 4.
+pub fn has_resource_parts(manifest: &Manifest) -> bool {
+    manifest.extensions.iter().any(is_of_resources)
+}
+
+/// Removes extensions of feature level 4, and all that refers to their paths.
+pub(crate) fn drop_resource_parts(
+    manifest: &mut Manifest,
+    is_dropped: impl Fn(&Extension) -> bool,
+) {
+    let dropped = manifest.extensions.extract_if(.., |it| is_of_resources(it) && is_dropped(it));
+    let gone: Vec<String> = dropped.flat_map(|it| it.paths).map(|spec| spec.path).collect();
+    let stays = |path: &String| !gone.contains(path);
+    manifest.discovers.retain(stays);
+    manifest.mutations.retain(|it| it.changes.keys().all(stays));
+    for spec in manifest.extensions.iter_mut().flat_map(|it| &mut it.paths) {
+        spec.digest_of.retain(stays);
+    }
 }
 
 /// Manifests without anything that needs feature level 3.
@@ -94,10 +119,20 @@ pub fn without_site(ours: &[Manifest]) -> Vec<Manifest> {
     drop_site_parts(ours, |_| true)
 }
 
-/// Manifests without those parts of feature level 3 whose names users have taken.
+/// Manifests without those parts of feature levels 3 and 4 whose names users have taken.
 pub fn without_displaced(ours: &[Manifest], theirs: &[&Manifest]) -> Vec<Manifest> {
     let theirs = || theirs.iter().filter(|it| !it.extensions.iter().any(is_of_site));
-    drop_site_parts(ours, |manifest| theirs().any(|their| displaces_site_part(their, manifest)))
+    let mut kept = drop_site_parts(ours, |manifest| {
+        theirs().any(|their| displaces_site_part(their, manifest))
+    });
+    let is_taken = |one: &Extension| {
+        let mut others = theirs().flat_map(|it| &it.extensions).filter(|it| !is_of_resources(it));
+        one.kind == NODE_KIND && others.any(|other| collide(one, other))
+    };
+    for manifest in kept.iter_mut().filter(|it| it.extensions.iter().any(is_of_site)) {
+        drop_resource_parts(manifest, is_taken);
+    }
+    kept
 }
 
 fn displaces_site_part(theirs: &Manifest, ours: &Manifest) -> bool {
@@ -122,6 +157,7 @@ fn drop_site_parts(all: &[Manifest], is_dropped: impl Fn(&Manifest) -> bool) -> 
     for mut manifest in all.iter().cloned() {
         let is_ours = manifest.extensions.iter().any(is_of_site);
         if is_ours && is_dropped(&manifest) {
+            drop_resource_parts(&mut manifest, |_| true);
             let dropped = manifest.extensions.extract_if(.., |it| is_of_site(it));
             gone.extend(dropped.flat_map(|it| it.paths).map(|spec| spec.path));
         }

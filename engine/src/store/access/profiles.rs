@@ -11,6 +11,7 @@ use crate::{
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
         path::Path,
+        resource,
         security::{Grant, Verb, View},
         template,
         value::Value,
@@ -38,8 +39,10 @@ impl Store {
         let Some(view) = self.restricted_view() else { return Ok(()) };
         for (profile, other) in [(before, after), (after, before)] {
             let Some(profile) = profile else { continue };
-            let other = other
-                .filter(|it| (&it.selector, it.priority) == (&profile.selector, profile.priority));
+            let other = other.filter(|it| {
+                (&it.selector, it.priority, it.is_observed)
+                    == (&profile.selector, profile.priority, profile.is_observed)
+            });
             for (path, value) in profile.values.iter() {
                 if other.and_then(|it| it.values.get(path.as_str())) != Some(value) {
                     self.judge_profile_path(view, profile, path, value)
@@ -76,10 +79,18 @@ impl Store {
         }
         let text = value.as_str().unwrap_or_default();
         let named = Name::new(text).ok().filter(|_| names_secret(&self.catalog, &node, path));
-        let inserted = template::secrets(text).filter(|_| path.as_str().ends_with("/template"));
+        let inserted = template::secrets(text).filter(|_| self.holds_template(path.as_str()));
         let denied =
             inserted.chain(named).find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
         denied.map_or(Ok(()), |secret| Err(format!("use the secret {secret}")))
+    }
+
+    /// Whether the value at a path of a node is rendered as a template.
+    pub(in crate::store) fn holds_template(&self, path: &str) -> bool {
+        let setting = || {
+            self.catalog.node_schema()?.resource_type(path)?.setting_at(resource::split(path)?.1)
+        };
+        path.ends_with("/template") || setting().is_some_and(|it| it.template)
     }
 
     /// Judges the change of each node's effective Cfg as if the caller had written it there.
@@ -100,7 +111,7 @@ impl Store {
                 && !node.cfg.iter().any(|(path, _)| {
                     names_secret(&self.catalog, &node.key, path) && !names_machine(&node.key, path)
                 })
-                && template::templates(&node.cfg).next().is_none()
+                && template::of_resources(schema, &node.cfg).is_empty()
                 && !judged.insert([before, node].map(|it| it.cfg.get(inherit::PROFILES).cloned()))
             {
                 continue;

@@ -12,7 +12,7 @@ use crate::{
         workload::{CLUSTER, TOSCA, is_managed},
     },
     plan::catalog::Catalog,
-    store::Store,
+    store::{RESOURCE_LEVEL, Store},
 };
 
 /// Why a revision cannot be brought back in one write.
@@ -61,6 +61,7 @@ pub fn rollback(
     if count > OPS_MAX {
         return Err(Unrestorable::TooMany { count, limit: OPS_MAX });
     }
+    txn.ops.extend((count > 0 && store.level >= RESOURCE_LEVEL).then_some(Op::Undo));
     Ok(txn)
 }
 

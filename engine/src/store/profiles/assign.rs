@@ -8,13 +8,14 @@ use std::{
 
 use crate::{
     model::{
-        command::Refusal,
+        command::{Op, Refusal},
         footprint::Footprint as _,
         id::Uid,
         inherit,
         manifest::NODE_KIND,
         object::{Labels, Object},
-        resource::{self, ResourceType},
+        path::Path,
+        resource::{self, fixed},
         schema::Schema,
         state::{STATE_PATHS_MAX, ShapeError, State},
         value::Value,
@@ -22,7 +23,9 @@ use crate::{
     store::{
         expansion::OBJECT_BYTES_MAX,
         part::Part,
-        profiles::{Layers, Profile, Profiles, layers_of},
+        profiles::{
+            LAYER_PATHS, Layers, NO_LAYERS, Profile, Profiles, departures::Departures, layers_of,
+        },
         txn::Staged,
     },
 };
@@ -33,13 +36,14 @@ const PROFILES_MAX: usize = 1_000;
 const FORMER_MAX: usize = 64;
 
 /// A path and what is wrong there.
-type Fault = (String, String);
+pub(super) type Fault = (String, String);
 
 impl Staged<'_> {
     /// Returns the profiles after the transaction. A node that registers itself is not refused
     /// for a conflict; it records it.
     pub(in crate::store) fn assign_profiles(
         &mut self,
+        ops: &[Op],
         is_registration: bool,
     ) -> Result<Part<Profiles>, Refusal> {
         let store = self.store;
@@ -52,13 +56,18 @@ impl Staged<'_> {
         if self.read_profiles(&mut profiles, schema)? {
             nodes.extend(self.all_of(NODE_KIND, None).map(|node| node.uid));
         }
+        let is_undo = ops.last() == Some(&Op::Undo);
+        let mut departures = schema
+            .rule_at(&Path::constant(inherit::DEPARTURES))
+            .map(|_| Departures::new(schema, self.index, is_undo));
+        let (layers, checked) = <_>::default();
         let mut assigner =
-            Assigner { profiles, schema, layers: BTreeMap::new(), checked: BTreeSet::new() };
+            Assigner { profiles, schema, layers, checked, adds_former: departures.is_none() };
         for uid in nodes {
             let Some(node) = self.current(uid).filter(|node| !node.deleting) else { continue };
             let stored = store.objects.get(&uid);
-            let enforced = store.staging.held.get(&uid).or(stored).map(|it| &it.cfg);
-            let mut cfg = assigner.assign(node, enforced);
+            let enforced = store.staging.held.get(&uid).or(stored).map(Arc::as_ref);
+            let mut cfg = assigner.assign(node, enforced.map(|it| &it.cfg));
             let fault = assigner.check(&cfg, &node.labels).err();
             let conflict = fault.as_ref().map(|(path, why)| format!("{path}: {why}"));
             if conflict.as_deref() != cfg.text(inherit::CONFLICT) {
@@ -66,6 +75,20 @@ impl Staged<'_> {
                     return Err(Refusal::Invalid { object: node.key.clone(), path, why });
                 }
                 cfg.to_mut().put(inherit::CONFLICT, conflict.map(Value::from));
+            }
+            if let Some(departures) =
+                departures.as_mut().filter(|_| !is_registration || stored.is_some())
+            {
+                let id = departures.after(&mut assigner.profiles, enforced, node, &cfg);
+                let id = id.map_err(|(path, why)| Refusal::Invalid {
+                    object: node.key.clone(),
+                    path,
+                    why,
+                })?;
+                if id.is_some() {
+                    cfg.to_mut().put(inherit::DEPARTURES, id);
+                    assigner.profiles.share(&layers_of(&cfg));
+                }
             }
             if let Cow::Owned(cfg) = cfg {
                 self.stage(node.with_cfg(cfg))?;
@@ -115,6 +138,16 @@ impl Staged<'_> {
     }
 }
 
+impl Part<Profiles> {
+    /// Keeps the merged state of these layers for all nodes that have them.
+    fn share(&mut self, layers: &Layers) {
+        if !self.merged.contains_key(layers) {
+            let merged = self.merged(layers);
+            self.merged.insert(layers.clone(), merged);
+        }
+    }
+}
+
 /// Does the work once for all nodes that have the same profiles.
 struct Assigner<'a> {
     profiles: Part<Profiles>,
@@ -122,6 +155,8 @@ struct Assigner<'a> {
     /// The new layers, by the enforced layers and the selected profiles.
     layers: BTreeMap<(Layers, Option<Value>), Layers>,
     checked: BTreeSet<Layers>,
+    /// Whether former profiles say what leaves, as they do below feature level 4.
+    adds_former: bool,
 }
 
 fn list<'a>(ids: impl Iterator<Item = &'a str>) -> Option<Value> {
@@ -129,6 +164,7 @@ fn list<'a>(ids: impl Iterator<Item = &'a str>) -> Option<Value> {
 }
 
 impl Assigner<'_> {
+    /// The node's Cfg with its new profiles, and without departures.
     fn assign<'a>(&mut self, node: &'a Object, enforced: Option<&State>) -> Cow<'a, State> {
         let (mut cfg, profiles) = (Cow::Borrowed(&node.cfg), &mut self.profiles);
         if profiles.is_empty() {
@@ -141,21 +177,18 @@ impl Assigner<'_> {
         let key = (enforced.map(layers_of).unwrap_or_default(), selected);
         let layers = self.layers.entry(key).or_insert_with_key(|(before, selected)| {
             let current = profiles.listed(selected.as_ref());
-            let former = before.iter().flatten().flat_map(Value::texts).filter(|id| {
+            let lists = &before[usize::from(!self.adds_former)..2];
+            let former = lists.iter().flatten().flat_map(Value::texts).filter(|id| {
                 profiles
                     .versions
                     .get(*id)
                     .is_some_and(|it| it.left_behind(&current).next().is_some())
             });
-            [selected.clone(), list(former.take(FORMER_MAX))]
+            [selected.clone(), list(former.take(FORMER_MAX)), None]
         });
-        if !profiles.merged.contains_key(layers) {
-            let merged = profiles.merged(layers);
-            profiles.merged.insert(layers.clone(), merged);
-        }
+        profiles.share(layers);
         if *layers != layers_of(&cfg) {
-            for (path, list) in [inherit::PROFILES, inherit::FORMER].into_iter().zip(layers.clone())
-            {
+            for (path, list) in LAYER_PATHS.into_iter().zip(layers.clone()) {
                 cfg.to_mut().put(path, list);
             }
         }
@@ -165,7 +198,7 @@ impl Assigner<'_> {
     fn check(&mut self, own: &State, labels: &Labels) -> Result<(), Fault> {
         let layers = layers_of(own);
         let mut is_plain = false;
-        if layers != [None, None] {
+        if layers != NO_LAYERS {
             let merged = self.profiles.merged(&layers);
             if let Some((path, [one, other])) = merged.unresolved(own).next() {
                 let why = format!(
@@ -181,7 +214,10 @@ impl Assigner<'_> {
             }
             is_plain = merged.state.len() + own.len() < STATE_PATHS_MAX / 2
                 && own.iter().all(|(path, _)| {
-                    ResourceType::of(path.as_str()).is_none() && !path.as_str().ends_with("/after")
+                    fixed::type_of(path.as_str())
+                        .or(self.schema.resource_type(path.as_str()))
+                        .is_none()
+                        && !path.as_str().ends_with("/after")
                 });
         }
         if is_plain && self.checked.contains(&layers) {

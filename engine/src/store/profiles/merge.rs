@@ -1,15 +1,18 @@
 //! Merges profiles by priority and path.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     model::{
         footprint::Footprint as _,
         id::Name,
         path::Path,
-        resource::{self, FILE_CONTENTS, ResourceType},
+        resource::{self, FILE_CONTENTS},
         state::{ShapeError, State},
-        value::Value,
+        value::{LIST_ITEMS_MAX, Value},
     },
     store::profiles::Profile,
 };
@@ -19,19 +22,24 @@ use crate::{
 pub(super) struct Merged {
     pub(super) state: Arc<State>,
     pub(super) footprint: usize,
+    /// The variables that profiles in observe mode set; `None` if there is no such profile.
+    pub(super) observed_variables: Option<BTreeSet<String>>,
     /// The paths at which the winning profiles disagree, with their names.
     conflicts: BTreeMap<Path, [Name; 2]>,
 }
 
 impl Merged {
     /// `current` is sorted by priority. What only `former` profiles have is asked to go away.
-    pub(super) fn of(current: &[&Profile], former: &[&Profile]) -> Self {
+    pub(super) fn of(current: &[&Profile], former: &[&Profile], departures: &[&Profile]) -> Self {
         let (mut state, mut conflicts) = (State::new(), BTreeMap::<Path, _>::new());
         for peers in current.chunk_by(|a, b| a.priority == b.priority) {
             conflicts
                 .retain(|path, _| peers.iter().all(|it| it.values.get(path.as_str()).is_none()));
+            let joined = joined_lists(peers);
             for (index, profile) in peers.iter().enumerate() {
-                for (path, value) in profile.values.iter() {
+                for (path, value) in
+                    profile.values.iter().filter(|it| joined.get(it.0.as_str()).is_none())
+                {
                     if let Some(other) =
                         peers[..index].iter().find(|it| disagrees(&it.values, path, value))
                     {
@@ -40,9 +48,16 @@ impl Merged {
                 }
                 overlay(&mut state, &profile.values);
             }
+            state.put_all(&joined);
         }
+        let mut observed_variables: Option<BTreeSet<String>> = None;
         for profile in current {
-            add_default_states(&mut state, profile.resources.iter().map(String::as_str));
+            add_default_states(&mut state, profile.defaults());
+            if profile.is_observed {
+                state.put_all(&observed_marks(profile.resources.iter().map(String::as_str)));
+                let names = profile.values.below("/vars/").filter_map(|it| it.0.split('/').next());
+                observed_variables.get_or_insert_default().extend(names.map(str::to_owned));
+            }
         }
         for profile in former {
             let mut removals = State::new();
@@ -55,7 +70,11 @@ impl Merged {
             }
             state.put_all(&removals);
         }
-        Self { footprint: state.footprint(), state: Arc::new(state), conflicts }
+        for Profile { values, .. } in departures {
+            state = resource::without(&state, |prefix| resource::is_leaving(values, prefix));
+            state.put_all(values);
+        }
+        Self { footprint: state.footprint(), state: Arc::new(state), observed_variables, conflicts }
     }
 
     /// The conflicts that a node's own values do not settle.
@@ -65,6 +84,31 @@ impl Merged {
     ) -> impl Iterator<Item = (&'a Path, &'a [Name; 2])> {
         self.conflicts.iter().filter(|(path, _)| own.get(path.as_str()).is_none())
     }
+}
+
+/// The lists of references in which profiles of equal priority differ, joined.
+fn joined_lists(peers: &[&Profile]) -> State {
+    let mut joined = State::new();
+    for path in peers.iter().flat_map(|it| &it.joined).collect::<BTreeSet<_>>() {
+        let lists: BTreeSet<&Value> =
+            peers.iter().filter_map(|it| it.values.get(path.as_str())).collect();
+        if lists.len() > 1 {
+            let items: BTreeSet<&str> = lists.into_iter().flat_map(Value::texts).collect();
+            if items.len() <= LIST_ITEMS_MAX {
+                joined.put(path.as_str(), Some(items.into_iter().map(Value::from).collect()));
+            }
+        }
+    }
+    joined
+}
+
+/// The values that put resources into observe mode.
+pub(super) fn observed_marks<'a>(prefixes: impl Iterator<Item = &'a str>) -> State {
+    let mut marks = State::new();
+    for prefix in prefixes {
+        marks.put(&[prefix, resource::OBSERVED].concat(), Some(true.into()));
+    }
+    marks
 }
 
 /// If a path gives a file its content: the other paths that could.
@@ -112,14 +156,16 @@ pub(super) fn overlay(state: &mut State, layer: &State) {
 /// Gives resources their default state if they have none.
 pub(super) fn add_default_states<'a>(
     state: &mut State,
-    prefixes: impl IntoIterator<Item = &'a str>,
+    resources: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) {
     let mut defaults = State::new();
-    for prefix in prefixes {
+    for (prefix, default) in resources {
         let path = format!("{prefix}state");
-        if let Some(of) = ResourceType::of(prefix).filter(|_| state.get(&path).is_none()) {
-            let is_masked = of.top == "units" && state.is_true(&format!("{prefix}masked"));
-            defaults.put(&path, Some(if is_masked { "STOP" } else { of.default_state }.into()));
+        if state.get(&path).is_none() {
+            let is_masked = prefix.starts_with("/units/")
+                && default == "RUN"
+                && state.is_true(&format!("{prefix}masked"));
+            defaults.put(&path, Some(if is_masked { "STOP" } else { default }.into()));
         }
     }
     state.put_all(&defaults);

@@ -1,5 +1,7 @@
 //! One version of a profile, read and checked.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
@@ -7,7 +9,8 @@ use crate::model::{
     id::Name,
     inherit,
     object::{Labels, Object},
-    resource,
+    path::Path,
+    resource::{self, fixed},
     schema::Schema,
     selector::Selector,
     state::State,
@@ -22,8 +25,17 @@ pub(in crate::store) struct Profile {
     pub(in crate::store) priority: i64,
     /// By the paths of nodes.
     pub(in crate::store) values: State,
-    /// The prefixes of its built-in resources.
+    /// The prefixes of its resources.
     pub(super) resources: Vec<String>,
+    /// Whether its resources are only observed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::store) is_observed: bool,
+    /// The default state of each type that feature level 3 does not have.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) default_states: BTreeMap<String, String>,
+    /// Its lists of references, which are joined with those of profiles of equal priority.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) joined: BTreeSet<Path>,
 }
 
 impl Profile {
@@ -36,7 +48,9 @@ impl Profile {
         };
         let selector = object.cfg.text("/selector").map(str::parse::<Selector>).transpose();
         let selector = selector.map_err(|error| invalid("/selector", error.to_string()))?;
-        let mut values = State::new();
+        let is_observed = object.cfg.text(inherit::MODE) == Some(inherit::OBSERVE);
+        let (mut values, mut default_states, mut joined) =
+            (State::new(), BTreeMap::new(), BTreeSet::new());
         for (outer, value) in object.cfg.iter() {
             let Some(path) = inherit::node_path(outer) else { continue };
             schema.check_set(&path, value).map_err(|why| invalid(outer.as_str(), why))?;
@@ -45,6 +59,19 @@ impl Profile {
                     outer.as_str(),
                     "it is decided by a module, not set".to_owned(),
                 ));
+            }
+            let of = schema.resource_type(path.as_str());
+            if is_observed && of.is_none() && !schema.is_variable(&path) {
+                let why =
+                    "observe mode covers only resources and vars; move this to another profile";
+                return Err(invalid(outer.as_str(), why.to_owned()));
+            }
+            if let Some(of) = of.filter(|it| it.is_declared()) {
+                if fixed::type_of(path.as_str()).is_none_or(|it| it.states[0] != of.states[0]) {
+                    default_states.insert(of.name.clone(), of.states[0].clone());
+                }
+                let key = resource::split(path.as_str()).unwrap_or_default().1;
+                joined.extend(resource::is_reference(key).then(|| path.clone()));
             }
             values
                 .set(path, value.clone())
@@ -56,7 +83,35 @@ impl Profile {
         let resources =
             resources.filter(|it| schema.resource_type(it).is_some()).map(str::to_owned).collect();
         let priority = object.cfg.get("/priority").and_then(Value::as_int).unwrap_or_default();
-        Ok(Self { name: object.key.name.clone(), selector, priority, values, resources })
+        let name = object.key.name.clone();
+        Ok(Self {
+            name,
+            selector,
+            priority,
+            values,
+            resources,
+            is_observed,
+            default_states,
+            joined,
+        })
+    }
+
+    /// Departures, which are stored and shared like a version of a profile.
+    pub(super) fn of_departures(values: State) -> Self {
+        let (selector, priority, resources, is_observed, default_states, joined) = <_>::default();
+        let name = Name::constant("departures");
+        Self { name, selector, priority, values, resources, is_observed, default_states, joined }
+    }
+
+    /// Its resources, each with its default state.
+    pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.resources.iter().filter_map(|prefix| {
+            let own = self.default_states.get(resource::type_name(prefix));
+            Some((
+                prefix.as_str(),
+                own.or_else(|| fixed::type_of(prefix)?.states.first())?.as_str(),
+            ))
+        })
     }
 
     pub(super) fn selects(&self, labels: &Labels) -> bool {

@@ -99,7 +99,7 @@ impl Store {
         staged.check_quotas()?;
         staged.assign_programs(false)?;
         // A conflict between profiles is recorded at a new node, as when one registers itself.
-        let profiles = staged.assign_profiles(true)?;
+        let profiles = staged.assign_profiles(&[], true)?;
         let touched = staged.touched;
         if !disrupted.is_empty() && !self.rules.is_empty() {
             let rules = self.rules.with_moves(&mould.group, disrupted, (index, at));

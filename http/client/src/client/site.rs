@@ -1,11 +1,11 @@
-//! Sets of manifests, remote commands and logs.
+//! Sets of manifests, resources, remote commands and logs.
 
 use std::{marker::PhantomData, time::Duration};
 
 use hyper::Method;
 use kraken_types::view::{
     machines::{SerialData, SerialOpen},
-    site::{ContentView, RunBody, RunLine},
+    site::{ContentView, DriftView, RunBody, RunLine, SavedView},
     write::Written,
 };
 use serde::de::DeserializeOwned;
@@ -57,7 +57,50 @@ impl<T: DeserializeOwned> LineStream<T> {
     }
 }
 
+fn node_query(targets: &TargetsQuery) -> Option<String> {
+    match targets {
+        TargetsQuery::All => None,
+        TargetsQuery::Selector(selector) => Some(format!("selector={}", encode(selector))),
+        TargetsQuery::Names(names) => Some(format!("names={}", encode(names))),
+    }
+}
+
 impl Client {
+    /// How the machines of nodes differ from their declared resources.
+    pub async fn drift(&self, targets: &TargetsQuery) -> Result<DriftView, Error> {
+        self.raw_get(&format!("/v1/drift?{}", node_query(targets).unwrap_or_default()))
+            .await?
+            .json()
+    }
+
+    /// The versions of a resource that a node has saved, or one of them with its content.
+    pub async fn saved(
+        &self,
+        node: &str,
+        resource: &str,
+        version: Option<u32>,
+    ) -> Result<SavedView, Error> {
+        let version = version.map(|it| format!("&version={it}")).unwrap_or_default();
+        self.raw_get(&format!("/v1/saved/{}?resource={}{version}", encode(node), encode(resource)))
+            .await?
+            .json()
+    }
+
+    /// Has a node write a saved version back. The request goes to one member, once.
+    pub async fn restore_saved(
+        &self,
+        node: &str,
+        resource: &str,
+        version: u32,
+    ) -> Result<SavedView, Error> {
+        let path = format!(
+            "/v1/saved/{}/restore?resource={}&version={version}",
+            encode(node),
+            encode(resource)
+        );
+        self.once().await?.send(Call::new(Method::POST, path)).await?.json()
+    }
+
     /// Applies or deletes what manifests declare.
     pub async fn apply_set(&self, manifests: &str, how: &ApplyQuery) -> Result<Written, Error> {
         self.send(how.call(manifests, false)).await?.json()
@@ -74,11 +117,7 @@ impl Client {
         targets: &TargetsQuery,
         body: &RunBody,
     ) -> Result<LineStream<RunLine>, Error> {
-        let query = match targets {
-            TargetsQuery::All => "all=true".to_owned(),
-            TargetsQuery::Selector(selector) => format!("selector={}", encode(selector)),
-            TargetsQuery::Names(names) => format!("names={}", encode(names)),
-        };
+        let query = node_query(targets).unwrap_or_else(|| "all=true".to_owned());
         self.once()
             .await?
             .line_stream(Call::new(Method::POST, format!("/v1/run?{query}")).json(&json!(body)))

@@ -68,7 +68,10 @@ pub fn archive_document(module: &str, archive: &[u8], workdir: Option<String>) -
     )
 }
 
-fn read<T: DeserializeOwned>(tree: &mut Tree, key: &str) -> Result<Option<T>, Box<Fault>> {
+pub(super) fn read<T: DeserializeOwned>(
+    tree: &mut Tree,
+    key: &str,
+) -> Result<Option<T>, Box<Fault>> {
     let below = |fault: Fault| {
         let key = fault.key.as_ref().map_or(key.to_owned(), |inner| format!("{key}.{inner}"));
         Box::new(Fault { key: Some(key), ..fault })
@@ -171,6 +174,11 @@ impl Written {
             config: read_config(tree)?,
             reach,
         }))
+    }
+
+    /// How many requests the program takes at a time.
+    pub(super) fn parallel(&self) -> usize {
+        self.source.program.spec.parallel.unwrap_or(1)
     }
 
     /// Declares the keys of the configuration as paths of nodes, so that Cfg takes only what fits.

@@ -9,7 +9,7 @@ use kraken_engine::{
         inherit::{self, PROFILE_KIND},
         manifest::NODE_KIND,
         path::Path,
-        resource::{self, ResourceType},
+        resource::{self, fixed},
         schema::Schema,
         value::Value,
     },
@@ -19,15 +19,16 @@ use kraken_engine::{
 use super::Document;
 use crate::parse::tree::Node;
 
-/// What a node of the tree implies, if its path turns out to be a built-in one.
+/// What a node of the tree implies, if its path turns out to be a variable or a resource.
 pub(super) fn of(path: &Path, node: &Node) -> Option<(Path, Value)> {
     let inner = path.as_str().strip_prefix("/node").unwrap_or(path.as_str());
     match node {
         Node::Map(entries) if !entries.is_empty() => None,
         Node::Map(_) | Node::Empty => {
-            let of = ResourceType::of(inner)
-                .filter(|it| it.is_system() && resource::split(inner).is_none())?;
-            Some((path.join("state").ok()?, of.default_state.into()))
+            // Only the catalog knows the default state.
+            let is_named = resource::split(inner).is_none()
+                && !matches!(resource::type_name(inner), "" | "vars");
+            Some((path.join("state").ok().filter(|_| is_named)?, "".into()))
         }
         Node::Scalar(scalar) if is_string(inner) => Some((path.clone(), scalar.as_typed().into())),
         _ if inner.starts_with("/vars/") => Some((path.clone(), verbatim(node)?)),
@@ -95,13 +96,21 @@ impl Document {
                 _ => None,
             };
             let Some(inner) = inner else { continue };
-            let is_ours = |schema: &Schema| {
-                schema.is_variable(&inner) || schema.resource_type(inner.as_str()).is_some()
+            let schema = catalog.and_then(Catalog::node_schema);
+            let is_ours = |it: &Schema| {
+                it.is_variable(&inner) || it.is_built_in(resource::type_name(inner.as_str()))
             };
-            let is_stated = inner.as_str().ends_with("/state")
-                && !inner.as_str().starts_with("/vars/")
-                && self.cfg.get(path.as_str()).is_some();
-            if !is_stated && catalog.and_then(Catalog::node_schema).is_none_or(is_ours) {
+            if inner.as_str().ends_with("/state") && !inner.as_str().starts_with("/vars/") {
+                let of = schema.map_or_else(
+                    || fixed::type_of(inner.as_str()),
+                    |it| it.resource_type(inner.as_str()),
+                );
+                if let Some(of) =
+                    of.filter(|it| !it.explicit_state && self.cfg.get(path.as_str()).is_none())
+                {
+                    self.cfg.put(path.as_str(), Some(of.states[0].as_str().into()));
+                }
+            } else if schema.is_none_or(is_ours) {
                 self.cfg.put(path.as_str(), Some(value));
             }
         }

@@ -10,14 +10,21 @@ use kraken_engine::{
         manifest::{NODE_KIND, To},
         path::Path,
         program::{ON_PATH, PROGRAM_KIND},
+        resource::Setting,
         selector::Selector,
+        template::has_markup,
         value::Value,
         workload::{GROUP, QUOTA},
     },
     plan::catalog::Catalog,
     store::policy::POLICY_KIND,
 };
+use regex::bytes::{Regex, RegexBuilder};
+
 use kraken_types::address::{Mac, is_mask};
+
+/// The largest compiled pattern of a setting, in bytes.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// States that modules only report: the path, those states, and the ones to set instead.
 const REPORTED: [(&str, &[&str], &str); 6] = [
@@ -90,4 +97,24 @@ pub fn check_label(value: &str) -> Result<(), String> {
         return Err(format!("{value:?} starts or ends with white space; write {trimmed:?}"));
     }
     Ok(())
+}
+
+/// Compiles the pattern of a setting. Its classes, such as `\w`, are those of ASCII.
+pub(crate) fn pattern(pattern: &str) -> Result<Regex, String> {
+    let compiled = RegexBuilder::new(&format!("^(?:{pattern})$"))
+        .unicode(false)
+        .size_limit(PATTERN_BYTES_MAX)
+        .build();
+    compiled.map_err(|error| format!("{pattern:?} is not a regular expression: {error}"))
+}
+
+/// Checks a value against the declaration of its setting.
+pub(crate) fn check_setting(setting: &Setting, value: &Value) -> Result<(), String> {
+    if let Some(source) = value.as_str().filter(|it| setting.template && has_markup(it)) {
+        return kraken_template::check(source).map_err(|why| format!("template, {why}"));
+    }
+    let Some(expected) = &setting.pattern else { return Ok(()) };
+    let compiled = pattern(expected)?;
+    let wrong = value.texts().chain(value.as_str()).find(|it| !compiled.is_match(it.as_bytes()));
+    wrong.map_or(Ok(()), |text| Err(format!("{text:?} does not match {expected}")))
 }

@@ -43,7 +43,7 @@ impl Need {
             (
                 "objects" | "watch" | "events" | "apply" | "txn" | "revisions" | "diff"
                 | "rollback" | "freezes" | "freeze" | "thaw" | "retry" | "render" | "rollouts"
-                | "run" | "logs" | "serial",
+                | "run" | "logs" | "serial" | "drift" | "saved",
                 _,
             ) => Self::Objects,
             ("whoami" | "can" | "login" | "secrets" | "tokens" | "consoles", _)

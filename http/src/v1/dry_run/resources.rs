@@ -1,15 +1,18 @@
 //! What a plan says about resources: unified diffs of files, and what becomes of those that leave
 //! a node's profiles.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cell::LazyCell, collections::BTreeMap};
 
+use kraken_actors::module::resource::unified_diff as diff;
 use kraken_engine::{
     explain::change::{ChangePlan, DETAILED_NODES_MAX, ObjectChange},
     model::{
         inherit,
-        object::Object,
         path::Path,
-        resource::{self, ResourceType},
+        resource::{self, fixed},
+        schema::Schema,
+        state::State,
+        template,
         workload::{
             APPLICATION, CLUSTER,
             resource::{manifest, title},
@@ -18,30 +21,36 @@ use kraken_engine::{
     store::Store,
 };
 use serde_json::Value as Json;
-use similar::TextDiff;
 
-use super::moves::Moves;
+use super::{
+    moves::Moves,
+    preview::{Answered, changed},
+};
 use crate::v1::contents;
 
 /// Most files of which one plan has a diff.
 const DIFFS_MAX: usize = 200;
-/// Most lines of one diff.
-const DIFF_LINES_MAX: usize = 200;
-/// After this time a diff is no longer minimal.
-const DIFF_TIMEOUT: Duration = Duration::from_millis(50);
+/// Most templates that one plan renders in order to find errors.
+const TRIED_TEMPLATES_MAX: usize = 2_000;
 
-/// Whether a path of a node's effective Cfg is of no interest in a plan.
-pub(super) fn is_bookkeeping(path: &Path) -> bool {
-    [inherit::FORMER, inherit::HELD_BY].contains(&path.as_str())
+/// Whether a path of a node's effective Cfg is of no interest in a plan. That includes the state
+/// of a resource that is restored, which would read as a removal.
+pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
+    [inherit::FORMER, inherit::DEPARTURES, inherit::HELD_BY].contains(&path.as_str())
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
-            ResourceType::of(prefix).is_some() && matches!(key, "context" | "released")
+            key.starts_with(resource::DERIVED)
+                || key == "state"
+                    && resource::is_leaving(cfg, prefix)
+                    && cfg.get(&[prefix, resource::UNDONE].concat()).is_some()
+                || fixed::type_of(prefix).is_some() && resource::is_derived(key)
         })
 }
 
-pub(super) fn describe(before: &Store, plan: &ChangePlan, lines: &mut Moves) {
+pub(super) fn describe(before: &Store, plan: &ChangePlan, answered: &Answered, lines: &mut Moves) {
     let nodes = || plan.objects.iter().filter(|it| it.object.key.is_node() && !it.removed);
     let files: Vec<_> = nodes()
         .flat_map(|it| changed_files(it).map(move |file| (it, file)))
+        .filter(|(it, file)| !answered.contains(&(it.object.uid, format!("/files/{file}/"))))
         .take(DIFFS_MAX + 1)
         .collect();
     let old: Vec<_> =
@@ -61,7 +70,9 @@ pub(super) fn describe(before: &Store, plan: &ChangePlan, lines: &mut Moves) {
     }
     for change in &plan.objects {
         let own = lines.entry(change.object.uid).or_default();
-        own.extend(departures(change));
+        own.extend(
+            plan.scene.store.catalog().node_schema().into_iter().flat_map(|it| fates(it, change)),
+        );
         match before.workload_kind(&change.object.key) {
             Some(APPLICATION) => own.extend(manifest_diffs(change)),
             Some(CLUSTER) => own.extend(source_diffs(change).flatten()),
@@ -104,41 +115,65 @@ fn source_diffs(change: &ObjectChange) -> impl Iterator<Item = Vec<String>> {
     })
 }
 
-fn diff(name: &str, old: &str, new: &str) -> Vec<String> {
-    let diff = TextDiff::configure()
-        .timeout(DIFF_TIMEOUT)
-        .diff_lines(old, new)
-        .unified_diff()
-        .header(name, name)
-        .to_string();
-    let mut all = diff.split_terminator('\n');
-    let mut lines: Vec<String> = all.by_ref().take(DIFF_LINES_MAX).map(str::to_owned).collect();
-    lines.extend(
-        Some(all.count()).filter(|more| *more > 0).map(|more| format!("({more} more lines)")),
-    );
-    lines
-}
-
-fn departures(ObjectChange { before, object, .. }: &ObjectChange) -> Vec<String> {
-    let Some(before) = before.as_ref().filter(|it| it.cfg.get(inherit::PROFILES).is_some()) else {
-        return Vec::new();
-    };
+/// What becomes of the resources that leave, and which changes cannot be undone.
+fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) -> Vec<String> {
+    let Some(before) = before.as_ref().filter(|it| it.key.is_node()) else { return Vec::new() };
     let fate = |prefix: &str| {
-        let is_released = |node: &Object| node.cfg.is_true(&format!("{prefix}released"));
-        let fate = match ResourceType::of(prefix)?.top {
-            _ if is_released(before) => return None,
-            "files" if is_released(object) => {
-                "it is removed if Kraken created it and it is unchanged"
+        let (of, leaves) =
+            (schema.resource_type(prefix)?, resource::is_leaving(&object.cfg, prefix));
+        let is_undone = object.cfg.get(&[prefix, resource::UNDONE].concat()).is_some();
+        let fate = match of.name.as_str() {
+            _ if !resource::is_enforced(&before.cfg, prefix) => return None,
+            _ if resource::is_observed(&object.cfg, prefix) => "it is only observed",
+            "services" if leaves => "it is stopped",
+            _ if leaves && is_undone => "it is restored from what the node has saved",
+            "files" if leaves => "it is removed if Kraken created it and it is unchanged",
+            _ if leaves && of.process => "it is stopped unless it ran before Kraken managed it",
+            _ if leaves => "it is removed if Kraken created it",
+            _ if resource::exists(&object.cfg, prefix)
+                || before.cfg.get(inherit::PROFILES).is_none() =>
+            {
+                return None;
             }
-            "units" if is_released(object) => {
-                "it is stopped unless it ran before Kraken managed it"
-            }
-            _ if resource::exists(&object.cfg, prefix) => return None,
             _ => "it stays as it is",
         };
         Some(format!("{} is no longer managed: {fate}", prefix.trim_matches('/')))
     };
-    resource::prefixes(&before.cfg).into_iter().filter_map(fate).collect()
+    let lasting = resource::irreversible(schema, &object.cfg, &before.cfg);
+    let lasting = lasting.iter().map(|it| format!("{it} cannot be undone"));
+    resource::prefixes(&before.cfg).into_iter().filter_map(fate).chain(lasting).collect()
+}
+
+/// The changed templates that fail, each for the first node. One that lacks only the facts of a
+/// node that has not reported yet does not count.
+pub(super) fn unrenderable(plan: &ChangePlan) -> Vec<String> {
+    let (scene, empty) = (&plan.scene, State::new());
+    let Some(schema) = scene.store.catalog().node_schema() else { return Vec::new() };
+    let (mut all, mut errors) = (Vec::new(), BTreeMap::new());
+    for change in plan.objects.iter().filter(|it| it.object.key.is_node() && !it.removed) {
+        let node = &*change.object;
+        let changed = LazyCell::new(|| {
+            changed(schema, change.before.as_ref().map_or(&empty, |it| &it.cfg), &node.cfg)
+        });
+        let has_facts = || scene.dsc(node.uid).section("/host/").next().is_some();
+        let is_due = |(prefix, _, source): &(&str, &str, &str)| {
+            changed.contains(prefix)
+                && schema.resource_type(prefix).is_some_and(|it| !it.is_absent(&node.cfg, prefix))
+                && (!template::mentions(source, "facts") || has_facts())
+        };
+        let due = template::of_resources(schema, &node.cfg).into_iter().filter(is_due);
+        all.extend(
+            due.map(|(prefix, key, _)| (node, prefix, key)).take(TRIED_TEMPLATES_MAX - all.len()),
+        );
+    }
+    for ((node, prefix, _), result) in all.iter().zip(contents::render(scene, &scene.store, &all)) {
+        if let Some(Err(why)) = result {
+            errors.entry(prefix).or_insert_with(|| {
+                format!("{} of {}: {why}", prefix.trim_matches('/'), node.key.name)
+            });
+        }
+    }
+    errors.into_values().collect()
 }
 
 /// A diff for each Kubernetes object that changes, except Secrets.

@@ -213,6 +213,15 @@ pub(super) const DELETE: Parameter =
 pub(super) const ALL_NODES: Parameter = Parameter::query("all", Form::Flag, "Selects all nodes.");
 pub(super) const FILE: Parameter =
     Parameter::query("file", Form::Text, "A name below /files.").like("motd").needed();
+pub(super) const RESOURCE: Parameter =
+    Parameter::query("resource", Form::Text, "A resource, as TYPE/KEY or TYPE/IDENTITY.")
+        .like("files/motd")
+        .needed();
+pub(super) const SAVED_VERSION: Parameter = Parameter::query(
+    "version",
+    Form::UpTo(u32::MAX as usize),
+    "One saved version. 1 is the original.",
+);
 pub(super) const SERVICE: Parameter =
     Parameter::query("service", Form::Text, "A service of the node, or a systemd unit.")
         .like("web")

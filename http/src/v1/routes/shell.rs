@@ -78,8 +78,11 @@ pub(super) async fn begin(call: &Call, action: &str) -> Result<(Shell, Lines, Re
     Ok((shell, lines, response))
 }
 
-/// The caller must be allowed on all nodes, or the command runs on none.
-fn targets(store: &Store, which: &Which) -> Result<BTreeSet<Name>, Problem> {
+/// The nodes that a request names or selects. There must be one.
+pub(super) fn chosen<'a>(
+    store: &'a Store,
+    which: &'a Which,
+) -> Result<Vec<&'a Arc<Object>>, Problem> {
     let nodes: Vec<_> = match which {
         Which::All => store.of_kind(NODE_KIND).collect(),
         Which::Selector(selector) => store.matching(NODE_KIND, selector).collect(),
@@ -90,6 +93,12 @@ fn targets(store: &Store, which: &Which) -> Result<BTreeSet<Name>, Problem> {
     if nodes.is_empty() {
         return Err(Problem::NoSuchThing("node that the selector matches".to_owned()));
     }
+    Ok(nodes)
+}
+
+/// The caller must be allowed on all nodes, or the command runs on none.
+fn targets(store: &Store, which: &Which) -> Result<BTreeSet<Name>, Problem> {
+    let nodes = chosen(store, which)?;
     nodes.iter().try_for_each(|node| store.permit_shell(node))?;
     Ok(nodes.into_iter().map(|node| node.key.name.clone()).collect())
 }
@@ -207,7 +216,7 @@ impl Run {
     }
 }
 
-fn failure(reply: ShellReply) -> String {
+pub(super) fn failure(reply: ShellReply) -> String {
     match reply {
         ShellReply::Failed(why) => why,
         ShellReply::Unreachable(why) => format!("unreachable: {why}"),

@@ -1,17 +1,11 @@
 //! Warnings about profiles, and about the references between resources.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_engine::{
     model::{
-        dsc::Dsc,
-        inherit,
-        manifest::NODE_KIND,
-        object::Object,
-        path::Path,
-        resource::{self, ResourceType},
-        selector::Selector,
-        status::Status,
+        dsc::Dsc, inherit, manifest::NODE_KIND, object::Object, path::Path, resource,
+        selector::Selector, status::Status,
     },
     store::Store,
 };
@@ -28,7 +22,9 @@ pub(super) fn old_agent(dsc: &Dsc) -> Option<String> {
 /// resources are checked when their profile is written, unless the node has resources too.
 pub(super) fn with_inherited(store: &Store, node: &Object) -> Option<Object> {
     let cfg = node.cfg.get(inherit::PROFILES).and_then(|_| store.effective_cfg(node))?;
-    let is_other = |path: &Path| ResourceType::of(path.as_str()).is_none();
+    let is_other = |path: &Path| {
+        store.catalog().node_schema().is_none_or(|it| it.resource_type(path.as_str()).is_none())
+    };
     Some(node.with_cfg(if node.cfg.iter().all(|it| is_other(it.0)) {
         cfg.filtered(is_other)
     } else {
@@ -65,6 +61,58 @@ pub(super) fn inherited(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+/// The changed nodes before and after a write. One stands for all that inherit the same change.
+fn changed_nodes<'a>(write: &'a Write<'_>) -> impl Iterator<Item = [&'a Arc<Object>; 2]> {
+    let mut compared = BTreeSet::new();
+    write.after.of_kind(NODE_KIND).filter_map(move |new| {
+        let old = write.before.object(new.uid).filter(|it| it.revision != new.revision)?;
+        let profiles = [old, new].map(|it| it.cfg.get(inherit::PROFILES));
+        (!old.has_same_own_values(new) || compared.insert(profiles)).then_some([old, new])
+    })
+}
+
+/// The effects that a rollback or an undo does not take back.
+pub(super) fn not_undone(write: &Write<'_>, report: &mut Report) {
+    let Some(schema) = write.after.catalog().node_schema().filter(|_| write.scope.is_undo) else {
+        return;
+    };
+    for [old, new] in changed_nodes(write) {
+        let (old, new) = (write.before.effective(old), write.after.effective(new));
+        for part in resource::irreversible(schema, &old.cfg, &new.cfg) {
+            report.general(format!("what {part} has done is not undone"));
+        }
+        let mut observed = resource::prefixes(&old.cfg);
+        observed
+            .retain(|it| resource::is_observed(&old.cfg, it) && !resource::exists(&new.cfg, it));
+        if !observed.is_empty() {
+            report.general(format!(
+                "what is only observed is not restored: {}; if it was enforced earlier, use \
+                 `kraken resource restore`",
+                super::report::list(observed.iter().map(|it| it.trim_matches('/')))
+            ));
+        }
+    }
+}
+
+/// The enforced resources that a profile in observe mode takes over.
+pub(super) fn suspended(write: &Write<'_>, report: &mut Report) {
+    let observes = |it: &Arc<Object>| it.cfg.text(inherit::MODE) == Some(inherit::OBSERVE);
+    if write.scope.is_undo || !write.after.of_kind(inherit::PROFILE_KIND).any(observes) {
+        return;
+    }
+    for [old, new] in changed_nodes(write).filter(|it| !observes(it[1])) {
+        let (old, new) = (write.before.effective(old), write.after.effective(new));
+        let mut prefixes = resource::prefixes(&old.cfg);
+        prefixes.retain(|it| {
+            resource::is_observed(&new.cfg, it) && resource::is_enforced(&old.cfg, it)
+        });
+        if !prefixes.is_empty() {
+            let names = super::report::list(prefixes.iter().map(|it| it.trim_matches('/')));
+            report.general(format!("a profile in observe mode ends the enforcement of {names}"));
+        }
+    }
+}
+
 /// References to resources that the node does not have, and settings that exclude each other.
 pub(super) fn references(store: &Store, node: &Object, found: &mut Vec<Finding>) {
     let Some(schema) = node.key.is_node().then(|| store.catalog().node_schema()).flatten() else {
@@ -75,10 +123,26 @@ pub(super) fn references(store: &Store, node: &Object, found: &mut Vec<Finding>)
         let Some((prefix, key)) = resource::split(path.as_str()) else { continue };
         let has = |key| node.cfg.get(&format!("{prefix}{key}")).is_some();
         let why = match key {
-            "after" | "restartOn" | "reloadOn" => {
-                let missing = value.texts().find(|it| resource::resolve(&node.cfg, it).is_empty());
-                let Some(missing) = missing else { continue };
-                format!("the node has no resource {missing:?}")
+            _ if resource::is_reference(key) && !resource::is_leaving(&node.cfg, prefix) => {
+                let fault = |reference: &str| {
+                    let of =
+                        schema.resource_type(&format!("/{}", reference.trim_start_matches('/')));
+                    let notifies = resource::NOTIFY_KEYS.iter().any(|it| it.0 == key);
+                    match key {
+                        _ if resource::resolve(&node.cfg, reference).is_empty() => {
+                            Some(format!("the node has no resource {reference:?}"))
+                        }
+                        "after" => None,
+                        _ if notifies => of
+                            .is_none_or(|it| !it.refresh)
+                            .then(|| format!("{reference} cannot be notified")),
+                        _ => of
+                            .is_none_or(|it| it.process && !it.refresh)
+                            .then(|| format!("{reference} cannot be watched")),
+                    }
+                };
+                let Some(why) = value.texts().find_map(fault) else { continue };
+                why
             }
             "mode" if has("link") => "a link has no mode".to_owned(),
             _ => continue,

@@ -32,6 +32,8 @@ pub(crate) struct Scope {
     paths: BTreeSet<Path>,
     /// The first paths that merges unset, each with its kind.
     pub(super) unset: BTreeSet<(Name, Path)>,
+    /// Whether it is a rollback or an undo.
+    pub(super) is_undo: bool,
     /// The voting members; empty if the command cannot disrupt one.
     pub(super) voters: BTreeSet<Name>,
 }
@@ -67,6 +69,7 @@ impl Scope {
                 Op::Delete { object, .. } | Op::Own { object, .. } => {
                     scope.add(Target::One(object.clone()));
                 }
+                Op::Undo => scope.is_undo = true,
                 Op::Remove { .. } | Op::Release { .. } => {}
             }
         }

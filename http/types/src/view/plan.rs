@@ -54,6 +54,9 @@ pub struct Outlook {
     /// What would be declared before that: modules that are new, or other than they were.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub declares: Vec<Declares>,
+    /// The templates that nodes could not render.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unrenderable: Vec<String>,
 }
 
 /// A module that would be declared.

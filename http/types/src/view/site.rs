@@ -1,4 +1,4 @@
-//! The JSON of rollouts, rendered files, remote commands and logs.
+//! The JSON of rollouts, rendered files, resources, remote commands and logs.
 
 use std::collections::BTreeMap;
 
@@ -92,4 +92,56 @@ pub(super) fn document_origins(schema: &mut Schema) {
             "additionalProperties": { "type": "string" },
         });
     }
+}
+
+/// How nodes differ from their declared resources.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Drift")]
+pub struct DriftView {
+    /// How many nodes were compared.
+    pub nodes: usize,
+    /// The resources that differ. Nodes with the same result share an entry.
+    pub items: Vec<DifferenceView>,
+    /// The nodes whose last reports were used, as node sets, by the reason.
+    pub estimated: BTreeMap<String, String>,
+}
+
+/// How one resource differs on some nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ResourceDifference")]
+pub struct DifferenceView {
+    /// The nodes, as a node set.
+    pub nodes: String,
+    /// The resource, such as `files/motd`.
+    pub resource: String,
+    /// Each difference, such as "mode is 0666, should be 0600".
+    pub differences: Vec<String>,
+    /// The lines of a unified diff.
+    pub diff: Vec<String>,
+    /// Why its actual state is unknown.
+    pub error: Option<String>,
+}
+
+/// What a node has saved of one resource.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Saved")]
+pub struct SavedView {
+    /// The thing, such as a path or the name of a user.
+    pub identity: String,
+    /// Its versions, oldest first.
+    pub versions: Vec<SavedVersionView>,
+}
+
+/// What a resource was before a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SavedVersion")]
+pub struct SavedVersionView {
+    /// Its number. 1 is the original.
+    pub version: u32,
+    /// When it was saved.
+    pub at: String,
+    /// Its state and its settings.
+    pub settings: BTreeMap<String, String>,
+    /// The content of a file, if this one version was asked for.
+    pub content: Option<String>,
 }

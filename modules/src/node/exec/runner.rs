@@ -4,6 +4,8 @@
 //! so that nothing is ever run beside itself. A check that is slow goes on after the look that
 //! began it was answered, and reports when it has ended.
 
+mod preview;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -17,7 +19,11 @@ use std::{
 
 use futures_util::future::join_all;
 use kraken_actors::{
-    module::{Kit, Mutate, MutateError, ObjectView, Reporter, secrets::Secrets},
+    module::{
+        Kit, Mutate, MutateError, ObjectView, Reporter,
+        resource::{refreshes::Refreshes, roster::followers},
+        secrets::Secrets,
+    },
     task,
 };
 use kraken_engine::model::{
@@ -242,11 +248,19 @@ impl Runner {
             return Err(MutateError::permanent(text));
         };
         end_leftovers(slot, &known.past).await?;
+        let followers =
+            followers(&ask.object).remove(&format!("/execs/{}/", slot.name)).unwrap_or_default();
+        let refreshes = Refreshes::beside(&self.data);
+        let announcement = refreshes.announce(&followers).map_err(MutateError::Transient)?;
         let record = begin(slot, desired, known).await?;
         ask.reporter.progress(&ask.attempt, format!("{} begun", apply.join(" "))).await;
         let mut call = calls.call(apply);
         call.env.insert(RUN_VARIABLE.to_owned(), slot.folder.run(&record.nonce));
         let mut end = ended(run(slot, call, &opened, desired.limit).await);
+        announcement.end(true);
+        refreshes
+            .report(&self.reporter.look(), ask.object.uid, Vec::new(), followers.iter().collect())
+            .await;
         if end.failure.is_none() && calls.check.is_some() {
             check(slot, desired, known).await;
             end.failure = still_to_do(known.checked(desired));
@@ -302,8 +316,15 @@ impl Runner {
             *lock(&slot.node) = object.clone();
             return slot.clone();
         }
+        let slot = Arc::new(self.new_slot(name, desired, object));
+        slots.insert(name.to_string(), slot.clone());
+        slot
+    }
+
+    fn new_slot(&self, name: &Name, desired: DesiredSpec, object: &Arc<ObjectView>) -> Slot {
+        let folder = Folder::new(&self.data, name);
         let known = ExecState { past: folder.past(), is_unsaved: false, checked: None, done: None };
-        let slot = Arc::new(Slot {
+        Slot {
             name: name.clone(),
             folder,
             secrets: self.reporter.secrets().clone(),
@@ -311,9 +332,7 @@ impl Runner {
             node: Mutex::new(object.clone()),
             is_looked_at: AtomicBool::new(false),
             known: tokio::sync::Mutex::new(known),
-        });
-        slots.insert(name.to_string(), slot.clone());
-        slot
+        }
     }
 }
 

@@ -28,6 +28,7 @@ const OWNER: u8 = 0x01;
 const GROUP: u8 = 0x04;
 const MASK: u8 = 0x10;
 const OTHER: u8 = 0x20;
+const CAPABILITIES: &str = "security.capability";
 /// Who may use a file, where a security module decides.
 const LABELS: [&str; 2] = ["security.selinux", "security.SMACK64"];
 /// How the names begin of what people and programs set as they like.
@@ -60,7 +61,7 @@ pub(super) struct Attributes {
 }
 
 /// The extended attributes of a file, as far as they are kept.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Extended {
     access_list: Option<Vec<u8>>,
     others: Vec<(OsString, Vec<u8>)>,
@@ -114,6 +115,23 @@ impl Extended {
             others.extend(get(name)?.map(|value| (name.to_owned(), value)));
         }
         Ok(Self { access_list: get(ACCESS_LIST.as_ref())?, others })
+    }
+
+    /// As [`of`](Self::of), with the capabilities, which are restored with the bytes.
+    pub(super) fn of_original(path: &Path) -> io::Result<Self> {
+        let (mut all, mut value) = (Self::of(path)?, vec![0; XATTR_BYTES_MAX]);
+        let value = value_of(lgetxattr(path, CAPABILITIES, value.as_mut_slice()), value)?;
+        all.others.extend(value.map(|it| (CAPABILITIES.into(), it)));
+        Ok(all)
+    }
+
+    /// These attributes with the capabilities of `original`.
+    pub(super) fn with_capabilities(mut self, original: Option<Self>) -> Self {
+        self.others.retain(|it| it.0 != CAPABILITIES);
+        self.others.extend(
+            original.into_iter().flat_map(|it| it.others).filter(|it| it.0 == CAPABILITIES),
+        );
+        self
     }
 
     fn give(&self, file: &File, mode: u32) -> io::Result<()> {

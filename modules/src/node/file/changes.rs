@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::module::{Mutate, MutateError, ObjectView};
-use kraken_engine::model::{id::Name, resource};
+use kraken_actors::module::{Mutate, MutateError, ObjectView, resource::batcher::Batcher};
+use kraken_engine::model::{id::Name, resource, value::Value};
 
 use super::{
     Keeper, TOP, Target, WRITE_MAX,
@@ -19,7 +19,7 @@ use super::{
     wanted::{Wanted, place},
 };
 use crate::runtime::{
-    batcher::Batcher, mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool,
+    mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool, tracker,
 };
 
 /// From this number of files, syncing their file systems is faster than syncing each.
@@ -34,6 +34,7 @@ enum Action {
     Write,
     Remove,
     Look,
+    Restore,
 }
 
 /// One mutation that waits for its batch.
@@ -63,6 +64,7 @@ impl Keeper {
         let action = match ask.mutation.as_str() {
             "Create" | "Update" | "Repair" => Action::Write,
             "Remove" | "Discard" => Action::Remove,
+            "Restore" => Action::Restore,
             "Look" => Action::Look,
             other => {
                 return Err(MutateError::permanent(format!("module file has no mutation {other}")));
@@ -70,26 +72,31 @@ impl Keeper {
         };
         let name = Name::new(ask.bindings.first().map_or("", |name| name))
             .map_err(MutateError::permanent)?;
+        // Cfg may have changed since the step was decided.
+        if resource::is_observed(&ask.object.cfg, &format!("{TOP}/{name}/")) {
+            return Err(MutateError::Cancelled);
+        }
         let busy = Busy::new(self.clone(), name.clone());
         let age = if action == Action::Look { AGE_FOR_LOOKS } else { Duration::ZERO };
-        let target = match self.target(name.as_str(), &ask.object, age).await {
-            Ok(target) => target,
-            Err(seen) => {
-                let invalid = seen
-                    .drift
-                    .as_ref()
-                    .filter(|_| action != Action::Look)
-                    .map(MutateError::permanent);
-                let error = seen.error.as_ref().map(MutateError::transient).or(invalid);
-                Box::pin(self.report(
-                    self.reporter.look(),
-                    &ask.object,
-                    vec![(name.as_str(), *seen)],
-                ))
-                .await;
-                return error.map_or(Ok(()), Err);
-            }
-        };
+        let target =
+            match self.target(name.as_str(), &ask.object, &self.roster(&ask.object), age).await {
+                Ok(target) => target,
+                Err(seen) => {
+                    let invalid = seen
+                        .drift
+                        .as_ref()
+                        .filter(|_| action != Action::Look)
+                        .map(MutateError::permanent);
+                    let error = seen.error.as_ref().map(MutateError::transient).or(invalid);
+                    Box::pin(self.report(
+                        self.reporter.look(),
+                        &ask.object,
+                        vec![(name.as_str(), *seen)],
+                    ))
+                    .await;
+                    return error.map_or(Ok(()), Err);
+                }
+            };
         let is_checked = action == Action::Write && !check_command(&target).is_empty();
         let change = Change { action, target, object: ask.object.clone(), _busy: busy };
         // A slow check must not hold up other files.
@@ -104,14 +111,24 @@ impl Keeper {
     pub(super) async fn change(self: &Arc<Self>, changes: Vec<Change>) -> Vec<Outcome> {
         let mut outcomes = vec![Ok(()); changes.len()];
         let Some(object) = changes.last().map(|it| &it.object) else { return outcomes };
+        let undone = self.undo(&changes, &mut outcomes).await;
+        let is_due: Vec<bool> = outcomes.iter().map(Result::is_ok).collect();
         let of = |action| {
-            let chosen = changes.iter().enumerate().filter(|(_, it)| it.action == action);
+            let chosen = changes
+                .iter()
+                .enumerate()
+                .filter(|(index, it)| it.action == action && is_due[*index]);
             let mut chosen: Vec<_> = chosen.map(|(index, it)| (index, it.target.clone())).collect();
             // A directory is created before its files, and removed after them.
             chosen.sort_by(|a, b| a.1.at.as_os_str().cmp(b.1.at.as_os_str()));
             chosen
         };
         self.remove(of(Action::Remove), object, &mut outcomes).await;
+        for (index, target) in of(Action::Remove).into_iter().filter(|it| it.1.is_released) {
+            if outcomes[index].is_ok() {
+                outcomes[index] = self.folder.end_takeover(&target).map_err(MutateError::Transient);
+            }
+        }
         self.write(of(Action::Write), object, &mut outcomes).await;
         let look = self.reporter.look();
         let seen = self.see(changes.iter().map(|it| it.target.clone()).collect()).await;
@@ -126,7 +143,32 @@ impl Keeper {
             changes.iter().map(|it| it.target.name.as_str()).zip(seen).collect(),
         )
         .await;
+        tracker::report(&self.reporter.look(), object.uid, undone).await;
         outcomes
+    }
+
+    /// Restores the files that an undo has marked. Returns the marks that are done.
+    async fn undo(
+        self: &Arc<Self>,
+        changes: &[Change],
+        outcomes: &mut [Outcome],
+    ) -> Vec<(String, Option<Value>)> {
+        let mark = |(index, change): (usize, &Change)| {
+            let path = change.target.prefix() + resource::UNDONE;
+            let value =
+                change.target.cfg.get(&path).filter(|_| change.action != Action::Look)?.clone();
+            Some((index, (path, Some(value))))
+        };
+        let (keeper, marked) =
+            (self.clone(), changes.iter().enumerate().filter_map(mark).collect::<Vec<_>>());
+        let targets =
+            marked.iter().map(|it| &changes[it.0].target).map(|it| (it.at.clone(), it.clone()));
+        let results =
+            self.mounts.run_each(targets, WRITE_MAX, move |_, it| keeper.folder.undo(&it)).await;
+        for ((index, _), result) in marked.iter().zip(results) {
+            outcomes[*index] = flatten(result);
+        }
+        marked.into_iter().filter(|it| outcomes[it.0].is_ok()).map(|it| it.1).collect()
     }
 
     async fn remove(
@@ -142,12 +184,14 @@ impl Keeper {
         let items =
             targets.iter().map(|(_, it)| (it.at.clone(), (it.clone(), wanted.contains(&*it.at))));
         let keeper = self.clone();
-        let work = move |_: &Path, (it, is_kept): (Arc<Target>, bool)| {
-            if it.is_released {
-                keeper.folder.release(&it.name, is_kept)
-            } else {
-                keeper.folder.remove(&keeper.node, &it.name, &it.cfg)
-            }
+        let work = move |at: &Path, (it, is_kept): (Arc<Target>, bool)| {
+            keeper.folder.announced(&it, at, || {
+                if it.is_released {
+                    keeper.folder.release(&it.name, is_kept)
+                } else {
+                    keeper.folder.remove(&keeper.node, &it.name, &it.cfg)
+                }
+            })
         };
         for (result, (index, _)) in
             self.mounts.run_each(items, WRITE_MAX, work).await.into_iter().zip(&targets)
@@ -185,17 +229,22 @@ impl Keeper {
                     systems
                         .extend(staged.device.filter(|_| !syncs).map(|it| (it, target.at.clone())));
                     indexes.push((index, staged.device));
-                    files.push((target.at.clone(), staged));
+                    files.push((target.at.clone(), (staged, target)));
                 }
                 other => outcomes[index] = other.map(drop),
             }
         }
         let (keeper, unsynced) = (self.clone(), Arc::new(self.sync(&systems).await));
-        let commit =
-            move |_: &Path, staged: Staged| match staged.device.and_then(|it| unsynced.get(&it)) {
-                Some(error) => Err(error.clone()),
-                None => Ok(keeper.folder.commit(staged, syncs)?),
-            };
+        let commit = move |at: &Path, (staged, it): (Staged, Arc<Target>)| match staged
+            .device
+            .and_then(|it| unsynced.get(&it))
+        {
+            Some(error) => Err(error.clone()),
+            None if !it.roster.followers(&it.prefix()).is_empty() && staged.changes_content() => {
+                Ok(keeper.folder.announced(&it, at, || keeper.folder.commit(staged, syncs))?)
+            }
+            None => Ok(keeper.folder.commit(staged, syncs)?),
+        };
         let results = self.mounts.run_each(files, WRITE_MAX, commit).await;
         let (unsynced, mut moved) = (self.sync(&systems).await, Vec::new());
         for (result, (index, device)) in results.into_iter().zip(indexes) {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kraken_actors::module::ObjectView;
+use kraken_actors::module::{ObjectView, resource::roster::Roster};
 use kraken_engine::model::{
     id::Name,
     mutex::lock,
@@ -61,6 +61,7 @@ impl Keeper {
         &self,
         name: &str,
         object: &ObjectView,
+        roster: &Arc<Roster>,
         age: Duration,
     ) -> Result<Arc<Target>, Box<Observation>> {
         let invalid = |why: String| Observation::drifted(String::new(), why);
@@ -72,6 +73,9 @@ impl Keeper {
             None => place(&self.node, &name, &cfg, self.folder.root())
                 .map_err(|it| invalid(it.to_string()))?,
         };
+        if let Some(why) = roster.conflicts.get(name.as_str()) {
+            return Err(Box::new(Observation::unknown(at.display().to_string(), why.clone())));
+        }
         let opened = match Box::pin(self.open(&name, &cfg, object, age)).await {
             // A file can be removed although its secret is gone or its template fails.
             Err(_) if cfg.text(&format!("{TOP}/{name}/state")) == Some("ABSENT") => Some("".into()),
@@ -80,7 +84,7 @@ impl Keeper {
         if opened.is_some() {
             cfg.put(&format!("{TOP}/{name}/{OPENED}"), opened);
         }
-        Ok(Arc::new(Target { name, at: at.into(), cfg, is_released }))
+        Ok(Arc::new(Target { name, at: at.into(), cfg, is_released, roster: roster.clone() }))
     }
 
     /// The content in Base64, unless it is literal.

@@ -2,6 +2,7 @@
 //!
 //! `records/<name>.json` in the module's folder holds what was written last of each file.
 
+mod originals;
 mod staged;
 
 use std::{
@@ -11,14 +12,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kraken_actors::module::MutateError;
-use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, state::State};
+use kraken_actors::module::{
+    MutateError,
+    resource::{ledger::Ledger, refreshes::Refreshes},
+};
+use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, resource, state::State};
 use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-pub(super) use self::staged::Staged;
+pub(super) use self::{
+    originals::claim,
+    staged::{Staged, check_type},
+};
 use super::{
     attributes::{Access, Attributes, Extended},
     observation::{self, Observation, State as Seen},
@@ -87,6 +94,20 @@ pub(super) enum Error {
         /// What to declare.
         remedy: &'static str,
     },
+    /// The file cannot be read in order to save it.
+    #[error(
+        "{path:?} is unchanged, because it cannot be saved: {source}; \
+         to change it without a copy, set `save: false`"
+    )]
+    Unsaved {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// The ledger cannot be read or written.
+    #[error("{0}")]
+    Ledger(String),
     /// Drift that Cfg says to leave.
     #[error("{path:?} has drifted, and onDrift is REPORT: {drift}")]
     OnlyReported {
@@ -98,8 +119,10 @@ pub(super) enum Error {
 }
 
 /// The folder of the module, and where relative paths start.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Folder {
+    ledger: Ledger,
+    refreshes: Refreshes,
     records: PathBuf,
     root: PathBuf,
 }
@@ -118,6 +141,9 @@ struct Record {
     unfinished: bool,
     #[serde(default)]
     origin: Origin,
+    /// Whether Cfg has stopped enforcing the file since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unmanaged: bool,
 }
 
 /// How a file came to be managed.
@@ -143,7 +169,10 @@ impl Error {
         match self {
             Self::Wanted(error) => error.is_permanent(),
             // Whoever put something there may move it away.
-            Self::InTheWay { .. } | Self::NotRegular { .. } => false,
+            Self::InTheWay { .. }
+            | Self::NotRegular { .. }
+            | Self::Unsaved { .. }
+            | Self::Ledger(_) => false,
             Self::OnlyReported { .. } => true,
             Self::Io { source, .. } => {
                 let kinds = [io::ErrorKind::InvalidInput, io::ErrorKind::InvalidFilename];
@@ -159,7 +188,15 @@ impl Folder {
         let records = data.join(RECORDS);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
         fs::create_dir_all(&root)?;
-        Ok(Self { records, root })
+        Ok(Self { ledger: Ledger::open(data)?, refreshes: Refreshes::beside(data), records, root })
+    }
+
+    pub(super) fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    pub(super) fn refreshes(&self) -> &Refreshes {
+        &self.refreshes
     }
 
     /// Where relative paths start.
@@ -167,7 +204,7 @@ impl Folder {
         &self.root
     }
 
-    /// What a file is. One that is as Cfg asks is taken as written, whoever wrote it.
+    /// Observes a file. If it is enforced and as desired, it is recorded, whoever wrote it.
     pub(super) fn see(&self, node: &Name, name: &Name, cfg: &State) -> Observation {
         let wanted = match wanted(node, name, cfg, &self.root) {
             Ok(wanted) => wanted,
@@ -176,10 +213,10 @@ impl Folder {
             }
             Err(error) => return Observation::drifted(String::new(), error.to_string()),
         };
-        self.compare(name, wanted)
+        self.compare(name, wanted, !resource::is_observed(cfg, &format!("/files/{name}/")))
     }
 
-    fn compare(&self, name: &Name, wanted: Wanted) -> Observation {
+    fn compare(&self, name: &Name, wanted: Wanted, records: bool) -> Observation {
         let record = self.record(name).filter(|record| record.written.at == wanted.at);
         let needs_bytes =
             !wanted.keeps_content || record.as_ref().is_some_and(|it| !it.written.keeps_content);
@@ -196,7 +233,7 @@ impl Folder {
         if record.as_ref().is_some_and(|record| record.unfinished) && !is_as_wanted {
             return Observation::unfinished(observation.at);
         }
-        if observation.state == Some(Seen::Present) {
+        if records && observation.state == Some(Seen::Present) {
             let held = record.as_ref().map(|record| record.written.clone());
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
             let origin = record.as_ref().map(|it| it.origin).unwrap_or_default();
@@ -227,7 +264,7 @@ impl Folder {
         self.remove_record(name)
     }
 
-    /// Removes a file, whatever it holds.
+    /// Saves a file and removes it, whatever it holds.
     pub(super) fn remove(&self, node: &Name, name: &Name, cfg: &State) -> Result<(), Error> {
         let path = place(node, name, cfg, &self.root)?;
         let drift = self.see(node, name, cfg).drift;
@@ -236,6 +273,7 @@ impl Folder {
         {
             return Err(Error::OnlyReported { path, drift });
         }
+        self.save(name, &path, cfg, None)?;
         let is_directory = Form::of(name, cfg) == Form::Directory;
         match if is_directory { fs::remove_dir(&path) } else { fs::remove_file(&path) } {
             Ok(()) => {}
@@ -318,6 +356,7 @@ impl Record {
             written: written.for_record(),
             had,
             unfinished: false,
+            is_unmanaged: false,
             origin,
         }
     }
@@ -344,6 +383,11 @@ fn attributes(wanted: &Wanted, had: Option<Access>) -> io::Result<Attributes> {
 
 /// Inspects a path, without following a link there and without waiting for a pipe.
 pub(super) fn look(path: &Path, needs_bytes: bool) -> io::Result<Found> {
+    read_up_to(path, if needs_bytes { PROPOSAL_BYTES_MAX as u64 + 1 } else { 0 })
+}
+
+/// The same with at most `limit` bytes of a regular file.
+pub(super) fn read_up_to(path: &Path, limit: u64) -> io::Result<Found> {
     let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
     let file = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
         Ok(file) => file,
@@ -370,9 +414,7 @@ pub(super) fn look(path: &Path, needs_bytes: bool) -> io::Result<Found> {
         return Ok(Found::Other("not a regular file".to_owned()));
     }
     let mut bytes = Vec::new();
-    if needs_bytes {
-        file.take(PROPOSAL_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    }
+    file.take(limit).read_to_end(&mut bytes)?;
     Ok(Found::File(Contents { bytes, length: metadata.len(), access: Access::of(&metadata) }))
 }
 
@@ -380,13 +422,16 @@ fn is_nothing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
+fn is_unchanged(written: &Wanted) -> bool {
+    look(&written.at, !written.keeps_content)
+        .is_ok_and(|it| observation::difference(&it, written).is_none())
+}
+
 /// Removes a file that this module created, if nobody has changed it. A file without declared
 /// content must still be empty.
 pub(super) fn remove_unchanged(created: Wanted) {
     let written = &Wanted { keeps_content: false, ..created };
-    let unchanged = look(&written.at, true)
-        .is_ok_and(|found| observation::difference(&found, written).is_none());
-    if !unchanged {
+    if !is_unchanged(written) {
         return;
     }
     let remove = if written.form == Form::Directory { fs::remove_dir } else { fs::remove_file };

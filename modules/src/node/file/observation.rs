@@ -131,6 +131,7 @@ mod tests {
 
     fn wanted(content: &str, spec: &str) -> Wanted {
         Wanted {
+            names_secret: false,
             at: "/x".into(),
             content: content.to_owned(),
             mode: 0o644,

@@ -11,14 +11,11 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kraken_actors::module::ObjectView;
+use kraken_actors::module::{ObjectView, resource::roster::withdrawn};
 use kraken_engine::model::{id::Name, mutex::lock, state::State};
 
 use super::{Keeper, LOOK_MAX, TOP, wanted::place};
-use crate::runtime::{
-    secrets::AGE_FOR_LOOKS,
-    spec_reader::{names, withdrawn},
-};
+use crate::runtime::{secrets::AGE_FOR_LOOKS, spec_reader::names};
 
 /// How many files each poll reads although their metadata is unchanged.
 const VERIFIED_PER_POLL: usize = 64;
@@ -83,7 +80,7 @@ fn fingerprint(path: &Path, now: Duration) -> Option<Fingerprint> {
 
 impl Keeper {
     pub(super) async fn poll(self: &Arc<Self>, object: Arc<ObjectView>) {
-        let look = self.reporter.look();
+        let (look, roster) = (self.reporter.look(), self.roster(&object));
         let last = lock(&self.index).object.take().filter(|last| last.uid == object.uid);
         let is_same =
             last.as_ref().is_some_and(|it| Arc::ptr_eq(it, &object) || it.cfg == object.cfg);
@@ -95,9 +92,10 @@ impl Keeper {
             entries = self.entries(&object.cfg, if last.is_some() { entries } else { Vec::new() });
         }
         let due = self.due(&mut entries).await;
-        let targets =
-            join_all(due.iter().map(|it| self.target(&entries[*it].name, &object, AGE_FOR_LOOKS)))
-                .await;
+        let targets = join_all(
+            due.iter().map(|it| self.target(&entries[*it].name, &object, &roster, AGE_FOR_LOOKS)),
+        )
+        .await;
         let mut seen = self.see(targets.iter().flatten().cloned().collect()).await.into_iter();
         let seen =
             targets.into_iter().filter_map(|it| it.map_or_else(|it| Some(*it), |_| seen.next()));

@@ -2,17 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_actors::module::{Look, ObjectView};
+use kraken_actors::module::{Look, ObjectView, resource::roster::is_displaced};
 use kraken_engine::model::{mutex::lock, path::Path, resource, value::Value};
 
 use super::{
     Keeper, LOOK_MAX, TOP, Target,
     observation::{Observation, State as FileState},
 };
-use crate::runtime::{
-    mounts::Unanswered,
-    spec_reader::{is_displaced, referenced_files},
-};
+use crate::runtime::{mounts::Unanswered, spec_reader::referenced_files};
 
 type Values = Vec<(Path, Option<Value>)>;
 
@@ -51,7 +48,9 @@ impl Keeper {
         files: Vec<(&str, Observation)>,
     ) {
         let (followers, mut values, mut events) = (followers(object), Values::new(), Vec::new());
+        let (roster, mut notified) = (self.roster(object), Vec::new());
         for (name, seen) in files {
+            notified.extend(roster.followers(&[TOP, "/", name, "/"].concat()));
             values.extend(values_of(name, &seen, object));
             if let Some(paths) = followers.get(name).filter(|_| self.has_changed(name)) {
                 values.extend(paths.iter().map(|path| (path.clone(), Some("OUTDATED".into()))));
@@ -62,7 +61,7 @@ impl Keeper {
                 events.extend(drift.map(|drift| format!("file {name} has drifted: {drift}")));
             }
         }
-        look.saw(object.uid, values).await;
+        self.folder.refreshes().report(&look, object.uid, values, notified).await;
         for event in events {
             self.reporter.event(object.uid, event).await;
         }

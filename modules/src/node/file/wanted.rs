@@ -78,6 +78,9 @@ pub(super) struct Wanted {
     /// Whether the content is a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<SecretAs>,
+    /// Whether the file or its template names a secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) names_secret: bool,
     /// The permissions; of a new file only, where they are not looked at.
     pub(super) mode: u32,
     /// Whether the permissions are looked at. What was written before that could be chosen has no
@@ -186,7 +189,7 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
     let asked = asked(name, cfg);
     let (uid, gid) = asked.text("owner").map_or(Ok((None, None)), owner)?;
     let form = Form::of(name, cfg);
-    let is_secret = asked.text("secret").is_some() || !asked.secrets().is_empty();
+    let is_secret = has_secrets(name, cfg);
     let secret = (is_secret || form == Form::Derived).then_some(SecretAs::Base64);
     let default_mode = match form {
         Form::Directory => MODE_OF_DIRECTORIES,
@@ -203,6 +206,7 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
         content: content.to_owned(),
         keeps_content: form == Form::Literal && !is_secret && asked.value("content").is_none(),
         secret,
+        names_secret: is_secret,
         mode: asked.text("mode").map_or(Ok(default_mode), mode)?,
         mode_asked: form != Form::Link && (asked.text("mode").is_some() || is_secret),
         form,
@@ -233,6 +237,11 @@ pub(super) fn check(name: &Name, cfg: &State) -> Result<(), Error> {
         return Err(Error::Home(path.to_owned()));
     }
     place(name, name, cfg, Path::new("/")).map(drop)
+}
+
+/// Whether a file is a secret, or its template names one.
+pub(super) fn has_secrets(name: &Name, cfg: &State) -> bool {
+    cfg.below(&format!("{TOP}/{name}/secret")).next().is_some()
 }
 
 /// Whether drift of a file is only to be reported.

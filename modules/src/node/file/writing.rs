@@ -37,7 +37,7 @@ pub(super) fn make_directory(wanted: &Wanted) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
         made => made.map(|()| true)?,
     };
-    set_access(wanted, OFlag::O_DIRECTORY, is_new || wanted.mode_asked)
+    set_access(wanted, is_new || wanted.mode_asked)
 }
 
 /// Creates an empty file with the attributes `new`, or corrects the owner and mode of the existing
@@ -48,18 +48,20 @@ pub(super) fn touch(wanted: &Wanted, new: &Attributes) -> io::Result<()> {
         // A later attempt would take a half-made file for somebody else's.
         created => return new.give(&created?).inspect_err(|_| drop(fs::remove_file(&wanted.at))),
     }
-    set_access(wanted, OFlag::O_NONBLOCK, wanted.mode_asked)
+    set_access(wanted, wanted.mode_asked)
 }
 
 /// Sets the owner in place, and perhaps the mode. If a crash loses that, the next poll finds it.
-fn set_access(wanted: &Wanted, flag: OFlag, sets_mode: bool) -> io::Result<()> {
-    let flags = (OFlag::O_NOFOLLOW | flag).bits();
-    let file = OpenOptions::new().read(true).custom_flags(flags).open(&wanted.at)?;
-    give_owner(&file, (wanted.uid, wanted.gid), Access::of(&file.metadata()?))?;
-    if sets_mode {
-        file.set_permissions(Permissions::from_mode(wanted.mode))?;
-    }
-    Ok(())
+fn set_access(wanted: &Wanted, sets_mode: bool) -> io::Result<()> {
+    let file = open_in_place(&wanted.at, (wanted.uid, wanted.gid))?;
+    if sets_mode { file.set_permissions(Permissions::from_mode(wanted.mode)) } else { Ok(()) }
+}
+
+/// Opens a file or a directory, but no link, and gives it an owner.
+pub(super) fn open_in_place(path: &Path, owner: (Option<u32>, Option<u32>)) -> io::Result<File> {
+    let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
+    let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+    give_owner(&file, owner, Access::of(&file.metadata()?)).map(|()| file)
 }
 
 /// Whether a file that could not be replaced may still be written to.

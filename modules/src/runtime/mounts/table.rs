@@ -12,6 +12,12 @@ use std::{
 pub(crate) struct Mount {
     /// Tells it from others while it is there.
     pub(crate) id: String,
+    /// The id of the mount on which it lies.
+    pub(crate) parent: String,
+    /// The directory of the file system that is mounted; `/` except for binds and subvolumes.
+    pub(crate) root: String,
+    /// The options of the file system, such as `rw,size=1024k`.
+    pub(crate) fs_options: String,
     /// `major:minor` of the file system.
     pub(crate) device: String,
     /// Where it is mounted.
@@ -52,6 +58,9 @@ fn mount(line: &[u8]) -> Option<Mount> {
     let point = OsString::from_vec(unescaped(fields.get(4)?));
     Some(Mount {
         id: text(0)?,
+        parent: text(1)?,
+        root: text(3)?,
+        fs_options: text(dash + 9).unwrap_or_default(),
         device: text(2)?,
         point: point.into(),
         fs_type: text(dash + 7)?,

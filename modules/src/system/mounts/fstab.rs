@@ -43,10 +43,20 @@ pub(super) fn with(table: &[u8], path: &str, mut entry: Option<&Entry>) -> Vec<u
             [&entry.device, path, &entry.fs_type, &entry.options].map(escape).join(" ")
         )
     };
-    let mut result = Vec::new();
+    let (mut result, is_new) = (Vec::new(), find(table, path).is_none());
     for line in lines(table) {
         match fields(line, path) {
-            None => result.extend(line),
+            None => {
+                // `mount -a` goes by the order of lines, so a parent stands before its children.
+                let point = line.split(u8::is_ascii_whitespace).filter(|it| !it.is_empty()).nth(1);
+                let is_below =
+                    |it| Path::new(&*String::from_utf8_lossy(&unescaped(it))).starts_with(path);
+                if is_new && !line.trim_ascii().starts_with(b"#") && point.is_some_and(is_below) {
+                    result
+                        .extend(entry.take().map(|it| format(it, &[])).unwrap_or_default().bytes());
+                }
+                result.extend(line);
+            }
             Some(old) => result.extend(
                 entry
                     .take()
@@ -59,6 +69,30 @@ pub(super) fn with(table: &[u8], path: &str, mut entry: Option<&Entry>) -> Vec<u
     if let Some(entry) = entry {
         result.extend(result.last().filter(|last| **last != b'\n').map(|_| b'\n'));
         result.extend(format(entry, &[]).bytes());
+    }
+    result
+}
+
+/// The lines of a mount point as they are written, each with its index.
+pub(super) fn lines_of(table: &[u8], path: &str) -> Vec<(usize, Vec<u8>)> {
+    lines(table)
+        .map(<[u8]>::to_vec)
+        .enumerate()
+        .filter(|it| fields(&it.1, path).is_some())
+        .collect()
+}
+
+/// The table with lines from [`lines_of`] in place of the present ones.
+pub(super) fn with_lines(table: &[u8], path: &str, saved: &[(usize, Vec<u8>)]) -> Vec<u8> {
+    let now = lines_of(table, path).first().map(|it| it.0).filter(|_| saved.len() == 1);
+    let mut all: Vec<&[u8]> = lines(table).filter(|it| fields(it, path).is_none()).collect();
+    for (index, line) in saved {
+        all.insert(now.unwrap_or(*index).min(all.len()), line);
+    }
+    let mut result = Vec::new();
+    for line in all {
+        result.extend(result.last().filter(|last| **last != b'\n').map(|_| b'\n'));
+        result.extend(line);
     }
     result
 }

@@ -3,27 +3,21 @@
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
+use kraken_actors::module::resource::{Instance, Refresh, Result};
+use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
-use super::Unit;
+use super::systemd::{Unit, drop_ins};
 use crate::{
     node::file,
     runtime::spec_reader::referenced_files,
-    system::{Desired, config_file},
+    system::{config_file, name},
 };
 
 /// The entry of the drop-ins among the digests. No file has this name.
-const DROP_INS: &str = "/dropIns";
+pub(super) const DROP_INS: &str = "/dropIns";
 
 type Digests = BTreeMap<String, String>;
-
-/// What a running unit needs in order to use its present files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Lag {
-    None,
-    Reload,
-    Restart,
-}
 
 /// The files of a unit as they are now.
 pub(super) struct Inputs {
@@ -45,92 +39,159 @@ pub(super) struct Record {
     pub(super) taken: Digests,
     /// A restart that has begun: the invocation before it, and the files.
     pub(super) pending: Option<(String, Digests)>,
+    /// The id of the boot in which it last ran as it should.
+    ran_in_boot: String,
+}
+
+fn digest_of_drop_ins(desired: &Instance) -> String {
+    drop_ins(desired).into_values().collect()
 }
 
 impl Record {
-    pub(super) fn lag(&self, now: &Inputs) -> Lag {
+    /// What a running unit needs in order to use its present files.
+    pub(super) fn lag(&self, now: &Inputs) -> Option<Refresh> {
         let changed =
             now.digests.iter().filter(|(name, digest)| self.taken.get(*name) != Some(digest));
-        let lags =
-            changed.map(
-                |(name, _)| if now.reloadable.contains(name) { Lag::Reload } else { Lag::Restart },
-            );
-        lags.chain(self.has_crashed.then_some(Lag::Restart)).max().unwrap_or(Lag::None)
+        let lags = changed.map(|(name, _)| {
+            if now.reloadable.contains(name) { Refresh::Reload } else { Refresh::Restart }
+        });
+        lags.chain(self.has_crashed.then_some(Refresh::Restart)).max()
+    }
+
+    pub(super) fn is_of(&self, identity: &str) -> bool {
+        self.name.strip_suffix(".service").unwrap_or(&self.name) == identity
+    }
+
+    pub(super) fn has_other_drop_ins(&self, desired: &Instance) -> bool {
+        self.taken.get(DROP_INS) != Some(&digest_of_drop_ins(desired))
     }
 }
 
-/// The module's directory.
-pub(super) struct Records(pub(super) PathBuf);
+/// The records of all units, each named after its key in Cfg.
+pub(super) struct Records {
+    directory: PathBuf,
+    boot: String,
+}
 
 impl Records {
+    /// The file that notes a restart of a unit that has left.
+    pub(super) fn restart_note(&self, desired: &Instance) -> PathBuf {
+        self.directory.join(format!("{}.restarting", desired.name))
+    }
+
+    pub(super) fn new(directory: PathBuf) -> Self {
+        let boot = config_file::text("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        Self { directory, boot }
+    }
+
     /// Records that a unit will start with the files as they are now, so that it needs no restart
     /// for them. The record has no name until the unit is first observed.
-    pub(super) fn note_boot(&self, desired: &Desired) -> Result<(), String> {
+    pub(super) fn note_boot(&self, desired: &Instance) -> Result {
         let mut taken = self.inputs(desired).digests;
         taken.insert(DROP_INS.to_owned(), String::new());
         self.write(desired, Some(&Record { taken, ..Record::default() }))
     }
 
-    fn path(&self, desired: &Desired) -> PathBuf {
-        self.0.join(format!("{}.json", desired.key))
+    /// Whether a unit has run since the machine booted.
+    pub(super) fn has_run(&self, record: &Record) -> bool {
+        !self.boot.is_empty() && record.ran_in_boot == self.boot
     }
 
-    pub(super) fn read(&self, desired: &Desired) -> Option<Record> {
-        serde_json::from_slice(&fs::read(self.path(desired)).ok()?).ok()
+    fn path(&self, key: &str) -> PathBuf {
+        self.directory.join(format!("{key}.json"))
     }
 
-    pub(super) fn write(&self, desired: &Desired, record: Option<&Record>) -> Result<(), String> {
-        config_file::write(
-            self.path(desired),
-            record.map(|it| serde_json::to_vec(it).unwrap_or_default()),
-        )
+    pub(super) fn read(&self, key: &str) -> Option<Record> {
+        serde_json::from_slice(&fs::read(self.path(key)).ok()?).ok()
     }
 
-    pub(super) fn inputs(&self, desired: &Desired) -> Inputs {
-        let (cfg, data) = (&desired.node.cfg, self.0.with_file_name("file"));
-        let [restarting, mut reloadable] = ["restartOn", "reloadOn"]
-            .map(|key| referenced_files(cfg, desired.list(key).into_iter().flatten()));
+    /// The record of a unit under its present key.
+    pub(super) fn find(&self, desired: &Instance) -> Option<Record> {
+        self.read(&desired.name).filter(|it| it.is_of(&desired.identity))
+    }
+
+    /// Takes over the record of the same unit from a key that is gone.
+    fn inherit(&self, desired: &Instance) -> Option<Record> {
+        fs::read_dir(&self.directory).ok()?.flatten().find_map(|file| {
+            let key = file.file_name().to_str()?.strip_suffix(".json")?.to_owned();
+            let is_gone = !resource::is_enforced(&desired.node.cfg, &format!("/units/{key}/"));
+            let record =
+                is_gone.then(|| self.read(&key))?.filter(|it| it.is_of(&desired.identity))?;
+            if desired.is_enforced {
+                fs::rename(file.path(), self.path(&desired.name)).ok()?;
+            }
+            Some(record)
+        })
+    }
+
+    pub(super) fn write(&self, desired: &Instance, record: Option<&Record>) -> Result {
+        Ok(config_file::write(
+            self.path(&desired.name),
+            record.map(serde_json::to_vec).transpose()?,
+        )?)
+    }
+
+    pub(super) fn inputs(&self, desired: &Instance) -> Inputs {
+        let (cfg, data) = (&desired.node.cfg, self.directory.with_file_name("file"));
+        let [restarting, mut reloadable] = WATCH_KEYS
+            .map(|(key, _)| referenced_files(cfg, cfg.texts(&[desired.prefix(), key].concat())));
         reloadable.retain(|name| !restarting.contains(name));
-        let files = restarting.iter().chain(&reloadable);
+        // A tombstone of feature level 4 says itself whether its file has changed.
+        let is_followed = |it: &&String| {
+            [resource::LEAVING, resource::OBSERVED]
+                .iter()
+                .all(|key| !cfg.is_true(&format!("/files/{it}/{key}")))
+        };
+        let files = restarting.iter().chain(&reloadable).filter(is_followed);
         let mut digests: Digests =
             files.filter_map(|it| Some((it.clone(), file::digest_in_place(&data, it)?))).collect();
-        let prefix = format!("{}dropIns/", desired.prefix);
-        digests.insert(
-            DROP_INS.to_owned(),
-            cfg.below(&prefix).filter_map(|it| it.1.as_str()).collect(),
-        );
+        digests.insert(DROP_INS.to_owned(), digest_of_drop_ins(desired));
+        let entry = |how: &Refresh| format!("/{}", how.as_str());
+        digests.extend(desired.refreshes.iter().map(|(how, id)| (entry(how), id.clone())));
+        reloadable.push(entry(&Refresh::Reload));
         Inputs { digests, reloadable }
     }
 
-    /// Brings the record of a unit up to date with what has happened without this module.
-    pub(super) fn follow(
-        &self,
-        desired: &Desired,
-        unit: &Unit,
-        now: &Inputs,
-    ) -> Result<Record, String> {
-        let known = self.read(desired).filter(|it| it.name == desired.name());
-        let at_boot = || self.read(desired).filter(|it| it.name.is_empty());
-        let mut record = known.unwrap_or_else(|| Record {
-            name: desired.name().to_owned(),
-            ran_before: !unit.is_stopped(),
-            taken: at_boot()
-                .map_or_else(|| [(DROP_INS.to_owned(), String::new())].into(), |it| it.taken),
-            ..Record::default()
-        });
+    /// Brings the record of a unit up to date with what has happened without this module. It is
+    /// written only if the unit is enforced.
+    pub(super) fn follow(&self, desired: &Instance, unit: &Unit, now: &Inputs) -> Result<Record> {
+        let at_boot = || self.read(&desired.name).filter(|it| it.name.is_empty());
+        let found = || {
+            [(DROP_INS.to_owned(), unit.drop_ins().unwrap_or_default().into_values().collect())]
+                .into()
+        };
+        let mut record =
+            self.find(desired).or_else(|| self.inherit(desired)).unwrap_or_else(|| Record {
+                name: name(desired).to_owned(),
+                ran_before: !unit.is_stopped(),
+                taken: at_boot().map_or_else(found, |it| it.taken),
+                ..Record::default()
+            });
         if let Some((_, digests)) =
             record.pending.take_if(|it| unit.is_active() && it.0 != unit.get("InvocationID"))
         {
             record.taken = digests;
         }
-        // A file that was already as desired is no reason to restart.
-        for (name, digest) in now.digests.iter().filter(|it| it.0 != DROP_INS) {
+        // A file that was already as desired, or that has only got another key, needs no restart.
+        for (name, digest) in now.digests.iter().filter(|it| !it.0.starts_with('/')) {
+            let is_renamed = || {
+                record.taken.iter().any(|(old, it)| it == digest && !now.digests.contains_key(old))
+            };
             if record.taken.get(name).is_none_or(String::is_empty)
-                && !file::was_written(&self.0.with_file_name("file"), name)
+                && (!file::was_written(&self.directory.with_file_name("file"), name)
+                    || is_renamed())
             {
                 record.taken.insert(name.clone(), digest.clone());
             }
         }
-        self.write(desired, Some(&record)).map(|()| record)
+        if !desired.is_present {
+            record.ran_in_boot.clear();
+        } else if unit.is_active() {
+            record.ran_in_boot.clone_from(&self.boot);
+        }
+        if desired.is_enforced {
+            self.write(desired, Some(&record))?;
+        }
+        Ok(record)
     }
 }

@@ -12,8 +12,9 @@ use crate::{
         frame::{CfgDelta, Frame, Role},
     },
     model::{
+        guards,
         id::{Revision, Uid},
-        inherit, kept_files,
+        inherit,
         manifest::NODE_KIND,
         object::Object,
         resource,
@@ -89,16 +90,16 @@ impl Session {
             return object;
         }
         let mut cfg = resource::without(&object.cfg, |prefix| withheld.contains(prefix));
-        let wanted = withheld.iter().filter(|it| !object.cfg.is_true(&format!("{it}released")));
+        let wanted = withheld.iter().filter(|it| !resource::is_leaving(&object.cfg, it));
         let names: Vec<&str> = wanted.take(8).map(|it| it.trim_matches('/')).collect();
         cfg.put(inherit::UPGRADE, (!names.is_empty()).then(|| names.join(", ").into()));
         Arc::new(object.with_cfg(cfg))
     }
 
-    /// An object in which a child of an earlier release empties no file.
+    /// An object with which a child of an earlier release does no harm.
     fn guarded(&self, object: Arc<Object>) -> Arc<Object> {
         let is_old = self.hello.as_ref().is_some_and(|hello| hello.level < Some(SAFETY_LEVEL));
-        if is_old { kept_files::on_node(object, kept_files::guarded) } else { object }
+        if is_old { guards::on_node(object, guards::guarded) } else { object }
     }
 
     /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes

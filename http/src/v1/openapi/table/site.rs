@@ -1,11 +1,11 @@
-//! The routes of templates, staged rollouts, remote commands and logs.
+//! The routes of templates, resources, staged rollouts, remote commands and logs.
 
 use kraken_types::{
     headers::JSON,
     view::{
         List,
         machines::{SerialData, SerialOpen},
-        site::{ContentView, RolloutView, RunBody, RunLine},
+        site::{ContentView, DriftView, RolloutView, RunBody, RunLine, SavedView},
         write::Written,
     },
 };
@@ -18,7 +18,7 @@ use crate::{
     v1::openapi::{
         parameter::{
             ALL_NODES, AUTHOR, DRY_RUN, EXPECT, FILE, FOLLOW, LINES, NAMES, NOTE, REQUEST_ID,
-            SELECTOR, SERVICE,
+            RESOURCE, SAVED_VERSION, SELECTOR, SERVICE,
         },
         table::objects::{content, found},
     },
@@ -28,6 +28,8 @@ use crate::{
 const NODE: &[&str] = &["no_such_object", "no_such_thing"];
 const STEERED: &[Answer] =
     &[Answer { text: "Success.", contents: &[content(JSON, of::<Written>)], ..DONE }];
+
+const SAVED: &[Answer] = &[Answer { headers: &[], ..found(&[content(JSON, of::<SavedView>)]) }];
 
 const fn steer(name: &'static str, path: &'static str, text: &'static str) -> Operation {
     Operation {
@@ -46,6 +48,36 @@ pub(super) const OPERATIONS: &[Operation] = &[
             Path("/v1/render/{name}"),
             "The desired content of a node's file, with secrets masked.",
             &[Answer { headers: &[], ..found(&[content(JSON, of::<ContentView>)]) }],
+        )
+    },
+    Operation {
+        takes: &[NAMES, SELECTOR],
+        fails: &[ANY, ASKED, NODE],
+        ..read(
+            "drift",
+            Path("/v1/drift"),
+            "How the machines of nodes differ from their declared resources.",
+            &[Answer { headers: &[], ..found(&[content(JSON, of::<DriftView>)]) }],
+        )
+    },
+    Operation {
+        takes: &[RESOURCE, SAVED_VERSION],
+        fails: &[ANY, ASKED, NODE, &["invalid"]],
+        ..read(
+            "saved.list",
+            Path("/v1/saved/{name}"),
+            "The versions of a resource that a node has saved.",
+            SAVED,
+        )
+    },
+    Operation {
+        takes: &[RESOURCE, SAVED_VERSION],
+        fails: &[ANY, ASKED, SENT, NODE, &["invalid"]],
+        ..write(
+            "saved.restore",
+            (Verb::Post, Path("/v1/saved/{name}/restore")),
+            "Has a node write a saved version back; the original by default.",
+            SAVED,
         )
     },
     Operation {

@@ -3,7 +3,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt as _, lchown},
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _, lchown},
     path::Path,
 };
 
@@ -11,7 +11,7 @@ use kraken_engine::model::{id::Name, state::State};
 use kraken_os::atomic_file::{Fresh, Temporary};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Error, Folder, Origin, Record, attributes};
+use super::{Error, Folder, Origin, Record, attributes, is_unchanged};
 use crate::node::file::{
     attributes::Access,
     parents,
@@ -25,6 +25,8 @@ pub(in crate::node::file) struct Staged {
     wanted: Wanted,
     before: Option<Record>,
     origin: Origin,
+    /// Its Cfg, if it replaces something that may have to be saved.
+    replaces: Option<State>,
     /// An error if the file can only be overwritten in place. `None` if there is no content to
     /// write.
     file: io::Result<Option<Temporary>>,
@@ -37,6 +39,11 @@ impl Staged {
     /// Whether the content is left as it is.
     pub(in crate::node::file) fn keeps_content(&self) -> bool {
         self.wanted.keeps_content
+    }
+
+    /// Whether it changes more than the owner and the mode.
+    pub(in crate::node::file) fn changes_content(&self) -> bool {
+        !is_unchanged(&Wanted { mode_asked: false, uid: None, gid: None, ..self.wanted.clone() })
     }
 
     /// The new file.
@@ -58,7 +65,7 @@ impl Folder {
         let wanted = wanted(node, name, cfg, &self.root)?;
         let (path, existing) = (wanted.at.clone(), fs::symlink_metadata(&wanted.at).ok());
         if existing.is_some() || only_reports(name, cfg) {
-            let observation = self.compare(name, wanted.clone());
+            let observation = self.compare(name, wanted.clone(), true);
             if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
                 return Err(Error::OnlyReported { path, drift });
             }
@@ -71,8 +78,15 @@ impl Folder {
         if let Some(parent) = path.parent().filter(|it| existing.is_none() && !it.is_dir()) {
             parents::create(parent, wanted.uid).map_err(|it| failed("create the folder of", it))?;
         }
+        // A replacement is saved once it has passed its check.
+        let is_in_place = wanted.keeps_content || wanted.form == Form::Directory;
+        if existing.is_some() && is_in_place {
+            self.save(name, &path, cfg, Some(&wanted))?;
+        }
+        let replaces =
+            (existing.is_some() && !is_in_place).then(|| cfg.section(&format!("/files/{name}/")));
         let before = self.record(name);
-        let origin = match before.as_ref().filter(|it| it.written.at == path) {
+        let origin = match before.as_ref().filter(|it| it.written.at == path && !it.is_unmanaged) {
             Some(record) => record.origin,
             None if existing.is_none() => Origin::Created,
             None => Origin::Adopted,
@@ -93,8 +107,16 @@ impl Folder {
             }
             file => file,
         };
-        let mut staged =
-            Staged { name: name.clone(), wanted, before, origin, file, record: None, device: None };
+        let mut staged = Staged {
+            name: name.clone(),
+            wanted,
+            before,
+            origin,
+            replaces,
+            file,
+            record: None,
+            device: None,
+        };
         let metadata = fs::symlink_metadata(staged.path().unwrap_or(&path)).ok();
         let record = Record::new(staged.wanted.clone(), metadata.as_ref().map(Access::of), origin);
         let fresh =
@@ -111,7 +133,8 @@ impl Folder {
         staged: Staged,
         syncs: bool,
     ) -> Result<Option<Wanted>, Error> {
-        let Staged { name, wanted, before, origin, file, record, .. } = staged;
+        let Staged { name, wanted, before, origin, replaces, file, record, .. } = staged;
+        replaces.map(|cfg| self.save(&name, &wanted.at, &cfg, Some(&wanted))).transpose()?;
         let renamed = file.and_then(|file| file.map_or(Ok(()), |it| it.rename(&wanted.at, syncs)));
         let written = renamed.or_else(|error| {
             let may_overwrite = wanted.form != Form::Link && writing::is_only_in_the_way(&error);
@@ -136,7 +159,10 @@ impl Folder {
 }
 
 /// Refuses a path that holds something which the desired file must not replace.
-fn check_type(found: &fs::Metadata, wanted: &Wanted) -> Result<(), Error> {
+pub(in crate::node::file) fn check_type(
+    found: &fs::Metadata,
+    wanted: &Wanted,
+) -> Result<(), Error> {
     let path = wanted.at.clone();
     if wanted.keeps_content && !found.is_file() {
         let remedy = match found {
@@ -145,6 +171,9 @@ fn check_type(found: &fs::Metadata, wanted: &Wanted) -> Result<(), Error> {
             _ => "correct `path`",
         };
         return Err(Error::NotRegular { path, remedy });
+    }
+    if found.file_type().is_block_device() || found.file_type().is_char_device() {
+        return Err(Error::InTheWay { path, what: "a device".to_owned() });
     }
     if found.is_dir() != (wanted.form == Form::Directory) {
         let what = if found.is_dir() { "a folder" } else { "not a folder" }.to_owned();

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use kraken_actors::module::MutateError;
 use tokio::{
     sync::{mpsc, oneshot},
     task,
     time::timeout,
 };
+
+use crate::module::MutateError;
 
 /// Most requests in one batch.
 const BATCH_MAX: usize = 4_096;
@@ -15,12 +16,12 @@ const BATCH_MAX: usize = 4_096;
 type Request<T> = (T, oneshot::Sender<Result<(), MutateError>>);
 
 /// Handles one batch at a time. Requests that arrive meanwhile form the next.
-pub(crate) struct Batcher<T>(mpsc::Sender<Request<T>>);
+pub struct Batcher<T>(mpsc::Sender<Request<T>>);
 
 impl<T: 'static> Batcher<T> {
     /// Starts a task on this thread. A batch begins when no request has come for `quiet`, and
     /// `handle` returns a result for each of its requests.
-    pub(crate) fn start(
+    pub fn start(
         quiet: Duration,
         handle: impl AsyncFn(Vec<T>) -> Vec<Result<(), MutateError>> + 'static,
     ) -> Self {
@@ -44,7 +45,7 @@ impl<T: 'static> Batcher<T> {
     }
 
     /// A request that is dropped before its batch begins is not handled.
-    pub(crate) fn submit(&self, item: T) -> impl Future<Output = Result<(), MutateError>> + use<T> {
+    pub fn submit(&self, item: T) -> impl Future<Output = Result<(), MutateError>> + use<T> {
         let (queue, (sender, result)) = (self.0.clone(), oneshot::channel());
         async move {
             queue.send((item, sender)).await.map_err(|_| MutateError::Cancelled)?;

@@ -1,0 +1,163 @@
+//! Passes a member's request about resources to the modules that manage them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use actix::{Context, Recipient};
+use futures_util::future::join_all;
+use kraken_engine::model::{
+    resource::{
+        self, ResourceType,
+        inspection::{Comparison, Inspected, Inspection},
+    },
+    state::State,
+};
+use tokio::time::timeout;
+
+use super::{HostHandle, ModuleHost, handle::HOST_TIMEOUT, programs::With};
+use crate::module::{
+    Inspect, ObjectView,
+    resource::roster::{followers, is_displaced},
+    secrets::Secrets,
+};
+
+/// How long a module may take to answer.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(6);
+/// The size of all diffs of one answer, in bytes.
+const DIFF_BYTES_MAX: usize = 256 << 10;
+
+/// The node, and its modules by their type.
+struct Inspector {
+    node: Arc<ObjectView>,
+    modules: BTreeMap<String, Recipient<Inspect>>,
+    secrets: Secrets,
+}
+
+impl ModuleHost {
+    fn inspector(&mut self, _: &mut Context<Self>) -> Option<Inspector> {
+        let node = self.shared.objects().view_of_node(&self.options.node)?;
+        let modules = self.slots.iter().filter_map(|(name, slot)| {
+            let mailbox = slot.running.as_ref()?.inspect.clone()?;
+            let of = ResourceType::of_manifest(slot.factory.manifest())?;
+            (!is_displaced(&node, &of.name) || self.shared.added().contains_key(name))
+                .then_some((of.name, mailbox))
+        });
+        Some(Inspector { modules: modules.collect(), node, secrets: self.options.secrets.clone() })
+    }
+}
+
+impl HostHandle {
+    /// Answers a request about resources, with secrets masked.
+    pub(crate) async fn inspect(&self, request: Inspection) -> Result<Inspected, String> {
+        let inspector = self.ask(With(ModuleHost::inspector), HOST_TIMEOUT).await.flatten();
+        let inspector = inspector.ok_or("its agent is still starting")?;
+        let top = match request {
+            Inspection::Compare { prefixes, proposed } => {
+                return Ok(Inspected::Compared(inspector.compare(&prefixes, proposed).await));
+            }
+            Inspection::List(ref it)
+            | Inspection::Read(ref it, _)
+            | Inspection::Restore(ref it, _) => it.split('/').next().unwrap_or_default().to_owned(),
+        };
+        let mut answer = inspector.ask(&top, request).await?;
+        if let Inspected::Saved(_, versions) = &mut answer {
+            for text in
+                versions.iter_mut().flat_map(|it| it.settings.values_mut().chain(&mut it.content))
+            {
+                *text = inspector.secrets.mask(&**text);
+            }
+        }
+        Ok(answer)
+    }
+}
+
+impl Inspector {
+    async fn ask(&self, top: &str, request: Inspection) -> Result<Inspected, String> {
+        let module =
+            self.modules.get(top).ok_or_else(|| format!("no running module saves {top}"))?;
+        match timeout(INSPECT_TIMEOUT, module.send(Inspect { node: self.node.clone(), request }))
+            .await
+        {
+            Ok(Ok(answer)) => answer.map_err(|why| self.secrets.mask(why)),
+            Ok(Err(_)) => Err("its module has stopped".to_owned()),
+            Err(_) => Err(format!("its module is still at work after {INSPECT_TIMEOUT:?}")),
+        }
+    }
+
+    async fn compare(
+        mut self,
+        prefixes: &[String],
+        proposed: Option<State>,
+    ) -> BTreeMap<String, Comparison> {
+        if let Some(proposed) = proposed {
+            let replaced: BTreeSet<&str> = prefixes.iter().map(String::as_str).collect();
+            let is_kept = |it: &str| {
+                self.modules.contains_key(resource::type_name(it)) && !replaced.contains(it)
+            };
+            let mut cfg = self
+                .node
+                .cfg
+                .filtered(|it| resource::split(it.as_str()).is_some_and(|it| is_kept(it.0)));
+            cfg.put_all(&proposed);
+            Arc::make_mut(&mut self.node).cfg = cfg;
+        }
+        let of_type = async |top: &String| {
+            let own = prefixes.iter().filter(|it| {
+                resource::type_name(it) == top && resource::exists(&self.node.cfg, it)
+            });
+            let own: Vec<String> = own.cloned().collect();
+            let request = own
+                .first()
+                .map(|_| Inspection::Compare { prefixes: own.clone(), proposed: None })?;
+            match self.ask(top, request).await {
+                Ok(Inspected::Compared(all)) => Some(all),
+                Ok(Inspected::Saved(..)) => None,
+                Err(why) => {
+                    Some(own.into_iter().map(|it| (it, Comparison::failed(&why))).collect())
+                }
+            }
+        };
+        let mut answers = Vec::new();
+        for top in self.modules.keys() {
+            answers.push(of_type(top));
+        }
+        let mut all: BTreeMap<_, _> =
+            join_all(answers).await.into_iter().flatten().flatten().collect();
+        self.add_refreshes(&mut all);
+        let mut bytes = 0;
+        for Comparison { differences, diff, error, .. } in all.values_mut() {
+            bytes += diff.iter().map(String::len).sum::<usize>();
+            if bytes > DIFF_BYTES_MAX && !diff.is_empty() {
+                *diff = vec!["(the diffs of this node are too long to show this one)".to_owned()];
+            }
+            for text in differences.iter_mut().chain(diff).chain(error) {
+                *text = self.secrets.mask(&**text);
+            }
+        }
+        all
+    }
+
+    /// Adds the restarts and reloads that the differences would cause.
+    fn add_refreshes(&self, all: &mut BTreeMap<String, Comparison>) {
+        let mut due = BTreeMap::new();
+        for (source, followers) in followers(&self.node) {
+            for (follower, how) in
+                followers.into_iter().filter(|_| all.get(&source).is_some_and(|it| it.refreshes))
+            {
+                let most = due.entry(follower).or_insert(how);
+                *most = how.max(*most);
+            }
+        }
+        for (follower, how) in due {
+            let state =
+                self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);
+            let comparison = all
+                .entry(follower)
+                .or_insert_with(|| Comparison { state, ..Comparison::default() });
+            comparison.differences.push(format!("it is {}ed if it runs", how.as_str()));
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The desired and the actual state of one resource.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kraken_engine::model::{resource, value::Value};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value as Json;
+
+use super::{Refresh, ResourceType, Values};
+use crate::module::ObjectView;
+
+/// The desired state of one resource.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Instance<S = Values> {
+    /// Its key in Cfg.
+    pub name: String,
+    /// The thing that it controls: its identity settings, or else its key.
+    pub identity: String,
+    /// Whether it is to exist, or to run.
+    pub is_present: bool,
+    /// Its declared settings, with templates rendered.
+    pub settings: S,
+    /// Whether Cfg enforces it. It does not in a preview, in observe mode, or while it is removed
+    /// or restored after it has left.
+    pub is_enforced: bool,
+    /// The restart and the reload that are due, each with an id that is new for each change.
+    pub refreshes: BTreeMap<Refresh, String>,
+    /// The node, with its other resources.
+    pub node: Arc<ObjectView>,
+    pub(super) values: Values,
+    pub(super) prefix: String,
+}
+
+impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
+    /// Reads an instance from a node's Cfg. Templates are not rendered.
+    pub fn of(of: &ResourceType, node: &Arc<ObjectView>, name: &str) -> Result<Self, String> {
+        let (cfg, prefix) = (&node.cfg, format!("/{}/{name}/", of.name));
+        let declared = cfg.below(&prefix).filter(|it| of.setting_at(it.0).is_some());
+        let values = declared.map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let empty = Self {
+            name: name.to_owned(),
+            identity: of.identity(cfg, &prefix),
+            is_present: !of.is_absent(cfg, &prefix),
+            settings: S::default(),
+            is_enforced: resource::is_enforced(cfg, &prefix),
+            refreshes: BTreeMap::new(),
+            node: node.clone(),
+            values: Values::new(),
+            prefix,
+        };
+        empty.with(values)
+    }
+
+    pub(super) fn with(self, values: Values) -> Result<Self, String> {
+        let read = || {
+            let mut all = serde_json::to_value(S::default())?;
+            if let (Some(all), Json::Object(set)) =
+                (all.as_object_mut(), serde_json::to_value(&values)?)
+            {
+                all.extend(set);
+            }
+            serde_json::from_value(all)
+        };
+        let settings =
+            read().map_err(|error| format!("its settings do not fit the module: {error}"))?;
+        Ok(Self { settings, values, ..self })
+    }
+}
+
+impl Instance {
+    /// A copy with typed settings.
+    pub(super) fn typed<S: Serialize + DeserializeOwned + Default>(
+        &self,
+    ) -> Result<Instance<S>, String> {
+        let Self {
+            name,
+            identity,
+            is_present,
+            settings,
+            is_enforced,
+            refreshes,
+            node,
+            values,
+            prefix,
+        } = self.clone();
+        Instance {
+            name,
+            identity,
+            is_present,
+            settings: S::default(),
+            is_enforced,
+            refreshes,
+            node,
+            values,
+            prefix,
+        }
+        .with(settings)
+    }
+}
+
+impl<S> Instance<S> {
+    /// The prefix of its paths, such as `/users/deploy/`.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// A declared setting.
+    pub fn value(&self, key: &str) -> Option<&Value> {
+        self.values.get(key)
+    }
+
+    /// A declared setting that is a string.
+    pub fn text(&self, key: &str) -> Option<&str> {
+        self.value(key)?.as_str()
+    }
+
+    /// The same, or an error that asks for it.
+    pub fn required(&self, key: &str) -> Result<&str, String> {
+        self.text(key).ok_or_else(|| format!("set {}{key}", self.prefix))
+    }
+
+    /// A declared setting that is true or false.
+    pub fn flag(&self, key: &str) -> Option<bool> {
+        self.value(key)?.as_bool()
+    }
+
+    /// A declared setting that is a list of strings.
+    pub fn list(&self, key: &str) -> Option<Vec<&str>> {
+        Some(self.value(key)?.texts().collect())
+    }
+
+    /// Whether a template of it names a secret.
+    pub(super) fn has_secrets(&self) -> bool {
+        resource::exists(&self.node.cfg, &format!("{}secrets/", self.prefix))
+    }
+}
+
+/// The actual state of one resource.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Actual<S = Values> {
+    /// Whether it exists, or runs.
+    pub exists: bool,
+    /// Its settings. Where a value means the same as the declared one, return the declared one.
+    pub settings: Option<S>,
+    /// The differences that no setting shows.
+    pub drift: Vec<String>,
+    /// See [`urgent`](Self::urgent).
+    pub is_urgent: bool,
+    /// Whether the module's own records say that it created the instance. It counts only while the
+    /// ledger knows nothing of the instance.
+    pub was_created: bool,
+}
+
+impl<S> Actual<S> {
+    /// An instance that does not exist.
+    pub fn absent() -> Self {
+        Self {
+            exists: false,
+            settings: None,
+            drift: Vec::new(),
+            is_urgent: false,
+            was_created: false,
+        }
+    }
+
+    /// An instance that exists.
+    pub fn present(settings: S) -> Self {
+        Self::new(true, settings)
+    }
+
+    /// An instance that has settings in both states, as a stopped process has.
+    pub fn new(exists: bool, settings: S) -> Self {
+        Self { exists, settings: Some(settings), ..Self::absent() }
+    }
+
+    /// Adds differences, such as "its installation is incomplete".
+    pub fn drift(mut self, differences: impl IntoIterator<Item = String>) -> Self {
+        self.drift.extend(differences);
+        self
+    }
+
+    /// Says whether it has work that must not wait for other resources, such as revoking access.
+    pub fn urgent(self, is_urgent: bool) -> Self {
+        Self { is_urgent, ..self }
+    }
+}
+
+impl<S: Serialize> Actual<S> {
+    pub(super) fn untyped(self) -> Result<Actual, String> {
+        let Self { exists, settings, drift, is_urgent, was_created } = self;
+        let read = serde_json::to_value(settings).and_then(serde_json::from_value);
+        let all: Option<BTreeMap<String, Option<Value>>> =
+            read.map_err(|error| format!("its actual settings are invalid: {error}"))?;
+        let set = all.into_iter().flatten().filter_map(|(key, value)| Some((key, value?)));
+        Ok(Actual { exists, settings: Some(set.collect()), drift, is_urgent, was_created })
+    }
+}

@@ -1,0 +1,303 @@
+//! Records what each managed thing was before Kraken changed it. Everything here blocks.
+//!
+//! Each identity has a file `HASH.json` below `.ledger/MODULE` in the folder of all modules, and a
+//! file `HASH.NUMBER` for the data of each version. Only the agent's user can read them.
+
+mod entry;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, DirBuilder},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    sync::Mutex,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use kraken_engine::model::{
+    mutex::lock,
+    resource::{self, inspection::SavedVersion},
+    state::State,
+    time::{Millis, whole_ms},
+};
+use kraken_os::atomic_file::{self, Fresh};
+use xxhash_rust::xxh3::xxh3_128;
+
+pub use self::entry::Revert;
+use self::entry::{Entry, Version};
+use super::{
+    ResourceType, Values,
+    roster::{Claim, Roster},
+};
+
+/// The folder of all ledgers, beside the folders of the modules.
+pub const FOLDER: &str = ".ledger";
+/// The key that stands for the existence of a thing.
+pub const STATE: &str = "state";
+
+/// A thing as it was at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    /// Whether it existed, or ran.
+    pub exists: bool,
+    /// Its settings.
+    pub settings: Values,
+    /// What else is needed to restore it.
+    pub data: Vec<u8>,
+    /// Whether it may contain a secret, and so is never shown.
+    pub is_secret: bool,
+}
+
+/// The ledger of one module.
+#[derive(Debug)]
+pub struct Ledger {
+    folder: PathBuf,
+    index: Mutex<Index>,
+}
+
+#[derive(Debug, Default)]
+struct Index {
+    entries: BTreeMap<String, Entry>,
+    /// The identities that each key in Cfg has had.
+    names: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Index {
+    fn insert(&mut self, entry: Entry) {
+        self.names.entry(entry.name.clone()).or_default().insert(entry.identity.clone());
+        self.entries.insert(entry.identity.clone(), entry);
+    }
+
+    fn of_name(&self, name: &str) -> impl Iterator<Item = &Entry> {
+        let identities = self.names.get(name).into_iter().flatten();
+        identities.filter_map(|it| self.entries.get(it)).filter(move |it| it.name == name)
+    }
+}
+
+impl Ledger {
+    /// Reads the ledger of the module whose folder is `data`.
+    pub fn open(data: &Path) -> io::Result<Self> {
+        let folder = data.with_file_name(FOLDER).join(data.file_name().unwrap_or_default());
+        let mut index = Index::default();
+        let files = folder.try_exists()?.then(|| fs::read_dir(&folder)).transpose()?;
+        for file in files.into_iter().flatten() {
+            let path = file?.path();
+            if path.extension().is_some_and(|it| it == "json") {
+                match serde_json::from_slice(&fs::read(&path)?) {
+                    Ok(entry) => index.insert(entry),
+                    Err(error) => {
+                        tracing::warn!(?path, %error, "an entry of the ledger is damaged");
+                    }
+                }
+            }
+        }
+        Ok(Self { folder, index: Mutex::new(index) })
+    }
+
+    fn path(&self, identity: &str, ending: impl std::fmt::Display) -> PathBuf {
+        self.folder.join(format!("{:032x}.{ending}", xxh3_128(identity.as_bytes())))
+    }
+
+    /// Whether it has anything about an identity.
+    pub fn knows(&self, identity: &str) -> bool {
+        lock(&self.index).entries.contains_key(identity)
+    }
+
+    /// Whether the earlier value of each claimed setting is saved.
+    pub fn covers(&self, claim: &Claim) -> bool {
+        lock(&self.index).entries.get(&claim.identity).is_some_and(|it| it.covers(&claim.keys))
+    }
+
+    /// Whether a thing existed when Kraken began to manage it; `None` without a record.
+    pub fn existed(&self, identity: &str) -> Option<bool> {
+        lock(&self.index).entries.get(identity)?.existed()
+    }
+
+    /// Saves a version durably, before a change. It becomes the original of those claimed settings
+    /// that have none.
+    pub fn save(&self, claim: &Claim, snapshot: &Snapshot, is_removal: bool) -> Result<(), String> {
+        let (mut index, identity) = (lock(&self.index), &claim.identity);
+        let mut write = || {
+            let old = index.entries.get(identity);
+            if old.is_none() && self.path(identity, "json").exists() {
+                return Err(io::Error::other("it is damaged; move it and its versions away"));
+            }
+            let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let added =
+                entry.save(claim, Version::of(snapshot, Millis::new(whole_ms(now))), is_removal);
+            if !self.folder.exists() {
+                DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+                self.folder.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_folder)?;
+            }
+            if let Some(path) =
+                added.filter(|_| !snapshot.data.is_empty()).map(|it| self.path(identity, it))
+            {
+                // The folder is synced with the entry.
+                Fresh::tagged(&path, "new", &snapshot.data)?.close(true)?.rename(&path, false)?;
+            }
+            self.write(&mut index, entry)
+        };
+        write().map_err(|error| {
+            let path = self.path(identity, "json");
+            format!(
+                "nothing was changed, because {identity} cannot be saved in {}: {error}",
+                path.display()
+            )
+        })
+    }
+
+    fn write(&self, index: &mut Index, mut entry: Entry) -> io::Result<()> {
+        if index.entries.get(&entry.identity) == Some(&entry) {
+            return Ok(());
+        }
+        let (dropped, path) = (entry.trim(), self.path(&entry.identity, "json"));
+        Fresh::tagged(&path, "new", &serde_json::to_vec(&entry)?)?.place(&path)?;
+        for number in dropped {
+            // A version may have no data.
+            drop(fs::remove_file(self.path(&entry.identity, number)));
+        }
+        index.insert(entry);
+        Ok(())
+    }
+
+    /// Follows renamed keys, and notes what Cfg no longer manages.
+    pub fn follow(&self, roster: &Roster) {
+        let mut index = lock(&self.index);
+        let changed: Vec<Entry> =
+            index.entries.values().filter_map(|it| it.following(roster)).collect();
+        for entry in changed {
+            if let Err(error) = self.write(&mut index, entry) {
+                tracing::warn!(folder = ?self.folder, %error, "cannot update the ledger");
+            }
+        }
+    }
+
+    /// What the mark of a resource asks to restore. `group` gives the key under which the ledger
+    /// has a setting.
+    pub fn reverts(
+        &self,
+        (cfg, prefix): (&State, &str),
+        claim: &Claim,
+        roster: &Roster,
+        group: fn(&str) -> &str,
+    ) -> Vec<Revert> {
+        let Some(mark) = cfg.get(&[prefix, resource::UNDONE].concat()) else { return Vec::new() };
+        let (index, leaves) = (lock(&self.index), resource::is_leaving(cfg, prefix));
+        let left =
+            index.of_name(&claim.name).filter(|it| !roster.claims.contains_key(&it.identity));
+        let declared = &roster.claims.get(&claim.identity).unwrap_or(claim).keys;
+        let undone = mark.texts().map(group).filter(|it| *it == STATE || !declared.contains(*it));
+        let own =
+            index.entries.get(&claim.identity).filter(|_| !leaves).map(|it| it.revert_of(undone));
+        left.map(|it| it.whole_revert(leaves))
+            .chain(own)
+            .filter(|it| !it.versions.is_empty())
+            .collect()
+    }
+
+    /// Records that a revert is done.
+    pub fn finish(&self, revert: &Revert) -> Result<(), String> {
+        let mut index = lock(&self.index);
+        let Some(mut entry) = index.entries.get(&revert.identity).cloned() else { return Ok(()) };
+        entry.finish(revert);
+        self.write(&mut index, entry)
+            .map_err(|it| format!("cannot write to {}: {it}", self.folder.display()))
+    }
+
+    /// Records that a thing is no longer managed, unless another resource claims it.
+    pub fn release(&self, identity: &str, roster: &Roster) -> Result<(), String> {
+        if roster.claims.contains_key(identity) {
+            return Ok(());
+        }
+        let identity = identity.to_owned();
+        self.finish(&Revert { identity, versions: BTreeMap::new(), ends: true, is_exact: false })
+    }
+
+    /// Reads a version.
+    pub fn load(&self, identity: &str, number: u32) -> Result<Snapshot, String> {
+        let version = lock(&self.index)
+            .entries
+            .get(identity)
+            .and_then(|it| it.versions.get(&number).cloned());
+        let Version { exists, settings, checksum, is_secret, .. } =
+            version.ok_or_else(|| format!("{identity} has no saved version {number}"))?;
+        let path = self.path(identity, number);
+        let data = checksum.map_or(Ok(Vec::new()), |_| fs::read(&path));
+        let data = data.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        if entry::checksum(&data) != checksum {
+            return Err(format!("the saved copy {} is damaged", path.display()));
+        }
+        Ok(Snapshot { exists, settings, data, is_secret })
+    }
+
+    /// The key and the identity that `TYPE/KEY` or `TYPE/IDENTITY` stands for.
+    pub fn find(&self, reference: &str) -> Result<Claim, String> {
+        let (index, rest) = (lock(&self.index), reference.split_once('/').unwrap_or_default().1);
+        let exact = index
+            .entries
+            .get(rest)
+            .or_else(|| index.entries.get(&format!("/{rest}")).filter(|_| rest.contains('/')));
+        let found: Vec<&Entry> = exact.map_or_else(|| index.of_name(rest).collect(), |it| vec![it]);
+        match found.as_slice() {
+            [] => Err(format!("nothing is saved of {reference}")),
+            [one] => Ok(Claim {
+                name: one.name.clone(),
+                identity: one.identity.clone(),
+                keys: BTreeSet::new(),
+            }),
+            all => {
+                let all: Vec<&str> = all.iter().map(|it| it.identity.as_str()).collect();
+                Err(format!("{reference} has been {}; name one in place of {rest}", all.join(", ")))
+            }
+        }
+    }
+
+    /// The versions of an identity, with the settings that may be shown.
+    pub fn list(&self, of: &ResourceType, identity: &str) -> Vec<SavedVersion> {
+        let show = |(number, version): (&u32, &Version)| {
+            let shown = version.settings.iter().filter_map(|(key, value)| {
+                let setting = of.setting_at(key).filter(|it| !it.identity)?;
+                let is_secret = setting.secret || setting.template && version.is_secret;
+                Some((
+                    key.clone(),
+                    if is_secret { "(secret)".to_owned() } else { value.to_string() },
+                ))
+            });
+            let state = (STATE.to_owned(), of.states[usize::from(!version.exists)].clone());
+            SavedVersion {
+                number: *number,
+                at: version.at,
+                settings: shown.chain([state]).collect(),
+                content: None,
+            }
+        };
+        lock(&self.index)
+            .entries
+            .get(identity)
+            .into_iter()
+            .flat_map(|it| &it.versions)
+            .map(show)
+            .collect()
+    }
+
+    /// The revert to a version that an operator has chosen.
+    pub fn revert_to(
+        &self,
+        identity: &str,
+        number: u32,
+        roster: &Roster,
+    ) -> Result<Revert, String> {
+        if let Some(claim) = roster.claims.get(identity) {
+            return Err(format!(
+                "{identity} is enforced as {}, which would change it again; remove that first, or \
+                 set mode: observe",
+                claim.name
+            ));
+        }
+        self.load(identity, number)?;
+        let versions = [(STATE.to_owned(), number)].into();
+        Ok(Revert { identity: identity.to_owned(), versions, ends: true, is_exact: true })
+    }
+}

@@ -1,0 +1,166 @@
+//! What one revision of a node's Cfg says about all resources of a type.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::{Arc, Mutex},
+};
+
+use kraken_engine::model::{
+    id::Uid,
+    inherit,
+    mutex::lock,
+    path::Path,
+    resource::{self, Followers},
+    value::Value,
+};
+
+use super::{ResourceType, refreshes::Follower};
+use crate::module::ObjectView;
+
+/// What a resource manages.
+#[derive(Debug, Clone, Default)]
+pub struct Claim {
+    /// Its key in Cfg.
+    pub name: String,
+    /// The thing.
+    pub identity: String,
+    /// The settings that it declares, and `state`.
+    pub keys: BTreeSet<String>,
+}
+
+/// The resources of one type.
+#[derive(Debug, Default)]
+pub struct Roster {
+    /// The enforced ones, by identity. Several with one identity are joined.
+    pub claims: BTreeMap<String, Claim>,
+    /// The keys of the enforced ones.
+    pub enforced: BTreeSet<String>,
+    /// The keys of the enforced ones that are to be absent.
+    pub absent: BTreeSet<String>,
+    /// The keys of those that have yet to be removed or restored.
+    pub pending: BTreeSet<String>,
+    /// By key: why a resource cannot be enforced beside another.
+    pub conflicts: BTreeMap<String, String>,
+    followers: Followers,
+}
+
+/// A node, the revision of its Cfg, and whether resources are withheld from that.
+type Basis = (Uid, i64, bool);
+
+/// Keeps the roster of the latest Cfg. Polls and mutations may arrive with an older one.
+#[derive(Default)]
+pub struct Latest(Mutex<Option<(Basis, Arc<Roster>)>>);
+
+/// The keys of the resources of a type.
+pub fn names<'a>(node: &'a ObjectView, top: &str) -> Vec<&'a str> {
+    let top = format!("/{top}/");
+    let mut all: Vec<&str> =
+        node.cfg.starting_with(&top).filter_map(|it| it.0.segments().nth(1)).collect();
+    all.dedup();
+    all
+}
+
+/// Whether the name of a built-in resource type belongs to a user's module in this fleet.
+pub fn is_displaced(node: &ObjectView, top: &str) -> bool {
+    node.dsc.get(resource::DISPLACED).is_some_and(|tops| tops.texts().any(|it| it == top))
+}
+
+/// The report that withdraws the resources below a path which Cfg no longer has.
+pub fn withdrawn(node: &ObjectView, top: &str) -> Vec<(Path, Option<Value>)> {
+    let top = format!("{top}/");
+    let below = node.dsc.range::<str, _>((Bound::Included(top.as_str()), Bound::Unbounded));
+    let paths = below.map(|(path, _)| path).take_while(|path| path.as_str().starts_with(&top));
+    let is_gone = |path: &&Path| {
+        resource::split(path.as_str()).is_some_and(|it| !resource::exists(&node.cfg, it.0))
+    };
+    paths.filter(is_gone).map(|path| (path.clone(), None)).collect()
+}
+
+/// The followers of all resources of a node.
+pub fn followers(node: &ObjectView) -> Followers {
+    let Some(types) = node.dsc.get(resource::REFRESHABLE) else { return Followers::new() };
+    resource::followers(&node.cfg, |top| types.texts().any(|it| it == top))
+}
+
+fn basis(node: &ObjectView) -> Option<Basis> {
+    let is_partial =
+        [inherit::UPGRADE, inherit::CONFLICT].iter().any(|it| node.cfg.get(it).is_some());
+    Some((node.uid, node.dsc.get(resource::REVISION)?.as_int()?, is_partial))
+}
+
+impl Roster {
+    /// `claim` gets the key of a resource.
+    pub fn new(
+        of: &ResourceType,
+        node: &ObjectView,
+        claim: impl Fn(&str) -> Option<Claim>,
+    ) -> Self {
+        let (cfg, names, mut roster) = (&node.cfg, names(node, &of.name), Self::default());
+        if !names.is_empty() {
+            roster.followers = followers(node);
+        }
+        for name in names {
+            let prefix = format!("/{}/{name}/", of.name);
+            if resource::is_leaving(cfg, &prefix)
+                || cfg.get(&[&prefix, resource::UNDONE].concat()).is_some()
+            {
+                roster.pending.insert(name.to_owned());
+            }
+            if !resource::is_enforced(cfg, &prefix) {
+                continue;
+            }
+            roster.enforced.insert(name.to_owned());
+            roster.absent.extend(of.is_absent(cfg, &prefix).then(|| name.to_owned()));
+            let Some(claim) = claim(name) else { continue };
+            let Some(first) = roster.claims.get_mut(&claim.identity) else {
+                roster.claims.insert(claim.identity.clone(), claim);
+                continue;
+            };
+            let other = format!("/{}/{}/", of.name, first.name);
+            let is_managed =
+                [&other, &prefix].iter().all(|it| cfg.get(&format!("{it}state")).is_some());
+            if let Some(key) =
+                resource::disagreement(of, cfg, &other, &prefix).filter(|_| is_managed)
+            {
+                let why = resource::describe_conflict([&other, &prefix], &claim.identity, &key);
+                roster.conflicts.extend([(first.name.clone(), why.clone()), (claim.name, why)]);
+            }
+            first.keys.extend(claim.keys);
+        }
+        roster
+    }
+
+    /// The followers of a resource.
+    pub fn followers(&self, prefix: &str) -> &[Follower] {
+        self.followers.get(prefix).map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Latest {
+    /// The latest roster. `follow` is called once for each new Cfg that is complete.
+    pub fn get(
+        &self,
+        node: &ObjectView,
+        read: impl FnOnce() -> Roster,
+        follow: impl FnOnce(&Roster),
+    ) -> Arc<Roster> {
+        let Some(new) = basis(node) else { return Arc::new(read()) };
+        let mut held = lock(&self.0);
+        if let Some((_, roster)) =
+            held.as_ref().filter(|(old, _)| *old == new || old.0 == new.0 && old.1 > new.1)
+        {
+            return roster.clone();
+        }
+        let roster = Arc::new(read());
+        if !new.2 {
+            follow(&roster);
+        }
+        held.insert((new, roster)).1.clone()
+    }
+
+    /// Whether no later Cfg has arrived.
+    pub fn is_current(&self, node: &ObjectView) -> bool {
+        lock(&self.0).as_ref().map(|it| it.0) == basis(node)
+    }
+}

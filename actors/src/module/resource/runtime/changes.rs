@@ -1,0 +1,168 @@
+//! Executes a batch of mutations.
+
+use std::collections::BTreeMap;
+
+use super::{Core, Observation, Request, driver::Action, is_leaving};
+use crate::module::{
+    MutateError,
+    resource::{Actual, Instance, ledger::Snapshot, roster::Roster},
+};
+
+/// By key.
+pub(super) type Errors = BTreeMap<String, String>;
+
+impl Core {
+    pub(super) async fn change(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
+        let Some(node) = requests.last().map(|it| &it.0.node) else { return Vec::new() };
+        let (roster, all) = (self.roster(node), || requests.iter().map(|it| &it.0));
+        self.busy.borrow_mut().extend(all().map(|it| it.name.clone()));
+        let whole = || requests.iter().filter(|it| !it.1).map(|it| &it.0);
+        let marked = whole().filter(|it| is_leaving(it) || self.awaits_revert(it));
+        let mut errors = self.revert_all(marked.collect(), &roster).await;
+        for (instance, _) in requests.iter().filter(|it| it.1) {
+            errors
+                .extend(self.recover(instance).await.err().map(|why| (instance.name.clone(), why)));
+        }
+        let enforced: Vec<Instance> = whole().filter(|it| it.is_enforced).cloned().collect();
+        errors.extend(self.enforce(&enforced, &roster).await);
+
+        let (look, mut values) = (self.reporter.look(), Vec::new());
+        let enforced: Vec<Instance> = all().filter(|it| it.is_enforced).cloned().collect();
+        let mut observed = self.observe(&enforced).await.into_iter();
+        let outcome = |(instance, is_recovery): &Request| {
+            let seen = instance
+                .is_enforced
+                .then(|| observed.next())
+                .flatten()
+                .unwrap_or(Ok(Actual::absent()));
+            values.extend(self.values(instance, &seen));
+            let rest = self.compare(instance, &seen);
+            let is_done = rest.is_equal() || *is_recovery && seen.is_ok_and(|it| !it.is_urgent);
+            let rest =
+                (!is_done).then(|| rest.error.unwrap_or_else(|| rest.differences.join("; ")));
+            errors
+                .remove(&instance.name)
+                .or(rest)
+                .map_or(Ok(()), |why| Err(MutateError::Transient(why)))
+        };
+        let outcomes = requests.iter().map(outcome).collect();
+        let followers = all().flat_map(|it| roster.followers(&it.prefix)).collect();
+        self.refreshes.report(&look, node.uid, values, followers).await;
+        for instance in all() {
+            self.busy.borrow_mut().remove(&instance.name);
+        }
+        outcomes
+    }
+
+    /// Changes those instances that differ. What cannot be observed or saved is not changed.
+    async fn enforce(&self, all: &[Instance], roster: &Roster) -> Errors {
+        let (before, mut errors) = (self.observe(all).await, Errors::new());
+        let (mut differing, mut announced) = (Vec::new(), Vec::new());
+        for (instance, seen) in all.iter().zip(&before) {
+            if self.compare(instance, seen).is_equal() {
+                self.adopt(instance, seen).await;
+                continue;
+            }
+            let followers = roster.followers(&instance.prefix);
+            let is_new = !self.of.process
+                && self.ledger.existed(&instance.identity).is_none()
+                && seen.as_ref().is_ok_and(|it| !it.exists);
+            match self.save(instance, seen).await.and_then(|()| self.refreshes.announce(followers))
+            {
+                Ok(announcement) => {
+                    differing.push(instance.clone());
+                    announced.push((announcement, seen, !followers.is_empty(), is_new));
+                }
+                Err(why) => drop(errors.insert(instance.name.clone(), why)),
+            }
+        }
+        let results =
+            if differing.is_empty() { Ok(Vec::new()) } else { self.driver.apply(&differing).await };
+        let results = results.unwrap_or_else(|why| vec![Err(why); differing.len()]);
+        for ((instance, (announcement, seen, is_followed, is_new)), result) in
+            differing.iter().zip(announced).zip(results)
+        {
+            let has_failed_to_create = is_new && result.is_err();
+            let has_changed =
+                (is_followed || has_failed_to_create) && self.observe_one(instance).await != *seen;
+            announcement.end(has_changed);
+            if has_failed_to_create && !has_changed {
+                // If somebody else creates it, an undo must leave it.
+                drop(self.ledger.release(&instance.identity, &Roster::default()));
+            }
+            errors.extend(result.err().map(|why| (instance.name.clone(), why)));
+        }
+        for (instance, seen) in all.iter().zip(&before) {
+            // What has just been started is up to date.
+            let ran = instance.is_present && seen.as_ref().is_ok_and(|it| it.exists);
+            if !errors.contains_key(&instance.name)
+                && let Err(why) = self.refresh(instance, ran).await
+            {
+                errors.insert(instance.name.clone(), why);
+            }
+        }
+        errors
+    }
+
+    async fn recover(&self, instance: &Instance) -> Result<(), String> {
+        let seen = self.observe_one(instance).await;
+        if seen.as_ref().is_ok_and(|it| !it.is_urgent) {
+            return Ok(());
+        }
+        self.save(instance, &seen).await?;
+        self.driver.act(instance, Action::Recover).await
+    }
+
+    /// Restarts or reloads an instance if that is due and `is_needed`.
+    pub(super) async fn refresh(&self, instance: &Instance, is_needed: bool) -> Result<(), String> {
+        if let Some((how, _)) = instance.refreshes.last_key_value().filter(|_| is_needed) {
+            self.driver.act(instance, Action::Refresh(*how)).await?;
+        }
+        for (how, id) in &instance.refreshes {
+            self.refreshes.finish(&instance.prefix, *how, id);
+        }
+        Ok(())
+    }
+
+    /// Records an instance that is already as declared. Without that, repairing it later would
+    /// count as creating it.
+    pub(super) async fn adopt(&self, instance: &Instance, seen: &Observation) {
+        if instance.is_enforced
+            && !self.ledger.covers(&self.claim(instance))
+            && self.compare(instance, seen).is_equal()
+            && let Err(why) = self.save(instance, seen).await
+        {
+            tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
+        }
+    }
+
+    async fn save(&self, instance: &Instance, seen: &Observation) -> Result<(), String> {
+        let actual = seen.as_ref()?;
+        let mut snapshot = self.snapshot(instance, actual).await?;
+        snapshot.exists &= !actual.was_created || self.ledger.knows(&instance.identity);
+        self.ledger.save(&self.claim(instance), &snapshot, !instance.is_present && !self.of.process)
+    }
+
+    pub(super) async fn snapshot(
+        &self,
+        instance: &Instance,
+        actual: &Actual,
+    ) -> Result<Snapshot, String> {
+        let saved = self.driver.save(instance).await;
+        let saved = saved
+            .map_err(|why| format!("nothing was changed, because it cannot be saved: {why}"))?;
+        let mut settings = actual.settings.clone().unwrap_or_default();
+        for (key, _) in self.of.settings.iter().filter(|it| it.1.identity) {
+            // The resource may get another key.
+            let value =
+                instance.value(key).cloned().unwrap_or_else(|| instance.name.as_str().into());
+            settings.insert(key.clone(), value);
+        }
+        let data = if saved.is_empty() {
+            Vec::new()
+        } else {
+            serde_json::to_vec(&saved).unwrap_or_default()
+        };
+        Ok(Snapshot { exists: actual.exists, settings, data, is_secret: instance.has_secrets() })
+    }
+}

@@ -1,0 +1,98 @@
+//! Answers previews, drift reports and requests for saved versions.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kraken_engine::model::resource::inspection::{Comparison, Inspected, Inspection};
+
+use super::{Core, is_leaving, is_undone, reverts::Target};
+use crate::module::{
+    Inspect, ObjectView,
+    resource::{Actual, Instance, roster::Roster},
+};
+
+impl Core {
+    pub(super) async fn inspect(
+        &self,
+        Inspect { node, request }: Inspect,
+    ) -> Result<Inspected, String> {
+        let (reference, number) = match &request {
+            _ if self.is_displaced(&node) => return Ok(Inspected::Compared(BTreeMap::new())),
+            Inspection::Compare { prefixes, .. } => {
+                return Ok(Inspected::Compared(self.compare_all(&node, prefixes).await));
+            }
+            Inspection::List(reference) => (reference, None),
+            Inspection::Read(reference, number) | Inspection::Restore(reference, number) => {
+                (reference, Some(*number))
+            }
+        };
+        let claim = self.ledger.find(reference)?;
+        let mut versions = self.ledger.list(&self.of, &claim.identity);
+        if let Some(number) = number {
+            self.ledger.load(&claim.identity, number)?;
+            versions.retain(|it| it.number == number);
+        }
+        if let Inspection::Restore(_, number) = request {
+            let roster = self.roster(&node);
+            let revert = self.ledger.revert_to(&claim.identity, number, &roster)?;
+            self.restore(&Instance::of(&self.of, &node, &claim.name)?, &revert, &roster).await?;
+        }
+        Ok(Inspected::Saved(claim.identity, versions))
+    }
+
+    async fn compare_all(
+        &self,
+        node: &Arc<ObjectView>,
+        prefixes: &[String],
+    ) -> BTreeMap<String, Comparison> {
+        let (roster, mut all, mut results) = (self.read_roster(node), Vec::new(), BTreeMap::new());
+        for prefix in prefixes {
+            let name = prefix.split('/').nth(2).unwrap_or_default();
+            match self.instance(node, name, &roster).await {
+                Ok(instance) => all.push(Instance { is_enforced: false, ..instance }),
+                Err(why) => drop(results.insert(prefix.clone(), Comparison::failed(why))),
+            }
+        }
+        for (instance, seen) in all.iter().zip(self.observe(&all).await) {
+            let mut result = self.compare(instance, &seen);
+            if is_leaving(instance) && (is_undone(instance) || !self.was_created(instance, &roster))
+            {
+                result = Comparison { state: result.state, ..Comparison::default() };
+            }
+            if let Err(why) = self.add_reverts(instance, &roster, &mut result).await {
+                result = Comparison::failed(why);
+            }
+            results.insert(instance.prefix.clone(), result);
+        }
+        results
+    }
+
+    async fn add_reverts(
+        &self,
+        of: &Instance,
+        roster: &Roster,
+        result: &mut Comparison,
+    ) -> Result<(), String> {
+        for revert in self.reverts(of, roster) {
+            let Target { instance, actual, is_secret, saved } = self.target(of, &revert).await?;
+            let now = self.driver.save(&instance).await?;
+            let mut found = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..actual }));
+            let differs = saved.iter().any(|(key, data)| now.get(key) != Some(data));
+            if if found.is_equal() { differs } else { is_secret } {
+                (found.differences, found.diff) =
+                    (vec!["it differs from its saved version".to_owned()], Vec::new());
+            }
+            if !revert.ends {
+                *result = Comparison { state: result.state.take(), ..Comparison::default() };
+            }
+            let other = if revert.identity == of.identity {
+                String::new()
+            } else {
+                format!("{}: ", revert.identity)
+            };
+            result.refreshes |= !found.is_equal();
+            result.differences.extend(found.differences.iter().map(|it| format!("{other}{it}")));
+            result.diff.extend(found.diff);
+        }
+        Ok(())
+    }
+}

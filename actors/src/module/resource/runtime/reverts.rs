@@ -1,0 +1,165 @@
+//! Cleans up after instances that leave, and restores those that an undo takes back.
+
+use super::{Core, changes::Errors, driver::Action, is_leaving, is_undone};
+use crate::module::resource::{
+    Actual, Instance, Saved, Values,
+    ledger::{Revert, STATE},
+    roster::{Claim, Roster},
+};
+
+/// The way out for a resource that cannot be removed or restored.
+const REMEDY: &str =
+    "to leave it as it is, declare it again with onLeave: KEEP, and then remove it";
+
+/// What a thing is to become, and what it is now.
+pub(super) struct Target {
+    pub(super) instance: Instance,
+    pub(super) saved: Saved,
+    pub(super) actual: Actual,
+    pub(super) is_secret: bool,
+}
+
+impl Core {
+    /// Those that fail are tried again while others succeed, as one may need another to be gone.
+    pub(super) async fn revert_all(&self, mut open: Vec<&Instance>, roster: &Roster) -> Errors {
+        loop {
+            let mut errors = Errors::new();
+            for instance in &open {
+                let name = instance.name.clone();
+                match Box::pin(self.revert(instance, roster)).await {
+                    Ok(()) => drop(self.reverted.borrow_mut().insert(name, self.digest(instance))),
+                    Err(why) if is_leaving(instance) => {
+                        drop(errors.insert(name, format!("{why}; {REMEDY}")));
+                    }
+                    Err(why) => drop(errors.insert(name, why)),
+                }
+            }
+            if errors.is_empty() || errors.len() == open.len() {
+                return errors;
+            }
+            open.retain(|it| errors.contains_key(&it.name));
+        }
+    }
+
+    pub(super) fn reverts(&self, instance: &Instance, roster: &Roster) -> Vec<Revert> {
+        self.ledger.reverts(
+            (&instance.node.cfg, &instance.prefix),
+            &self.claim(instance),
+            roster,
+            |key| key,
+        )
+    }
+
+    pub(super) fn was_created(&self, instance: &Instance, roster: &Roster) -> bool {
+        self.ledger.existed(&instance.identity) == Some(false)
+            && !roster.claims.contains_key(&instance.identity)
+    }
+
+    async fn revert(&self, instance: &Instance, roster: &Roster) -> Result<(), String> {
+        let runs = async || {
+            !instance.refreshes.is_empty()
+                && self.observe_one(instance).await.is_ok_and(|it| it.exists)
+        };
+        let (reverts, ran) = (self.reverts(instance, roster), runs().await);
+        for revert in &reverts {
+            self.restore(instance, revert, roster).await?;
+        }
+        if is_leaving(instance) && !is_undone(instance) {
+            self.leave(instance, roster).await?;
+            self.ledger.release(&instance.identity, roster)?;
+        }
+        if is_leaving(instance) {
+            self.refresh(instance, ran && runs().await).await?;
+        }
+        reverts.iter().try_for_each(|it| self.ledger.finish(it))
+    }
+
+    async fn leave(&self, instance: &Instance, roster: &Roster) -> Result<(), String> {
+        let was_created = self.was_created(instance, roster);
+        let action = Action::Leave { was_created };
+        if !was_created {
+            return self.driver.act(instance, action).await;
+        }
+        self.act_saved(instance, &self.observe_one(instance).await?, action, roster).await.map(drop)
+    }
+
+    /// Saves a thing, changes it, and returns what it is afterwards.
+    async fn act_saved(
+        &self,
+        instance: &Instance,
+        actual: &Actual,
+        action: Action<'_>,
+        roster: &Roster,
+    ) -> Result<Actual, String> {
+        let claim = Claim { keys: <_>::default(), ..self.claim(instance) };
+        self.ledger.save(&claim, &self.snapshot(instance, actual).await?, false)?;
+        let announcement = self.refreshes.announce(roster.followers(&instance.prefix))?;
+        let (result, after) =
+            (self.driver.act(instance, action).await, self.observe_one(instance).await);
+        announcement.end(after.as_ref() != Ok(actual));
+        result.and(after)
+    }
+
+    pub(super) async fn restore(
+        &self,
+        of: &Instance,
+        revert: &Revert,
+        roster: &Roster,
+    ) -> Result<(), String> {
+        let Target { instance, saved, actual, .. } = self.target(of, revert).await?;
+        if saved.is_empty() && self.compare(&instance, &Ok(actual.clone())).is_equal() {
+            return Ok(());
+        }
+        let after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
+        // The original need not have been healthy, so only its settings count.
+        let rest = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..after }));
+        if revert.ends && !rest.is_equal() {
+            Err(format!("it is not restored: {}", rest.differences.join("; ")))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Reads what a revert leads to. `of` is the tombstone, or the instance that stays.
+    pub(super) async fn target(&self, of: &Instance, revert: &Revert) -> Result<Target, String> {
+        let load = |number| {
+            let version = self.ledger.load(&revert.identity, number)?;
+            Ok::<_, String>((
+                serde_json::from_slice::<Saved>(&version.data).unwrap_or_default(),
+                version,
+            ))
+        };
+        let (mut saved, base) = revert.base().map(load).transpose()?.unwrap_or_default();
+        let mut instance = Instance {
+            identity: revert.identity.clone(),
+            is_enforced: of.is_enforced && !revert.ends,
+            ..of.clone()
+        };
+        let (mut values, mut is_secret) = (base.settings, base.is_secret);
+        values.retain(|key, _| {
+            self.of.setting_at(key).is_some_and(|it| !it.parameter && !it.irreversible)
+        });
+        let declared = if revert.ends { Values::new() } else { of.values.clone() };
+        let probe = Instance { is_present: false, ..instance.clone() };
+        let now = self
+            .observe_one(&probe.with(values.clone().into_iter().chain(declared.clone()).collect())?)
+            .await?;
+        if !revert.is_exact && (now.exists || self.of.process) {
+            values.retain(|key, _| {
+                self.of.setting_at(key).is_some_and(|it| it.identity || it.required)
+            });
+            saved.clear();
+        }
+        for (key, number) in &revert.versions {
+            let (mut data, mut version) = load(*number)?;
+            values.remove(key);
+            values.extend(version.settings.remove_entry(key));
+            saved.extend(data.remove_entry(key));
+            instance.is_present = if key == STATE { version.exists } else { instance.is_present };
+            is_secret |= version.is_secret;
+        }
+        values.extend(declared);
+        let instance = instance.with(values)?;
+        Ok(Target { actual: self.observe_one(&instance).await?, instance, saved, is_secret })
+    }
+}

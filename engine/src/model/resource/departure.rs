@@ -1,0 +1,221 @@
+//! What a node has to clean up or restore after a write.
+//!
+//! | after the write, a resource that was enforced is | the write is | the result has |
+//! |---|---|---|
+//! | still enforced | an undo | `kraken.undone`, with the settings that it has lost |
+//! | enforced under another key | any | nothing |
+//! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
+//! | only observed | another | nothing |
+//! | gone | another | a tombstone as `onLeave` says |
+//!
+//! A tombstone is the resource with `kraken.leaving`, its absent state, its identity and its
+//! references. All of this stays in the node's Cfg until the node has converged on it.
+
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use super::{
+    Followers, LEAVING, NOTIFY_KEYS, OnLeave, Refresh, ResourceType, UNDONE, WATCH_KEYS, fixed,
+    followers, identity::identities, is_derived, is_leaving, is_observed, prefixes,
+};
+use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
+
+/// One write, as one node gets it.
+#[derive(Clone, Copy)]
+pub struct Transition<'a> {
+    /// The paths of nodes.
+    pub schema: &'a Schema,
+    /// The effective Cfg that the node has, with its departures.
+    pub before: &'a State,
+    /// The part of it that comes from profiles.
+    pub inherited: &'a State,
+    /// The new effective Cfg, without departures.
+    pub after: &'a State,
+    /// The departures of earlier writes, which a rollout may still hold back.
+    pub pending: &'a State,
+    /// The revision of the write.
+    pub revision: Revision,
+    /// Whether the write is a rollback or an undo.
+    pub is_undo: bool,
+}
+
+impl Transition<'_> {
+    /// The tombstones and marks to add to the new Cfg.
+    pub fn departures(&self) -> State {
+        let Self { schema, before, after, .. } = *self;
+        let can_refresh =
+            |top: &str| schema.resource_type(&format!("/{top}/")).is_some_and(|it| it.refresh);
+        let followers = LazyCell::new(|| followers(before, can_refresh));
+        let heirs = LazyCell::new(|| identities(schema, after));
+        let mut values = BTreeMap::new();
+        for prefix in prefixes(before) {
+            let Some(of) = schema.resource_type(prefix).filter(|it| !it.irreversible) else {
+                continue;
+            };
+            let stays = self.stays(prefix);
+            if stays && !self.is_undo && self.pending.is_empty()
+                || is_observed(before, prefix)
+                || before.get(&format!("{prefix}state")).is_none()
+            {
+                continue;
+            }
+            if stays && !is_observed(after, prefix) {
+                values.extend(self.undone(of, prefix).map(|it| (format!("{prefix}{UNDONE}"), it)));
+                continue;
+            }
+            let is_undone = self.is_undone(of, prefix);
+            let heirs = heirs.get(&(of.name.as_str(), of.identity(before, prefix)));
+            let has_heir =
+                heirs.into_iter().flatten().any(|it| !is_undone || !is_observed(after, it));
+            let action = match () {
+                () if has_heir => OnLeave::Keep,
+                () if is_undone => OnLeave::Restore,
+                () if stays || schema.is_observing(after) => OnLeave::Keep,
+                () => self.on_leave(of, prefix),
+            };
+            if action != OnLeave::Keep {
+                let tombstone = self.tombstone(of, prefix, action, &followers).into_iter();
+                values.extend(tombstone.map(|(key, value)| (format!("{prefix}{key}"), value)));
+            }
+        }
+        let mut state = State::new();
+        for (path, value) in values {
+            state.put(&path, Some(value));
+        }
+        state
+    }
+
+    /// Whether the resource is still declared. A node's override of one setting does not keep it.
+    fn stays(&self, prefix: &str) -> bool {
+        let has = |key: &str| self.after.get(&format!("{prefix}{key}")).is_some();
+        let mut written =
+            self.before.below(prefix).filter(|it| it.0 != "state" && !is_derived(it.0));
+        has("state")
+            || super::exists(self.after, prefix)
+                && !is_leaving(self.before, prefix)
+                && written.all(|it| has(it.0))
+    }
+
+    fn pending_mark(&self, prefix: &str) -> Option<&Value> {
+        self.pending.get(&format!("{prefix}{UNDONE}"))
+    }
+
+    fn is_undone(&self, of: &ResourceType, prefix: &str) -> bool {
+        let was_undone = is_leaving(self.pending, prefix) && self.pending_mark(prefix).is_some();
+        was_undone || self.is_undo && of.is_declared() && !is_leaving(self.before, prefix)
+    }
+
+    fn on_leave(&self, of: &ResourceType, prefix: &str) -> OnLeave {
+        match self.before.text(&format!("{prefix}onLeave")).filter(|_| of.is_declared()) {
+            Some("KEEP") => OnLeave::Keep,
+            Some("RESTORE") => OnLeave::Restore,
+            Some(_) => OnLeave::Remove,
+            None if self.before.get(&format!("{prefix}{UNDONE}")).is_some()
+                && is_leaving(self.before, prefix) =>
+            {
+                OnLeave::Restore
+            }
+            None if is_leaving(self.before, prefix) => OnLeave::Remove,
+            None if self.inherited.get(&format!("{prefix}state")).is_some() => of.on_leave,
+            None => OnLeave::Keep,
+        }
+    }
+
+    /// The mark of a resource that stays enforced, if an undo has taken something from it.
+    fn undone(&self, of: &ResourceType, prefix: &str) -> Option<Value> {
+        let Self { before, after, .. } = *self;
+        let pending = self.pending_mark(prefix).filter(|_| !is_leaving(self.pending, prefix));
+        let identity = || of.settings.iter().filter(|it| it.1.identity).map(|it| it.0.as_str());
+        let mut keys = BTreeSet::new();
+        if self.is_undo && of.is_declared() && !is_leaving(before, prefix) {
+            let is_lost = |key: &&str| {
+                of.setting_at(key)
+                    .is_some_and(|it| !it.parameter && !it.identity && !it.irreversible)
+                    && after.get(&format!("{prefix}{key}")).is_none()
+            };
+            if of.identity(before, prefix) == of.identity(after, prefix) {
+                keys.extend(before.below(prefix).map(|it| it.0).filter(is_lost));
+                let returns = of.is_absent(before, prefix) && !of.is_absent(after, prefix);
+                keys.extend((returns && !of.process).then_some("state"));
+            } else {
+                keys.extend(identity());
+            }
+        }
+        // The key is used for another thing before the first one has been restored.
+        if pending.is_none()
+            && self.pending_mark(prefix).is_some()
+            && of.identity(self.pending, prefix) != of.identity(after, prefix)
+        {
+            keys.extend(identity());
+        }
+        if keys.is_empty() {
+            return pending.cloned();
+        }
+        keys.extend(pending.into_iter().flat_map(|it| it.texts().skip(1)));
+        Some(self.mark(keys))
+    }
+
+    fn mark(&self, keys: BTreeSet<&str>) -> Value {
+        [format!("@{}", self.revision).into()]
+            .into_iter()
+            .chain(keys.into_iter().map(Value::from))
+            .collect()
+    }
+
+    fn tombstone<'a>(
+        &'a self,
+        of: &ResourceType,
+        prefix: &'a str,
+        action: OnLeave,
+        followers: &Followers,
+    ) -> BTreeMap<&'a str, Value> {
+        let is_kept = |key: &str| {
+            key == "after"
+                || WATCH_KEYS.iter().any(|it| it.0 == key)
+                || of.setting_at(key).is_some_and(|it| {
+                    !it.template && (it.identity || it.place.is_some() || !it.refers_to.is_empty())
+                })
+        };
+        let kept = self.before.below(prefix).filter(|it| is_kept(it.0));
+        let mut values: BTreeMap<_, _> = kept.map(|(key, value)| (key, value.clone())).collect();
+        values.extend([("state", of.states[1].as_str().into()), (LEAVING, true.into())]);
+        values.extend(fixed::has_released_key(&of.name).then(|| ("released", true.into())));
+        if action == OnLeave::Restore {
+            let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
+            values.insert(UNDONE, pending.cloned().unwrap_or_else(|| self.mark(BTreeSet::new())));
+        }
+        // Its followers may stop naming it in the same write.
+        for (key, refresh) in NOTIFY_KEYS.into_iter().filter(|_| of.is_declared()) {
+            let all = followers.get(prefix).into_iter().flatten();
+            let is_meant = |it: &&(String, Refresh)| it.1 == refresh;
+            let names: BTreeSet<&str> =
+                all.filter(is_meant).map(|it| it.0.trim_matches('/')).collect();
+            values.extend(
+                (!names.is_empty()).then(|| (key, names.into_iter().map(Value::from).collect())),
+            );
+        }
+        values
+    }
+}
+
+/// The paths of `from` whose change to `to` leaves effects that cannot be undone: whole resources
+/// such as `execs/setup`, or settings such as `packages/jq/version`.
+pub fn irreversible(schema: &Schema, from: &State, to: &State) -> BTreeSet<String> {
+    let changed = from.iter().filter(|(path, value)| {
+        to.get(path.as_str()) != Some(*value)
+            || super::split(path.as_str()).is_some_and(|it| is_observed(to, it.0))
+    });
+    let name = |path: &str| {
+        let (prefix, key) = super::split(path)?;
+        let of = schema.resource_type(prefix).filter(|_| !is_observed(from, prefix))?;
+        let part = if of.irreversible {
+            prefix
+        } else {
+            of.setting_at(key)?.irreversible.then_some(path)?
+        };
+        Some(part.trim_matches('/').to_owned())
+    };
+    changed.filter_map(|(path, _)| name(path.as_str())).collect()
+}

@@ -1,0 +1,64 @@
+//! Finds resources that control the same thing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{FILE_CONTENTS, ResourceType, is_leaving, prefixes};
+use crate::model::{schema::Schema, state::State};
+
+/// The prefixes of resources, by the name of their type and their identity.
+pub(super) type Identities<'a> = BTreeMap<(&'a str, String), Vec<&'a str>>;
+
+/// The resources that have a state and are not leaving.
+pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'a> {
+    let mut all = Identities::new();
+    for prefix in prefixes(cfg) {
+        if let Some(of) = schema.resource_type(prefix).filter(|it| it.is_declared())
+            && cfg.get(&format!("{prefix}state")).is_some()
+            && !is_leaving(cfg, prefix)
+        {
+            all.entry((&of.name, of.identity(cfg, prefix))).or_default().push(prefix);
+        }
+    }
+    all
+}
+
+/// The first setting that two instances give different values.
+pub fn disagreement(of: &ResourceType, cfg: &State, one: &str, other: &str) -> Option<String> {
+    let theirs = |key: &str| cfg.get(&format!("{other}{key}"));
+    let mut compared = cfg.below(one).filter(|(key, _)| {
+        *key == "state" || of.setting_at(key).is_some_and(|it| !it.identity && !it.parameter)
+    });
+    let is_content = |key: &str| of.name == "files" && FILE_CONTENTS.contains(&key);
+    let differing = compared.find(|(key, value)| match theirs(key) {
+        Some(their) => their != *value,
+        None => is_content(key) && FILE_CONTENTS.into_iter().any(|it| theirs(it).is_some()),
+    });
+    Some(differing?.0.to_owned())
+}
+
+/// Says that two resources set one thing differently.
+pub fn describe_conflict(prefixes: [&str; 2], identity: &str, key: &str) -> String {
+    let [one, other] = prefixes.map(|it| it.trim_matches('/'));
+    format!("{one} and {other} both manage {identity}, and differ in {key}; keep one of them")
+}
+
+/// The resources that set one thing differently, each as a path and the cause.
+pub(crate) fn conflicts(schema: &Schema, cfg: &State) -> BTreeSet<(String, String)> {
+    let mut found = BTreeSet::new();
+    for ((_, identity), all) in identities(schema, cfg) {
+        let Some(of) = schema.resource_type(all[0]) else { continue };
+        // The first holder of each key stands for the others, which keeps this linear.
+        let mut holders = BTreeMap::<&str, &str>::new();
+        for other in all.iter().filter(|_| all.len() > 1) {
+            for one in holders.values() {
+                found.extend(disagreement(of, cfg, one, other).map(|key| {
+                    (format!("{one}{key}"), describe_conflict([one, other], &identity, &key))
+                }));
+            }
+            for (key, _) in cfg.below(other) {
+                holders.entry(key).or_insert(other);
+            }
+        }
+    }
+    found
+}

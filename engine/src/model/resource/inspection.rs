@@ -1,0 +1,74 @@
+//! The questions that a member asks a node about its resources, and the answers.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{state::State, time::Millis};
+
+/// A request about the resources of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Inspection {
+    /// Compares resources with the machine, and changes nothing.
+    Compare {
+        /// Their prefixes.
+        prefixes: Vec<String>,
+        /// A proposed Cfg, of which unchanged resources are left out; `None` for the node's own.
+        proposed: Option<State>,
+    },
+    /// Lists the saved versions of a resource, given as `TYPE/KEY` or `TYPE/IDENTITY`.
+    List(String),
+    /// Reads one saved version with its content.
+    Read(String, u32),
+    /// Writes a saved version back.
+    Restore(String, u32),
+}
+
+/// A node's answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Inspected {
+    /// By prefix. A resource whose module cannot compare is left out.
+    Compared(BTreeMap<String, Comparison>),
+    /// The identity, and saved versions.
+    Saved(String, Vec<SavedVersion>),
+}
+
+/// How a resource on the machine differs from its declaration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Comparison {
+    /// Its actual state, such as `PRESENT`.
+    pub state: Option<String>,
+    /// Each difference, such as "shell is /bin/sh, should be /bin/bash".
+    pub differences: Vec<String>,
+    /// The lines of a unified diff.
+    pub diff: Vec<String>,
+    /// Whether the change would restart or reload its followers.
+    pub refreshes: bool,
+    /// Why it cannot be compared.
+    pub error: Option<String>,
+}
+
+impl Comparison {
+    /// The result for a resource that cannot be observed.
+    pub fn failed(error: impl ToString) -> Self {
+        Self { error: Some(error.to_string()), ..Self::default() }
+    }
+
+    /// Whether the resource is known to be as declared.
+    pub fn is_equal(&self) -> bool {
+        self.differences.is_empty() && self.error.is_none()
+    }
+}
+
+/// What a resource was before a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedVersion {
+    /// Counts from 1, which is the original.
+    pub number: u32,
+    /// When it was saved.
+    pub at: Millis,
+    /// Its state and settings.
+    pub settings: BTreeMap<String, String>,
+    /// Its content, if that was asked for.
+    pub content: Option<String>,
+}

@@ -1,0 +1,210 @@
+//! Which resources wait for which, and which are restarted after a change of another.
+
+use std::collections::BTreeMap;
+
+use petgraph::{algo::kosaraju_scc, graph::DiGraph};
+
+use super::{
+    NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving, is_observed,
+    resolve, split, type_name,
+};
+use crate::model::{schema::Schema, state::State};
+
+/// Why one resource comes after another, from the weakest reason to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// Its path lies below the other's.
+    Place,
+    /// A setting names the other.
+    Name,
+    Watch,
+    After,
+}
+
+/// One resource waits for another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wait {
+    /// The prefix of the other.
+    pub on: String,
+    /// Whether the wait also ends when the other has failed.
+    pub is_soft: bool,
+    cause: Cause,
+}
+
+/// What each resource waits for. Those that wait for nothing are left out.
+pub type Order = BTreeMap<String, Vec<Wait>>;
+/// For each resource, those that its change restarts or reloads.
+pub type Followers = BTreeMap<String, Vec<(String, Refresh)>>;
+/// A resource, the one that it comes after, and why.
+type Edge = (String, String, Cause);
+
+fn references(schema: &Schema, cfg: &State) -> Vec<Edge> {
+    let mut edges = Vec::new();
+    for (path, value) in cfg.iter() {
+        let Some((prefix, key)) = split(path.as_str()) else { continue };
+        let mut add = |reference: &str, cause| {
+            edges.extend(
+                resolve(cfg, reference).into_iter().map(|it| (prefix.to_owned(), it, cause)),
+            );
+        };
+        if key == "after" {
+            value.texts().for_each(|it| add(it, Cause::After));
+        }
+        let Some(of) = schema.resource_type(prefix) else { continue };
+        if of.refresh && WATCH_KEYS.iter().any(|it| it.0 == key) {
+            value.texts().for_each(|it| add(it, Cause::Watch));
+        }
+        let mut named = Vec::new();
+        if let Some(types) = of.settings.get(key).map(|it| &it.refers_to) {
+            let texts = value.texts().chain(value.as_str());
+            named.extend(texts.flat_map(|it| types.iter().zip(it.split(':'))));
+        }
+        if key == "state" && (of.is_declared() || value.as_str() == Some(&of.states[0])) {
+            let name = prefix.split('/').nth(2).unwrap_or_default();
+            named.extend(of.after_namesakes.iter().map(|top| (top, name)));
+        }
+        for (top, name) in named {
+            if schema.resource_type(&format!("/{top}/")).is_some() {
+                add(&format!("{top}/{name}"), Cause::Name);
+            }
+        }
+        if of.is_declared() && NOTIFY_KEYS.iter().any(|it| it.0 == key) {
+            let notified = value.texts().flat_map(|it| resolve(cfg, it));
+            edges.extend(notified.map(|it| (it, prefix.to_owned(), Cause::Watch)));
+        }
+    }
+    edges
+}
+
+/// Each resource with a path comes after those at the nearest path above it.
+fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
+    let mut places = BTreeMap::<String, Vec<_>>::new();
+    for (path, value) in cfg.iter() {
+        let Some((prefix, key)) = split(path.as_str()) else { continue };
+        let Some(of) = schema.resource_type(prefix) else { continue };
+        let name = prefix.split('/').nth(2).unwrap_or_default();
+        let found = if key == "state" {
+            // The resource's key stands in for an identity that is not set.
+            let is_unset = |key: &str| cfg.get(&[prefix, key].concat()).is_none();
+            let mut unset = of.settings.iter().filter(|it| it.1.identity && is_unset(it.0));
+            unset.find_map(|it| it.1.place).zip(Some(name))
+        } else {
+            of.settings.get(key).and_then(|it| it.place).zip(value.as_str())
+        };
+        if let Some((place, at)) = found {
+            places.entry(normal_path(at, name)).or_default().push((prefix, place));
+        }
+    }
+    let mut edges = Vec::new();
+    for (at, here) in &places {
+        let above = at.rmatch_indices('/').find_map(|(end, _)| places.get(&at[..end]));
+        for (prefix, place) in here {
+            let mounts = here.iter().filter(|it| it.1 == Place::Mount && *place != Place::Mount);
+            let parents = above.into_iter().flatten().chain(mounts);
+            edges.extend(parents.map(|it| ((*prefix).to_owned(), it.0.to_owned(), Cause::Place)));
+        }
+    }
+    edges
+}
+
+fn is_absent(schema: &Schema, cfg: &State, prefix: &str) -> bool {
+    schema.resource_type(prefix).is_some_and(|it| it.is_absent(cfg, prefix))
+}
+
+/// The order of a node's resources, which has no cycle. A leaving resource that `is_adopted` is
+/// restored and not removed.
+pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) -> Order {
+    let goes = |it: &str| is_absent(schema, cfg, it) && !(is_leaving(cfg, it) && is_adopted(it));
+    // `after` may already be written in the order of removal: a group after its user.
+    let is_removed_first = |one: &str, other: &str| {
+        let types = schema.resource_type(one).zip(schema.resource_type(other));
+        types.is_some_and(|(one, other)| {
+            one.process && !other.process
+                || one.settings.values().any(|it| it.refers_to.contains(&other.name))
+        })
+    };
+    let mut all = Order::new();
+    for (later, earlier, cause) in references(schema, cfg).into_iter().chain(nesting(schema, cfg)) {
+        let leaves = is_leaving(cfg, &later);
+        let is_written = cause == Cause::After && !leaves;
+        let (resource, on, is_soft) = match (goes(&later), goes(&earlier)) {
+            (true, true) if is_written && is_removed_first(&earlier, &later) => {
+                (later, earlier, false)
+            }
+            (true, true) => (earlier, later, true),
+            (true, false) if leaves || matches!(cause, Cause::Name | Cause::Watch) => continue,
+            (false, true) if cause <= Cause::Name => continue,
+            _ => (later, earlier, leaves),
+        };
+        all.entry(resource).or_default().push(Wait { on, is_soft, cause });
+    }
+    break_cycles(&mut all);
+    all
+}
+
+/// Drops the weakest waits of each cycle.
+fn break_cycles(order: &mut Order) {
+    let weakest: [fn(&Wait) -> bool; 3] =
+        [|it| it.cause == Cause::Place, |it| it.is_soft, |_| true];
+    for is_weak in weakest {
+        let found = cycles(order);
+        if found.is_empty() {
+            return;
+        }
+        for cycle in &found {
+            for resource in cycle {
+                let stays = |it: &Wait| !is_weak(it) || cycle.binary_search(&it.on).is_err();
+                order.entry(resource.clone()).or_default().retain(stays);
+            }
+        }
+    }
+}
+
+/// The sorted members of each cycle.
+fn cycles(order: &Order) -> Vec<Vec<String>> {
+    let mut graph = DiGraph::<&str, ()>::new();
+    let nodes: BTreeMap<_, _> = order.keys().map(|it| (it, graph.add_node(it))).collect();
+    for (resource, waits) in order {
+        for other in waits.iter().filter_map(|wait| nodes.get(&wait.on)) {
+            graph.add_edge(nodes[resource], *other, ());
+        }
+    }
+    let components = kosaraju_scc(&graph).into_iter();
+    let cycles = components.filter(|it| it.len() > 1 || graph.contains_edge(it[0], it[0]));
+    let names = |mut cycle: Vec<_>| {
+        cycle.sort_unstable();
+        cycle.into_iter().map(|node| String::from(graph[node])).collect()
+    };
+    cycles.map(names).collect()
+}
+
+/// A cycle among the references as they are written.
+pub(super) fn find_cycle(schema: &Schema, cfg: &State) -> Option<Vec<String>> {
+    let mut all = Order::new();
+    for (later, on, cause) in references(schema, cfg) {
+        // A group that is to be removed may come after its user.
+        if cause != Cause::Name || !is_absent(schema, cfg, &on) {
+            all.entry(later).or_default().push(Wait { on, is_soft: false, cause });
+        }
+    }
+    cycles(&all).into_iter().next()
+}
+
+/// The followers of each resource. `can_refresh` gets the name of a type.
+pub fn followers(cfg: &State, can_refresh: impl Fn(&str) -> bool) -> Followers {
+    let mut all = Followers::new();
+    for (path, value) in cfg.iter().filter(|it| it.1.as_list().is_some()) {
+        let Some((prefix, key)) = split(path.as_str()) else { continue };
+        let find = |keys: [(&str, Refresh); 2]| Some(keys.iter().find(|it| it.0 == key)?.1);
+        let (watch, notify) = (find(WATCH_KEYS), find(NOTIFY_KEYS));
+        let Some(refresh) = watch.or(notify) else { continue };
+        for other in value.texts().flat_map(|it| resolve(cfg, it)) {
+            let own = prefix.to_owned();
+            let (source, follower) = if watch.is_some() { (other, own) } else { (own, other) };
+            if can_refresh(type_name(&follower)) && !is_observed(cfg, &follower) {
+                all.entry(source).or_default().push((follower, refresh));
+            }
+        }
+    }
+    all
+}

@@ -1,0 +1,87 @@
+//! The part of a transaction that compares the resources of each node before and after it.
+
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    model::{
+        id::Revision,
+        inherit,
+        object::Object,
+        resource::{self, Transition},
+        schema::Schema,
+        state::State,
+        value::Value,
+    },
+    store::{
+        part::Part,
+        profiles::{Layers, NO_LAYERS, Profile, Profiles, assign::Fault, layers_of},
+    },
+};
+
+/// Does the work once for all nodes that have the same profiles and no resources of their own.
+pub(super) struct Departures<'a> {
+    schema: &'a Schema,
+    revision: Revision,
+    is_undo: bool,
+    known: BTreeMap<[(Layers, bool); 3], Option<Value>>,
+}
+
+impl<'a> Departures<'a> {
+    pub(super) fn new(schema: &'a Schema, revision: Revision, is_undo: bool) -> Self {
+        Self { schema, revision, is_undo, known: BTreeMap::new() }
+    }
+
+    /// Stores the departures of a node whose own Cfg becomes `cfg`, and returns their id. Refuses
+    /// new conflicts between its resources.
+    pub(super) fn after(
+        &mut self,
+        profiles: &mut Part<Profiles>,
+        enforced: Option<&Object>,
+        node: &Object,
+        cfg: &State,
+    ) -> Result<Option<Value>, Fault> {
+        let (schema, empty) = (self.schema, State::new());
+        let old = enforced.map_or(&empty, |it| &it.cfg);
+        let key = [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it)));
+        let is_plain =
+            old.iter().chain(cfg.iter()).all(|it| schema.resource_type(it.0.as_str()).is_none());
+        if is_plain && key.iter().all(|it| it.0 == NO_LAYERS) {
+            return Ok(None);
+        }
+        if let Some(id) = self.known.get(&key).filter(|_| is_plain) {
+            return Ok(id.clone());
+        }
+        let [before, after] = [old, cfg].map(|own| {
+            profiles.effective(schema, own, &node.labels).map_or(Cow::Borrowed(own), Cow::Owned)
+        });
+        let conflicts = resource::conflicts(schema, &after);
+        // A conflict that an earlier release accepted blocks neither other writes nor a rollback.
+        if !conflicts.is_empty()
+            && !self.is_undo
+            && let Some(new) = conflicts.difference(&resource::conflicts(schema, &before)).next()
+        {
+            return Err(new.clone());
+        }
+        let inherited = profiles.merged(&key[0].0).state.clone();
+        let pending = profiles.listed(node.cfg.get(inherit::DEPARTURES));
+        let transition = Transition {
+            schema,
+            before: &before,
+            inherited: &inherited,
+            after: &after,
+            pending: pending.first().map_or(&empty, |it| &it.values),
+            revision: self.revision,
+            is_undo: self.is_undo,
+        };
+        let id = Some(transition.departures()).filter(|it| !it.is_empty()).map(|values| {
+            // Plain data always encodes.
+            let id = format!("@{:032x}", xxh3_128(&rmp_serde::to_vec(&values).unwrap_or_default()));
+            profiles.versions.insert(id.clone(), Arc::new(Profile::of_departures(values)));
+            Value::from_iter([id.into()])
+        });
+        self.known.extend(is_plain.then(|| (key, id.clone())));
+        Ok(id)
+    }
+}

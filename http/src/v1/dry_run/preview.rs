@@ -1,0 +1,179 @@
+//! Sends the changed resources of a plan to their nodes, and puts the answers into the plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kraken_engine::{
+    explain::change::ChangePlan,
+    model::{
+        id::Uid,
+        nodeset,
+        object::Object,
+        resource::{
+            self,
+            inspection::{Comparison, Inspection},
+        },
+        schema::Schema,
+        state::State,
+        template,
+        value::STRING_BYTES_MAX,
+    },
+    store::Store,
+};
+use tokio::runtime::Handle;
+
+use super::moves::Moves;
+use crate::v1::{
+    comparisons::{Answer, Asker, Choice, Question},
+    contents,
+};
+
+/// The resources of which a node has sent a diff, or has found that they need none.
+pub(super) type Answered = BTreeSet<(Uid, String)>;
+
+/// The prefixes of the resources that differ between two states.
+pub(super) fn changed<'a>(schema: &Schema, old: &'a State, new: &'a State) -> BTreeSet<&'a str> {
+    let differing = |one: &'a State, other: &'a State| {
+        one.iter().filter(|it| other.get(it.0.as_str()) != Some(it.1))
+    };
+    let paths = differing(old, new).chain(differing(new, old));
+    paths
+        .filter_map(|it| Some(resource::split(it.0.as_str())?.0))
+        .filter(|it| schema.resource_type(it).is_some())
+        .collect()
+}
+
+/// The Cfg that a node needs in order to compare these resources.
+fn proposal(plan: &ChangePlan, schema: &Schema, node: &Object, prefixes: &BTreeSet<&str>) -> State {
+    let mut cfg = resource::without(&node.cfg, |it| {
+        schema.resource_type(it).is_some() && !prefixes.contains(it)
+    });
+    // A node could only get `nodes()` as it is before the write.
+    let is_ours =
+        |source: &str| template::mentions(source, "nodes") && !template::mentions(source, "secret");
+    let names: Vec<String> =
+        template::templates(&cfg).filter(|it| is_ours(it.1)).map(|it| it.0.to_owned()).collect();
+    let files: Vec<_> = names.iter().map(|it| (node, it.as_str())).collect();
+    for (name, text) in names.iter().zip(contents::of_files(&plan.scene, &plan.scene.store, &files))
+    {
+        if let Some(text) = text.ok().filter(|it| it.len() <= STRING_BYTES_MAX) {
+            cfg.put(&format!("/files/{name}/template"), None);
+            cfg.put(&format!("/files/{name}/content"), Some(text.into()));
+        }
+    }
+    cfg
+}
+
+/// The question for each node whose resources change, with its index in the plan.
+fn questions(
+    asker: &Asker,
+    before: &Store,
+    plan: &ChangePlan,
+    schema: &Schema,
+) -> Vec<(usize, Question)> {
+    let (after, mut choice, mut all) = (&plan.scene.store, Choice::new(before, asker), Vec::new());
+    for (index, change) in plan.objects.iter().enumerate().filter(|it| it.1.object.key.is_node()) {
+        let uid = change.object.uid;
+        let Some((old, new)) = before.object(uid).zip(after.object(uid).filter(|it| !it.deleting))
+        else {
+            continue;
+        };
+        let admitted = choice.check(old, plan.scene.dsc(uid));
+        // Finding the changes of each node would take long, and only decide whether it is named.
+        if change.is_brief
+            && let Err(why) = admitted
+        {
+            all.push((index, (old.key.name.clone(), Err(why))));
+            continue;
+        }
+        let (old, new) = (before.effective(old), after.effective(new));
+        let prefixes = changed(schema, &old.cfg, &new.cfg);
+        // What a service runs is known from its reports.
+        if prefixes
+            .iter()
+            .any(|it| !it.starts_with("/services/") && new.cfg.get(&format!("{it}state")).is_some())
+        {
+            let request = admitted.map(|()| {
+                choice.count();
+                let proposed = Some(proposal(plan, schema, &new, &prefixes));
+                Inspection::Compare {
+                    prefixes: prefixes.iter().map(|it| (*it).to_owned()).collect(),
+                    proposed,
+                }
+            });
+            all.push((index, (old.key.name.clone(), request)));
+        }
+    }
+    all
+}
+
+/// Blocks until the nodes have answered.
+pub(super) fn add(
+    asker: Asker,
+    before: &Store,
+    plan: &mut ChangePlan,
+    moves: &mut Moves,
+) -> Answered {
+    let (catalog, mut answered) = (plan.scene.store.catalog().clone(), Answered::new());
+    let Some(schema) = catalog.node_schema() else { return answered };
+    let (indexes, questions): (Vec<_>, Vec<_>) =
+        questions(&asker, before, plan, schema).into_iter().unzip();
+    let mut groups = BTreeMap::<Vec<String>, Vec<usize>>::new();
+    for (index, answer) in indexes.into_iter().zip(Handle::current().block_on(asker.ask(questions)))
+    {
+        let node = plan.objects[index].object.clone();
+        let mut lines = vec![
+            answer
+                .as_ref()
+                .err()
+                .map(|why| format!(" this is an estimate: {why}"))
+                .unwrap_or_default(),
+        ];
+        if let Ok(compared) = &answer {
+            plan.correct(index, compared);
+            // A node shows no content with a secret, whereas the member's diff has it masked.
+            let is_shown = |prefix: &str, it: &Comparison| {
+                it.is_equal()
+                    || it.error.is_none()
+                        && !resource::exists(&node.cfg, &format!("{prefix}secret"))
+            };
+            answered.extend(
+                compared
+                    .iter()
+                    .filter(|it| is_shown(it.0, it.1))
+                    .map(|it| (node.uid, it.0.clone())),
+            );
+        }
+        let whole = plan
+            .scene
+            .store
+            .object(node.uid)
+            .filter(|_| answer.is_ok())
+            .map(|it| plan.scene.store.effective(it));
+        lines.extend(whole.map(|it| describe(&it.cfg, answer)).unwrap_or_default());
+        groups.entry(lines).or_default().push(index);
+    }
+    for (mut lines, indexes) in groups.into_iter().filter(|it| it.0 != [""]) {
+        let nodes = || indexes.iter().map(|it| &plan.objects[*it].object);
+        lines[0] =
+            format!("on {}:{}", nodeset::fold(nodes().map(|it| it.key.name.as_str())), lines[0]);
+        moves.entry(plan.objects[indexes[0]].object.uid).or_default().extend(lines);
+    }
+    answered
+}
+
+fn describe(cfg: &State, answer: Answer) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (prefix, found) in
+        answer.into_iter().flatten().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
+    {
+        let text = match found.error {
+            Some(why) => format!("unknown: {why}"),
+            None if found.differences.is_empty() => "nothing to change".to_owned(),
+            None => found.differences.join("; "),
+        };
+        let mode = if resource::is_observed(cfg, &prefix) { " (only observed)" } else { "" };
+        lines.push(format!("  {}{mode}: {text}", prefix.trim_matches('/')));
+        lines.extend(found.diff);
+    }
+    lines
+}

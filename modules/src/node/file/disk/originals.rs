@@ -1,0 +1,295 @@
+//! Saves files in the ledger before they are changed, and restores them. Everything here blocks.
+//!
+//! A new file costs the ledger nothing: its record says that it was created. Nor is content saved
+//! that this module wrote, as the history of Cfg has it.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use kraken_actors::module::resource::{
+    ledger::{Revert, STATE},
+    roster::{Claim, Roster},
+};
+use kraken_engine::model::{
+    id::Name,
+    resource::{self, FILE_CONTENTS},
+    state::State,
+};
+
+use super::{Error, Folder, Origin, Record, is_unchanged};
+use crate::node::file::{
+    TOP, Target,
+    snapshot::{self, Body, Item},
+    wanted::{Form, Wanted, has_secrets},
+};
+
+const CONTENT: &str = "content";
+
+/// The key under which the ledger has a setting.
+fn group(key: &str) -> &str {
+    if FILE_CONTENTS.contains(&key) { CONTENT } else { key }
+}
+
+fn identity(path: &Path) -> String {
+    path.components().collect::<PathBuf>().display().to_string()
+}
+
+/// What the file of a name manages at a path.
+pub(in crate::node::file) fn claim(name: &Name, at: &Path, cfg: &State) -> Claim {
+    let prefix = format!("{TOP}/{name}/");
+    let declared = cfg
+        .below(&prefix)
+        .map(|it| group(it.0))
+        .filter(|it| [CONTENT, "mode", "owner"].contains(it));
+    let keys = declared.chain(has_secrets(name, cfg).then_some("mode")).chain([STATE]);
+    Claim {
+        name: name.to_string(),
+        identity: identity(at),
+        keys: keys.map(str::to_owned).collect(),
+    }
+}
+
+/// Whether a setting was managed when a file was written.
+fn has_managed(written: &Wanted, key: &str) -> bool {
+    match key {
+        CONTENT => !written.keeps_content,
+        "mode" => written.mode_asked,
+        "owner" => written.uid.or(written.gid).is_some(),
+        _ => true,
+    }
+}
+
+/// What a revert finds and what it leads to.
+pub(in crate::node::file) struct Restoration {
+    pub(in crate::node::file) found: Option<Item>,
+    /// `None` if there is nothing to restore, as for the mode of a file that is gone.
+    pub(in crate::node::file) original: Option<Item>,
+    pub(in crate::node::file) is_secret: bool,
+}
+
+impl Folder {
+    /// Saves what is at a path before it becomes `wanted`, or is removed.
+    pub(super) fn save(
+        &self,
+        name: &Name,
+        at: &Path,
+        cfg: &State,
+        wanted: Option<&Wanted>,
+    ) -> Result<(), Error> {
+        if cfg.get(&format!("{TOP}/{name}/save")) == Some(&false.into()) {
+            return Ok(());
+        }
+        let (mut claim, is_removal) = (claim(name, at, cfg), wanted.is_none());
+        let with_content = is_removal || claim.keys.contains(CONTENT);
+        let record = self.record(name).filter(|it| it.written.at == at);
+        let is_secret = has_secrets(name, cfg) || record.as_ref().is_some_and(Record::has_secret);
+        if record.is_none() && !is_removal && snapshot::is_special(at) {
+            let source = std::io::Error::other(snapshot::SPECIAL);
+            return Err(Error::Unsaved { path: at.to_owned(), source });
+        }
+        if let Some(record) = record.filter(|it| !it.is_unmanaged) {
+            let is_ours = record.unfinished || is_unchanged(&record.written);
+            // Somebody's change since the takeover is saved, but is not the original.
+            if record.origin == Origin::Created
+                || !is_ours && wanted.is_some_and(|it| it.spec == record.written.spec)
+            {
+                claim.keys.retain(|key| !has_managed(&record.written, key));
+            }
+            let is_covered = claim.keys.is_empty() || self.ledger.covers(&claim);
+            if is_ours
+                && is_covered
+                && !(is_removal
+                    && (record.written.keeps_content || record.origin != Origin::Created))
+            {
+                return Ok(());
+            }
+        }
+        let found = Item::read(at, with_content)
+            .map_err(|source| Error::Unsaved { path: at.to_owned(), source })?;
+        found
+            .map_or(Ok(()), |it| self.ledger.save(&claim, &it.into_snapshot(is_secret), is_removal))
+            .map_err(Error::Ledger)
+    }
+
+    /// Follows a new Cfg: a record goes with its path to another key, and a file that is no longer
+    /// enforced no longer counts as created.
+    pub(in crate::node::file) fn follow(&self, roster: &Roster) {
+        self.ledger.follow(roster);
+        let files = fs::read_dir(&self.records).into_iter().flatten().flatten();
+        let names =
+            files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
+        let gone = names.filter(|it| !roster.enforced.contains(it) && !roster.pending.contains(it));
+        for name in gone.flat_map(Name::new).collect::<Vec<_>>() {
+            let Some(record) = self.record(&name).filter(|it| !it.is_unmanaged) else { continue };
+            let heir = roster
+                .claims
+                .get(&identity(&record.written.at))
+                .and_then(|it| Name::new(&it.name).ok());
+            let heir = heir.filter(|it| self.record(it).is_none_or(|it| it.is_unmanaged));
+            if heir.is_none_or(|it| {
+                fs::rename(self.record_path(&name), self.record_path(&it)).is_err()
+            }) {
+                let origin = record.origin.min(Origin::Replaced);
+                self.put_record(&name, &Record { is_unmanaged: true, origin, ..record }, false);
+            }
+        }
+    }
+
+    /// Runs `change`, and has the file's followers restarted if it touches the content at `path`.
+    pub(in crate::node::file) fn announced<T>(
+        &self,
+        target: &Target,
+        path: &Path,
+        change: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let followers = target.roster.followers(&target.prefix());
+        if followers.is_empty() {
+            return change();
+        }
+        let stamp =
+            || fs::symlink_metadata(path).ok().map(|it| (it.ino(), it.len(), it.modified().ok()));
+        let (before, announcement) =
+            (stamp(), self.refreshes.announce(followers).map_err(Error::Ledger)?);
+        let result = change();
+        announcement.end(stamp() != before);
+        result
+    }
+
+    pub(in crate::node::file) fn reverts(&self, target: &Target) -> Vec<Revert> {
+        let claim = claim(&target.name, &target.at, &target.cfg);
+        self.ledger.reverts((&target.cfg, &target.prefix()), &claim, &target.roster, group)
+    }
+
+    /// Records that a file has left, so that a later takeover saves an original of its own.
+    pub(in crate::node::file) fn end_takeover(&self, target: &Target) -> Result<(), String> {
+        self.ledger.release(&identity(&target.at), &target.roster)
+    }
+
+    /// Does what the mark of an undo asks for.
+    pub(in crate::node::file) fn undo(&self, target: &Target) -> Result<(), Error> {
+        for revert in self.reverts(target) {
+            let path = Path::new(&revert.identity);
+            let created =
+                self.record(&target.name).and_then(Record::created).filter(|it| it.at == path);
+            // A file that was created is removed by the next step.
+            if !(revert.ends && created.is_some() && revert.base().is_none()) {
+                self.announced(target, path, || self.restore(&target.name, &revert))?;
+                if created.is_some() && revert.base().is_some() {
+                    self.remove_record(&target.name)?;
+                }
+            }
+            self.ledger.finish(&revert).map_err(Error::Ledger)?;
+        }
+        Ok(())
+    }
+
+    /// Saves what is there, unless this module wrote it, and writes the earlier version.
+    pub(in crate::node::file) fn restore(&self, name: &Name, revert: &Revert) -> Result<(), Error> {
+        let path = Path::new(&revert.identity);
+        let Restoration { found, original: Some(mut original), is_secret } =
+            self.restoration(name, revert)?
+        else {
+            return Ok(());
+        };
+        if snapshot::compare(found.as_ref(), Some(&original), None).is_equal() {
+            return Ok(());
+        }
+        if found
+            .as_ref()
+            .is_some_and(|it| it.body == original.body && matches!(it.body, Body::File(_)))
+        {
+            original.body = Body::File(None);
+        }
+        let is_ours = self.record(name).is_some_and(|it| {
+            it.written.at == path && !it.written.keeps_content && is_unchanged(&it.written)
+        });
+        if let Some(found) = found.filter(|_| !is_ours) {
+            let claim = Claim {
+                name: name.to_string(),
+                identity: revert.identity.clone(),
+                keys: BTreeSet::new(),
+            };
+            self.ledger
+                .save(&claim, &found.into_snapshot(is_secret), false)
+                .map_err(Error::Ledger)?;
+        }
+        original.write(path).map_err(|source| Error::Io {
+            what: "restore",
+            path: path.to_owned(),
+            source,
+        })
+    }
+
+    pub(in crate::node::file) fn restoration(
+        &self,
+        name: &Name,
+        revert: &Revert,
+    ) -> Result<Restoration, Error> {
+        let (path, mut is_secret) =
+            (Path::new(&revert.identity), self.record(name).is_some_and(|it| it.has_secret()));
+        let mut load = |key| {
+            let number =
+                revert.versions.get(key).copied().or(revert.base().filter(|_| revert.is_exact));
+            let saved = number
+                .map(|it| self.ledger.load(&revert.identity, it))
+                .transpose()
+                .map_err(Error::Ledger)?;
+            is_secret |= saved.as_ref().is_some_and(|it| it.is_secret);
+            Ok::<_, Error>(saved.and_then(Item::of_snapshot))
+        };
+        let (content, mode, owner) = (
+            load(CONTENT)?.filter(|it| it.body != Body::File(None)),
+            load("mode")?,
+            load("owner")?,
+        );
+        let found = Item::read(path, content.is_some()).map_err(|source| Error::Io {
+            what: "read",
+            path: path.to_owned(),
+            source,
+        })?;
+        let mut original = match (found.clone(), content) {
+            (Some(found), Some(saved)) if found.body.kind() == saved.body.kind() => {
+                let extended = found.extended.map(|it| it.with_capabilities(saved.extended));
+                Some(Item { body: saved.body, extended, access: found.access })
+            }
+            (found, saved) => saved.or(found),
+        };
+        if let Some(Item { access, body, .. }) = &mut original {
+            if let Some(saved) = owner.map(|it| it.access) {
+                // A change of owner has cleared these bits.
+                let is_cleared = access.mode == saved.mode & !0o6000;
+                (access.uid, access.gid, access.mode) =
+                    (saved.uid, saved.gid, if is_cleared { saved.mode } else { access.mode });
+            }
+            access.mode = mode
+                .filter(|it| it.body.kind() == body.kind())
+                .map_or(access.mode, |it| it.access.mode);
+        }
+        Ok(Restoration { found, original, is_secret })
+    }
+
+    /// The file that a tombstone or a new path would remove.
+    pub(in crate::node::file) fn removed_by(&self, target: &Target) -> Option<PathBuf> {
+        let created = self.record(&target.name)?.created()?;
+        let is_left = !target.roster.claims.contains_key(&identity(&created.at))
+            && !resource::is_observed(&target.cfg, &target.prefix());
+        (is_left && is_unchanged(&Wanted { keeps_content: false, ..created.clone() }))
+            .then_some(created.at)
+    }
+
+    /// Whether the last content that was written of a file is a secret.
+    pub(in crate::node::file) fn has_written_secret(&self, name: &Name) -> bool {
+        self.record(name).is_some_and(|it| it.has_secret())
+    }
+}
+
+impl Record {
+    fn has_secret(&self) -> bool {
+        self.written.names_secret
+            || self.written.form == Form::Literal && self.written.secret.is_some()
+    }
+}

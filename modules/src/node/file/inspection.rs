@@ -1,0 +1,178 @@
+//! Answers previews, drift reports and requests for saved versions.
+
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
+
+use futures_util::future::join_all;
+use kraken_actors::module::{Inspect, ObjectView};
+use kraken_engine::model::{
+    id::Name,
+    resource::{
+        self,
+        inspection::{Comparison, Inspected, Inspection},
+    },
+};
+
+use super::{
+    DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
+    disk::{Error, check_type},
+    snapshot::{self, Item, SHOWN_BYTES_MAX},
+    wanted::{self, has_secrets, wanted},
+};
+use crate::runtime::secrets::AGE_FOR_LOOKS;
+
+impl Keeper {
+    pub(super) async fn inspect(
+        self: Arc<Self>,
+        Inspect { node, request }: Inspect,
+    ) -> Result<Inspected, String> {
+        let ledger = self.folder.ledger();
+        let claim = match &request {
+            Inspection::Compare { prefixes, .. } => {
+                return Ok(Inspected::Compared(self.compare_all(&node, prefixes).await));
+            }
+            Inspection::List(it) | Inspection::Read(it, _) | Inspection::Restore(it, _) => {
+                ledger.find(it)?
+            }
+        };
+        let mut versions = ledger.list(&DECLARATION, &claim.identity);
+        if let Inspection::Read(_, number) | Inspection::Restore(_, number) = request {
+            versions.retain(|it| it.number == number);
+        }
+        if let Inspection::Read(_, number) = request {
+            let saved = ledger.load(&claim.identity, number)?;
+            if saved.settings.contains_key("content") {
+                let text = Some(saved)
+                    .filter(|it| !it.is_secret)
+                    .and_then(|it| Some(Item::of_snapshot(it)?.text()?.to_owned()));
+                let why = format!(
+                    "it is binary, over {SHOWN_BYTES_MAX} bytes, or may contain a secret; \
+                     it can still be restored"
+                );
+                versions.first_mut().ok_or("it has just been dropped")?.content =
+                    Some(text.ok_or(why)?);
+            }
+        }
+        if let Inspection::Restore(_, number) = request {
+            let revert = ledger.revert_to(&claim.identity, number, &self.roster(&node))?;
+            let (keeper, name) =
+                (self.clone(), Name::new(&claim.name).map_err(|it| it.to_string())?);
+            let work = move |_: &Path, ()| {
+                keeper.folder.restore(&name, &revert).map_err(|it| it.to_string())
+            };
+            for done in self
+                .mounts
+                .run_each([(Path::new(&claim.identity).into(), ())], WRITE_MAX, work)
+                .await
+            {
+                done.map_err(|it| it.to_string())??;
+            }
+        }
+        Ok(Inspected::Saved(claim.identity, versions))
+    }
+
+    async fn compare_all(
+        self: &Arc<Self>,
+        node: &ObjectView,
+        prefixes: &[String],
+    ) -> BTreeMap<String, Comparison> {
+        let (roster, mut results, mut targets) =
+            (Arc::new(self.read_roster(node)), BTreeMap::new(), Vec::new());
+        let names = prefixes.iter().map(|it| it.split('/').nth(2).unwrap_or_default());
+        for (prefix, target) in prefixes
+            .iter()
+            .zip(join_all(names.map(|it| self.target(it, node, &roster, AGE_FOR_LOOKS))).await)
+        {
+            match target {
+                Ok(target) => targets.push(target),
+                Err(seen) => drop(results.insert(
+                    prefix.clone(),
+                    Comparison::failed(seen.error.or(seen.drift).unwrap_or_default()),
+                )),
+            }
+        }
+        let keeper = self.clone();
+        let work =
+            move |_: &Path, it: Arc<Target>| keeper.compare(&it).unwrap_or_else(Comparison::failed);
+        let found = self
+            .mounts
+            .run_each(targets.iter().map(|it| (it.at.clone(), it.clone())), LOOK_MAX, work)
+            .await;
+        results.extend(
+            targets
+                .iter()
+                .zip(found)
+                .map(|(it, found)| (it.prefix(), found.unwrap_or_else(Comparison::failed))),
+        );
+        results
+    }
+
+    /// Blocks.
+    fn compare(&self, target: &Target) -> Result<Comparison, Error> {
+        let mut result =
+            if target.is_released { Comparison::default() } else { self.compare_declared(target)? };
+        for revert in self.folder.reverts(target) {
+            let it = self.folder.restoration(&target.name, &revert)?;
+            let found = snapshot::compare(
+                it.found.as_ref(),
+                it.original.as_ref(),
+                Some(&*revert.identity).filter(|_| !it.is_secret),
+            );
+            if !found.is_equal() {
+                result.differences.push(format!(
+                    "{} is restored: {}",
+                    revert.identity,
+                    found.differences.join("; ")
+                ));
+                result.diff.extend(found.diff);
+                result.refreshes |= found.refreshes;
+            }
+        }
+        if let Some(path) = self.folder.removed_by(target) {
+            result.differences.push(format!("{} is removed", path.display()));
+            result.refreshes = true;
+        } else if target.is_released {
+            // The state of its tombstone, so that the plan has no step that reads as a removal.
+            result.state = Some("ABSENT".to_owned());
+        }
+        Ok(result)
+    }
+
+    fn compare_declared(&self, target: &Target) -> Result<Comparison, Error> {
+        let (Target { name, at, .. }, prefix, mut cfg) =
+            (target, target.prefix(), target.cfg.clone());
+        // This keeps `see` from recording anything.
+        cfg.put(&[&prefix, resource::OBSERVED].concat(), Some(true.into()));
+        let mut no_owner = None;
+        let wanted = wanted(&self.node, name, &cfg, self.folder.root()).or_else(|error| {
+            // The same write may create the owner.
+            if matches!(error, wanted::Error::NoUser(_) | wanted::Error::NoGroup(_)) {
+                cfg.put(&format!("{prefix}owner"), None);
+                no_owner = Some(error.to_string());
+            }
+            wanted(&self.node, name, &cfg, self.folder.root())
+        })?;
+        let is_present = !DECLARATION.is_absent(&cfg, &prefix);
+        let read = Item::read(at, is_present && !wanted.keeps_content);
+        let found =
+            read.map_err(|source| Error::Io { what: "read", path: at.to_path_buf(), source })?;
+        fs::symlink_metadata(at)
+            .ok()
+            .filter(|_| is_present)
+            .map(|it| check_type(&it, &wanted))
+            .transpose()?;
+        let is_secret = has_secrets(name, &cfg) || self.folder.has_written_secret(name);
+        let new = is_present.then(|| Item::declared(&wanted, found.as_ref()));
+        let mut result = snapshot::compare(
+            found.as_ref(),
+            new.as_ref(),
+            (!is_secret).then(|| prefix.trim_matches('/')),
+        );
+        if snapshot::is_special(at) {
+            result.differences = vec![snapshot::SPECIAL.to_owned()];
+        }
+        result.differences.extend(no_owner.filter(|_| is_present && found.is_some()));
+        result.state =
+            self.folder.see(&self.node, name, &cfg).state.map(|it| it.as_str().to_owned());
+        Ok(result)
+    }
+}

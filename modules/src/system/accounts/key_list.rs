@@ -1,0 +1,150 @@
+//! Edits the content of an `authorized_keys` file. The declared keys stand in a marked block, and
+//! take the place of all other lines with the same keys.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+const BEGIN: &[u8] = b"# BEGIN kraken\n";
+const END: &[u8] = b"# END kraken\n";
+
+/// The declared keys of a user.
+#[derive(Clone, Default)]
+pub(super) struct KeyList {
+    pub(super) lines: Vec<String>,
+    /// Whether all other keys are removed.
+    pub(super) is_exclusive: bool,
+}
+
+fn lines(file: &[u8]) -> Vec<&[u8]> {
+    file.split_inclusive(|byte| *byte == b'\n').collect()
+}
+
+fn is_comment(line: &[u8]) -> bool {
+    line.trim_ascii().first().is_none_or(|first| *first == b'#')
+}
+
+/// The public key of a line, without its options and its comment.
+fn public_key(line: &[u8]) -> Option<&[u8]> {
+    let (mut is_quoted, mut previous) = (false, 0);
+    let words = line.split(|byte| {
+        is_quoted ^= *byte == b'"' && previous != b'\\';
+        previous = *byte;
+        byte.is_ascii_whitespace() && !is_quoted
+    });
+    words.filter(|_| !is_comment(line)).find(|word| word.starts_with(b"AAAA"))
+}
+
+/// Whether the key of a line is complete: a type and further fields, each with its length.
+pub(super) fn is_whole(line: &str) -> bool {
+    let key = public_key(line.as_bytes()).and_then(|it| STANDARD.decode(it).ok());
+    let (mut rest, mut fields) = (key.as_deref(), 0);
+    while let Some((length, tail)) = rest.and_then(<[u8]>::split_first_chunk) {
+        (rest, fields) = (tail.get(u32::from_be_bytes(*length) as usize..), fields + 1);
+    }
+    fields > 1 && rest.is_some_and(<[u8]>::is_empty)
+}
+
+/// The block with its markers; an empty range at the end if there is none.
+fn block(lines: &[&[u8]]) -> Range<usize> {
+    let is = |line: &[u8], marker: &[u8]| line.trim_ascii() == marker.trim_ascii();
+    let end = lines.iter().rposition(|it| is(it, END));
+    let block =
+        end.and_then(|end| Some(lines[..end].iter().rposition(|it| is(it, BEGIN))?..end + 1));
+    block.unwrap_or(lines.len()..lines.len())
+}
+
+/// The digests of the lines of a file.
+pub(super) fn digests(file: &[u8]) -> impl Iterator<Item = u64> {
+    lines(file).into_iter().map(digest)
+}
+
+fn digest(line: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(line.trim_ascii())
+}
+
+/// `original` with what others have added and removed since. `is_taken` says whether it was Kraken
+/// that removed a line.
+pub(super) fn restored(original: &[u8], now: &[u8], is_taken: impl Fn(u64) -> bool) -> Vec<u8> {
+    let [had, has] = [original, now].map(|it| digests(it).collect::<BTreeSet<_>>());
+    let (mut kept, mut added) = (lines(original), lines(now));
+    kept.retain(|it| has.contains(&digest(it)) || is_taken(digest(it)));
+    added.drain(block(&added));
+    added.retain(|it| !had.contains(&digest(it)));
+    let mut new = kept.concat();
+    new.extend(new.last().filter(|it| **it != b'\n' && !added.is_empty()).map(|_| b'\n'));
+    [new, added.concat()].concat()
+}
+
+impl KeyList {
+    /// The new contents of `authorized_keys` and `authorized_keys2`, and the lines with keys that
+    /// the new block replaces.
+    pub(super) fn edit(&self, files: [&[u8]; 2]) -> ([Vec<u8>; 2], Vec<String>) {
+        let [first, second] = files.map(lines);
+        let (block, mut replaced) = (block(&first), Vec::new());
+        let ours =
+            first[block.clone()].iter().copied().chain(self.lines.iter().map(String::as_bytes));
+        let ours: BTreeSet<&[u8]> = ours.filter_map(public_key).collect();
+        let mut keep = |lines: &[&[u8]], drops_all: bool| {
+            let is_ours = |line: &[u8]| public_key(line).is_some_and(|it| ours.contains(it));
+            let (dropped, kept): (Vec<&[u8]>, Vec<_>) =
+                lines.iter().partition(|it| is_ours(it) || drops_all && !is_comment(it));
+            replaced.extend(
+                dropped.iter().map(|it| String::from_utf8_lossy(it.trim_ascii()).into_owned()),
+            );
+            kept.concat()
+        };
+        let mut new = keep(&first[..block.start], self.is_exclusive);
+        keep(&first[block.clone()], true);
+        if !self.lines.is_empty() {
+            new.extend(new.last().filter(|last| **last != b'\n').map(|_| b'\n'));
+            new.extend([BEGIN, self.lines.join("\n").as_bytes(), b"\n", END].concat());
+        }
+        new.extend(keep(&first[block.end..], self.is_exclusive));
+        ([new, keep(&second, self.is_exclusive)], replaced)
+    }
+}
+
+#[cfg(test)]
+mod properties {
+    use proptest::prelude::*;
+
+    use super::KeyList;
+
+    fn with_keys(file: &[u8], keys: &[&str]) -> Vec<u8> {
+        let lines = keys.iter().map(|it| (*it).to_owned()).collect();
+        KeyList { lines, is_exclusive: false }.edit([file, b""]).0[0].clone()
+    }
+
+    proptest! {
+        #[test]
+        fn only_managed_keys_change(own in "(key\r?\n|\n|# BEGIN kraken\n|\\PC{0,5}\n){0,6}x?") {
+            let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
+            prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
+            prop_assert!(second.starts_with(own.as_bytes()));
+            prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
+            let emptied = with_keys(&second, &[]);
+            prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
+        }
+
+        #[test]
+        fn a_truncated_key_is_not_whole(key in "x AAAAC3NzaC1lZDI1NTE5AAAAIA[a-z]{42}") {
+            for end in 0..=key.len() {
+                prop_assert_eq!(super::is_whole(&key[..end]), end == key.len());
+            }
+        }
+
+        #[test]
+        fn a_declared_key_is_revoked_in_any_form(
+            line in concat!(
+                r#" ?(restrict |command="a \\" AAAAb c",pty\t)?"#,
+                r#"ssh-rsa[ \t]{1,2}AAAAa( "x| AAAAb)?\r?\n"#,
+            ),
+        ) {
+            let other = "# ssh-rsa AAAAa\nssh-rsa AAAAb AAAAa\n";
+            let adopted = with_keys([&line, other].concat().as_bytes(), &["ssh-rsa AAAAa"]);
+            let copied = [&adopted, line.as_bytes()].concat();
+            prop_assert_eq!(with_keys(&copied, &[]), other.as_bytes());
+        }
+    }
+}

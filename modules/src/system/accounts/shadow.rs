@@ -1,0 +1,71 @@
+//! Locks accounts that cannot be removed yet, and restores the passwords of removed ones.
+
+use std::{
+    path::PathBuf,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use kraken_actors::module::resource::Result;
+
+use super::{Table, run, table};
+use crate::{runtime::tool, system::config_file};
+
+/// The column of `/etc/shadow` with the day on which an account expires.
+const EXPIRY: usize = 7;
+
+/// The rows of `/etc/shadow`.
+pub(super) fn rows() -> Result<Table> {
+    table("/etc/shadow", 9)
+}
+
+/// Whether an account has expired. That stops all logins, also those with a key.
+pub(super) fn has_expired(row: &[String]) -> bool {
+    let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
+    row[EXPIRY].parse().is_ok_and(|day| (1..=today).contains(&day))
+}
+
+fn days(field: &str) -> String {
+    if field.is_empty() { "-1" } else { field }.to_owned()
+}
+
+/// Gives an account the password and the limits of a saved row.
+pub(super) async fn restore(row: &[String]) -> Result {
+    let [name, password, fields @ ..] = row else { return Ok(()) };
+    tool::feed(&["chpasswd", "--encrypted"], &format!("{name}:{password}\n")).await?;
+    let options =
+        ["--lastday", "--mindays", "--maxdays", "--warndays", "--inactive", "--expiredate"];
+    run(
+        &["chage"],
+        &options.into_iter().zip(fields.iter().map(|it| days(it))).collect::<Vec<_>>(),
+        name,
+    )
+    .await
+}
+
+/// The module's directory. It has the earlier expiry of each account that the module has locked.
+pub(super) struct Locks(pub(super) PathBuf);
+
+impl Locks {
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.join(format!("{name}.locked"))
+    }
+
+    pub(super) fn is_locked(&self, name: &str) -> bool {
+        self.path(name).exists()
+    }
+
+    pub(super) async fn lock(&self, name: &str) -> Result {
+        let Some(row) = rows()?.remove(name).filter(|it| !has_expired(it)) else { return Ok(()) };
+        config_file::write(self.path(name), Some(&row[EXPIRY]))?;
+        run(&["chage"], &[("--expiredate", "1".to_owned())], name).await
+    }
+
+    /// Takes a lock back, or forgets it if the account is gone.
+    pub(super) async fn unlock(&self, name: &str) -> Result {
+        if self.is_locked(name) && rows()?.contains_key(name) {
+            run(&["chage"], &[("--expiredate", days(&config_file::text(self.path(name))?))], name)
+                .await?;
+        }
+        Ok(config_file::write(self.path(name), None::<&str>)?)
+    }
+}

@@ -1,0 +1,102 @@
+//! Compares mount options with those that the kernel reports, and finds those of a remount.
+
+use crate::runtime::mounts::table::Mount;
+
+/// The options that the kernel reports, each with its opposite.
+const FLAGS: [(&str, &str); 8] = [
+    ("ro", "rw"),
+    ("nosuid", "suid"),
+    ("nodev", "dev"),
+    ("noexec", "exec"),
+    ("noatime", "relatime"),
+    ("nodiratime", "diratime"),
+    ("sync", "async"),
+    ("lazytime", "nolazytime"),
+];
+/// The file systems that are read-only only if something is wrong, or if that was asked for.
+const WRITABLE: [&str; 8] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "tmpfs", "vfat", "f2fs"];
+/// The options of tmpfs that a remount can take back, with their defaults.
+const TMPFS_DEFAULTS: [&str; 1] = ["size=50%"];
+
+pub(super) fn has(options: &str, option: &str) -> bool {
+    options.split(',').any(|it| it == option)
+}
+
+pub(super) fn is_bind(options: &str) -> bool {
+    has(options, "bind") || has(options, "rbind")
+}
+
+fn key(option: &str) -> &str {
+    option.split('=').next().unwrap_or(option)
+}
+
+/// The options with which a file system is mounted.
+pub(super) fn reported(mount: &Mount) -> String {
+    let own = mount.fs_options.split(',').skip(1);
+    [&*mount.options].into_iter().chain(own).collect::<Vec<_>>().join(",")
+}
+
+/// The size of a tmpfs in pages of 64 KiB, as the kernel rounds it up.
+fn size(options: &str) -> Option<u64> {
+    let size = options.rsplit(',').find_map(|it| it.strip_prefix("size="))?.to_ascii_lowercase();
+    let digits = size.trim_end_matches(['k', 'm', 'g', 't']);
+    let power = ["", "k", "m", "g", "t"].iter().position(|it| *it == &size[digits.len()..])?;
+    Some(digits.parse::<u64>().ok()?.checked_mul(1 << (10 * power))?.div_ceil(64 << 10))
+}
+
+/// The first declared option that is not in effect.
+pub(super) fn missing(mount: &Mount, options: &str) -> Option<&'static str> {
+    let is_writable = WRITABLE.contains(&&*mount.fs_type) && !is_bind(options);
+    let differs = |(on, off): (&'static str, &'static str)| {
+        let declared = options.rsplit(',').find(|it| [on, off].contains(it));
+        let is_on = declared.or((is_writable && off == "rw").then_some(off))? == on;
+        (is_on != (has(&mount.options, on) || has(&mount.fs_options, on))).then_some(if is_on {
+            on
+        } else {
+            off
+        })
+    };
+    // A bind has no file system options of its own.
+    let flags = FLAGS.into_iter().take(if is_bind(options) { 6 } else { FLAGS.len() });
+    let sizes = size(options).zip(size(&mount.fs_options)).filter(|_| mount.fs_type == "tmpfs");
+    flags.into_iter().find_map(differs).or(sizes.filter(|it| it.0 != it.1).map(|_| "its size"))
+}
+
+/// The options of a remount from `old` to `new`. An error names one that only a new mount drops.
+pub(super) fn remount(mount: &Mount, old: &str, new: &str) -> Result<String, String> {
+    let mut all = vec!["remount"];
+    all.extend(FLAGS.into_iter().filter(|it| has(old, it.0) && !has(new, it.0)).map(|it| it.1));
+    let is_in = |options: &str, option| options.split(',').any(|it| key(it) == key(option));
+    for dropped in old.split(',').filter(|it| !is_in(new, it) && is_in(&mount.fs_options, it)) {
+        match TMPFS_DEFAULTS.iter().find(|it| mount.fs_type == "tmpfs" && key(it) == key(dropped)) {
+            Some(default) => all.push(default),
+            None if FLAGS.iter().any(|it| [it.0, it.1].contains(&dropped)) => {}
+            None => return Err(dropped.to_owned()),
+        }
+    }
+    Ok([&all.join(","), new].join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::mounts::table::mounts;
+
+    #[test]
+    fn options_are_compared_in_both_directions_and_dropped_ones_are_reset() {
+        let mount = &mounts(b"9 1 0:4 / /m rw,noatime - tmpfs tmpfs ro,size=1024k,mode=700")[0];
+        for (declared, expected) in [
+            ("ro,size=1m", None),
+            ("defaults", Some("rw")),
+            ("ro,nosuid", Some("nosuid")),
+            ("ro,size=2M", Some("its size")),
+        ] {
+            assert_eq!(missing(mount, declared), expected, "{declared}");
+        }
+        assert_eq!(
+            remount(mount, "size=1m,noatime,nofail", "nosuid").unwrap(),
+            "remount,relatime,size=50%,nosuid"
+        );
+        assert_eq!(remount(mount, "mode=700", "nosuid").unwrap_err(), "mode=700");
+    }
+}

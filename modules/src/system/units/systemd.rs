@@ -1,0 +1,158 @@
+//! Asks and commands systemd.
+
+use std::{collections::BTreeMap, fs, time::Duration};
+
+use kraken_actors::module::resource::{Instance, Result};
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::{runtime::tool, system::config_file};
+
+/// How long systemd may take for one job.
+const JOB_TIMEOUT: Duration = Duration::from_mins(5);
+const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
+    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic";
+/// How long a unit must run to count as steady: after one automatic restart, and after several.
+const STEADY_SECONDS: [i64; 2] = [10, 60];
+
+/// The properties of a unit, as `systemctl show` prints them.
+pub(super) struct Unit(String);
+
+impl Unit {
+    pub(super) fn get(&self, property: &str) -> &str {
+        self.0
+            .lines()
+            .find_map(|it| it.strip_prefix(property)?.strip_prefix('='))
+            .unwrap_or_default()
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        matches!(self.get("ActiveState"), "active" | "reloading")
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        matches!(self.get("ActiveState"), "inactive" | "failed")
+    }
+
+    pub(super) fn is_masked(&self) -> bool {
+        self.get("UnitFileState").starts_with("masked") || self.get("LoadState") == "masked"
+    }
+
+    /// Says so if systemd has restarted it, and it has not run steadily since.
+    pub(super) fn crash_loop(&self) -> Option<String> {
+        let number = |property| self.get(property).parse::<i64>().ok();
+        let restarts = number("NRestarts").filter(|it| *it > 0 && !self.is_stopped())?;
+        let seconds = clock_gettime(ClockId::Monotonic).tv_sec
+            - number("ActiveEnterTimestampMonotonic")? / 1_000_000;
+        let needed = STEADY_SECONDS[usize::from(restarts > 1)];
+        (seconds < needed)
+            .then(|| format!("it exited and systemd restarted it, less than {needed} s ago"))
+    }
+
+    /// Whether it starts at boot; `None` if that cannot be changed.
+    pub(super) async fn is_enabled(&self) -> Result<Option<bool>> {
+        let id = self.get("Id");
+        match self.get("UnitFileState") {
+            "static" | "alias" => Ok(None),
+            // For a SysV script this asks update-rc.d, and fails if it is disabled.
+            "generated" => Ok(tool::query(&["systemctl", "is-enabled", "--", id])
+                .await
+                .map_or(Some(false), |it| (it.trim() == "enabled").then_some(true))),
+            "indirect" => {
+                let files = tool::query(&["systemctl", "cat", "--", id]).await?;
+                let also = files.lines().filter_map(|it| it.trim().strip_prefix("Also="));
+                let also: Vec<&str> =
+                    also.flat_map(str::split_whitespace).filter(|it| !it.contains('%')).collect();
+                let units = if also.is_empty() { Vec::new() } else { show(&also).await? };
+                let states = units
+                    .iter()
+                    .map(|it| it.get("UnitFileState"))
+                    .filter(|it| matches!(*it, "enabled" | "disabled"));
+                Ok(states.map(|it| it == "enabled").max())
+            }
+            state => Ok(Some(state == "enabled")),
+        }
+    }
+
+    /// The `systemctl` commands that give its unit file the desired state.
+    pub(super) async fn file_commands(&self, desired: &Instance) -> Result<Vec<&'static str>> {
+        let (enabled, masked) = (desired.flag("enabled"), desired.flag("masked"));
+        // A mask hides whether it is enabled.
+        let unmasks = self.is_masked() && masked == Some(false);
+        let differs =
+            enabled.is_some() && (unmasks || self.is_enabled().await?.or(enabled) != enabled);
+        let commands = [
+            ("unmask", unmasks),
+            ("enable", differs && enabled == Some(true)),
+            ("disable", differs && enabled == Some(false)),
+            ("mask", !self.is_masked() && masked == Some(true)),
+        ];
+        Ok(commands.into_iter().filter(|it| it.1).map(|it| it.0).collect())
+    }
+
+    fn directory(&self) -> String {
+        format!("/etc/systemd/system/{}.d", self.get("Id"))
+    }
+
+    /// The drop-ins that this module has written, by name.
+    pub(super) fn drop_ins(&self) -> Result<BTreeMap<String, String>> {
+        let entries = fs::read_dir(self.directory()).into_iter().flatten().flatten();
+        let ours = entries.filter_map(|it| {
+            Some((
+                it.file_name().to_str()?.strip_prefix("kraken-")?.strip_suffix(".conf")?.to_owned(),
+                it.path(),
+            ))
+        });
+        ours.map(|(name, path)| Ok((name, config_file::text(path)?))).collect()
+    }
+}
+
+/// The declared drop-ins, by name.
+pub(super) fn drop_ins(desired: &Instance) -> BTreeMap<String, String> {
+    let all = desired.settings.iter();
+    all.filter_map(|(key, it)| Some((key.strip_prefix("dropIns/")?.to_owned(), it.to_string())))
+        .collect()
+}
+
+pub(super) async fn show(names: &[&str]) -> Result<Vec<Unit>> {
+    let output = tool::query(&[&["systemctl", "show", PROPERTIES, "--"], names].concat()).await?;
+    let units: Vec<Unit> = output.split("\n\n").map(|it| Unit(it.to_owned())).collect();
+    let is_complete = units.len() == names.len() && units.iter().all(|it| !it.get("Id").is_empty());
+    if is_complete { Ok(units) } else { Err("systemd does not report its units".into()) }
+}
+
+pub(super) async fn show_one(name: &str) -> Result<Unit> {
+    Ok(show(&[name]).await?.swap_remove(0))
+}
+
+pub(super) async fn systemctl(command: &str, name: &str) -> Result {
+    Ok(tool::run_within(&["systemctl", "--no-ask-password", command, "--", name], JOB_TIMEOUT)
+        .await?)
+}
+
+/// Starts, restarts or reloads a unit.
+pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
+    if unit.get("ActiveState") == "failed" || command == "restart" && unit.crash_loop().is_some() {
+        // The start limit would refuse a corrected unit.
+        systemctl("reset-failed", name).await?;
+    }
+    systemctl(command, name).await
+}
+
+/// Writes the drop-ins of a unit, and has systemd read what has changed.
+pub(super) async fn load(name: &str, new: &BTreeMap<String, String>) -> Result<Unit> {
+    let unit = show_one(name).await?;
+    let old = unit.drop_ins()?;
+    if old == *new && unit.get("NeedDaemonReload") != "yes" && unit.get("LoadState") != "not-found"
+    {
+        return Ok(unit);
+    }
+    for name in old.keys().chain(new.keys()) {
+        config_file::write(format!("{}/kraken-{name}.conf", unit.directory()), new.get(name))?;
+    }
+    if !old.is_empty() {
+        // It stays unless it is empty.
+        drop(fs::remove_dir(unit.directory()));
+    }
+    tool::run(&["systemctl", "daemon-reload"]).await?;
+    show_one(name).await
+}
