@@ -8,11 +8,24 @@
 #
 # They have $NODE, $DATA, $NAME, ${BINDINGS[0]}, ${CONFIG[key]}, ${CFG[/path]}, ${DSC[/path]} and
 # ${TO[/path]}. Each runs in a subshell with `set -e`; what it prints goes to the log.
+#
+# A resource type defines these in their place. They have $NAME, $IDENTITY, $PRESENT (true or false)
+# and ${SETTINGS[key]}:
+#
+#   observe    calls `absent`, or `present` and `see KEY VALUE`; perhaps `drift WHY` and `urgent`
+#   apply      makes the declared settings true, or removes the instance
+#   save       if there is one, calls `see KEY TEXT`; `restore` then has ${SAVED[key]}
+#   refresh    does a $HOW, which is restart or reload; `recover` does the urgent work
 # shellcheck disable=SC2016,SC2034
 
-declare -A CONFIG CFG DSC TO
+declare -A CONFIG CFG DSC TO SETTINGS SAVED
 
 see() { jq -cn --arg path "$1" "--arg${3:-}" value "$2" '{($path): $value}' >&"$_result"; }
+
+present() { see /exists true json; }
+absent() { see /exists false json; }
+urgent() { see /urgent true json; }
+drift() { see /drift "$1"; }
 
 fail() {
   jq -cn --arg why "$1" --arg how "${2:-}" '{error: $why, permanent: ($how != "")}' >&"$_result"
@@ -62,6 +75,24 @@ _mutate() {
     else map(select(.error))[0] // {error: "a command exited with status \($code)"} end]}' <<<"$_said"
 }
 
+_resource() {
+  local instance action
+  _load "$1" '@sh "action=\(.params.action)"'
+  if ! declare -F "$action" >/dev/null; then
+    case $action in save) action=true ;; restore) action=apply ;; esac
+  fi
+  while read -r instance; do
+    _load "$instance" '@sh "NAME=\(.name) IDENTITY=\(.identity) PRESENT=\(.present) HOW=\(.how)",
+      "SETTINGS=\(.settings | table)", "SAVED=\(.saved | table)"'
+    _call "$action" </dev/null
+    jq -cs --argjson code "$_code" --arg action "$action" '(add // {}) as $all |
+      if $code != 0 then {error: ($all.error // "a command exited with status \($code)")}
+      elif $action == "save" then {saved: $all}
+      else {exists: $all["/exists"], urgent: ($all["/urgent"] // false), drift: map(.["/drift"] | values),
+        settings: ($all | del(.["/exists", "/urgent", "/drift"]))} end' <<<"$_said"
+  done < <(jq -c '.params.instances[]' <<<"$1") | jq -cs '{results: .}'
+}
+
 serve() {
   local line result _id _method
   set +e
@@ -77,6 +108,7 @@ serve() {
         [[ $_code -eq 0 ]] || { echo "start has failed $_said" >&2 && exit "$_code"; }
         ;;
       discover) result=$(_discover "$line") ;;
+      resource) result=$(_resource "$line") ;;
       mutate) result=$(_mutate "$line") ;;
       *) result='{}' ;;
     esac

@@ -13,11 +13,23 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Optional, TypeVar
 
-__all__ = ["Cancelled", "Failed", "Module", "Object", "Permanent", "Seen", "Task"]
+__all__ = [
+    "Actual",
+    "Cancelled",
+    "Failed",
+    "Instance",
+    "Module",
+    "Object",
+    "Permanent",
+    "Resource",
+    "Seen",
+    "Task",
+]
 
 _Json = dict[str, Any]
 #: What one look has shown, by path. None says that a value is not known any more.
@@ -97,6 +109,106 @@ class Task:
         self._module._notify("ended", attempt=self.attempt, **self._ended)
 
 
+class Instance:
+    """The desired state of one resource."""
+
+    def __init__(self, sent: _Json) -> None:
+        #: Its key in Cfg.
+        self.name: str = sent["name"]
+        #: The thing that it controls: its identity settings, or else its key.
+        self.identity: str = sent["identity"]
+        #: Whether it is to exist, or to run.
+        self.present: bool = sent["present"]
+        #: Its declared settings, with templates rendered.
+        self.settings: _Json = sent["settings"]
+
+
+@dataclass
+class Actual:
+    """The actual state of one resource."""
+
+    exists: bool
+    #: Where a value means the same as the declared one, return the declared one.
+    settings: _Json = field(default_factory=dict)
+    #: The differences that no setting shows.
+    drift: list[str] = field(default_factory=list)
+    #: Whether recover has work that must not wait for other resources.
+    urgent: bool = False
+
+
+class Resource:
+    """The resource type of module.yaml. Implement observe and apply, and pass it to Module."""
+
+    def observe(self, instance: Instance) -> Actual:
+        """Return the actual state, and change nothing. An exception means unknown."""
+        raise NotImplementedError("observe")
+
+    def apply(self, instance: Instance) -> None:
+        """Make the declared settings true and leave the others, or remove the instance."""
+        raise NotImplementedError("apply")
+
+    def observe_all(self, instances: list[Instance]) -> Sequence[Actual | Exception]:
+        """Observe many instances, and return the results in their order."""
+        return [_attempt(self.observe, one) for one in instances]
+
+    def apply_all(self, instances: list[Instance]) -> Sequence[Exception | None]:
+        """Change a batch, and return the results in its order."""
+        return [_attempt(self.apply, one) for one in instances]
+
+    def save(self, instance: Instance) -> dict[str, str]:
+        """Return what restore needs besides the settings, by setting or by "state"."""
+        return {}
+
+    def restore(self, instance: Instance, saved: dict[str, str]) -> None:
+        """Go back to the earlier state and settings, which the instance has."""
+        self.apply(instance)
+
+    def refresh(self, instance: Instance, how: str) -> None:
+        """Do a "restart" or a "reload". The type must declare refresh."""
+        raise NotImplementedError("refresh")
+
+    def recover(self, instance: Instance) -> None:
+        """Do only the urgent part of a change. The type must declare recover."""
+        raise NotImplementedError("recover")
+
+
+_Result = TypeVar("_Result")
+
+
+def _attempt(act: Callable[[Instance], _Result], instance: Instance) -> _Result | Exception:
+    try:
+        return act(instance)
+    except Exception as error:
+        return error
+
+
+def _serve(resource: Resource, action: str, sent: list[_Json]) -> list[_Json]:
+    instances = [Instance(one) for one in sent]
+    if action == "observe":
+        return [_observed(one) for one in resource.observe_all(instances)]
+    if action == "apply":
+        ends = resource.apply_all(instances)
+        return [_failure(one) if isinstance(one, Exception) else {} for one in ends]
+    if action == "save":
+        return [{"saved": resource.save(instances[0])}]
+    if action == "restore":
+        resource.restore(instances[0], sent[0]["saved"])
+    elif action == "refresh":
+        resource.refresh(instances[0], sent[0]["how"])
+    elif action == "recover":
+        resource.recover(instances[0])
+    else:
+        raise Failed(f"there is no action {action}")
+    return [{}]
+
+
+def _observed(result: object) -> _Json:
+    if isinstance(result, Actual):
+        return vars(result)
+    wrong = Failed(f"observe has returned {type(result).__name__}, not Actual")
+    return _failure(result if isinstance(result, Exception) else wrong)
+
+
 _Look = TypeVar("_Look", bound=Callable[[Object], Optional[Seen]])
 _LookAll = TypeVar("_LookAll", bound=Callable[[list[Object]], Sequence[Optional[Seen]]])
 _Act = TypeVar("_Act", bound=Callable[[Object, Task], object])
@@ -131,7 +243,8 @@ def _beside(work: Callable[[], object]) -> None:
 class Module:
     """The module. Its attributes are set when run() has begun."""
 
-    def __init__(self) -> None:
+    def __init__(self, resource: Resource | None = None) -> None:
+        self._resource = resource
         #: The configuration: the defaults of module.yaml, and what is set for this node.
         self.config: _Json = {}
         #: The sockets of program.listens, in that order.
@@ -317,6 +430,8 @@ class Module:
     def _carry_out(self, method: str, params: _Json, tasks: list[Task]) -> _Json | None:
         if method == "discover":
             return {"seen": self._look([Object(one) for one in params["objects"]])}
+        if method == "resource" and self._resource:
+            return {"results": _serve(self._resource, params["action"], params["instances"])}
         if method == "mutate":
             rest = self._mutate(params["mutation"], tasks)
             return {"ended": [rest if task._ended is None else task._ended for task in tasks]}
