@@ -97,7 +97,7 @@ fn dispatch(cli: Cli, plugins: Plugins, console: &Console) -> Result<(), Failure
         Verb::Man(args) => args.run(console),
         Verb::Client(verb) => on_tokio(async {
             let client = cli.servers.connect()?.on_warning(console.warning_printer());
-            verb.run(&client, console).await
+            verb.run(plugins, &client, console).await
         }),
     }
 }

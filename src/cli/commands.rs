@@ -15,6 +15,7 @@ mod describe;
 mod diff;
 mod discoveries;
 pub(crate) mod doctor;
+mod drift;
 mod edit;
 mod events;
 mod extension;
@@ -34,6 +35,7 @@ mod operands;
 mod plan;
 mod reboot;
 mod render;
+mod resource;
 mod restart;
 mod retry;
 mod rollback;
@@ -51,6 +53,7 @@ mod why;
 
 use clap::Subcommand;
 use kraken_client::Client;
+use kraken_modules::Plugins;
 
 use crate::{exit::Failure, terminal::console::Console};
 
@@ -62,6 +65,8 @@ pub(crate) enum Verb {
     Apply(apply::Args),
     Validate(validate::Args),
     Render(render::Args),
+    Drift(drift::Args),
+    Resource(resource::Args),
     Rollout(rollout::Args),
     Run(run::Args),
     Logs(logs::Args),
@@ -98,14 +103,21 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Asks it, and prints the answer.
-    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+    /// Runs the command and prints its result.
+    pub(crate) async fn run(
+        self,
+        plugins: Plugins,
+        client: &Client,
+        console: &Console,
+    ) -> Result<(), Failure> {
         match self {
             Self::Get(args) => args.run(client, console).await,
             Self::Describe(args) => args.run(client, console).await,
             Self::Apply(args) => args.run(client, console).await,
-            Self::Validate(args) => args.run(console),
+            Self::Validate(args) => args.run(plugins, console),
             Self::Render(args) => args.run(client, console).await,
+            Self::Drift(args) => args.run(client, console).await,
+            Self::Resource(args) => args.run(client, console).await,
             Self::Rollout(args) => args.run(client, console).await,
             Self::Run(args) => args.run(client, console).await,
             Self::Logs(args) => args.run(client, console).await,
@@ -133,7 +145,7 @@ impl Verb {
             Self::Diff(args) => args.run(client, console).await,
             Self::Rollback(args) => args.run(client, console).await,
             Self::Graph(args) => args.run(client, console).await,
-            Self::Module(args) => Box::pin(args.run(client, console)).await,
+            Self::Module(args) => Box::pin(args.run(plugins, client, console)).await,
             Self::Extension(args) => args.run(console),
             Self::Cluster(args) => args.run(client, console).await,
             Self::Security(verb) => Box::pin(verb.run(client, console)).await,

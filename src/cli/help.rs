@@ -7,9 +7,9 @@ use clap::{Command, builder::StyledStr};
 /// Each heading with its commands. A test checks that every command has one.
 const GROUPS: [(&str, &str); 10] = [
     ("Get started", "up setup sim import"),
-    ("Inspect the fleet", "get describe why wait top events logs graph"),
+    ("Inspect the fleet", "get describe why drift wait top events logs graph"),
     ("Change the desired state", "apply plan validate render set edit label delete"),
-    ("Roll out and roll back", "rollout freeze thaw retry history diff rollback"),
+    ("Roll out and roll back", "rollout freeze thaw retry history diff rollback resource"),
     ("Operate machines", "run restart reboot console image discoveries accept"),
     ("Run applications", "app kube adopt"),
     ("Run the cluster", "server agent cluster doctor debug bench"),
@@ -38,6 +38,7 @@ describe n1
 describe group web
 why n1
 why application/shop/front
+drift -l role=web --exit-code
 wait 'n[1-64]' --timeout 10m
 wait group web --for deleted
 top -l rack=r1
@@ -64,6 +65,8 @@ retry n1
 history n1 --blame
 diff 40 42
 rollback 40 'n[1-4]' --plan
+resource saved n1 files/sshd
+resource restore n1 files/sshd 1
 run -l role=compute -- uptime
 restart 'n[1-4]' web
 reboot -l rack=r1 --plan
@@ -95,6 +98,7 @@ secret set munge
 ca show
 audit --by user/ann
 module new thermostat --lang python
+module new rules --resource --lang python
 module test thermostat
 extension new rack
 context set lab https://m1.lab:3141,https://m2.lab:3141

@@ -1,4 +1,4 @@
-//! The files of a new module: the thermostat under another name, and the SDK of its language.
+//! The files of a new module: an example under another name, and the SDK of its language.
 
 use std::{
     fs::{self, File},
@@ -114,6 +114,27 @@ pub(crate) fn files(name: &str, language: Language) -> Files {
     named
         .chain(sdk.map(|(file, text)| (format!("kraken-module/src/{file}.rs"), (*text).to_owned())))
         .collect()
+}
+
+/// The files of a resource type.
+pub(crate) fn resource_files(name: &str, language: Language) -> Result<Files, Failure> {
+    let program = match language {
+        Language::Python => source!("examples/rules/main.py"),
+        Language::Bash => source!("examples/rules/main.sh"),
+        Language::Rust => {
+            return Err(Failure::usage("a resource type in Rust is compiled into Kraken")
+                .hint("leave out --lang"));
+        }
+    };
+    let mut manifest = source!("examples/rules/module.yaml").to_owned();
+    if language == Language::Bash {
+        manifest = manifest.replace("main.py]\n  parallel: 8", "main.sh]");
+    }
+    let mut all: Files = files(name, language).into_iter().take(2).collect();
+    program.clone_into(&mut all[0].1);
+    let rest = [(MANIFEST, &*manifest), (TEST, source!("examples/rules/test.yaml"))];
+    all.extend(rest.map(|(path, text)| (path.to_owned(), text.replace("rules", name))));
+    Ok(all)
 }
 
 /// Writes new files into a folder.

@@ -207,7 +207,7 @@ async fn a_module_of_ones_own() -> Result<()> {
     assert!(manifest.contains(r#"kraken = { git = "https://example.org/kraken", rev = "v1" }"#));
     let lock = |of: &Path| fs::read_to_string(of.join("Cargo.lock"));
     assert_eq!(lock(&folder.path().join("door-lock"))?, lock(Path::new(source))?);
-    for file in ["Cargo.toml", "src/main.rs"] {
+    for file in ["Cargo.toml", "src/main.rs", "module/Cargo.toml", "module/src/lib.rs"] {
         let text = fs::read_to_string(folder.path().join("door-lock").join(file))?;
         let said = Said { code: 0, out: text, err: String::new() };
         book.write("module_new", &format!("module new door-lock ({file})"), &said, "as written")?;

@@ -52,6 +52,8 @@ async fn a_site_is_validated_rolled_out_and_inspected() -> Result<()> {
         ("render a files/motd", 0),
         ("render a files/none", 1),
         ("render node a files/motd", 0),
+        ("drift --exit-code", 0),
+        ("resource saved a files/none", 1),
         ("logs a web", 0),
         ("logs -l rack=r1 web", 0),
         ("logs -l rack=r2 web", 1),
@@ -68,5 +70,11 @@ async fn a_site_is_validated_rolled_out_and_inspected() -> Result<()> {
     ] {
         book.ends(cli, "site", line, code).await?;
     }
+    let old = stage.folder.path().join("old");
+    fs::write(&old, "by hand\n")?;
+    let path = format!("files/old/path={}", old.display());
+    cli.run(&["set", "a", &path, "files/old/state=PRESENT", "files/old/content=ours"]).await?;
+    cli.run(&["wait", "a"]).await?;
+    book.ends(cli, "site", "resource saved a files/old 1", 0).await?;
     book.close()
 }

@@ -63,8 +63,9 @@ impl Args {
 
 impl Input {
     fn nodes(&self, format: Format, console: &Console) -> Result<(), Failure> {
-        let catalog =
-            Catalog::build(&built_in_modules()?).ok().context("the built-in modules conflict")?;
+        let catalog = Catalog::build(&built_in_modules(<_>::default())?)
+            .ok()
+            .context("the built-in modules conflict")?;
         let bytes = paths::bytes(&self.file)?;
         let imported = import(format, &bytes, &catalog, kraken_modules::check);
         let imported = imported.map_err(|why| Failure::failed(why).within(self.file.display()))?;

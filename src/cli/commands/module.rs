@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use kraken_client::Client;
 use kraken_engine::model::program::kind_manifest;
+use kraken_modules::Plugins;
 use serde_json::Value as Json;
 
 use super::graph::Check;
@@ -80,7 +81,12 @@ enum Verb {
 
 impl Args {
     /// Shows or changes.
-    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+    pub(crate) async fn run(
+        self,
+        plugins: Plugins,
+        client: &Client,
+        console: &Console,
+    ) -> Result<(), Failure> {
         match self.verb {
             Verb::New(args) => args.run(console),
             Verb::List { output } => {
@@ -95,7 +101,7 @@ impl Args {
                 Ok(())
             }
             Verb::Check { folder } => Check::of(folder).run(client, console).await,
-            Verb::Test(args) => args.run(console).await,
+            Verb::Test(args) => args.run(plugins, console).await,
             Verb::Logs(args) => args.run(client, console).await,
             Verb::Generate(args) | Verb::Update(args) => args.module(console),
             Verb::Convert(args) => args.run(console),

@@ -10,7 +10,7 @@ use crate::{cli::manifests::Manifests, exit::Failure, terminal::console::Console
 
 /// Check manifests, their sources and their templates, without a server
 ///
-/// It knows the built-in modules, and those that the manifests declare.
+/// It knows the modules of this binary, and those that the manifests declare.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// YAML or JSON files, or folders of them
@@ -22,9 +22,9 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn run(self, console: &Console) -> Result<(), Failure> {
+    pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         let bundle = Manifests::read(&[self.paths, self.file].concat())?.bundle;
-        match offline::validate(&bundle.text, built_in_modules()?, kraken_modules::check) {
+        match offline::validate(&bundle.text, built_in_modules(plugins)?, kraken_modules::check) {
             Ok(1) => console.print("1 object is valid"),
             Ok(count) => console.print(format!("{count} objects are valid")),
             Err(faults) => Err(Failure::failed(bundle.describe(&faults))),
@@ -32,10 +32,9 @@ impl Args {
     }
 }
 
-/// What a member of this release declares.
-pub(super) fn built_in_modules() -> Result<Vec<Manifest>, Failure> {
-    let (factories, mut modules) =
-        Plugins::default().assemble(|_| false).map_err(Failure::failed)?;
+/// What a member with these plugins declares.
+pub(super) fn built_in_modules(plugins: Plugins) -> Result<Vec<Manifest>, Failure> {
+    let (factories, mut modules) = plugins.assemble(|_| false).map_err(Failure::failed)?;
     modules.extend(factories.iter().map(|factory| factory.manifest().clone()));
     modules.extend([
         kraken_engine::store::policy::manifest(),

@@ -1,5 +1,4 @@
-//! `kraken module new`: a package with a module that runs and is tested, to begin one's own with.
-//! It is `examples/skeleton.rs`, which is compiled and tested with the rest, under another name.
+//! `kraken module new`: copies one of the tested examples under another name.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,11 @@ use crate::{
     terminal::console::Console,
 };
 
-/// The module that is copied.
+/// The resource type that is copied.
+const RULES: &str = include_str!("../../../../examples/rules.rs");
+/// What the examples have, and a library does not.
+const MAIN: &str = "\nfn main() -> std::process::ExitCode {\n    kraken::run([factory()])\n}\n";
+/// The actor that is copied.
 const SKELETON: &str = include_str!("../../../../examples/skeleton.rs");
 /// By what a folder is known as the source of Kraken.
 const MARK: &str = "actors/src/module.rs";
@@ -27,6 +30,9 @@ pub(super) struct Args {
     /// The language of a module program [default: an actix actor that is compiled into Kraken]
     #[arg(long, conflicts_with_all = ["sdk", "git", "rev"])]
     lang: Option<Language>,
+    /// Create a resource type, with named instances and settings
+    #[arg(long)]
+    resource: bool,
     /// The parent folder of the new module
     #[arg(long = "in", value_name = "FOLDER", default_value = ".")]
     parent: PathBuf,
@@ -78,18 +84,27 @@ impl Args {
         let name = &self.name;
         let (files, next) = if let Some(language) = self.lang {
             (
-                template::files(name, language),
+                if self.resource {
+                    template::resource_files(name, language)?
+                } else {
+                    template::files(name, language)
+                },
                 "kraken module test\nthen run it in a fleet: kraken up --module .".to_owned(),
             )
         } else {
             let files = [
                 ("Cargo.toml", manifest(name, &self.source.dependency(&self.parent)?)),
                 ("Cargo.lock", LOCK.to_owned()),
-                ("src/main.rs", source(name)),
+                ("src/main.rs", MAIN.trim_start().replace("factory", "module::factory")),
+                (
+                    "module/Cargo.toml",
+                    module_manifest(name, &self.source.of_crate(&self.parent, "/actors")?),
+                ),
+                ("module/src/lib.rs", source(name, self.resource)),
             ];
             let next = format!(
-                "cargo test\nthe project builds a complete kraken that includes the module \
-                 {name}: cargo run -- up"
+                "cargo test -p {name}-module\nthe project builds a complete kraken that \
+                 includes the module {name}: cargo run -- up"
             );
             (files.map(|(path, text)| (path.to_owned(), text)).into(), next)
         };
@@ -112,10 +127,15 @@ impl Args {
 impl Source {
     /// Where cargo finds Kraken: the keys of a dependency.
     pub(in crate::cli::commands) fn dependency(&self, parent: &Path) -> Result<String, Failure> {
+        self.of_crate(parent, "")
+    }
+
+    /// The same for the crate in a folder of the checkout.
+    fn of_crate(&self, parent: &Path, folder: &str) -> Result<String, Failure> {
         if let Some(path) =
             self.checkout(parent)?.filter(|_| self.git.is_none() && self.rev.is_none())
         {
-            return Ok(format!("path = {}", quoted(&path.to_string_lossy())));
+            return Ok(format!("path = {}", quoted(&(path.to_string_lossy() + folder))));
         }
         let built_from = Some(env!("BUILT_FROM_REPOSITORY")).filter(|url| {
             !url.is_empty()
@@ -147,8 +167,13 @@ impl Source {
     }
 }
 
-fn source(name: &str) -> String {
-    SKELETON.replace("skeleton", name).replace("Skeleton", &camel(name))
+fn source(name: &str, is_resource: bool) -> String {
+    let (example, word) = if is_resource { (RULES, "rules") } else { (SKELETON, "skeleton") };
+    let mut own = camel(name);
+    if name != word && example.split(|it: char| !it.is_alphanumeric()).any(|it| it == own) {
+        own.push_str("Module");
+    }
+    example.replace(MAIN, "").replace(word, name).replace(&camel(word), &own)
 }
 
 /// `door-lock` as `DoorLock`.
@@ -165,25 +190,44 @@ fn quoted(text: &str) -> toml::Value {
     text.into()
 }
 
-fn manifest(name: &str, dependency: &str) -> String {
+fn package(name: &str) -> String {
     format!(
-        "[package]\n\
-         name = \"{name}\"\n\
-         version = \"0.1.0\"\n\
-         edition = \"2024\"\n\
-         publish = false\n\
-         \n\
-         [dependencies]\n\
-         kraken = {{ {dependency} }}\n\
-         \n\
-         [dev-dependencies]\n\
-         kraken = {{ {dependency}, features = [\"testing\"] }}\n\
-         \n\
-         # A workspace of its own, wherever it lies.\n\
-         [workspace]\n",
+        "[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\npublish = false\n"
     )
 }
 
+fn manifest(name: &str, dependency: &str) -> String {
+    format!(
+        r#"{}
+[dependencies]
+kraken = {{ {dependency} }}
+module = {{ package = "{name}-module", path = "module" }}
+
+[workspace]
+members = ["module"]
+default-members = [".", "module"]
+
+[profile.dev.package."*"]
+debug = false
+incremental = false
+"#,
+        package(name)
+    )
+}
+
+fn module_manifest(name: &str, dependency: &str) -> String {
+    format!(
+        r#"{}
+# Only the module interface, so that the tests build quickly.
+[dependencies]
+kraken = {{ package = "kraken-actors", {dependency} }}
+
+[dev-dependencies]
+kraken = {{ package = "kraken-actors", {dependency}, features = ["testing"] }}
+"#,
+        package(&format!("{name}-module"))
+    )
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -202,7 +246,7 @@ mod tests {
 
     #[test]
     fn the_copy_has_its_own_name_throughout() {
-        let source = source("door-lock");
+        let source = source("door-lock", false);
         assert!(source.contains("struct DoorLock(Kit);") && source.contains("\"/door-lock\""));
         assert!(!source.to_lowercase().contains("skeleton"));
         let manifest: toml::Table =

@@ -3,12 +3,22 @@
 mod quorum;
 mod steps;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Context as _;
-use kraken_actors::module::{reporter::LOG_TARGET, secrets::Secrets};
+use kraken_actors::module::{
+    Factory,
+    reporter::LOG_TARGET,
+    resource::{ResourceType, conformance},
+    secrets::Secrets,
+};
 use kraken_engine::plan::check::sound;
 use kraken_manifest::declaration::read_data;
+use kraken_modules::Plugins;
+use serde_json::json;
 use tokio::task::LocalSet;
 use tracing_subscriber::fmt::format::debug_fn;
 
@@ -30,6 +40,9 @@ pub(super) struct Args {
     /// How long a step may take
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = age::read_some)]
     timeout: Duration,
+    /// Test a resource type of this binary, with the samples of test.yaml. This changes the machine
+    #[arg(long = "type", value_name = "NAME")]
+    type_name: Option<String>,
 }
 
 /// Shows what the program prints between the steps.
@@ -44,8 +57,35 @@ fn show_log() {
     drop(log.without_time().with_level(false).with_target(false).fmt_fields(line).try_init());
 }
 
+fn read_script(file: &Path) -> Result<Script, Failure> {
+    read_data(&paths::text(file)?).map_err(|faults| faulty(&faults, file))
+}
+
+/// Runs the conformance suite for resource types.
+async fn check_type(factory: Factory, script: &Script, console: &Console) -> Result<(), Failure> {
+    let missing =
+        || Failure::failed(format!("a resource type needs samples; add `resource` to {TEST}"));
+    let samples = script.resource.as_ref().ok_or_else(missing)?;
+    let config = json!(Some(&script.config).filter(|it| !it.is_empty()));
+    let passed = |rule: &str| drop(console.print(format!("ok   {rule}")));
+    Box::pin(conformance::check(factory, config, samples, passed)).await.map_err(Failure::failed)
+}
+
 impl Args {
-    pub(super) async fn run(self, console: &Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
+        let Some(name) = &self.type_name else { return self.test_program(console).await };
+        let mut all = plugins.assemble(|_| false).map_err(Failure::failed)?.0.into_iter();
+        let factory = all
+            .find(|it| ResourceType::of_manifest(it.manifest()).is_some_and(|it| it.name == *name));
+        let factory = factory
+            .ok_or_else(|| Failure::usage(format!("this binary has no resource type {name}")))?;
+        LocalSet::new()
+            .run_until(check_type(factory, &read_script(&self.folder.join(TEST))?, console))
+            .await?;
+        console.print("passed")
+    }
+
+    async fn test_program(self, console: &Console) -> Result<(), Failure> {
         let package = Package::open(&self.folder)?;
         let mut manifests = built_in();
         manifests.extend(package.sources.iter().map(|source| source.manifest.clone()));
@@ -55,7 +95,7 @@ impl Args {
         })?;
         let file = package.folder().join(TEST);
         let script: Script = if file.exists() {
-            read_data(&paths::text(&file)?).map_err(|faults| faulty(&faults, &file))?
+            read_script(&file)?
         } else {
             console.note(format!("there is no {TEST}, so no mutation is tried"));
             Script::default()
@@ -72,6 +112,13 @@ impl Args {
                     .map_err(|why| Failure::failed(why).within(TEST))?;
             manifests.retain(|manifest| manifest.module != factory.manifest().module);
             let factory = factory.connected(Secrets::fixed(&script.secrets), upstream);
+            if script.resource.is_some() || ResourceType::of_manifest(factory.manifest()).is_some()
+            {
+                check_type(factory.clone(), &script, console).await?;
+                if script.steps.is_empty() {
+                    return console.print("passed");
+                }
+            }
             let (folder, config) = (folder.into(), script.config);
             Run { factory, beside: manifests, object, config, folder, patience: self.timeout }
                 .play(&script.steps, console)

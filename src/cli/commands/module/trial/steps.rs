@@ -15,6 +15,7 @@ use kraken_actors::module::{
     attempt::Conduct,
     conformance::{self, Case},
     harness::{Begun, Harness},
+    resource::conformance::Samples,
 };
 use kraken_engine::model::{
     id::Name, manifest::Manifest, object::Labels, path::Path, state::State, value::Value,
@@ -40,6 +41,7 @@ pub(super) struct Script {
     pub(super) cfg: State,
     pub(super) config: BTreeMap<Name, Value>,
     pub(super) secrets: BTreeMap<Name, String>,
+    pub(super) resource: Option<Samples>,
     pub(super) steps: Vec<Step>,
 }
 
