@@ -46,6 +46,24 @@ async fn existing_files_keep_their_content_and_only_created_ones_are_removed() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn files_are_previewed_saved_and_restored() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "originals").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resource_type_in_python_has_all_that_built_in_ones_have() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "program_type").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resource_type_in_rust_has_all_that_built_in_ones_have() -> Result<()> {
+    let program = Path::new(KRAKEN).with_file_name("examples/rules");
+    let cluster = TestCluster::start(&program.to_string_lossy(), &Shape::of(1, 1)).await?;
+    scenario(&cluster, &format!("compiled_type '{}'", program.display())).await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_and_agents_outlive_templates_that_exhaust_memory_or_stack() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "costly_templates").await
 }
@@ -141,6 +159,21 @@ async fn the_example_site_configures_debian_machines() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn operating_system_modules_change_a_container() -> Result<()> {
     on_machines("modules").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_is_observed_taken_over_and_given_back() -> Result<()> {
+    on_machines("takeover").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn converged_means_that_the_system_behaves_as_declared() -> Result<()> {
+    on_machines("behaviour").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn built_in_types_pass_the_conformance_suite() -> Result<()> {
+    on_machines("conformance").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

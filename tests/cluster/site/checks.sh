@@ -31,3 +31,6 @@ converged() { kraken wait --timeout "${PATIENCE:-90}s" "$@"; }
 profile() {
   kraken apply -f - <<<"{kind: profile, name: $1, cfg: {selector: '$2', priority: ${4:-0}, node: {$3}}}"
 }
+
+# samples NAME FIRST SECOND SHOW: prints the test.yaml of a resource type.
+samples() { printf 'resource:\n  name: %s\n  samples: [{%s}, {%s}]\n  show: |\n    %s\n' "$@"; }

@@ -268,6 +268,15 @@ END
   says '/hook no longer needs the verb run' hook 'doc: Reworded.'
   as "$operator" kraken set n2 hook=true
 
+  echo private >"n2/$FILES/kept"
+  kraken set n2 mode=observe files/kept/{state=PRESENT,content=x}
+  says -private kraken drift n2
+  soon says 'content differs*may not run' as "$operator" kraken drift n2
+  says 'estimate: you may not run' as "$operator" kraken set n2 files/kept/state=ABSENT --plan
+  [[ $(as "$operator" kraken drift n2) != *private* ]]
+  exits 4 run as "$operator" kraken set n2 mode=enforce
+  exits 4 run as "$operator" kraken resource saved n2 files/kept
+
   says allowed as "$deployer" kraken run n1 -- echo allowed
   not as "$deployer" kraken run n2 -- touch "$PWD/ran"
   exits 4 run as "$operator" kraken run n1 -- touch "$PWD/ran"
@@ -387,7 +396,13 @@ level_3_agent() {
   kraken label n1 role=old
   profile plain role=old 'files: {new: {template: "{{ node.name }}"}}'
   converged n1
+  echo mine >"n1/$FILES/watched"
+  soon kraken apply -f - <<<'{kind: profile, name: watch, cfg: {selector: role=old, mode: observe,
+    node: {files: {watched: {content: ours}}}}}'
+  soon says upgrade kraken why n1
+  says 'needs an upgrade' kraken drift n1
   content_is_kept
+  holds n1 watched mine
 }
 
 content_is_kept() {
@@ -404,6 +419,7 @@ downgraded_agent() {
     rm "n1/$FILES/beside"
     soon holds n1 beside x
   done
+  not grep -s ours "n1/$FILES/watched"
   holds n1 shadow mine
 }
 
@@ -414,4 +430,5 @@ upgraded_agent() {
   says 600 stat -c %a "n1/$FILES/shadow"
 }
 
-"$1"
+source "$(dirname "$0")/resources.sh"
+"$@"

@@ -12,6 +12,8 @@ if [[ -e /configured ]]; then
   echo 'the settings hold'
   exec systemctl poweroff --force --force
 fi
+samples dummy 'options: numdummies=1' 'options: numdummies=2' 'grep -w ^dummy /proc/modules | cut -d" " -f1; grep -rh dummy /etc/mod*' >/root/test.yaml
+kraken module test --type kernelModules /root
 kraken server --config /etc/kraken/server.toml &>/server.log &
 # Under emulation the request can time out although it founds the cluster.
 soon sh -c 'kraken cluster init || kraken get nodes vm'

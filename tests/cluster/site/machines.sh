@@ -260,6 +260,7 @@ kernel() {
     -append 'root=/dev/nvme0n1 rootwait rw quiet console=ttyS0 init=/lib/systemd/systemd systemd.unit=guest.service' </dev/null
 }
 
+source "$(dirname "$0")/takeover.sh"
 mkdir machines
 mount -t tmpfs machines machines
 cd machines || exit

@@ -1,0 +1,151 @@
+# shellcheck shell=bash disable=SC2016
+# Scenarios of fleet.sh: saved originals, and users' resource types.
+
+# undone COMMAND..: makes a write, lets it converge, and rolls it back.
+undone() {
+  local before
+  before=$(revision)
+  "$@"
+  converged n1
+  kraken rollback "$before" --all
+  converged n1
+}
+
+originals() {
+  local folder=n1/$FILES before
+  kraken label 'n[1-3]' role=old
+  echo mine | tee n{1,2}/"$FILES"/{conf,other}
+  chmod 604 n{1,2}/"$FILES"/conf
+  ln -s other "$folder/link"
+  echo '{kind: profile, name: old, cfg: {selector: role=old, node: {files: {conf: {content: ours, mode: "0600"}}}}}' >old.yaml
+  says 'on n?1-2?:*mode is 0604, should be 0600*-mine*Repair*on n3:*ABSENT*Create' kraken plan -f old.yaml
+  fails 'files/a and files/b both manage x' profile old role=old 'files: {a: {path: x, content: a}, b: {path: ./x, link: b}}'
+
+  undone kraken set n1 files/{link,new}/{state=PRESENT,content=ours} files/other/state=ABSENT
+  [[ -L $folder/link && ! -e $folder/new ]]
+  holds n1 other mine
+
+  before=$(revision)
+  profile old role=old 'files: {conf: {mode: "0600"}, made: {content: ours}}'
+  converged 'n[1-3]'
+  for change in conf/content=typo conf/state=ABSENT made/path=other; do
+    undone kraken set profile/old "node/files/$change"
+    holds n1 conf mine
+    holds n1 other mine
+  done
+  profile old role=old 'files: {a: {path: conf, content: ours}, b: {path: made, content: ours}, c: {path: other, content: ours}},
+    execs: {once: {apply: ["true"]}}'
+  converged 'n[1-3]'
+  fails 'is enforced' kraken resource restore n1 files/a
+  [[ $(kraken rollback "$before" --all --plan) != *'-> ABSENT'* ]]
+  kraken freeze n2
+  says 'execs/once*not undone' kraken rollback "$before" --all
+  exits 5 'yet to be cleaned up or restored' kraken drift n2 --exit-code
+  profile later role=old 'files: {c: {path: elsewhere, content: ours}}'
+  kraken thaw n2
+  converged 'n[1-3]'
+  for node in n1 n2; do
+    holds $node conf mine
+    holds $node other mine
+    [[ $(stat -c %a "$node/$FILES/conf") = 604 && ! -e $node/$FILES/made ]]
+  done
+
+  echo first >"$folder/kept"
+  profile old role=old 'files: {kept: {content: ours}, other: {content: ours, onLeave: RESTORE}, made: {content: ours, onLeave: KEEP}}'
+  converged n1
+  echo '{kind: profile, name: audit, cfg: {selector: role=old, mode: observe, node: {files: {kept: {mode: "0600"}}}}}' >audit.yaml
+  says 'ends the enforcement of files/kept' kraken plan -f audit.yaml
+  kraken delete -k profile old
+  converged n1
+  holds n1 other mine
+  [[ -e $folder/made && $(kraken resource saved n1 files/kept 1) = first ]]
+  kraken resource restore n1 files/kept
+  holds n1 kept first
+  [[ -z $(find n1/data/modules/.ledger -perm /077) ]]
+
+  mkfifo "$folder/pipe"
+  kraken set n1 files/pipe/{state=PRESENT,content=ours}
+  soon says 'cannot be saved: it is a pipe' kraken why n1
+  kraken set n1 files/pipe/save=false
+  converged n1
+
+  truncate -s 65M "$folder/large"
+  kraken set n1 files/large/state=ABSENT
+  soon says 'cannot be saved*save: false' kraken why n1
+  kraken set n1 files/large/save=false
+  soon test ! -e "$folder/large"
+
+  kraken set n1 mode=observe files/kept/{state=PRESENT,content=ours} services/idle/{state=RUN,command=true}
+  converged n1
+  soon exits 5 '-first*services/idle: state is STOP' kraken drift n1 --exit-code
+  holds n1 kept first
+}
+
+# own_type COMMAND..: the command validates a file.
+own_type() {
+  local rules=n1/data/modules/rules meet="touch $PWD/met.\$\$; until test \$(ls $PWD/met.* | wc -l) -ge 4; do sleep 0.2; done"
+  kraken label n1 role=own
+  kraken apply -f - <<'END'
+kind: module
+name: unused
+extensions: [{ name: unused, paths: [{ path: /unused/*/on, type: bool }] }]
+discovers: /unused/*/on
+mutations: [{ name: Go, changes: { /unused/*/on: { from: any, to: cfg } }, requires: /execs/*/state = DONE }]
+END
+  echo mine >$rules/old
+  chmod 604 $rules/old
+  local before
+  before=$(revision)
+
+  # Each of these four waits for the three others.
+  says 'no resource "rules/typo"' profile own role=own "vars: {port: 80},
+    rules: {a: {check: '$meet'}, b: {check: '$meet', after: [rules/typo]}, plain: {},
+      old: {text: \"{{ node.name }}\\n{{ vars.port }}\\n\", after: [execs/gate]}},
+    execs: {c: {apply: [sh, -c, '$meet']}, d: {apply: [sh, -c, '$meet']}, gate: {apply: [test, -e, $PWD/open]}}"
+  soon ls $rules/{a,b,plain}
+  grep -x mine $rules/old
+  touch open
+  converged n1
+  [[ $(xargs <$rules/old) = 'n1 80' ]]
+  says 'rules/old: text differs*-80*+81' kraken set profile/own node/vars/port=81 --plan
+  fails 'cannot render rules/old of n1' kraken set profile/own 'node/rules/old/text={{ port }}' --plan
+  echo drift >$rules/old
+  soon grep 80 $rules/old
+
+  echo '{kind: profile, name: own, cfg: {selector: role=own, node: {rules: {old: {mode: "0600"}}}}}' >own.yaml
+  says 'rules/plain is no longer managed: it is removed' kraken plan -f own.yaml
+  kraken apply -f own.yaml
+  converged n1
+  [[ $(ls $rules) = old ]]
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(stat -c %a $rules/old) = 604 && $(<$rules/old) = mine ]]
+
+  says valid "$@" own.yaml
+  sed -i s/0600/u+w/ own.yaml
+  fails 'does not match' "$@" own.yaml
+  sed -i 's/mode: "u+w"/text: "{{ port }}"/' own.yaml
+  fails 'cannot be rendered' "$@" own.yaml
+}
+
+program_type() {
+  kraken module new shell --resource --lang bash
+  kraken module test shell
+  kraken module new rules --resource --lang python
+  kraken module test rules
+  cp -r rules greedy
+  sed -i 's/if "text" in settings or .*/if True:/' greedy/main.py
+  fails 'take over ?mode?*other settings undeclared' kraken module test greedy
+  kraken module add rules
+  converged n1
+  own_type kraken validate rules/module.yaml
+}
+
+# compiled_type PROGRAM
+compiled_type() {
+  mkdir bin
+  ln -s "$1" bin/kraken
+  PATH=$PWD/bin:$PATH
+  kraken module test --type rules "$ROOT/examples/rules"
+  own_type kraken validate
+}

@@ -1,0 +1,270 @@
+# shellcheck shell=bash disable=SC2016
+# Scenarios of machines.sh: a server that was set up by hand.
+
+set_up_by_hand() {
+  boot_member
+  boot_leaf 1
+  on n1 sh -ec 'cd /root; for key in old new; do ssh-keygen -q -t ed25519 -N "" -C $key -f $key; done
+    useradd -m -p "*" ops; install -d -o ops -g ops -m 700 ~ops/.ssh
+    install -o ops -g ops -m 644 old.pub ~ops/.ssh/authorized_keys
+    printf "tmpfs\t/data\ttmpfs\tsize=2m,noatime\t0 0\n" >>/etc/fstab; mount --mkdir /data; echo kept >/data/file
+    rm -f /run/nologin; systemctl start ssh; apt-get -qq update'
+}
+
+# logs_in KEY [PORT [USER]]
+logs_in() { on n1 ssh -n -i "/root/$1" -p "${2:-22}" -o BatchMode=yes -o StrictHostKeyChecking=no "${3:-ops}@127.0.0.1" true; }
+key() { echo "'$(<"n1/root/$1.pub")'"; }
+revision() { curl -fsS "$KRAKEN_SERVER/v1/nodes" | jq .revision; }
+undo_to() { kraken rollback "$1" --all && converged n1; }
+invocation() { on n1 systemctl show --value --property InvocationID "$1"; }
+
+# Each file with its owner, mode and checksum, but for the backups of the shadow tools.
+inventory() {
+  (cd n1 && find etc home var/www ! -name '*-' -printf '%p %U:%G %m %l' \
+    \( -type f -exec sh -c 'cksum <"$0"' {} \; -o -printf '\n' \) | sort)
+  on n1 findmnt -no TARGET,OPTIONS /data
+}
+
+takeover() {
+  local before sshd
+  set_up_by_hand
+  on n1 sh -ec 'apt-get -qqy install nginx; systemctl start nginx
+    echo by hand >/var/www/html/index.html; chown ops: /var/www/html/index.html; chmod 664 /var/www/html/index.html'
+  inventory >original
+  sshd=$(invocation ssh)
+  cat >web.yaml <<END
+kind: profile
+name: web
+cfg:
+  selector: site=lab
+  mode: observe
+  node:
+    packages: { nginx: {}, probe-tool: {} }
+    users: { ops: { shell: /bin/bash, authorizedKeys: [$(key new)], exclusiveKeys: true } }
+    mounts: { data: { path: /data, device: tmpfs, options: "size=4m,nosuid" } }
+    files:
+      sshd: { path: /etc/ssh/sshd_config, content: "Port 2222\n", mode: "0600", notify: [units/ssh] }
+      page: { path: /var/www/html/index.html, template: "{{ node.name }}\n", owner: "root:root" }
+      site: { path: /etc/nginx/conf.d/new.conf, content: "server { listen 81; root /var/www/html; }\n" }
+      shadow: { path: /etc/shadow, mode: "0640" }
+    units: { ssh: { enabled: true }, nginx: { reloadOn: [files/site] } }
+END
+  kraken apply -f web.yaml
+  converged n1
+  exits 5 '-by hand*+n1*mode is 0644, should be 0600*shell is /bin/sh, should be /bin/bash' kraken drift --exit-code
+  diff <(kraken drift -o name) <(printf 'n1 %s\n' files/{page,site,sshd} mounts/data packages/probe-tool units/ssh users/ops)
+  before=$(revision)
+  says 'units/nginx: it is reloaded' kraken set profile/web mode=enforce --plan
+  inventory | diff original -
+  [[ $(invocation ssh) = "$sshd" ]]
+
+  kraken set profile/web mode=enforce
+  converged n1
+  kraken drift --exit-code
+  logs_in new 2222
+  not logs_in old 2222
+  says n1 curl -fsS http://10.77.0.11:81
+  inventory | sort original - | uniq -u | cut -d' ' -f1 | sort -u | diff - <(printf '%s\n' /data \
+    etc/{fstab,nginx/conf.d/new.conf,passwd,ssh/sshd_config,systemd/system/{multi-user.target.wants/ssh,sshd}.service} \
+    etc/rc{2..5}.d/{K,S}01ssh home/ops/.ssh/authorized_keys var/www/html/index.html | sort)
+
+  on n1 systemctl kill --signal KILL kraken-agent
+  undo_to "$before"
+  inventory | diff original -
+  logs_in old
+  not logs_in new
+  says 'by hand' curl -fsS http://10.77.0.11
+  not curl -fsS http://10.77.0.11:81
+  not on n1 dpkg --status probe-tool
+  says kept on n1 cat /data/file
+  [[ $(kraken events n1 --limit 1000) != *stepFailed* ]]
+
+  before=$(revision)
+  have agent 'units: {kraken-agent: {dropIns: {nice: "[Service]\nNice=1\n"}}}'
+  undo_to "$before"
+  have agent 'files: {agent: {content: a, notify: [units/kraken-agent]}}, units: {kraken-agent: {}}'
+  undo_to "$before"
+
+  # A first takeover that breaks the daemon.
+  kraken delete -k profile web
+  kraken apply -f - <<<'{kind: policy, name: lab, cfg: {selector: site=lab, scope: all, canary: "1"}}'
+  want ssh 'files: {sshd: {path: /etc/ssh/sshd_config, content: Prot}}, units: {ssh: {restartOn: [files/sshd]}}'
+  fails Stopped kraken rollout status --wait
+  kraken rollout undo
+  converged n1
+  logs_in old
+  inventory | diff original -
+}
+
+access() {
+  have access "users: {ops: {authorizedKeys: [$(key old)]}, robot: {system: true, authorizedKeys: [$(key new)]},
+    aa: {}, zz: {uid: 1001, groups: ['4']}}"
+  logs_in new 22 robot
+  chmod 666 n1/home/ops/.ssh/authorized_keys
+  soon logs_in old
+  want access 'execs: {never: {apply: ["false"]}}, users: {ops: {authorizedKeys: [], comment: late, after: [execs/never]}, robot: {}}'
+  soon not logs_in old
+  soon not logs_in new 22 robot
+  not grep late n1/etc/passwd
+
+  have access "users: {ops: {authorizedKeys: [$(key old)]}}"
+  on n1 systemctl start busy
+  want access 'users: {ops: {state: ABSENT}}'
+  soon says 'no longer log in' kraken why n1
+  not logs_in old
+  have access 'users: {ops: {}, zz: {state: ABSENT}}'
+  have access "users: {ops: {authorizedKeys: [$(key old)]}}"
+  logs_in old
+}
+
+# An undo takes back Kraken's changes of keys, and nobody else's.
+undone_keys() {
+  local first second keys=n1/home/aa/.ssh/authorized_keys
+  on n1 runuser -u aa -- sh -c 'mkdir ~/.ssh; printf "ssh-rsa AAAA%s\n" kept revoked >~/.ssh/authorized_keys'
+  first=$(revision)
+  have keys 'users: {aa: {authorizedKeys: [ssh-rsa AAAAours]}}'
+  sed -i s/revoked/added/ $keys
+  second=$(revision)
+  want keys 'users: {aa: {authorizedKeys: [ssh-rsa AAAAours], exclusiveKeys: true}}'
+  soon says 'is incomplete' kraken why n1
+  have keys "users: {aa: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  not grep kept $keys
+  undo_to "$second"
+  says 'kept*added*ours' cat $keys
+  undo_to "$first"
+  printf 'ssh-rsa AAAA%s\n' kept added | diff - $keys
+}
+
+removed_users() {
+  local before
+  on n1 sh -ec 'groupadd own; useradd -m same; useradd -m one; useradd -d ~one/two two; useradd -m -G adm linked
+    mkdir ~linked/.ssh; ln -s ../keys ~linked/.ssh/authorized_keys; mount --mkdir --bind /data ~same/data'
+  sort n1/etc/{group,passwd} >accounts
+  before=$(revision)
+  have removals 'users: {own: {}, same: {state: ABSENT}}, userGroups: {same: {state: ABSENT}}'
+  undo_to "$before"
+  sort n1/etc/{group,passwd} | diff accounts -
+
+  want failing 'users: {hand: {groups: [typo]}}'
+  # The attempts are now seconds apart.
+  soon says 'failures:  [4-9]*does not exist' kraken why n1
+  on n1 useradd hand
+  undo_to "$before"
+  on n1 id hand
+
+  want shared 'users: {one: {state: ABSENT, removeHome: true}}'
+  soon says 'contains the home of two' kraken why n1
+  want shared 'users: {same: {state: ABSENT, removeHome: true}}'
+  soon says 'contains the mount point' kraken why n1
+  on n1 umount /home/same/data
+  want shared 'users: {linked: {authorizedKeys: [], groups: []}}'
+  soon not grep 'adm.*linked' n1/etc/group
+  have shared 'users: {linked: {home: /home/linked/}}'
+}
+
+daemons() {
+  local sshd port='path: /etc/ssh/sshd_config.d/port.conf, check: [sshd, -t, -f, "${file}"]'
+  have daemons "files: {port: {$port, content: Port 2222}}, units: {ssh: {restartOn: [files/port]}}"
+  sshd=$(invocation ssh)
+  have daemons "files: {renamed: {$port, content: Port 2222}}, units: {sshd: {name: ssh.service, restartOn: [files/renamed]}}"
+  have second 'packages: {dpkg: {}}, units: {sshd: {restartOn: [packages/dpkg]}}'
+  [[ $(invocation ssh) = "$sshd" ]]
+  on n1 sh -c 'echo Port 23 >/etc/ssh/sshd_config.d/port.conf; systemctl restart ssh'
+  soon logs_in old 2222
+  kraken set profile/daemons node/files/renamed/content=Prot
+  soon says 'check failed' kraken why n1
+  on n1 systemctl stop ssh
+  soon logs_in old 2222
+  kraken delete -k profile second
+  have daemons 'units: {sshd: {name: ssh}}'
+  logs_in old 22
+
+  want daemons 'units: {crashing: {}}'
+  soon says 'systemd restarted it' kraken why n1
+  not kraken wait n1 --timeout 7s
+  have daemons 'units: {sysv: {enabled: true}}'
+  ls n1/etc/rc2.d/S*sysv
+}
+
+file_systems() {
+  local tmpfs='device: tmpfs, type: tmpfs'
+  have disks "mounts: {inner: {path: /m/inner, $tmpfs}, data: {path: /data, $tmpfs, options: 'rw,nosuid'}}"
+  [[ $(on n1 findmnt -no OPTIONS /data) != *@(noatime|size=2048k)* ]]
+  on n1 mount -o remount,ro /data
+  soon on n1 touch /data/file
+  have disks "mounts: {inner: {path: /m/inner, $tmpfs}, outer: {path: /m, $tmpfs}}"
+  soon on n1 mountpoint /m/inner
+  on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
+  have disks "mounts: {hand: {path: /hand, $tmpfs}}"
+  grep '/hand.*size=3072k' n1/etc/fstab
+  says 'unmounting destroys the files in /data*no such unit' kraken set n1 mounts/data/{path=/data,state=ABSENT} units/shh/state=RUN --plan
+  want disks 'mounts: {data: {path: /data, device: LABEL=typo}}'
+  soon says 'and not LABEL=typo' kraken why n1
+  not grep typo n1/etc/fstab
+  have disks 'mounts: {data: {path: /data, state: ABSENT}}, units: {busy: {state: STOP, after: [mounts/data]}}'
+}
+
+transactions() {
+  local before
+  before=$(revision)
+  on n1 apt-get -qqy install probe-mailer-a probe-client probe-app
+  want apt 'packages: {probe-lib: {version: "1.0"}, probe-new: {after: [packages/probe-lib]}}'
+  soon says 'needs probe-lib 2.0, but 1.0 is declared' kraken why n1
+  says probe-lib on n1 apt-mark showmanual
+  want apt 'packages: {probe-mailer-c: {}}'
+  soon says 'conflicts with probe-mailer-a' kraken why n1
+  have apt 'packages: {probe-mailer-c: {}, probe-mailer-a: {state: ABSENT}, no-such-package: {state: ABSENT}}'
+  on n1 dpkg --status probe-client probe-mailer-c
+  undo_to "$before"
+  on n1 dpkg --status probe-client probe-mailer-a
+}
+
+behaviour() {
+  set_up_by_hand
+  printf '[Service]\nUser=ops\nWorkingDirectory=/data\nExecStart=sleep infinity\n' >n1/etc/systemd/system/busy.service
+  printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\nRestart=always\n' >n1/etc/systemd/system/crashing.service
+  printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' '# Default-Start: 2 3 4 5' '### END INIT INFO' | install /dev/stdin n1/etc/init.d/sysv
+  access
+  undone_keys
+  removed_users
+  daemons
+  file_systems
+  transactions
+}
+
+# conforms TYPE NAME FIRST SECOND SHOW
+conforms() {
+  samples "${@:2}" >m1/root/test.yaml
+  on m1 /usr/local/bin/kraken module test --type "$1" /root
+}
+
+conformance() {
+  boot_member
+  on m1 apt-get -qq update
+  printf '[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n[Unit]\nStartLimitBurst=0\n' >m1/etc/systemd/system/probe.service
+  cp /bin/true m1/capable
+  setcap cap_net_raw=ep m1/capable
+  local before
+  before=$(revision)
+  kraken set m1 files/capable/{path=/capable,state=PRESENT,content=ours}
+  converged m1
+  kraken rollback "$before" --all
+  converged m1
+  says cap_net_raw getcap m1/capable
+  conforms files a 'path: /a, content: one, mode: "0640", owner: "1:2"' 'path: /a, content: two, mode: "4755", owner: "3:4"' \
+    'stat -c "%a %u %g" /a && cat /a'
+  conforms files b 'path: /b, link: one' 'path: /b, link: two' 'readlink /b'
+  conforms userGroups probe 'gid: 4000' 'gid: 4001' 'getent group probe'
+  conforms users probe 'shell: /bin/sh, groups: [adm], comment: One' 'shell: /bin/bash, groups: [], comment: Two' \
+    'getent passwd probe && getent shadow probe | cut -d: -f2,8 && id probe'
+  # Apart, because the keys that Kraken has added are revoked when none are declared.
+  conforms users probe 'authorizedKeys: [ssh-rsa AAAAa]' 'authorizedKeys: [ssh-rsa AAAAb]' \
+    'id probe && cat /home/probe/.ssh/authorized_keys'
+  conforms mounts m 'path: /m, device: tmpfs, type: tmpfs, options: "size=1m,noatime"' \
+    'path: /m, device: tmpfs, type: tmpfs, options: "size=2m,nosuid"' 'findmnt /m; cat /etc/fstab'
+  conforms sysctl s 'name: net.ipv4.ip_default_ttl, value: "70"' 'name: net.ipv4.ip_default_ttl, value: "71"' \
+    'cat /proc/sys/net/ipv4/ip_default_ttl; grep -rh ttl /etc/sysctl.d'
+  conforms packages p 'name: probe-lib, version: "1.0"' 'name: probe-lib, version: "2.0"' 'dpkg --status probe-lib'
+  conforms units u 'name: probe, enabled: true' 'name: probe, enabled: false' 'systemctl is-active probe; systemctl is-enabled probe'
+  conforms files c 'path: /c, directory: true, mode: "0700"' 'path: /c, directory: true, mode: "1777"' 'stat -c %a /c'
+}
