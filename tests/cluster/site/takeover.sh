@@ -179,6 +179,12 @@ daemons() {
   have daemons 'units: {sshd: {name: ssh}}'
   logs_in old 22
 
+  # A file changes while its unit is starting.
+  want slow 'files: {slow: {content: one}}, units: {slow: {restartOn: [files/slow]}}'
+  soon says activating on n1 systemctl show slow --property ActiveState
+  on n1 sh -c 'echo drift >/var/lib/kraken/agent/modules/file/files/slow'
+  converged n1
+
   want daemons 'units: {crashing: {}}'
   soon says 'systemd restarted it' kraken why n1
   not kraken wait n1 --timeout 7s
@@ -223,6 +229,7 @@ behaviour() {
   set_up_by_hand
   printf '[Service]\nUser=ops\nWorkingDirectory=/data\nExecStart=sleep infinity\n' >n1/etc/systemd/system/busy.service
   printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\nRestart=always\n' >n1/etc/systemd/system/crashing.service
+  printf '[Service]\nExecStartPre=sleep 8\nExecStart=sleep infinity\n' >n1/etc/systemd/system/slow.service
   printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' '# Default-Start: 2 3 4 5' '### END INIT INFO' | install /dev/stdin n1/etc/init.d/sysv
   access
   undone_keys

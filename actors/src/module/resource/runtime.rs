@@ -139,7 +139,7 @@ impl Runtime {
             Rc::new(Batcher::start(Duration::ZERO, work))
         };
         Box::pin(async move {
-            let done = async { batcher.submit(core.admit(&request).await?).await };
+            let done = core.attempt(&request, &batcher);
             request.cancel.run_until_cancelled(done).await.unwrap_or(Err(MutateError::Cancelled))
         })
     }
@@ -154,6 +154,25 @@ impl Runtime {
 impl Core {
     fn is_displaced(&self, node: &ObjectView) -> bool {
         self.yields && is_displaced(node, &self.of.name)
+    }
+
+    /// Starts over if a watched resource changes meanwhile. Otherwise the instance would stay
+    /// outdated, and its step would wait for its timeout.
+    async fn attempt(
+        &self,
+        request: &Mutate,
+        batcher: &Batcher<Request>,
+    ) -> Result<(), MutateError> {
+        loop {
+            let (instance, is_recovery) = self.admit(request).await?;
+            let (prefix, known) = (instance.prefix.clone(), instance.refreshes.clone());
+            let result = batcher.submit((instance, is_recovery)).await;
+            let is_current =
+                || self.refreshes.due(&prefix).iter().all(|(how, id)| known.get(how) == Some(id));
+            if is_recovery || !self.of.refresh || is_current() {
+                return result;
+            }
+        }
     }
 
     async fn admit(&self, request: &Mutate) -> Result<Request, MutateError> {
