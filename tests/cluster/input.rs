@@ -30,6 +30,8 @@ const UP_MAX: Duration = Duration::from_mins(1);
 
 /// All Cfg of the fleet, for comparison.
 async fn cfg(cluster: &TestCluster) -> Result<List<ObjectView>> {
+    // A member registers itself shortly after it is ready.
+    cluster.converged(&["m1"], PATIENCE).await?;
     let wanted = ListQuery { view: Some("cfg".to_owned()), ..ListQuery::default() };
     Ok(cluster.edge()?.client().get_nodes(&wanted).await?)
 }
