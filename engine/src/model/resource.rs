@@ -25,6 +25,7 @@ use crate::model::{
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
     state::State,
+    value::Value,
 };
 
 /// The name of the extensions that need feature level 4.
@@ -117,6 +118,16 @@ pub fn is_observed(cfg: &State, prefix: &str) -> bool {
 pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
     cfg.is_true(&[prefix, LEAVING].concat())
         || fixed::has_released_key(type_name(prefix)) && cfg.is_true(&[prefix, "released"].concat())
+}
+
+/// The mark of a resource that is to be restored; see [`UNDONE`].
+pub fn undo_mark<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Value> {
+    cfg.get(&[prefix, UNDONE].concat())
+}
+
+/// Whether a resource is a tombstone that is restored, and not removed.
+pub fn is_restored(cfg: &State, prefix: &str) -> bool {
+    is_leaving(cfg, prefix) && undo_mark(cfg, prefix).is_some()
 }
 
 /// Whether a resource is declared, and is to be changed if it differs.

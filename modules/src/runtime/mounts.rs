@@ -263,8 +263,13 @@ impl Drop for Running {
     }
 }
 
+/// The mounts of this process.
+pub(crate) fn current() -> Result<Vec<Mount>, String> {
+    Ok(mounts(&fs::read(MOUNTINFO).map_err(|error| format!("cannot read {MOUNTINFO}: {error}"))?))
+}
+
 fn read() -> Vec<Mount> {
-    mounts(&fs::read(MOUNTINFO).unwrap_or_default())
+    current().unwrap_or_default()
 }
 
 #[cfg(test)]

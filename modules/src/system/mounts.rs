@@ -24,8 +24,8 @@ use self::fstab::Entry;
 use super::{config_file, validate, values};
 use crate::runtime::{
     mounts::{
-        Mounts, Touched,
-        table::{Mount, mounts, unescaped},
+        self, Mounts, Touched,
+        table::{Mount, unescaped},
         touch,
     },
     tool,
@@ -83,7 +83,7 @@ fn is_hidden(mount: &Mount, all: &[Mount]) -> bool {
 
 /// What is mounted at a path. A mount point itself is not touched, because it may hang.
 async fn mounted(path: &str) -> Result<Option<Mount>> {
-    let all = mounts(&config_file::read("/proc/self/mountinfo")?.unwrap_or_default());
+    let all = mounts::current()?;
     let at = |path: &Path| all.iter().rfind(|it| it.point == path && !is_hidden(it, &all)).cloned();
     match at(Path::new(path)) {
         None => Ok(probe(path, Path::canonicalize).await?.ok().and_then(|path| at(&path))),

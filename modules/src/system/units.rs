@@ -118,7 +118,7 @@ impl Units {
     /// Restarts a unit that has left, unless an interrupted attempt has done so. The unit may be
     /// the agent's own.
     async fn restart_once(&self, desired: &Instance, command: &str, unit: &Unit) -> Result {
-        let mark = desired.node.cfg.get(&[desired.prefix(), resource::UNDONE].concat());
+        let mark = resource::undo_mark(&desired.node.cfg, desired.prefix());
         let cause = format!("{mark:?} {:?} ", desired.refreshes);
         let (note, invocation) = (self.records.restart_note(desired), unit.get("InvocationID"));
         let is_done =

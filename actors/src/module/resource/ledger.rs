@@ -183,7 +183,7 @@ impl Ledger {
         roster: &Roster,
         group: fn(&str) -> &str,
     ) -> Vec<Revert> {
-        let Some(mark) = cfg.get(&[prefix, resource::UNDONE].concat()) else { return Vec::new() };
+        let Some(mark) = resource::undo_mark(cfg, prefix) else { return Vec::new() };
         let (index, leaves) = (lock(&self.index), resource::is_leaving(cfg, prefix));
         let left =
             index.of_name(&claim.name).filter(|it| !roster.claims.contains_key(&it.identity));

@@ -102,9 +102,7 @@ impl Roster {
         }
         for name in names {
             let prefix = format!("/{}/{name}/", of.name);
-            if resource::is_leaving(cfg, &prefix)
-                || cfg.get(&[&prefix, resource::UNDONE].concat()).is_some()
-            {
+            if resource::is_leaving(cfg, &prefix) || resource::undo_mark(cfg, &prefix).is_some() {
                 roster.pending.insert(name.to_owned());
             }
             if !resource::is_enforced(cfg, &prefix) {

@@ -364,5 +364,5 @@ fn is_leaving(instance: &Instance) -> bool {
 }
 
 fn is_undone(instance: &Instance) -> bool {
-    instance.node.cfg.get(&[&instance.prefix, resource::UNDONE].concat()).is_some()
+    resource::undo_mark(&instance.node.cfg, &instance.prefix).is_some()
 }

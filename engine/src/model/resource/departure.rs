@@ -18,7 +18,8 @@ use std::{
 
 use super::{
     Followers, LEAVING, NOTIFY_KEYS, OnLeave, Refresh, ResourceType, UNDONE, WATCH_KEYS, fixed,
-    followers, identity::identities, is_derived, is_leaving, is_observed, prefixes,
+    followers, identity::identities, is_derived, is_leaving, is_observed, is_restored, prefixes,
+    undo_mark,
 };
 use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
 
@@ -99,12 +100,12 @@ impl Transition<'_> {
     }
 
     fn pending_mark(&self, prefix: &str) -> Option<&Value> {
-        self.pending.get(&format!("{prefix}{UNDONE}"))
+        undo_mark(self.pending, prefix)
     }
 
     fn is_undone(&self, of: &ResourceType, prefix: &str) -> bool {
-        let was_undone = is_leaving(self.pending, prefix) && self.pending_mark(prefix).is_some();
-        was_undone || self.is_undo && of.is_declared() && !is_leaving(self.before, prefix)
+        is_restored(self.pending, prefix)
+            || self.is_undo && of.is_declared() && !is_leaving(self.before, prefix)
     }
 
     fn on_leave(&self, of: &ResourceType, prefix: &str) -> OnLeave {
@@ -112,11 +113,7 @@ impl Transition<'_> {
             Some("KEEP") => OnLeave::Keep,
             Some("RESTORE") => OnLeave::Restore,
             Some(_) => OnLeave::Remove,
-            None if self.before.get(&format!("{prefix}{UNDONE}")).is_some()
-                && is_leaving(self.before, prefix) =>
-            {
-                OnLeave::Restore
-            }
+            None if is_restored(self.before, prefix) => OnLeave::Restore,
             None if is_leaving(self.before, prefix) => OnLeave::Remove,
             None if self.inherited.get(&format!("{prefix}state")).is_some() => of.on_leave,
             None => OnLeave::Keep,

@@ -39,9 +39,7 @@ pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
     [inherit::FORMER, inherit::DEPARTURES, inherit::HELD_BY].contains(&path.as_str())
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
             key.starts_with(resource::DERIVED)
-                || key == "state"
-                    && resource::is_leaving(cfg, prefix)
-                    && cfg.get(&[prefix, resource::UNDONE].concat()).is_some()
+                || key == "state" && resource::is_restored(cfg, prefix)
                 || fixed::type_of(prefix).is_some() && resource::is_derived(key)
         })
 }
@@ -121,12 +119,13 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
     let fate = |prefix: &str| {
         let (of, leaves) =
             (schema.resource_type(prefix)?, resource::is_leaving(&object.cfg, prefix));
-        let is_undone = object.cfg.get(&[prefix, resource::UNDONE].concat()).is_some();
         let fate = match of.name.as_str() {
             _ if !resource::is_enforced(&before.cfg, prefix) => return None,
             _ if resource::is_observed(&object.cfg, prefix) => "it is only observed",
             "services" if leaves => "it is stopped",
-            _ if leaves && is_undone => "it is restored from what the node has saved",
+            _ if resource::is_restored(&object.cfg, prefix) => {
+                "it is restored from what the node has saved"
+            }
             "files" if leaves => "it is removed if Kraken created it and it is unchanged",
             _ if leaves && of.process => "it is stopped unless it ran before Kraken managed it",
             _ if leaves => "it is removed if Kraken created it",

@@ -27,7 +27,7 @@ use super::{
     table,
 };
 use crate::{
-    runtime::mounts::table::mounts,
+    runtime::mounts,
     system::{config_file, observe_alone, validate, values},
 };
 
@@ -185,7 +185,7 @@ fn check_own_home(name: &str, home: &str) -> Result {
     let is_inside = |path: &Path| path.starts_with(home) || path.starts_with(&real);
     let mut users = table("/etc/passwd", 7)?.into_values();
     let user = users.find(|it| it[0] != name && is_inside(it[5].as_ref()));
-    let all = mounts(&config_file::read("/proc/self/mountinfo")?.unwrap_or_default());
+    let all = mounts::current()?;
     let other = match (user, all.iter().find(|it| is_inside(&it.point))) {
         (Some(user), _) => format!("the home of {}", user[0]),
         (_, Some(mount)) => format!("the mount point {}", mount.point.display()),

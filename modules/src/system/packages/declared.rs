@@ -22,9 +22,8 @@ pub(super) fn undone(beside: &Instance) -> BTreeSet<String> {
     let cfg = &beside.node.cfg;
     let name = |key| {
         let prefix = format!("/packages/{key}/");
-        cfg.get(&[&prefix, resource::UNDONE].concat())
-            .filter(|_| resource::is_leaving(cfg, &prefix))?;
-        Some(bare(cfg.text(&format!("{prefix}name")).unwrap_or(key)).to_owned())
+        resource::is_restored(cfg, &prefix)
+            .then(|| bare(cfg.text(&format!("{prefix}name")).unwrap_or(key)).to_owned())
     };
     names(&beside.node, "packages").into_iter().filter_map(name).collect()
 }
