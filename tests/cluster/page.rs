@@ -333,6 +333,8 @@ async fn what_is_done_is_planned_confirmed_and_guarded() -> Result<()> {
     page.click("dialog button[type=submit]").await?;
     page.shows("Thawed").await?;
     assert_eq!(edge.node("c01").await?.frozen, None);
+    // The buttons move when the page learns of it.
+    page.shows("Freeze…").await?;
     page.click_text("Retry…").await?;
     page.shows("Next steps").await?;
     page.click("dialog button[type=submit]").await?;

@@ -157,11 +157,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_is_ready_when_somebody_listens() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let probe = Probe::Tcp(listener.local_addr().unwrap().to_string());
-        assert_eq!(check(&probe).await, Ok(()));
-        drop(listener);
+        // A listener that is closed may live on in a process that another test has just forked.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let probe = Probe::Tcp(socket.local_addr().unwrap().to_string());
         assert!(check(&probe).await.unwrap_err().contains("refused"));
+        let _listener = socket.listen(1).unwrap();
+        assert_eq!(check(&probe).await, Ok(()));
     }
 
     #[tokio::test]
