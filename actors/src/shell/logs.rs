@@ -2,8 +2,8 @@
 
 use std::{
     fs::File,
-    io::{self, Read as _, Seek as _, SeekFrom},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    io::{self, BufRead as _, Read as _, Seek as _, SeekFrom},
+    os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
     process::Stdio,
     time::Duration,
@@ -20,6 +20,8 @@ use tokio::{
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// How far a full chunk is extended to reach the end of a line, in bytes.
+const OVERRUN_BYTES: u64 = 64 << 10;
 
 /// Text, and the cursor after it.
 type Chunk = (String, Option<String>);
@@ -45,7 +47,8 @@ pub(super) async fn read(
     }
 }
 
-/// The cursor is `inode:offset`. After a rotation, reading starts at the beginning.
+/// The cursor is `inode:offset:end`, where `end` is the size of the file at the first read. After a
+/// rotation, reading starts at the beginning.
 fn read_file(path: &Path, cursor: Option<&str>, lines: usize) -> io::Result<Chunk> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let mut file = match File::options().read(true).custom_flags(flags).open(path) {
@@ -56,20 +59,49 @@ fn read_file(path: &Path, cursor: Option<&str>, lines: usize) -> io::Result<Chun
     };
     let (metadata, limit) = (file.metadata()?, LOG_CHUNK_BYTES_MAX as u64);
     let inode = format!("{}:", metadata.ino());
-    let start = cursor.map_or(metadata.len().saturating_sub(limit), |cursor| {
-        let offset = cursor.strip_prefix(&inode).and_then(|it| it.parse().ok());
-        offset.filter(|offset| *offset <= metadata.len()).unwrap_or(0)
-    });
+    let parse = |cursor: &str| -> Option<(u64, u64)> {
+        let (offset, end) = cursor.strip_prefix(&inode)?.split_once(':')?;
+        Some((offset.parse().ok()?, end.parse().ok()?))
+    };
+    let (start, end) = match cursor {
+        Some(cursor) => parse(cursor).filter(|it| it.0 <= metadata.len()).unwrap_or((0, 0)),
+        None => (tail_offset(&file, metadata.len(), lines)?, metadata.len()),
+    };
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(start))?;
-    file.take(limit).read_to_end(&mut bytes)?;
-    if let Some(last) = bytes.iter().rposition(|byte| *byte == b'\n') {
-        bytes.truncate(last + 1);
+    if start < end {
+        // The member takes a chunk that is not full for the last one.
+        let mut past = io::BufReader::new(file.take(end - start));
+        (&mut past).take(limit).read_to_end(&mut bytes)?;
+        past.take(OVERRUN_BYTES).read_until(b'\n', &mut bytes)?;
+    } else {
+        file.take(limit).read_to_end(&mut bytes)?;
+        if let Some(last) = bytes.iter().rposition(|byte| *byte == b'\n') {
+            bytes.truncate(last + 1);
+        }
     }
-    let text = String::from_utf8_lossy(&bytes);
-    let all: Vec<&str> = text.split_inclusive('\n').collect();
-    let skipped = if cursor.is_some() { 0 } else { all.len().saturating_sub(lines) };
-    Ok((all[skipped..].concat(), Some(format!("{inode}{}", start + bytes.len() as u64))))
+    let cursor = format!("{inode}{}:{end}", start + bytes.len() as u64);
+    Ok((String::from_utf8_lossy(&bytes).into_owned(), Some(cursor)))
+}
+
+/// Where the last lines of a file begin.
+fn tail_offset(file: &File, size: u64, mut lines: usize) -> io::Result<u64> {
+    // The last byte belongs to the last line, whether or not it is a line feed.
+    let mut offset = size.saturating_sub(1);
+    while offset > 0 {
+        let length = usize::try_from(offset).unwrap_or(usize::MAX).min(LOG_CHUNK_BYTES_MAX);
+        let mut block = vec![0; length];
+        offset -= length as u64;
+        // A rotation may have truncated the file meanwhile.
+        let count = file.read_at(&mut block, offset)?;
+        for (index, _) in block[..count].iter().enumerate().rev().filter(|it| *it.1 == b'\n') {
+            if lines <= 1 {
+                return Ok(offset + index as u64 + 1);
+            }
+            lines -= 1;
+        }
+    }
+    Ok(0)
 }
 
 async fn read_journal(unit: &str, mut cursor: Option<String>, lines: usize) -> io::Result<Chunk> {
