@@ -141,6 +141,8 @@ async fn end(
     limit: Duration,
     cancel: &CancellationToken,
 ) -> Result<i32, String> {
+    // A node without a shell must still run commands.
+    let _watchdog = process.spawn_watchdog(GRACE).ok();
     let why = match cancel.run_until_cancelled(process.wait(limit)).await {
         Some(Ok(Some(status))) => {
             return status.code().ok_or_else(|| format!("killed by {status}"));

@@ -1,7 +1,12 @@
 //! Runs a command in its own process group, so that a timeout or a cancellation also ends the
 //! processes that the command has started.
 
-use std::{io, pin::pin, process::ExitStatus, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
 
 use nix::{
     sys::signal::{Signal, killpg},
@@ -32,6 +37,22 @@ impl Process {
         let (reader, writer) = io::pipe()?;
         command.stdout(writer.try_clone()?).stderr(writer);
         Ok((Self::spawn(command)?, Receiver::from_owned_fd(reader.into())?))
+    }
+
+    /// Starts a shell that terminates the group if this program dies, which closes the shell's
+    /// input. Dropping the result kills only the shell.
+    ///
+    /// A parent-death signal would not reach the processes that the command has started.
+    pub fn spawn_watchdog(&self, grace: Duration) -> io::Result<Child> {
+        let group = self.0.id().ok_or(io::ErrorKind::NotFound)?.cast_signed();
+        let script = format!(
+            "trap '' HUP TERM; read -r line; kill -TERM 0; sleep {}; kill -KILL 0",
+            grace.as_secs()
+        );
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &script]).env_clear().env("PATH", PATH_DEFAULT);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell.process_group(group).kill_on_drop(true).spawn()
     }
 
     /// Takes its standard input, if that is piped.
