@@ -63,6 +63,16 @@ async fn other_spellings_are_translated_or_left_out() -> Result<()> {
         assert!(present.iter().all(|it| manifests.contains(it)), "{manifests}");
         assert!(!absent.iter().any(|it| manifests.contains(it)), "{manifests}");
     }
+    let mount = "nodes: {c1: {resources: {fstab: [{spec: 'warewulf:/home', file: /home}]}}}";
+    let image = "c1:\nobjtype=node\nprovmethod=el9-install-compute\n";
+    for (format, content, kept, note) in [
+        ("warewulf", mount, "warewulf:/home", "came from an overlay"),
+        ("xcat", image, "el9-install-compute", "in memory"),
+    ] {
+        fs::write(stage.folder.path().join("a/input"), content)?;
+        let result = server.cli.try_run(&["import", format, "input"]).await?;
+        assert!(result.out.contains(kept) && result.err.contains(note), "{result:?}");
+    }
     Ok(())
 }
 

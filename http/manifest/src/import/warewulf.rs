@@ -214,6 +214,7 @@ fn is_true(field: &Field) -> bool {
 fn mount(it: &mut Translation<'_>, key: &str) {
     let (from, to, skipped) =
         (format!("resources/fstab/{key}/"), format!("/mounts/{key}"), it.skipped.len());
+    let device = it.fields.get(&format!("{from}spec")).cloned();
     for (name, path) in
         [("spec", "device"), ("file", "path"), ("vfstype", "type"), ("mntops", "options")]
     {
@@ -226,6 +227,12 @@ fn mount(it: &mut Translation<'_>, key: &str) {
     // A mount without one of its options would be another mount.
     if it.skipped.len() > skipped {
         it.cfg = it.cfg.filtered(|path| !path.as_str().starts_with(&format!("{to}/")));
+    } else if let Some(device) = device.filter(|it| it.text.starts_with("warewulf:")) {
+        it.skip(
+            &device,
+            "the mount is kept, but the host name warewulf came from an overlay; \
+             replace it with the address of the file server",
+        );
     }
 }
 

@@ -166,6 +166,9 @@ fn translate<'a>(mut it: Translation<'a>, networks: &[&Stanza]) -> Translation<'
     {
         it.skip(&method, "it does not name an osimage; set the label image by hand");
     }
+    if let Some(image) = it.image.clone().filter(|it| it.text.contains("-install-")) {
+        it.skip(&image, "xCAT installs this image to disk, but Kraken will run it in memory");
+    }
     match it.take("mgt") {
         Some(mgt) if !["ipmi", "openbmc", "redfish"].contains(&&*mgt.text) => {
             it.skip(&mgt, "use the power driver command");
