@@ -6,7 +6,11 @@ use kraken_client::{ApplyQuery, Client, Error};
 use kraken_engine::model::id::Name;
 use kraken_manifest::folder::{Bundle, ManifestFile, find_manifests};
 
-use crate::{exit::Failure, package::Package, paths};
+use crate::{exit::Failure, package::Package, paths, terminal::console::Console};
+
+/// What to do with manifests that are too large for one write.
+pub(super) const SPLIT_ADVICE: &str = "`kraken apply --parts` splits it into several writes, but \
+    not with --set-name: for that, apply smaller folders, each with a new set name";
 
 /// The set to which manifests belong.
 #[derive(Debug, clap::Args)]
@@ -54,6 +58,11 @@ impl Manifests {
         Ok(Self { bundle, packages })
     }
 
+    /// Prints the warnings about their sources.
+    pub(super) fn warn(&self, console: &Console) {
+        self.bundle.warnings.iter().map(String::as_str).for_each(console.warning_printer());
+    }
+
     /// One file of module declarations, whose programs are built first.
     pub(super) async fn build(path: &Path) -> Result<Self, Failure> {
         let (package, mut bundle) = (Package::among(read_text(path)?, path), Bundle::default());
@@ -88,9 +97,7 @@ impl Manifests {
             }
             (_, Some("bad_body" | "invalid")) => self.within(error.into()),
             (_, Some("too_many")) if !error.to_string().contains("in parts") => error.into(),
-            (_, Some("too_many" | "body_too_large")) => {
-                Failure::from(error).hint("`kraken apply --parts` splits it into several writes")
-            }
+            (_, Some("too_many" | "body_too_large")) => Failure::from(error).hint(SPLIT_ADVICE),
             _ => error.into(),
         }
     }

@@ -109,6 +109,8 @@ fn read_text(path: &Path) -> Result<String, String> {
 pub struct Bundle {
     /// The stream.
     pub text: String,
+    /// Probable mistakes in the sources.
+    pub warnings: Vec<String>,
     /// For each file: the number of lines before it, its own number of lines, and its path.
     files: Vec<(u64, u64, PathBuf)>,
     lines: u64,
@@ -124,7 +126,7 @@ impl Bundle {
         let start = self.append(&file.text);
         self.files.push((start, count_lines(&file.text) + 1, file.path.clone()));
         for reference in Reference::all(&file.path, &file.text) {
-            let document = reference.resolve().map_err(|why| {
+            let document = reference.resolve(&mut self.warnings).map_err(|why| {
                 format!("{}, line {}: {why}", file.path.display(), reference.line)
             })?;
             self.append(&document);

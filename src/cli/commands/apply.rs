@@ -65,6 +65,7 @@ impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let (manifests, mut how) = (Manifests::read(&self.file)?, self.set.query());
+        manifests.warn(console);
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
         if self.plan {

@@ -71,6 +71,7 @@ impl Args {
             return self.exit(!steps(&plan.plan).is_empty());
         }
         let manifests = Manifests::read(&self.file)?;
+        manifests.warn(console);
         let named = |error| manifests.failure(error);
         let plans =
             client.plan_set(&manifests.bundle.text, &self.set.query()).await.map_err(named)?;

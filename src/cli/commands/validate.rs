@@ -2,11 +2,15 @@
 
 use std::path::PathBuf;
 
-use kraken_engine::model::manifest::Manifest;
+use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, manifest::Manifest};
 use kraken_manifest::offline;
 use kraken_modules::Plugins;
 
-use crate::{cli::manifests::Manifests, exit::Failure, terminal::console::Console};
+use crate::{
+    cli::manifests::{Manifests, SPLIT_ADVICE},
+    exit::Failure,
+    terminal::console::Console,
+};
 
 /// Check manifests, their sources and their templates, without a server
 ///
@@ -23,7 +27,16 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
-        let bundle = Manifests::read(&[self.paths, self.file].concat())?.bundle;
+        let manifests = Manifests::read(&[self.paths, self.file].concat())?;
+        manifests.warn(console);
+        let bundle = manifests.bundle;
+        if bundle.text.len() > PROPOSAL_BYTES_MAX {
+            console.note(format!(
+                "warning: with its sources this is {} bytes, and one write takes at most \
+                 {PROPOSAL_BYTES_MAX}; {SPLIT_ADVICE}",
+                bundle.text.len()
+            ));
+        }
         match offline::validate(&bundle.text, built_in_modules(plugins)?, kraken_modules::check) {
             Ok(1) => console.print("1 object is valid"),
             Ok(count) => console.print(format!("{count} objects are valid")),

@@ -34,6 +34,9 @@ use crate::{
 const SOURCE_BYTES_MAX: u64 = 4 << 20;
 /// Most entries of one directory tree.
 const TREE_ENTRIES_MAX: usize = 10_000;
+/// The settings of a tree that each of its entries gets.
+const ENTRY_KEYS: [&str; 8] =
+    ["state", "owner", "onDrift", "after", "notify", "notifyReload", "onLeave", "save"];
 
 /// A file resource that names a local file or directory.
 pub(super) struct Reference {
@@ -87,7 +90,7 @@ impl Reference {
     }
 
     /// A document that adds the content to the same objects.
-    pub(super) fn resolve(&self) -> Result<String, String> {
+    pub(super) fn resolve(&self, warnings: &mut Vec<String>) -> Result<String, String> {
         // The output of `kraken get` has both the name of the source and its content.
         let is_resolved = FILE_CONTENTS.iter().any(|key| self.value(key).is_some());
         let files = if is_resolved && !self.local.exists() {
@@ -95,7 +98,7 @@ impl Reference {
         } else if self.is_template {
             json!({ &self.name: { "template": template(&self.local)? } })
         } else if self.local.is_dir() {
-            self.tree()?
+            self.tree(warnings)?
         } else {
             json!({ &self.name: content(&self.local)? })
         };
@@ -106,7 +109,7 @@ impl Reference {
     }
 
     /// A directory, and a resource for each entry below it.
-    fn tree(&self) -> Result<Json, String> {
+    fn tree(&self, warnings: &mut Vec<String>) -> Result<Json, String> {
         let root = self.document.cfg.text(&format!("{}path", self.prefix)).unwrap_or(&self.name);
         let (mut files, mut bytes) = (json!({ &self.name: { "directory": true } }), 0);
         let walk = WalkDir::new(&self.local)
@@ -138,18 +141,19 @@ impl Reference {
                 content(path)?
             };
             file["path"] = format!("{}/{relative}", root.trim_end_matches('/')).into();
-            for (key, value) in ["state", "owner", "onDrift"]
-                .into_iter()
-                .filter_map(|it| Some((it, self.value(it)?)))
-            {
+            let keys = ENTRY_KEYS.into_iter().chain(metadata.is_file().then_some("check"));
+            for (key, value) in keys.filter_map(|it| Some((it, self.value(it)?))) {
                 file[key] = value;
             }
             if metadata.is_file() {
                 // Git keeps no more of a mode than this.
                 file["mode"] = if metadata.mode() & 0o100 == 0 { "0644" } else { "0755" }.into();
             }
-            if let Some(after) = self.value("after") {
-                file["after"] = after;
+            if !metadata.is_dir() && is_editor_file(&entry.file_name().to_string_lossy()) {
+                warnings.push(format!(
+                    "{} looks like an editor's swap or backup file; delete it, or it is deployed",
+                    path.display()
+                ));
             }
             let slug = entry
                 .file_name()
@@ -163,6 +167,13 @@ impl Reference {
         }
         Ok(files)
     }
+}
+
+/// Whether Vim or Emacs gives such a name to a swap, backup or lock file.
+fn is_editor_file(name: &str) -> bool {
+    [(".", ".swp"), (".", ".swo"), ("", "~"), ("#", "#"), (".#", "")]
+        .into_iter()
+        .any(|(start, end)| name.starts_with(start) && name.ends_with(end))
 }
 
 fn check_size(path: &Path, limit: u64) -> Result<(), String> {
