@@ -190,6 +190,15 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// The state to show. A rollout is done only once that is committed: until then, another change
+    /// would join it and be undone with it.
+    pub fn committed_state(&self, now: Millis) -> RolloutState {
+        match self.state(now) {
+            RolloutState::Done if self.next_progress(now).is_some() => RolloutState::Running,
+            state => state,
+        }
+    }
+
     fn next_progress(&self, now: Millis) -> Option<RolloutProgress> {
         let mut next = self.rollout.progress;
         match (self.state(now), self.full_stage()) {

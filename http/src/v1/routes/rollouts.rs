@@ -56,7 +56,7 @@ fn view(survey: &Survey<'_>, now: Millis) -> RolloutView {
     let fold = |nodes: &[&Object]| nodeset::fold(nodes.iter().map(|it| it.key.name.as_str()));
     RolloutView {
         policy: survey.policy.name.to_string(),
-        state: format!("{:?}", survey.state(now)),
+        state: format!("{:?}", survey.committed_state(now)),
         revision: survey.revision().get(),
         updated: fold(&survey.updated),
         in_flight: fold(&survey.in_flight),
