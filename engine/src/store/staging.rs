@@ -139,7 +139,8 @@ impl Store {
         started
     }
 
-    /// An earlier version of a node with the present decisions of modules, which are never held.
+    /// An earlier version of a node with what is never held: the present decisions of modules, and
+    /// a switch to observe mode.
     fn with_decisions(&self, earlier: &Arc<Object>, node: &Object) -> Arc<Object> {
         let (mut updated, schema) = (earlier.clone(), self.catalog.node_schema());
         for (path, _) in earlier.own_values().chain(node.own_values()) {
@@ -149,6 +150,9 @@ impl Store {
             {
                 Arc::make_mut(&mut updated).cfg.put(path.as_str(), value.cloned());
             }
+        }
+        if schema.is_some_and(|it| it.is_observing(&node.cfg) && !it.is_observing(&earlier.cfg)) {
+            Arc::make_mut(&mut updated).cfg.put(inherit::MODE, Some(inherit::OBSERVE.into()));
         }
         updated
     }
