@@ -59,6 +59,7 @@ mod observing;
 mod resources;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 mod words;
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use super::{
     Flight, LOOK_AGAIN_MS, Machine, Phase, SERVICE_RETRY_MS, STUCK_LOOK_MS, Scope, Waiting,
     counts::{Failure, Marks, Tries},
     flaps::flaps_max,
-    jobs, observing,
+    jobs, observing, tombstones,
 };
 use crate::{
     model::{
@@ -103,7 +103,9 @@ impl Machine {
         if mutation.context.lane() != scope.lane {
             return wait(Waiting::Lane { step }, Millis::NEVER);
         }
-        let blocker = observing::hold(instance, subject).or_else(|| self.blocker(instance));
+        let blocker = observing::hold(instance, subject)
+            .or_else(|| tombstones::hold(instance, subject))
+            .or_else(|| self.blocker(instance));
         if let Some(what) = blocker.or_else(|| unmet(instance, plan, subject)) {
             let until = scope.now.after_ms(STUCK_LOOK_MS);
             return wait(Waiting::Related { step, what }, until);

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Attempted, Machine, Scope};
+use super::{Attempted, Machine, Scope, tombstones};
 use crate::{
     model::{
         dsc::Dsc,
@@ -266,6 +266,9 @@ impl Resources {
         (self.wake, self.has_waiting) = (Millis::NEVER, false);
         let pending = self.all.iter_mut().filter_map(|(prefix, it)| {
             let is_pending = it.status().is_some() || !it.is_converged(subject.dsc);
+            if is_pending && tombstones::is_orphan(&it.of, &it.cfg, prefix, subject) {
+                (it.cfg, it.goal, it.inputs) = (State::new(), Vec::new(), 0);
+            }
             it.has_converged |= !is_pending && !it.goal.is_empty();
             is_pending.then(|| prefix.clone())
         });
