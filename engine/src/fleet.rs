@@ -152,7 +152,7 @@ impl Fleet {
     /// touched. One that is older than what is held came late and is passed over: Cfg never goes
     /// back.
     pub fn set_object(&mut self, object: Arc<Object>) -> Touched {
-        let object = guards::on_node(object, guards::unguarded);
+        let object = guards::unguard(object);
         let mut touched = Touched::default();
         let held = self.objects.get(&object.uid).cloned();
         if held.as_ref().is_some_and(|held| held.revision > object.revision) {

@@ -4,6 +4,7 @@
 //! * A file without content, which it would empty, gets `onDrift: REPORT`.
 //! * Resources that are only observed, and tombstones that it would take for `state: ABSENT`, are
 //!   moved to paths that it ignores.
+//! * A node in observe mode is frozen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,10 +13,12 @@ use std::{
 
 use crate::model::{
     inherit,
-    object::Object,
+    object::{Frozen, Object},
     path::Path,
     resource::{self, FILE_CONTENTS, OnLeave, fixed},
+    schema::Schema,
     state::State,
+    time::Millis,
     value::Value,
 };
 
@@ -96,8 +99,29 @@ pub fn unguarded(cfg: &State) -> Option<State> {
     Some(plain)
 }
 
-/// Applies one of these two changes to an object, if it is a node.
-pub(crate) fn on_node(object: Arc<Object>, change: fn(&State) -> Option<State>) -> Arc<Object> {
+/// An object as an earlier release may read it. Without the `schema` of nodes, none is frozen.
+pub(crate) fn guard(object: Arc<Object>, schema: Option<&Schema>) -> Arc<Object> {
+    let mut object = on_node(object, guarded);
+    if object.key.is_node()
+        && object.frozen.is_none()
+        && schema.is_some_and(|it| it.is_observing(&object.cfg))
+    {
+        let (revision, by, scope) = (object.revision, "observe mode".to_owned(), GUARDS.to_owned());
+        Arc::make_mut(&mut object).frozen =
+            Some(Frozen { revision, since: Millis::ZERO, by, scope });
+    }
+    object
+}
+
+/// Undoes [`guard`].
+pub(crate) fn unguard(mut object: Arc<Object>) -> Arc<Object> {
+    if object.frozen.as_ref().is_some_and(|it| it.scope == GUARDS) {
+        Arc::make_mut(&mut object).frozen = None;
+    }
+    on_node(object, unguarded)
+}
+
+fn on_node(object: Arc<Object>, change: fn(&State) -> Option<State>) -> Arc<Object> {
     match object.key.is_node().then(|| change(&object.cfg)).flatten() {
         Some(cfg) => Arc::new(object.with_cfg(cfg)),
         None => object,

@@ -120,6 +120,47 @@ END
   [[ -z $(ls "n1/$FILES") ]]
   kraken delete -f spare.yaml
   [[ -z $(kraken get profile -o name) ]]
+  tree_settings
+  large_site
+}
+
+tree_settings() {
+  local name
+  mkdir -p conf/tree/sub
+  echo good | tee conf/tree/{sub/a,.a.swp,a~,'#a#','.#a'}
+  cat >conf/conf.yaml <<END
+{kind: profile, name: conf, cfg: {selector: conf=yes, node: {
+  services: {app: {command: sh, args: [-c, 'cp $PWD/n1/$FILES/tree/sub/a $PWD/loaded; exec sleep 600']}},
+  files: {tree: {source: tree, check: [grep, -q, good, '\${file}'], notify: [services/app], onLeave: KEEP}}}}}
+END
+  for name in .a.swp a~ '#a#' '.#a'; do says "tree/$name looks like" kraken validate conf; done
+  kraken label n1 conf=yes
+  says 'a~ looks like' kraken apply -f conf
+  converged n1
+  holds n1 tree/a~ good
+  echo bad >conf/tree/sub/a
+  kraken apply -f conf
+  soon says grep kraken why n1
+  holds n1 tree/sub/a good
+  echo 'good again' >conf/tree/sub/a
+  kraken apply -f conf
+  soon grep again loaded
+  kraken delete -f conf
+  converged n1
+  holds n1 tree/sub/a 'good again'
+}
+
+large_site() {
+  local name
+  for name in a b; do
+    mkdir -p "large/$name"
+    head -c 3200000 /dev/urandom >"large/$name/blob"
+    echo "{kind: profile, name: $name, cfg: {selector: a=b, node: {files: {$name: {source: blob}}}}}" >"large/$name/p.yaml"
+  done
+  says 'warning: *one write*are valid' kraken validate large
+  fails 'a new set name' kraken apply -f large --set-name large
+  kraken apply -f large/a --set-name a
+  kraken apply -f large --parts
 }
 
 existing_files() {
@@ -225,7 +266,21 @@ remote() {
   soon grep second talk.log
   kill "$client"
   [[ $(kraken logs n1 talk -n 1) = second ]]
+  { seq -f %0100g 12000; printf unterminated; } | tee long.log >>n1/data/modules/service/talk/out.log
+  kraken logs n1 talk -n 10000 | cmp - <(tail -n 10000 long.log; echo)
   [[ $(revision) = "$before" ]]
+
+  kraken run n3 -- "sleep 600 >/dev/null 2>&1 & echo \$! >$PWD/daemon.pid"
+  kraken run n3 --timeout 10m -- "trap '' TERM; echo \$PPID >$PWD/agent.pid
+    sleep 600 & echo \$! >$PWD/orphan.pid; wait" &>run.log &
+  client=$!
+  soon is_running orphan.pid
+  kraken run n3 -- true
+  kill -KILL "$(<agent.pid)"
+  soon not is_running orphan.pid
+  not wait "$client"
+  is_running daemon.pid
+  kill "$(<daemon.pid)"
 }
 
 names() {
@@ -355,6 +410,8 @@ rollout_holds() {
   soon holds n2 conf good
 }
 
+keeps_drift() { echo drift >"$1/$FILES/conf" && sleep 7 && holds "$1" conf drift; }
+
 rollout_goes_on() {
   soon says Stopped kraken rollout status
   holds n3 conf good
@@ -374,6 +431,9 @@ rollout_goes_on() {
   kraken set n3 files/conf/content=own
   says Scheduled kraken rollout status
   holds n3 conf better
+  kraken set n3 mode=observe
+  soon keeps_drift n3
+  kraken set n3 mode-
   kraken delete -k policy app
   soon holds n3 conf own
 }
@@ -401,6 +461,10 @@ level_3_agent() {
     node: {files: {watched: {content: ours}}}}}'
   soon says upgrade kraken why n1
   says 'needs an upgrade' kraken drift n1
+  kraken set n1 mode=observe modules/exec/state=STOP
+  sleep 3
+  says RUN eval 'kraken get nodes n1 -o json | jq ".. | .dsc?.modules.exec.state // empty"'
+  kraken set n1 mode- modules/exec/state-
   content_is_kept
   holds n1 watched mine
 }

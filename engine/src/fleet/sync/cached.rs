@@ -57,7 +57,7 @@ pub enum CacheError {
 impl CachedCfg {
     /// An object as it is cached. After a downgrade, an earlier release starts from this cache.
     pub(super) fn guard(object: &Arc<Object>) -> Arc<Object> {
-        guards::on_node(object.clone(), guards::guarded)
+        guards::guard(object.clone(), None)
     }
 
     /// As it is written: a magic word, the format, a checksum, and the rest.

@@ -99,7 +99,8 @@ impl Session {
     /// An object with which a child of an earlier release does no harm.
     fn guarded(&self, object: Arc<Object>) -> Arc<Object> {
         let is_old = self.hello.as_ref().is_some_and(|hello| hello.level < Some(SAFETY_LEVEL));
-        if is_old { guards::on_node(object, guards::guarded) } else { object }
+        let schema = || self.catalog.as_deref().and_then(Catalog::node_schema);
+        if is_old { guards::guard(object, schema()) } else { object }
     }
 
     /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes
