@@ -52,12 +52,16 @@ impl<'a> Choice<'a> {
         self.count += 1;
     }
 
+    pub(super) fn is_connected(&self, node: &Object, dsc: &Dsc) -> bool {
+        up_link(dsc).is_some() || self.members.contains(&node.key.name)
+    }
+
     /// Says why a node is not to be asked.
     pub(super) fn check(&self, node: &Arc<Object>, dsc: &Dsc) -> Result<(), String> {
         if self.count >= ASKED_NODES_MAX {
             return Err(format!("only {ASKED_NODES_MAX} nodes are asked"));
         }
-        if up_link(dsc).is_none() && !self.members.contains(&node.key.name) {
+        if !self.is_connected(node, dsc) {
             return Err("not connected".to_owned());
         }
         self.store.permit_shell(node).map_err(|_| "you may not run commands there".to_owned())

@@ -45,7 +45,7 @@ impl Args {
         for (why, nodes) in &drift.estimated {
             console.note(format!("{nodes}: as last reported: {why}"));
         }
-        if self.exit_code && !drift.items.is_empty() {
+        if self.exit_code && !(drift.items.is_empty() && drift.disconnected.is_empty()) {
             Err(Failure::silent(Exit::Differs))
         } else {
             Ok(())
@@ -66,6 +66,9 @@ fn format_drift(drift: &DriftView) -> String {
     }
     match drift.nodes {
         _ if !groups.is_empty() => lines(groups.into_values().flatten()),
+        _ if !drift.disconnected.is_empty() => {
+            format!("no known drift; {} not connected", drift.disconnected)
+        }
         1 => "no drift on 1 node".to_owned(),
         count => format!("no drift on {count} nodes"),
     }

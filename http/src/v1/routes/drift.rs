@@ -91,6 +91,7 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
     let answers = Handle::current().block_on(asker.ask(nodes.iter().map(question).collect()));
     let (mut found, mut estimated) =
         (BTreeMap::<_, Vec<&str>>::new(), BTreeMap::<_, Vec<&str>>::new());
+    let mut disconnected = Vec::new();
     for (node, mut answer) in nodes.iter().zip(answers) {
         let ((cfg, prefixes), name) =
             (declared(&scene.store, schema, node), node.key.name.as_str());
@@ -101,6 +102,7 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
         }
         if let (Err(why), false) = (&answer, prefixes.is_empty()) {
             estimated.entry(why.clone()).or_default().push(name);
+            disconnected.extend((!choice.is_connected(node, scene.dsc(node.uid))).then_some(name));
         }
         for prefix in prefixes {
             let live = answer.as_mut().ok().and_then(|it| it.remove(&prefix));
@@ -115,7 +117,8 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
         DifferenceView { nodes, resource, differences, diff, error }
     });
     let estimated = estimated.into_iter().map(|(why, nodes)| (why, nodeset::fold(nodes))).collect();
-    DriftView { nodes: nodes.len(), items: items.collect(), estimated }
+    let disconnected = nodeset::fold(disconnected);
+    DriftView { nodes: nodes.len(), items: items.collect(), estimated, disconnected }
 }
 
 /// Compares a resource with the last report of its node.

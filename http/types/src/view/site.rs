@@ -104,6 +104,8 @@ pub struct DriftView {
     pub items: Vec<DifferenceView>,
     /// The nodes whose last reports were used, as node sets, by the reason.
     pub estimated: BTreeMap<String, String>,
+    /// Those of them that are disconnected, so that their actual state is unknown, as a node set.
+    pub disconnected: String,
 }
 
 /// How one resource differs on some nodes.
