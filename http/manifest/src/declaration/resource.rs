@@ -34,6 +34,7 @@ pub(super) fn take(document: &mut Tree) -> Result<Option<ResourceType>, Box<Faul
         .find(|it| document.get(it).is_some());
     let Some(tree) = document.get_mut("resource") else { return Ok(None) };
     let (place, has_states) = (tree.place, tree.get("states").is_some());
+    let has_parallel = tree.get("parallel").is_some();
     let fault = |why: String| Box::new(place.fault("resource", why));
     if let Some(key) = own {
         return Err(fault(format!("it takes the place of the module's {key}; remove that")));
@@ -52,6 +53,7 @@ pub(super) fn take(document: &mut Tree) -> Result<Option<ResourceType>, Box<Faul
         .flat_map(|it| &it.pattern)
         .try_for_each(|it| pattern(it).map(drop))
         .map_err(fault)?;
+    let of = if of.batch && !has_parallel { of.batch() } else { of };
     Ok(Some(if of.process && !has_states { of.process() } else { of }))
 }
 
