@@ -47,6 +47,7 @@ const ROWS: &[(&str, &str)] = &[
     ("past lines of a log", "site::LOG_LINES_MAX"),
     ("size of a file that a node saves before a change", "SAVED_BYTES_MAX"),
     ("recent versions that are kept of a resource, besides its originals", "RECENT_VERSIONS_MAX"),
+    ("different files behind one path whose originals are kept", "LOCATIONS_MAX"),
     ("nodes that one plan or drift report asks", "ASKED_NODES_MAX"),
     ("time for all of those nodes to answer", "ANSWERS_TIMEOUT"),
     ("size of a file whose diff or saved content a node shows", "SHOWN_BYTES_MAX"),

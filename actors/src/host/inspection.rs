@@ -76,14 +76,21 @@ impl HostHandle {
 
 impl Inspector {
     async fn ask(&self, top: &str, request: Inspection) -> Result<Inspected, String> {
-        let module =
-            self.modules.get(top).ok_or_else(|| format!("no running module saves {top}"))?;
+        let module = self
+            .modules
+            .get(top)
+            .ok_or_else(|| format!("no module for resources of type {top} runs on this node"))?;
+        let rest = if matches!(request, Inspection::Restore(..)) {
+            "; it continues to restore, so check the result on the node"
+        } else {
+            ""
+        };
         match timeout(INSPECT_TIMEOUT, module.send(Inspect { node: self.node.clone(), request }))
             .await
         {
             Ok(Ok(answer)) => answer.map_err(|why| self.secrets.mask(why)),
             Ok(Err(_)) => Err("its module has stopped".to_owned()),
-            Err(_) => Err(format!("its module is still at work after {INSPECT_TIMEOUT:?}")),
+            Err(_) => Err(format!("its module has not answered in {INSPECT_TIMEOUT:?}{rest}")),
         }
     }
 
@@ -128,12 +135,12 @@ impl Inspector {
             join_all(answers).await.into_iter().flatten().flatten().collect();
         self.add_refreshes(&mut all);
         let mut bytes = 0;
-        for Comparison { differences, diff, error, .. } in all.values_mut() {
+        for Comparison { differences, diff, warnings, error, .. } in all.values_mut() {
             bytes += diff.iter().map(String::len).sum::<usize>();
             if bytes > DIFF_BYTES_MAX && !diff.is_empty() {
                 *diff = vec!["(the diffs of this node are too long to show this one)".to_owned()];
             }
-            for text in differences.iter_mut().chain(diff).chain(error) {
+            for text in differences.iter_mut().chain(diff).chain(warnings).chain(error) {
                 *text = self.secrets.mask(&**text);
             }
         }
@@ -154,9 +161,14 @@ impl Inspector {
         for (follower, how) in due {
             let state =
                 self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);
+            let (is_service, runs) =
+                (follower.starts_with("/services/"), state.as_deref() == Some("RUN"));
             let comparison = all
                 .entry(follower)
                 .or_insert_with(|| Comparison { state, ..Comparison::default() });
+            if is_service {
+                comparison.state = runs.then(|| "OUTDATED".to_owned());
+            }
             comparison.differences.push(format!("it is {}ed if it runs", how.as_str()));
         }
     }

@@ -56,7 +56,8 @@ pub const DERIVED: &str = "kraken.";
 pub const OBSERVED: &str = "kraken.observed";
 /// Marks a tombstone: a resource that is no longer declared, and has yet to be cleaned up.
 pub const LEAVING: &str = "kraken.leaving";
-/// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned.
+/// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned. A
+/// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed.
 pub const UNDONE: &str = "kraken.undone";
 /// Reported of a resource with work that must not wait for its dependencies.
 pub const URGENT: &str = "kraken.urgent";

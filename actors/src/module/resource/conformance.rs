@@ -14,7 +14,7 @@ use crate::module::Factory;
 
 /// What an author supplies.
 #[derive(Debug, Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Samples {
     /// The key of the instance, which must not exist.
     pub name: String,
@@ -23,6 +23,9 @@ pub struct Samples {
     /// A shell command that prints the instance with the system's own tools. `$DATA` is the
     /// module's folder.
     pub show: String,
+    /// Whether instances exist only through Kraken, as services do, so that none can be taken over.
+    #[serde(default)]
+    pub created_only: bool,
 }
 
 /// Runs all checks, calls `passed` with the name of each, and returns the first broken rule.
@@ -39,7 +42,9 @@ pub async fn check(
     }
     let mut trial =
         Trial { node: Node::start(factory, config, of, samples).await?, samples: &samples.samples };
-    if !trial.node.preview(Write::Set(&trial.absent())).await?.is_equal() {
+    // A command that has run cannot be made absent.
+    let is_removable = !(samples.created_only && trial.node.of.irreversible);
+    if is_removable && !trial.node.preview(Write::Set(&trial.absent())).await?.is_equal() {
         return Err(format!(
             "{} exists already; choose a name that is safe to remove",
             samples.name
@@ -50,6 +55,9 @@ pub async fn check(
             result.map(|()| passed(rule)).map_err(|why| format!("{rule}: {why}"))
         };
         done("create, undo and leave", Box::pin(trial.creates()).await)?;
+        if samples.created_only {
+            return done("observe, change and undo", Box::pin(trial.changes()).await);
+        }
         for keys in trial.subsets() {
             let rule = format!("take over [{}], repair, rename and undo", keys.join(", "));
             done(&rule, Box::pin(trial.takes_over(&keys)).await)?;
@@ -57,7 +65,11 @@ pub async fn check(
         done("leave what existed; remove it and undo that", Box::pin(trial.removes()).await)
     };
     let result = all.await;
-    result.and(trial.node.by_hand(&trial.absent()).await)
+    result.and(if samples.created_only {
+        trial.node.write(Write::Leave).await
+    } else {
+        trial.node.by_hand(&trial.absent()).await
+    })
 }
 
 struct Trial<'a> {
@@ -115,6 +127,20 @@ impl Trial<'_> {
         }
     }
 
+    async fn changes(&mut self) -> Result<(), String> {
+        let (node, [first, second]) = (&mut self.node, self.samples);
+        node.write(Write::Set(first)).await?;
+        let original = node.show().await?;
+        node.write(Write::Observe(second)).await?;
+        node.expect(&original, "in observe mode").await?;
+        node.write(Write::Set(second)).await?;
+        if node.show().await? == original {
+            return Err(format!("show prints the same for both samples: {original:?}"));
+        }
+        node.write(Write::Undo(Some(first))).await?;
+        if node.of.irreversible { Ok(()) } else { node.expect(&original, "after the undo").await }
+    }
+
     async fn takes_over(&mut self, keys: &[String]) -> Result<(), String> {
         let (node, [first, second]) = (&mut self.node, self.samples);
         let changed = second
@@ -163,6 +189,10 @@ impl Trial<'_> {
         node.write(Write::Set(&with(second, "onLeave", "REMOVE"))).await?;
         node.write(Write::Leave).await?;
         node.expect(&original, "after leaving").await?;
+        for write in [Write::Set(&absent), Write::Observe(&absent), Write::Undo(None)] {
+            node.write(write).await?;
+        }
+        node.expect(&original, "after an undo in observe mode").await?;
         for earlier in [None, Some(second)] {
             node.write(Write::Set(&absent)).await?;
             node.write(Write::Undo(earlier)).await?;

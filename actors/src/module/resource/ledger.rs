@@ -25,7 +25,7 @@ use kraken_os::atomic_file::{self, Fresh};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::entry::Revert;
-use self::entry::{Entry, Version};
+use self::entry::{Entry, Since, Version};
 use super::{
     ResourceType, Values,
     roster::{Claim, Roster},
@@ -106,7 +106,7 @@ impl Ledger {
 
     /// Whether the earlier value of each claimed setting is saved.
     pub fn covers(&self, claim: &Claim) -> bool {
-        lock(&self.index).entries.get(&claim.identity).is_some_and(|it| it.covers(&claim.keys))
+        lock(&self.index).entries.get(&claim.identity).is_some_and(|it| it.covers(claim))
     }
 
     /// Whether a thing existed when Kraken began to manage it; `None` without a record.
@@ -149,10 +149,10 @@ impl Ledger {
     }
 
     fn write(&self, index: &mut Index, mut entry: Entry) -> io::Result<()> {
+        let (dropped, path) = (entry.trim(), self.path(&entry.identity, "json"));
         if index.entries.get(&entry.identity) == Some(&entry) {
             return Ok(());
         }
-        let (dropped, path) = (entry.trim(), self.path(&entry.identity, "json"));
         Fresh::tagged(&path, "new", &serde_json::to_vec(&entry)?)?.place(&path)?;
         for number in dropped {
             // A version may have no data.
@@ -189,21 +189,30 @@ impl Ledger {
             index.of_name(&claim.name).filter(|it| !roster.claims.contains_key(&it.identity));
         let declared = &roster.claims.get(&claim.identity).unwrap_or(claim).keys;
         let undone = mark.texts().map(group).filter(|it| *it == STATE || !declared.contains(*it));
-        let own =
-            index.entries.get(&claim.identity).filter(|_| !leaves).map(|it| it.revert_of(undone));
-        left.map(|it| it.whole_revert(leaves))
-            .chain(own)
+        let undone: Vec<&str> = undone.collect();
+        let own = index.entries.get(&claim.identity).filter(|_| !leaves);
+        let since = match () {
+            () if !leaves => Since::Identity,
+            () if undone.contains(&resource::OBSERVED) => Since::Enforced,
+            () => Since::Declared,
+        };
+        left.flat_map(|it| it.whole_reverts(since))
+            .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone)))
             .filter(|it| !it.versions.is_empty())
             .collect()
     }
 
-    /// Records that a revert is done.
-    pub fn finish(&self, revert: &Revert) -> Result<(), String> {
+    fn update(&self, identity: &str, change: impl FnOnce(&mut Entry)) -> Result<(), String> {
         let mut index = lock(&self.index);
-        let Some(mut entry) = index.entries.get(&revert.identity).cloned() else { return Ok(()) };
-        entry.finish(revert);
+        let Some(mut entry) = index.entries.get(identity).cloned() else { return Ok(()) };
+        change(&mut entry);
         self.write(&mut index, entry)
             .map_err(|it| format!("cannot write to {}: {it}", self.folder.display()))
+    }
+
+    /// Records that a revert is done.
+    pub fn finish(&self, revert: &Revert) -> Result<(), String> {
+        self.update(&revert.identity, |it| it.finish(revert))
     }
 
     /// Records that a thing is no longer managed, unless another resource claims it.
@@ -211,8 +220,7 @@ impl Ledger {
         if roster.claims.contains_key(identity) {
             return Ok(());
         }
-        let identity = identity.to_owned();
-        self.finish(&Revert { identity, versions: BTreeMap::new(), ends: true, is_exact: false })
+        self.update(identity, Entry::release)
     }
 
     /// Reads a version.
@@ -245,7 +253,7 @@ impl Ledger {
             [one] => Ok(Claim {
                 name: one.name.clone(),
                 identity: one.identity.clone(),
-                keys: BTreeSet::new(),
+                ..Claim::default()
             }),
             all => {
                 let all: Vec<&str> = all.iter().map(|it| it.identity.as_str()).collect();
@@ -298,6 +306,7 @@ impl Ledger {
         }
         self.load(identity, number)?;
         let versions = [(STATE.to_owned(), number)].into();
-        Ok(Revert { identity: identity.to_owned(), versions, ends: true, is_exact: true })
+        let (identity, location) = (identity.to_owned(), String::new());
+        Ok(Revert { identity, location, versions, ends: true, is_exact: true })
     }
 }

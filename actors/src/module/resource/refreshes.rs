@@ -11,12 +11,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use kraken_engine::model::{id::Uid, mutex::lock, path::Path};
+use kraken_engine::model::{mutex::lock, path::Path};
 use kraken_os::atomic_file::Fresh;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Refresh, ledger::FOLDER};
-use crate::module::{Look, authority::Values};
+use crate::module::{Look, ObjectView, authority::Values};
 
 /// The last id. Its lock also keeps modules from removing a file that another has just replaced.
 static LAST_ID: Mutex<u128> = Mutex::new(0);
@@ -94,16 +94,26 @@ impl Refreshes {
     pub async fn report(
         &self,
         look: &Look,
-        uid: Uid,
+        node: &ObjectView,
         values: Values,
         mut followers: Vec<&Follower>,
     ) {
         followers.sort();
         followers.dedup();
         let due = followers.into_iter().filter(|it| self.path(&it.0, it.1).exists());
-        let specs = due.flat_map(|it| Path::new(format!("{}spec", it.0)));
-        look.saw_with(uid, values, specs.map(|it| (it, Some("OUTDATED".into()))).collect()).await;
+        let paths = due.filter_map(|it| outdated_path(node, &it.0));
+        let outdated = paths.map(|it| (it, Some("OUTDATED".into()))).collect();
+        look.saw_with(node.uid, values, outdated).await;
     }
+}
+
+/// The path at which a follower is reported as outdated. For a service that is its state, while it
+/// runs: with another `spec` it would be replaced.
+fn outdated_path(node: &ObjectView, prefix: &str) -> Option<Path> {
+    if !prefix.starts_with("/services/") {
+        return Path::new(format!("{prefix}spec")).ok();
+    }
+    Path::new(format!("{prefix}state")).ok().filter(|it| node.dsc.get(it) == Some(&"RUN".into()))
 }
 
 impl Announcement<'_> {

@@ -25,6 +25,9 @@ pub struct Claim {
     pub name: String,
     /// The thing.
     pub identity: String,
+    /// Distinguishes things that have had the same identity, such as a file and the one that a
+    /// mount has put at its path. Each has its own original. It is empty for most types.
+    pub location: String,
     /// The settings that it declares, and `state`.
     pub keys: BTreeSet<String>,
 }
@@ -34,6 +37,8 @@ pub struct Claim {
 pub struct Roster {
     /// The enforced ones, by identity. Several with one identity are joined.
     pub claims: BTreeMap<String, Claim>,
+    /// The keys of those that are only observed, by identity.
+    pub observed: BTreeMap<String, String>,
     /// The keys of the enforced ones.
     pub enforced: BTreeSet<String>,
     /// The keys of the enforced ones that are to be absent.
@@ -104,6 +109,9 @@ impl Roster {
             let prefix = format!("/{}/{name}/", of.name);
             if resource::is_leaving(cfg, &prefix) || resource::undo_mark(cfg, &prefix).is_some() {
                 roster.pending.insert(name.to_owned());
+            }
+            if resource::is_observed(cfg, &prefix) {
+                roster.observed.extend(claim(name).map(|it| (it.identity, it.name)));
             }
             if !resource::is_enforced(cfg, &prefix) {
                 continue;

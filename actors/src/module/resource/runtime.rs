@@ -208,6 +208,7 @@ impl Core {
         Claim {
             name: instance.name.clone(),
             identity: instance.identity.clone(),
+            location: String::new(),
             keys: keys.collect(),
         }
     }

@@ -171,6 +171,11 @@ impl ResourceType {
         Self { timeout_ms: whole_ms(timeout), ..self }
     }
 
+    /// Sets the time between two polls.
+    pub fn poll(self, interval: Duration) -> Self {
+        Self { poll_ms: whole_ms(interval), ..self }
+    }
+
     /// Makes instances processes, with the states `RUN` and `STOP`.
     pub fn process(self) -> Self {
         Self { process: true, ..self.states(["RUN", "STOP"]) }

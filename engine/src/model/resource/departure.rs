@@ -8,6 +8,9 @@
 //! | only observed | another | nothing |
 //! | gone | another | a tombstone as `onLeave` says |
 //!
+//! An undo also restores a resource that was observed and no longer is, as it may have been
+//! enforced earlier. The node changes nothing unless it has saved an original.
+//!
 //! A tombstone is the resource with `kraken.leaving`, its absent state, its identity and its
 //! references. All of this stays in the node's Cfg until the node has converged on it.
 
@@ -17,9 +20,9 @@ use std::{
 };
 
 use super::{
-    Followers, LEAVING, NOTIFY_KEYS, OnLeave, Refresh, ResourceType, UNDONE, WATCH_KEYS, fixed,
-    followers, identity::identities, is_derived, is_leaving, is_observed, is_restored, prefixes,
-    undo_mark,
+    Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE, WATCH_KEYS,
+    fixed, followers, identity::identities, is_derived, is_leaving, is_observed, is_restored,
+    prefixes, undo_mark,
 };
 use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
 
@@ -57,7 +60,7 @@ impl Transition<'_> {
             };
             let stays = self.stays(prefix);
             if stays && !self.is_undo && self.pending.is_empty()
-                || is_observed(before, prefix)
+                || is_observed(before, prefix) && !self.undoes_observed(prefix)
                 || before.get(&format!("{prefix}state")).is_none()
             {
                 continue;
@@ -97,6 +100,12 @@ impl Transition<'_> {
             || super::exists(self.after, prefix)
                 && !is_leaving(self.before, prefix)
                 && written.all(|it| has(it.0))
+    }
+
+    fn undoes_observed(&self, prefix: &str) -> bool {
+        (self.is_undo || self.pending_mark(prefix).is_some())
+            && !is_observed(self.after, prefix)
+            && !self.schema.is_observing(self.after)
     }
 
     fn pending_mark(&self, prefix: &str) -> Option<&Value> {
@@ -181,7 +190,8 @@ impl Transition<'_> {
         values.extend(fixed::has_released_key(&of.name).then(|| ("released", true.into())));
         if action == OnLeave::Restore {
             let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
-            values.insert(UNDONE, pending.cloned().unwrap_or_else(|| self.mark(BTreeSet::new())));
+            let keys = is_observed(self.after, prefix).then_some(OBSERVED).into_iter().collect();
+            values.insert(UNDONE, pending.cloned().unwrap_or_else(|| self.mark(keys)));
         }
         // Its followers may stop naming it in the same write.
         for (key, refresh) in NOTIFY_KEYS.into_iter().filter(|_| of.is_declared()) {

@@ -44,6 +44,9 @@ pub struct Comparison {
     pub diff: Vec<String>,
     /// Whether the change would restart or reload its followers.
     pub refreshes: bool,
+    /// What the change would not achieve, such as a start that fails.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Why it cannot be compared.
     pub error: Option<String>,
 }

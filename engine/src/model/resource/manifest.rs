@@ -143,6 +143,16 @@ impl ResourceType {
         }
     }
 
+    /// The paths `restartOn` and `reloadOn`, for a module with mutations of its own.
+    pub fn watch_paths(&self) -> [PathSpec; 2] {
+        let [restart, reload] = WATCH_KEYS.map(|it| it.0);
+        let docs = [
+            (restart, "Resources whose change restarts it, such as files/chrony."),
+            (reload, "Resources whose change reloads it."),
+        ];
+        docs.map(|(key, doc)| self.input(key, Type::Texts, doc).code())
+    }
+
     /// The paths whose change makes an instance outdated.
     fn setting_paths(&self) -> Vec<PathSpec> {
         let mut paths = Vec::new();
@@ -151,11 +161,7 @@ impl ResourceType {
             paths.push(if setting.code { path.code() } else { path });
         }
         if self.refresh {
-            let [restart, reload] = WATCH_KEYS.map(|it| it.0);
-            let doc = "Resources whose change restarts it, such as files/chrony.";
-            paths.push(self.input(restart, Type::Texts, doc).code());
-            paths
-                .push(self.input(reload, Type::Texts, "Resources whose change reloads it.").code());
+            paths.extend(self.watch_paths());
         }
         if super::fixed::has_released_key(&self.name) {
             let doc = "Whether it has left the node's profiles.";

@@ -259,7 +259,7 @@ impl Runner {
         let mut end = ended(run(slot, call, &opened, desired.limit).await);
         announcement.end(true);
         refreshes
-            .report(&self.reporter.look(), ask.object.uid, Vec::new(), followers.iter().collect())
+            .report(&self.reporter.look(), &ask.object, Vec::new(), followers.iter().collect())
             .await;
         if end.failure.is_none() && calls.check.is_some() {
             check(slot, desired, known).await;

@@ -14,9 +14,9 @@ use kraken_engine::model::{id::Name, resource, value::Value};
 
 use super::{
     Keeper, TOP, Target, WRITE_MAX,
-    disk::{Staged, remove_unchanged},
+    disk::{Record, Staged},
     polling::Busy,
-    wanted::{Wanted, place},
+    wanted::place,
 };
 use crate::runtime::{
     mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool, tracker,
@@ -166,7 +166,11 @@ impl Keeper {
         let results =
             self.mounts.run_each(targets, WRITE_MAX, move |_, it| keeper.folder.undo(&it)).await;
         for ((index, _), result) in marked.iter().zip(results) {
-            outcomes[*index] = flatten(result);
+            let result = flatten(result);
+            for warning in result.iter().flatten() {
+                self.reporter.event(changes[*index].object.uid, warning.clone()).await;
+            }
+            outcomes[*index] = result.map(drop);
         }
         marked.into_iter().filter(|it| outcomes[it.0].is_ok()).map(|it| it.1).collect()
     }
@@ -251,14 +255,14 @@ impl Keeper {
             let result =
                 device.and_then(|it| unsynced.get(&it).cloned()).map_or(flatten(result), Err);
             outcomes[index] =
-                result.map(|old| moved.extend(old.map(|it| (it.at.as_path().into(), it))));
+                result.map(|old| moved.extend(old.map(|it| (it.written.at.as_path().into(), it))));
         }
         if !moved.is_empty() {
             // Another resource may manage the previous path now.
             let wanted = self.present_paths(object);
-            moved.retain(|(_, old): &(_, Wanted)| !wanted.contains(&old.at));
+            moved.retain(|(_, old): &(_, Record)| !wanted.contains(&old.written.at));
         }
-        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| remove_unchanged(old)).await;
+        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| old.remove_created()).await;
         for error in removed.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a file remains at its old path");
         }

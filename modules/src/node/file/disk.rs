@@ -2,7 +2,9 @@
 //!
 //! `records/<name>.json` in the module's folder holds what was written last of each file.
 
+mod location;
 mod originals;
+mod record;
 mod staged;
 
 use std::{
@@ -19,12 +21,13 @@ use kraken_actors::module::{
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, resource, state::State};
 use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
-use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::record::Origin;
 pub(super) use self::{
-    originals::claim,
-    staged::{Staged, check_type},
+    originals::{claim, unreachable},
+    record::Record,
+    staged::Staged,
 };
 use super::{
     attributes::{Access, Attributes, Extended},
@@ -32,9 +35,6 @@ use super::{
     wanted::{self, Wanted, only_reports, place, wanted},
 };
 use crate::node::file::wanted::Form;
-
-/// The version of the record's format.
-const RECORD_VERSION: u32 = 1;
 
 /// Where records are, below the module's folder.
 const RECORDS: &str = "records";
@@ -127,36 +127,6 @@ pub(super) struct Folder {
     root: PathBuf,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Record {
-    version: u32,
-    written: Wanted,
-    /// Whose it was when it was seen last, and who might do what with it: one that is made anew
-    /// after somebody removed it has that again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    had: Option<Access>,
-    /// Whether it is being written to where it is.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    unfinished: bool,
-    #[serde(default)]
-    origin: Origin,
-    /// Whether Cfg has stopped enforcing the file since.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_unmanaged: bool,
-}
-
-/// How a file came to be managed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-enum Origin {
-    /// Its content was already as desired, or an earlier release wrote it.
-    #[default]
-    Adopted,
-    Replaced,
-    Created,
-}
-
 impl From<Error> for MutateError {
     fn from(error: Error) -> Self {
         if error.is_permanent() { Self::permanent(error) } else { Self::transient(error) }
@@ -236,8 +206,8 @@ impl Folder {
         if records && observation.state == Some(Seen::Present) {
             let held = record.as_ref().map(|record| record.written.clone());
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
-            let origin = record.as_ref().map(|it| it.origin).unwrap_or_default();
-            let now = Record::new(written, Some(file.access), origin);
+            let mut now = Record::after(record.as_ref(), written, Origin::Adopted);
+            now.had = Some(file.access);
             if record.as_ref() != Some(&now) {
                 // If a crash loses this, the next observation records it again.
                 self.put_record(name, &now, false);
@@ -258,8 +228,8 @@ impl Folder {
 
     /// Stops managing a file. It is removed if it was created here, is unchanged and not kept.
     pub(super) fn release(&self, name: &Name, is_kept: bool) -> Result<(), Error> {
-        if let Some(created) = self.record(name).and_then(Record::created).filter(|_| !is_kept) {
-            remove_unchanged(created);
+        if let Some(record) = self.record(name).filter(|_| !is_kept) {
+            record.remove_created();
         }
         self.remove_record(name)
     }
@@ -308,7 +278,7 @@ impl Folder {
     fn record(&self, name: &Name) -> Option<Record> {
         let bytes = fs::read(self.record_path(name)).ok()?;
         let record: Record = serde_json::from_slice(&bytes).ok()?;
-        (record.version == RECORD_VERSION).then_some(record)
+        (record.version == record::VERSION).then_some(record)
     }
 
     fn put_record(&self, name: &Name, record: &Record, syncs: bool) {
@@ -347,24 +317,6 @@ fn digest_of_record(path: &Path) -> Option<String> {
     };
     let record: Record = serde_json::from_slice(&bytes).ok()?;
     (!record.unfinished).then(|| format!("{:032x}", xxh3_128(record.written.content.as_bytes())))
-}
-
-impl Record {
-    fn new(written: Wanted, had: Option<Access>, origin: Origin) -> Self {
-        Self {
-            version: RECORD_VERSION,
-            written: written.for_record(),
-            had,
-            unfinished: false,
-            is_unmanaged: false,
-            origin,
-        }
-    }
-
-    /// What was written, if this module created the file. No other file is removed unasked.
-    fn created(self) -> Option<Wanted> {
-        (self.origin == Origin::Created).then_some(self.written)
-    }
 }
 
 /// What a new file is to have beside its bytes: what is asked, else what the file has in whose
@@ -425,17 +377,4 @@ fn is_nothing(error: &io::Error) -> bool {
 fn is_unchanged(written: &Wanted) -> bool {
     look(&written.at, !written.keeps_content)
         .is_ok_and(|it| observation::difference(&it, written).is_none())
-}
-
-/// Removes a file that this module created, if nobody has changed it. A file without declared
-/// content must still be empty.
-pub(super) fn remove_unchanged(created: Wanted) {
-    let written = &Wanted { keeps_content: false, ..created };
-    if !is_unchanged(written) {
-        return;
-    }
-    let remove = if written.form == Form::Directory { fs::remove_dir } else { fs::remove_file };
-    if let Err(error) = remove(&written.at) {
-        tracing::warn!(path = ?written.at, %error, "cannot remove a file from its old path");
-    }
 }

@@ -14,7 +14,7 @@ use kraken_engine::model::{
 
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
-    disk::{Error, check_type},
+    disk::{Error, unreachable},
     snapshot::{self, Item, SHOWN_BYTES_MAX},
     wanted::{self, has_secrets, wanted},
 };
@@ -111,7 +111,10 @@ impl Keeper {
         let mut result =
             if target.is_released { Comparison::default() } else { self.compare_declared(target)? };
         for revert in self.folder.reverts(target) {
-            let it = self.folder.restoration(&target.name, &revert)?;
+            let Some(it) = self.folder.restoration(&target.name, &revert)? else {
+                result.warnings.push(unreachable(&revert));
+                continue;
+            };
             let found = snapshot::compare(
                 it.found.as_ref(),
                 it.original.as_ref(),
@@ -158,7 +161,7 @@ impl Keeper {
         fs::symlink_metadata(at)
             .ok()
             .filter(|_| is_present)
-            .map(|it| check_type(&it, &wanted))
+            .map(|it| self.folder.needs_removal(name, &it, &wanted))
             .transpose()?;
         let is_secret = has_secrets(name, &cfg) || self.folder.has_written_secret(name);
         let new = is_present.then(|| Item::declared(&wanted, found.as_ref()));

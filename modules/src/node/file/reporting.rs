@@ -9,7 +9,10 @@ use super::{
     Keeper, LOOK_MAX, TOP, Target,
     observation::{Observation, State as FileState},
 };
-use crate::runtime::{mounts::Unanswered, spec_reader::referenced_files};
+use crate::runtime::{
+    mounts::Unanswered,
+    spec_reader::{referenced_files, watched_files},
+};
 
 type Values = Vec<(Path, Option<Value>)>;
 
@@ -61,7 +64,7 @@ impl Keeper {
                 events.extend(drift.map(|drift| format!("file {name} has drifted: {drift}")));
             }
         }
-        self.folder.refreshes().report(&look, object.uid, values, notified).await;
+        self.folder.refreshes().report(&look, object, values, notified).await;
         for event in events {
             self.reporter.event(object.uid, event).await;
         }
@@ -83,9 +86,9 @@ fn followers(object: &ObjectView) -> BTreeMap<String, Vec<Path>> {
     for (path, value) in object.cfg.starting_with("/services/").chain(units) {
         let (prefix, outdated, files) = match resource::split(path.as_str()) {
             Some((prefix, "watch/restart" | "watch/reload")) => {
-                (prefix, "state", value.texts().map(str::to_owned).collect())
+                (prefix, "state", watched_files(&object.cfg, value.texts()))
             }
-            Some((prefix, "restartOn" | "reloadOn")) => {
+            Some((prefix, "restartOn" | "reloadOn")) if prefix.starts_with("/units/") => {
                 (prefix, "spec", referenced_files(&object.cfg, value.texts()))
             }
             _ => continue,

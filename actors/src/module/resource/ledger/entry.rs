@@ -16,6 +16,8 @@ use crate::module::resource::{
 const REMOVED: &str = "kraken.removed";
 /// How many of the latest versions are kept, besides the originals.
 const RECENT_VERSIONS_MAX: usize = 4;
+/// For how many locations of one identity originals are kept: the first and the latest ones.
+const LOCATIONS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,12 +26,33 @@ pub(super) struct Entry {
     /// The key in Cfg that manages it, or managed it last.
     pub(super) name: String,
     pub(super) versions: BTreeMap<u32, Version>,
-    /// For each setting that the resource has ever had: the version from before that.
+    /// By [location](Claim::location).
+    #[serde(default)]
+    originals: BTreeMap<String, Originals>,
+}
+
+/// The versions that an undo goes back to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Originals {
+    /// For each setting that the resource has had since it is enforced: the version from before.
     first: BTreeMap<String, u32>,
     /// For each setting that it has now: the version from before it was last added.
     latest: BTreeMap<String, u32>,
+    /// What `first` had before the resource went into observe mode.
+    suspended: BTreeMap<String, u32>,
     /// The version from before Kraken last removed the thing.
     removed: Option<u32>,
+}
+
+/// How far a revert goes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Since {
+    /// To before the resource got its identity.
+    Identity,
+    /// To when it was last only observed.
+    Enforced,
+    /// To before it was declared.
+    Declared,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,10 +67,12 @@ pub(super) struct Version {
 }
 
 /// One thing to take back.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Revert {
     /// The thing.
     pub identity: String,
+    /// Its [location](Claim::location).
+    pub location: String,
     /// The version from which each setting is restored. `state` says whether the thing exists.
     pub versions: BTreeMap<String, u32>,
     /// Whether the thing is no longer managed afterwards.
@@ -73,17 +98,35 @@ impl Version {
     }
 }
 
+impl Originals {
+    fn numbers(&self) -> impl Iterator<Item = u32> {
+        let maps = [&self.first, &self.latest, &self.suspended];
+        maps.into_iter().flat_map(BTreeMap::values).chain(&self.removed).copied()
+    }
+
+    fn since(&self, since: Since) -> BTreeMap<String, u32> {
+        match since {
+            Since::Identity => self.latest.clone(),
+            Since::Enforced => self.first.clone(),
+            Since::Declared => {
+                self.first.clone().into_iter().chain(self.suspended.clone()).collect()
+            }
+        }
+    }
+}
+
 impl Entry {
     pub(super) fn new(identity: &str) -> Self {
         Self { identity: identity.to_owned(), ..Self::default() }
     }
 
-    pub(super) fn covers(&self, keys: &BTreeSet<String>) -> bool {
-        keys.iter().all(|key| self.latest.contains_key(key))
+    pub(super) fn covers(&self, claim: &Claim) -> bool {
+        let originals = self.originals.get(&claim.location);
+        claim.keys.iter().all(|key| originals.is_some_and(|it| it.latest.contains_key(key)))
     }
 
     pub(super) fn existed(&self) -> Option<bool> {
-        Some(self.versions.get(self.latest.get(STATE)?)?.exists)
+        Some(self.versions.get(self.originals.get("")?.latest.get(STATE)?)?.exists)
     }
 
     /// Returns the number of the version, unless it repeats the last one.
@@ -97,85 +140,101 @@ impl Entry {
         let is_new =
             last.is_none_or(|(_, last)| Version { at: last.at, ..version.clone() } != *last);
         let number = last.map_or(0, |it| *it.0) + u32::from(is_new);
-        if self.latest.is_empty() {
+        if self.originals.values().all(|it| it.latest.is_empty()) {
             self.name.clone_from(&claim.name);
         }
+        let originals = self.originals.entry(claim.location.clone()).or_default();
         // A removal that is retried has already changed the thing.
         if is_removal && version.exists {
-            self.removed.get_or_insert(number);
+            originals.removed.get_or_insert(number);
         }
         self.versions.entry(number).or_insert(version);
         for key in &claim.keys {
-            self.first.entry(key.clone()).or_insert(number);
-            self.latest.entry(key.clone()).or_insert(number);
+            originals.first.entry(key.clone()).or_insert(number);
+            originals.latest.entry(key.clone()).or_insert(number);
         }
         is_new.then_some(number)
     }
 
-    /// Drops the versions beyond the limit, and returns their numbers.
+    /// Drops the versions beyond the limits, and returns their numbers.
     pub(super) fn trim(&mut self) -> Vec<u32> {
-        let recent = self.versions.keys().rev().take(RECENT_VERSIONS_MAX);
-        let originals = self.first.values().chain(self.latest.values()).chain(&self.removed);
-        let kept: BTreeSet<u32> = recent.chain(originals).copied().chain([1]).collect();
+        self.originals.retain(|_, it| it.numbers().next().is_some());
+        if self.originals.len() > LOCATIONS_MAX {
+            let by_age: BTreeSet<_> =
+                self.originals.iter().map(|(at, it)| (it.numbers().max(), at.clone())).collect();
+            self.originals.remove(&by_age.into_iter().nth(1).unwrap_or_default().1);
+        }
+        let recent = self.versions.keys().rev().take(RECENT_VERSIONS_MAX).copied();
+        let originals = self.originals.values().flat_map(Originals::numbers);
+        let kept: BTreeSet<u32> = recent.chain(originals).chain([1]).collect();
         self.versions.extract_if(.., |number, _| !kept.contains(number)).map(|it| it.0).collect()
     }
 
     /// The entry for a new Cfg, if it changes.
     pub(super) fn following(&self, roster: &Roster) -> Option<Self> {
-        if self.first.is_empty() && self.removed.is_none() || roster.pending.contains(&self.name) {
+        if self.originals.is_empty() || roster.pending.contains(&self.name) {
             return None;
         }
         let mut next = self.clone();
-        match roster.claims.get(&self.identity) {
-            Some(claim) => {
+        for it in next.originals.values_mut() {
+            if let Some(claim) = roster.claims.get(&self.identity) {
                 next.name.clone_from(&claim.name);
-                next.latest.retain(|key, _| claim.keys.contains(key));
-                next.removed.take_if(|_| !roster.absent.contains(&claim.name));
+                it.latest.retain(|key, _| claim.keys.contains(key));
+                it.removed.take_if(|_| !roster.absent.contains(&claim.name));
+            } else if let Some(name) = roster.observed.get(&self.identity) {
+                next.name.clone_from(name);
+                it.suspended = it.since(Since::Declared);
+                (it.first, it.latest) = <_>::default();
+            } else if roster.enforced.contains(&self.name) {
+                // Its resource now has another identity. An undo of that resource restores both.
+                it.latest.clear();
+            } else {
+                *it = Originals::default();
             }
-            // Its resource now has another identity. An undo of that resource restores both.
-            None if roster.enforced.contains(&self.name) => next.latest.clear(),
-            None => (next.first, next.latest, next.removed) = <_>::default(),
         }
         (next != *self).then_some(next)
     }
 
-    /// Takes everything back: since the resource came if that `leaves`, or else since it got this
-    /// identity.
-    pub(super) fn whole_revert(&self, leaves: bool) -> Revert {
-        let mut versions = if leaves { &self.first } else { &self.latest }.clone();
-        versions.extend(
-            self.removed.filter(|_| !versions.is_empty()).map(|it| (REMOVED.to_owned(), it)),
-        );
-        Revert {
-            identity: self.identity.clone(),
-            versions,
-            ends: true,
-            is_exact: self.removed.is_some(),
-        }
+    /// Takes all settings back, in each location.
+    pub(super) fn whole_reverts(&self, since: Since) -> impl Iterator<Item = Revert> {
+        self.originals.iter().map(move |(location, it)| {
+            let mut versions = it.since(since);
+            let removed = it.removed.filter(|_| !versions.is_empty());
+            versions.extend(removed.map(|it| (REMOVED.to_owned(), it)));
+            let (identity, location) = (self.identity.clone(), location.clone());
+            Revert { identity, location, versions, ends: true, is_exact: removed.is_some() }
+        })
     }
 
-    /// Takes some settings back. `state` stands for a removal.
-    pub(super) fn revert_of<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Revert {
-        let version =
-            |key: &str| if key == STATE { self.removed } else { self.latest.get(key).copied() };
-        let versions: BTreeMap<_, _> =
-            keys.filter_map(|key| Some((key.to_owned(), version(key)?))).collect();
-        Revert {
-            identity: self.identity.clone(),
-            is_exact: versions.contains_key(STATE),
-            versions,
-            ends: false,
-        }
+    /// Takes some settings back, in each location. `state` stands for a removal.
+    pub(super) fn reverts_of(&self, keys: &[&str]) -> impl Iterator<Item = Revert> {
+        self.originals.iter().map(move |(location, it)| {
+            let version =
+                |key: &str| if key == STATE { it.removed } else { it.latest.get(key).copied() };
+            let versions: BTreeMap<_, _> =
+                keys.iter().filter_map(|key| Some(((*key).to_owned(), version(key)?))).collect();
+            let (identity, location) = (self.identity.clone(), location.clone());
+            let is_exact = versions.contains_key(STATE);
+            Revert { identity, location, versions, ends: false, is_exact }
+        })
     }
 
     pub(super) fn finish(&mut self, revert: &Revert) {
+        let Some(it) = self.originals.get_mut(&revert.location) else { return };
         let stays =
             |key: &String| !revert.ends && (key == STATE || !revert.versions.contains_key(key));
-        self.first.retain(|key, number| {
-            stays(key) || !revert.ends && revert.versions.get(key) != Some(number)
-        });
-        self.latest.retain(|key, _| stays(key));
-        self.removed.take_if(|_| revert.ends || revert.is_exact);
+        let is_other = |key: &String, number: &u32| revert.versions.get(key) != Some(number);
+        it.first.retain(|key, number| stays(key) || !revert.ends && is_other(key, number));
+        it.suspended.retain(|key, number| stays(key) || is_other(key, number));
+        it.latest.retain(|key, _| stays(key));
+        it.removed.take_if(|_| revert.ends || revert.is_exact);
+    }
+
+    /// Ends the takeover. The versions stay.
+    pub(super) fn release(&mut self) {
+        for it in self.originals.values_mut() {
+            (it.first, it.latest, it.removed) = <_>::default();
+        }
     }
 }
 
@@ -193,7 +252,7 @@ mod tests {
 
     fn claim(keys: &[&str]) -> Claim {
         let keys = keys.iter().chain(&[STATE]).map(|it| (*it).to_owned()).collect();
-        Claim { name: "a".to_owned(), identity: "/a".to_owned(), keys }
+        Claim { name: "a".to_owned(), identity: "/a".to_owned(), keys, ..Claim::default() }
     }
 
     fn change(entry: &mut Entry, keys: &[&str], before: u8) {
@@ -205,6 +264,10 @@ mod tests {
         entry.trim();
     }
 
+    fn originals(entry: &Entry, since: Since) -> Vec<u32> {
+        entry.whole_reverts(since).map(|it| it.versions["x"]).collect()
+    }
+
     #[test]
     fn originals_outlast_any_number_of_changes() {
         let mut entry = Entry::new("/a");
@@ -213,8 +276,8 @@ mod tests {
         }
         (4..=20).for_each(|before| change(&mut entry, &["x"], before));
         assert_eq!(entry.versions.keys().copied().collect::<Vec<_>>(), [1, 3, 17, 18, 19, 20]);
-        assert_eq!(entry.whole_revert(true).versions["x"], 1);
-        assert_eq!(entry.revert_of(["x"].into_iter()).versions["x"], 3);
+        assert_eq!(originals(&entry, Since::Declared), [1]);
+        assert_eq!(entry.reverts_of(&["x"]).next().unwrap().versions["x"], 3);
     }
 
     #[test]
@@ -224,6 +287,28 @@ mod tests {
         entry = entry.following(&Roster::default()).unwrap();
         assert_eq!(entry.existed(), None);
         change(&mut entry, &["x"], 2);
-        assert_eq!(entry.whole_revert(true).versions["x"], 2);
+        assert_eq!(originals(&entry, Since::Declared), [2]);
+    }
+
+    #[test]
+    fn observe_mode_keeps_the_original() {
+        let (mut entry, mut roster) = (Entry::new("/a"), Roster::default());
+        change(&mut entry, &["x"], 1);
+        roster.observed.insert("/a".to_owned(), "a".to_owned());
+        entry = entry.following(&roster).unwrap();
+        change(&mut entry, &["x"], 2);
+        assert_eq!([Since::Declared, Since::Enforced].map(|it| originals(&entry, it)), [[1], [2]]);
+    }
+
+    #[test]
+    fn the_first_and_the_latest_locations_keep_their_originals() {
+        let mut entry = Entry::new("/a");
+        for number in 1..=9 {
+            let claim = Claim { location: number.to_string(), ..claim(&["x"]) };
+            let snapshot = Snapshot { data: vec![number], ..Snapshot::default() };
+            entry.save(&claim, Version::of(&snapshot, Millis::ZERO), false);
+            entry.trim();
+        }
+        assert_eq!(originals(&entry, Since::Declared), [1, 3, 4, 5, 6, 7, 8, 9]);
     }
 }

@@ -47,7 +47,7 @@ impl Core {
         };
         let outcomes = requests.iter().map(outcome).collect();
         let followers = all().flat_map(|it| roster.followers(&it.prefix)).collect();
-        self.refreshes.report(&look, node.uid, values, followers).await;
+        self.refreshes.report(&look, node, values, followers).await;
         for instance in all() {
             self.busy.borrow_mut().remove(&instance.name);
         }
@@ -73,7 +73,10 @@ impl Core {
                     differing.push(instance.clone());
                     announced.push((announcement, seen, !followers.is_empty(), is_new));
                 }
-                Err(why) => drop(errors.insert(instance.name.clone(), why)),
+                Err(why) => {
+                    let why = self.recover_unsaved(instance, seen, why).await;
+                    errors.insert(instance.name.clone(), why);
+                }
             }
         }
         let results =
@@ -109,8 +112,27 @@ impl Core {
         if seen.as_ref().is_ok_and(|it| !it.is_urgent) {
             return Ok(());
         }
-        self.save(instance, &seen).await?;
-        self.driver.act(instance, Action::Recover).await
+        match self.save(instance, &seen).await {
+            Ok(()) => self.driver.act(instance, Action::Recover).await,
+            Err(why) => Err(self.recover_unsaved(instance, &seen, why).await),
+        }
+    }
+
+    /// Does the urgent work of an instance that cannot be saved, so that a full disk keeps nobody
+    /// from revoking access. Returns the error of the step.
+    async fn recover_unsaved(
+        &self,
+        instance: &Instance,
+        seen: &Observation,
+        why: String,
+    ) -> String {
+        if !self.of.recover || !seen.as_ref().is_ok_and(|it| it.is_urgent) {
+            return why;
+        }
+        match self.driver.act(instance, Action::Recover).await {
+            Ok(()) => format!("apart from urgent work, {why}"),
+            Err(error) => format!("{error}; {why}"),
+        }
     }
 
     /// Restarts or reloads an instance if that is due and `is_needed`.

@@ -4,7 +4,6 @@
 //! that this module wrote, as the history of Cfg has it.
 
 use std::{
-    collections::BTreeSet,
     fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
@@ -20,11 +19,14 @@ use kraken_engine::model::{
     state::State,
 };
 
-use super::{Error, Folder, Origin, Record, is_unchanged};
+use super::{
+    Error, Folder, Origin, Record, is_unchanged,
+    location::{Location, Route},
+};
 use crate::node::file::{
     TOP, Target,
     snapshot::{self, Body, Item},
-    wanted::{Form, Wanted, has_secrets},
+    wanted::{Wanted, has_secrets},
 };
 
 const CONTENT: &str = "content";
@@ -49,6 +51,7 @@ pub(in crate::node::file) fn claim(name: &Name, at: &Path, cfg: &State) -> Claim
     Claim {
         name: name.to_string(),
         identity: identity(at),
+        location: String::new(),
         keys: keys.map(str::to_owned).collect(),
     }
 }
@@ -69,6 +72,21 @@ pub(in crate::node::file) struct Restoration {
     /// `None` if there is nothing to restore, as for the mode of a file that is gone.
     pub(in crate::node::file) original: Option<Item>,
     pub(in crate::node::file) is_secret: bool,
+    route: Route,
+}
+
+/// Says that the file of a revert cannot be found.
+pub(in crate::node::file) fn unreachable(revert: &Revert) -> String {
+    format!(
+        "an earlier file at {} is not restored, because a mount or a link no longer leads to it; \
+         `kraken resource saved` lists its original",
+        revert.identity
+    )
+}
+
+fn route(revert: &Revert) -> Option<Route> {
+    let path = Path::new(&revert.identity);
+    Location::from_key(&revert.location, path).route(path)
 }
 
 impl Folder {
@@ -87,6 +105,9 @@ impl Folder {
         let with_content = is_removal || claim.keys.contains(CONTENT);
         let record = self.record(name).filter(|it| it.written.at == at);
         let is_secret = has_secrets(name, cfg) || record.as_ref().is_some_and(Record::has_secret);
+        let location = Location::of(at);
+        claim.location = location.key();
+        let record = record.as_ref().and_then(|it| it.of_file(at, &location));
         if record.is_none() && !is_removal && snapshot::is_special(at) {
             let source = std::io::Error::other(snapshot::SPECIAL);
             return Err(Error::Unsaved { path: at.to_owned(), source });
@@ -116,7 +137,7 @@ impl Folder {
     }
 
     /// Follows a new Cfg: a record goes with its path to another key, and a file that is no longer
-    /// enforced no longer counts as created.
+    /// declared no longer counts as created.
     pub(in crate::node::file) fn follow(&self, roster: &Roster) {
         self.ledger.follow(roster);
         let files = fs::read_dir(&self.records).into_iter().flatten().flatten();
@@ -124,17 +145,21 @@ impl Folder {
             files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
         let gone = names.filter(|it| !roster.enforced.contains(it) && !roster.pending.contains(it));
         for name in gone.flat_map(Name::new).collect::<Vec<_>>() {
-            let Some(record) = self.record(&name).filter(|it| !it.is_unmanaged) else { continue };
+            let Some(record) = self.record(&name) else { continue };
+            let identity = identity(&record.written.at);
             let heir = roster
                 .claims
-                .get(&identity(&record.written.at))
+                .get(&identity)
+                .filter(|_| !record.is_unmanaged)
                 .and_then(|it| Name::new(&it.name).ok());
             let heir = heir.filter(|it| self.record(it).is_none_or(|it| it.is_unmanaged));
             if heir.is_none_or(|it| {
                 fs::rename(self.record_path(&name), self.record_path(&it)).is_err()
             }) {
-                let origin = record.origin.min(Origin::Replaced);
-                self.put_record(&name, &Record { is_unmanaged: true, origin, ..record }, false);
+                let next = record.clone().unmanaged(roster.observed.contains_key(&identity));
+                if next != record {
+                    self.put_record(&name, &next, false);
+                }
             }
         }
     }
@@ -169,28 +194,38 @@ impl Folder {
         self.ledger.release(&identity(&target.at), &target.roster)
     }
 
-    /// Does what the mark of an undo asks for.
-    pub(in crate::node::file) fn undo(&self, target: &Target) -> Result<(), Error> {
+    /// The record of the file that a revert is about.
+    fn record_of(&self, name: &Name, revert: &Revert, route: &Route) -> Option<Record> {
+        let path = Path::new(&revert.identity);
+        let record = self.record(name).filter(|it| it.written.at == path)?;
+        record.of_file(&route.path, &Location::from_key(&revert.location, path)).cloned()
+    }
+
+    /// Does what the mark of an undo asks for. Returns warnings.
+    pub(in crate::node::file) fn undo(&self, target: &Target) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
         for revert in self.reverts(target) {
-            let path = Path::new(&revert.identity);
-            let created =
-                self.record(&target.name).and_then(Record::created).filter(|it| it.at == path);
-            // A file that was created is removed by the next step.
-            if !(revert.ends && created.is_some() && revert.base().is_none()) {
-                self.announced(target, path, || self.restore(&target.name, &revert))?;
-                if created.is_some() && revert.base().is_some() {
+            if let Some(route) = route(&revert) {
+                let record = self.record_of(&target.name, &revert, &route);
+                let was_created = record.is_some_and(|it| it.origin == Origin::Created);
+                // A file that was created is removed by the next step.
+                if !(revert.ends && was_created && revert.base().is_none()) {
+                    self.announced(target, &route.path, || self.restore(&target.name, &revert))?;
+                }
+                if was_created && revert.base().is_some() {
                     self.remove_record(&target.name)?;
                 }
+            } else {
+                warnings.push(unreachable(&revert));
             }
             self.ledger.finish(&revert).map_err(Error::Ledger)?;
         }
-        Ok(())
+        Ok(warnings)
     }
 
     /// Saves what is there, unless this module wrote it, and writes the earlier version.
     pub(in crate::node::file) fn restore(&self, name: &Name, revert: &Revert) -> Result<(), Error> {
-        let path = Path::new(&revert.identity);
-        let Restoration { found, original: Some(mut original), is_secret } =
+        let Some(Restoration { found, original: Some(mut original), is_secret, route }) =
             self.restoration(name, revert)?
         else {
             return Ok(());
@@ -204,33 +239,27 @@ impl Folder {
         {
             original.body = Body::File(None);
         }
-        let is_ours = self.record(name).is_some_and(|it| {
-            it.written.at == path && !it.written.keeps_content && is_unchanged(&it.written)
-        });
+        let record = self.record_of(name, revert, &route);
+        let is_ours = record.is_some_and(|it| it.is_intact(&route.path));
         if let Some(found) = found.filter(|_| !is_ours) {
-            let claim = Claim {
-                name: name.to_string(),
-                identity: revert.identity.clone(),
-                keys: BTreeSet::new(),
-            };
+            let (name, identity) = (name.to_string(), revert.identity.clone());
+            let claim = Claim { name, identity, ..Claim::default() };
             self.ledger
                 .save(&claim, &found.into_snapshot(is_secret), false)
                 .map_err(Error::Ledger)?;
         }
-        original.write(path).map_err(|source| Error::Io {
-            what: "restore",
-            path: path.to_owned(),
-            source,
-        })
+        let path = PathBuf::from(&revert.identity);
+        original.write(&route.path).map_err(|source| Error::Io { what: "restore", path, source })
     }
 
+    /// `None` if the file cannot be found.
     pub(in crate::node::file) fn restoration(
         &self,
         name: &Name,
         revert: &Revert,
-    ) -> Result<Restoration, Error> {
-        let (path, mut is_secret) =
-            (Path::new(&revert.identity), self.record(name).is_some_and(|it| it.has_secret()));
+    ) -> Result<Option<Restoration>, Error> {
+        let Some(route) = route(revert) else { return Ok(None) };
+        let (path, mut is_secret) = (Path::new(&revert.identity), self.has_written_secret(name));
         let mut load = |key| {
             let number =
                 revert.versions.get(key).copied().or(revert.base().filter(|_| revert.is_exact));
@@ -246,7 +275,7 @@ impl Folder {
             load("mode")?,
             load("owner")?,
         );
-        let found = Item::read(path, content.is_some()).map_err(|source| Error::Io {
+        let found = Item::read(&route.path, content.is_some()).map_err(|source| Error::Io {
             what: "read",
             path: path.to_owned(),
             source,
@@ -269,27 +298,21 @@ impl Folder {
                 .filter(|it| it.body.kind() == body.kind())
                 .map_or(access.mode, |it| it.access.mode);
         }
-        Ok(Restoration { found, original, is_secret })
+        Ok(Some(Restoration { found, original, is_secret, route }))
     }
 
     /// The file that a tombstone or a new path would remove.
     pub(in crate::node::file) fn removed_by(&self, target: &Target) -> Option<PathBuf> {
-        let created = self.record(&target.name)?.created()?;
-        let is_left = !target.roster.claims.contains_key(&identity(&created.at))
+        let record =
+            self.record(&target.name).filter(|it| target.is_released || !it.is_unmanaged)?;
+        let at = &record.written.at;
+        let is_left = !target.roster.claims.contains_key(&identity(at))
             && !resource::is_observed(&target.cfg, &target.prefix());
-        (is_left && is_unchanged(&Wanted { keeps_content: false, ..created.clone() }))
-            .then_some(created.at)
+        (is_left && record.removable().any(|it| it.path == *at)).then(|| at.clone())
     }
 
     /// Whether the last content that was written of a file is a secret.
     pub(in crate::node::file) fn has_written_secret(&self, name: &Name) -> bool {
         self.record(name).is_some_and(|it| it.has_secret())
-    }
-}
-
-impl Record {
-    fn has_secret(&self) -> bool {
-        self.written.names_secret
-            || self.written.form == Form::Literal && self.written.secret.is_some()
     }
 }

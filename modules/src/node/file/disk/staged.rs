@@ -11,7 +11,7 @@ use kraken_engine::model::{id::Name, state::State};
 use kraken_os::atomic_file::{Fresh, Temporary};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Error, Folder, Origin, Record, attributes, is_unchanged};
+use super::{Error, Folder, Origin, Record, attributes, is_unchanged, record};
 use crate::node::file::{
     attributes::Access,
     parents,
@@ -23,8 +23,10 @@ use crate::node::file::{
 pub(in crate::node::file) struct Staged {
     name: Name,
     wanted: Wanted,
-    before: Option<Record>,
-    origin: Origin,
+    /// The record of its previous path, if it moves.
+    moved: Option<Record>,
+    /// Its new record.
+    next: Record,
     /// Its Cfg, if it replaces something that may have to be saved.
     replaces: Option<State>,
     /// An error if the file can only be overwritten in place. `None` if there is no content to
@@ -63,7 +65,7 @@ impl Folder {
         syncs: bool,
     ) -> Result<Option<Staged>, Error> {
         let wanted = wanted(node, name, cfg, &self.root)?;
-        let (path, existing) = (wanted.at.clone(), fs::symlink_metadata(&wanted.at).ok());
+        let (path, mut existing) = (wanted.at.clone(), fs::symlink_metadata(&wanted.at).ok());
         if existing.is_some() || only_reports(name, cfg) {
             let observation = self.compare(name, wanted.clone(), true);
             if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
@@ -73,8 +75,13 @@ impl Folder {
                 return Ok(None);
             }
         }
-        existing.as_ref().map(|found| check_type(found, &wanted)).transpose()?;
         let failed = |what, source| Error::Io { what, path: path.clone(), source };
+        if let Some(found) = &existing
+            && self.needs_removal(name, found, &wanted)?
+        {
+            record::remove(&path).map_err(|it| failed("replace", it))?;
+            existing = None;
+        }
         if let Some(parent) = path.parent().filter(|it| existing.is_none() && !it.is_dir()) {
             parents::create(parent, wanted.uid).map_err(|it| failed("create the folder of", it))?;
         }
@@ -85,55 +92,76 @@ impl Folder {
         }
         let replaces =
             (existing.is_some() && !is_in_place).then(|| cfg.section(&format!("/files/{name}/")));
-        let before = self.record(name);
-        let origin = match before.as_ref().filter(|it| it.written.at == path && !it.is_unmanaged) {
-            Some(record) => record.origin,
-            None if existing.is_none() => Origin::Created,
-            None => Origin::Adopted,
+        let origin = if existing.is_some() { Origin::Adopted } else { Origin::Created };
+        Ok(Some(Staged { replaces, ..self.prepare(name, wanted, origin, syncs)? }))
+    }
+
+    /// Whether this module's own file must make way for a folder, or its folder for a file. Fails
+    /// if something else is in the way.
+    pub(in crate::node::file) fn needs_removal(
+        &self,
+        name: &Name,
+        found: &fs::Metadata,
+        wanted: &Wanted,
+    ) -> Result<bool, Error> {
+        let is_ours = || {
+            let record = self.record(name).filter(|it| !it.is_unmanaged && !wanted.keeps_content);
+            record.is_some_and(|it| it.removable().any(|it| it.path == wanted.at))
         };
-        let origin = if wanted.keeps_content { origin } else { origin.max(Origin::Replaced) };
-        let record_path = self.record_path(name);
+        match check_type(found, wanted) {
+            Err(_) if is_ours() => Ok(true),
+            checked => checked.map(|()| false),
+        }
+    }
+
+    /// Writes the file and its record under temporary names.
+    fn prepare(
+        &self,
+        name: &Name,
+        wanted: Wanted,
+        origin: Origin,
+        syncs: bool,
+    ) -> Result<Staged, Error> {
+        let (before, record_path) = (self.record(name), self.record_path(name));
+        let exists = origin != Origin::Created;
+        let mut next = Record::after(before.as_ref(), wanted.clone(), origin);
+        if !wanted.keeps_content {
+            next.origin = next.origin.max(Origin::Replaced);
+        }
         let tag = format!("{:016x}", xxh3_64(record_path.as_os_str().as_encoded_bytes()));
         let regular =
             before.as_ref().filter(|it| matches!(it.written.form, Form::Literal | Form::Derived));
+        let failed = |what, source| Error::Io { what, path: wanted.at.clone(), source };
         let file = match create(&wanted, &tag, regular.and_then(|it| it.had), syncs) {
             // It must never reach the step that overwrites a file in place.
             Err(error) if wanted.keeps_content => {
-                let what = if existing.is_some() { "set the mode or owner of" } else { "create" };
-                return Err(failed(what, error));
+                return Err(failed(
+                    if exists { "set the mode or owner of" } else { "create" },
+                    error,
+                ));
             }
             Err(error) if !writing::is_only_in_the_way(&error) => {
                 return Err(failed("write", error));
             }
             file => file,
         };
-        let mut staged = Staged {
-            name: name.clone(),
-            wanted,
-            before,
-            origin,
-            replaces,
-            file,
-            record: None,
-            device: None,
-        };
-        let metadata = fs::symlink_metadata(staged.path().unwrap_or(&path)).ok();
-        let record = Record::new(staged.wanted.clone(), metadata.as_ref().map(Access::of), origin);
-        let fresh =
-            Fresh::tagged(&record_path, &tag, &serde_json::to_vec(&record).unwrap_or_default());
+        let temporary = file.as_ref().ok().and_then(Option::as_ref);
+        let metadata = fs::symlink_metadata(temporary.map_or(&*wanted.at, Temporary::path)).ok();
+        let bytes = serde_json::to_vec(&next.with(metadata.as_ref())).unwrap_or_default();
         // Without it, the next observation records the file.
-        staged.record = fresh.and_then(|it| it.close(syncs)).ok();
-        staged.device = metadata.map(|it| it.dev());
-        Ok(Some(staged))
+        let record = Fresh::tagged(&record_path, &tag, &bytes).and_then(|it| it.close(syncs)).ok();
+        let moved = before.filter(|it| it.written.at != wanted.at && !it.is_unmanaged);
+        let (name, device) = (name.clone(), metadata.map(|it| it.dev()));
+        Ok(Staged { name, wanted, moved, next, replaces: None, file, record, device })
     }
 
-    /// The second step. Returns the file at the previous path, if this module created it.
+    /// The second step. Returns the record of the previous path, if the file has moved.
     pub(in crate::node::file) fn commit(
         &self,
         staged: Staged,
         syncs: bool,
-    ) -> Result<Option<Wanted>, Error> {
-        let Staged { name, wanted, before, origin, replaces, file, record, .. } = staged;
+    ) -> Result<Option<Record>, Error> {
+        let Staged { name, wanted, moved, mut next, replaces, file, record, .. } = staged;
         replaces.map(|cfg| self.save(&name, &wanted.at, &cfg, Some(&wanted))).transpose()?;
         let renamed = file.and_then(|file| file.map_or(Ok(()), |it| it.rename(&wanted.at, syncs)));
         let written = renamed.or_else(|error| {
@@ -141,8 +169,8 @@ impl Folder {
             let mut file =
                 may_overwrite.then(|| writing::open(&wanted.at)).flatten().ok_or(error)?;
             // If this does not come to its end, what is then found there is nobody's change.
-            let begun = Record::new(wanted.clone(), before.as_ref().and_then(|it| it.had), origin);
-            self.put_record(&name, &Record { unfinished: true, ..begun }, true);
+            next.unfinished = true;
+            self.put_record(&name, &next, true);
             let mode = wanted.mode_asked.then_some(wanted.mode);
             writing::overwrite(
                 &mut file,
@@ -154,15 +182,12 @@ impl Folder {
         if let Some(Err(error)) = record.map(|it| it.rename(&self.record_path(&name), syncs)) {
             tracing::warn!(%name, %error, "cannot write a record");
         }
-        Ok(before.and_then(Record::created).filter(|before| before.at != wanted.at))
+        Ok(moved)
     }
 }
 
 /// Refuses a path that holds something which the desired file must not replace.
-pub(in crate::node::file) fn check_type(
-    found: &fs::Metadata,
-    wanted: &Wanted,
-) -> Result<(), Error> {
+fn check_type(found: &fs::Metadata, wanted: &Wanted) -> Result<(), Error> {
     let path = wanted.at.clone();
     if wanted.keeps_content && !found.is_file() {
         let remedy = match found {

@@ -1,0 +1,155 @@
+//! What was last written of a file, and whether this module created it. Everything here blocks.
+
+use std::{fs, path::Path, time::SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    is_unchanged,
+    location::{Location, Route, birth},
+};
+use crate::node::file::{
+    attributes::Access,
+    wanted::{Form, Wanted},
+};
+
+/// The version of the format.
+pub(super) const VERSION: u32 = 1;
+/// How many earlier locations of a path are remembered.
+const ELSEWHERE: usize = 4;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::node::file) struct Record {
+    pub(super) version: u32,
+    pub(in crate::node::file) written: Wanted,
+    /// Its owner and mode when it was last observed. It gets them back if somebody removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) had: Option<Access>,
+    /// Whether it is being overwritten in place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) unfinished: bool,
+    #[serde(default)]
+    pub(super) origin: Origin,
+    /// Whether Cfg has stopped enforcing the file since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unmanaged: bool,
+    /// `None` in the record of an earlier release.
+    #[serde(default)]
+    location: Option<Location>,
+    /// When this module created the file. An older file at its path has been moved there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    born: Option<SystemTime>,
+    /// The records of the files that the same path has led to before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    elsewhere: Vec<Self>,
+}
+
+/// How a file came to be managed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Origin {
+    /// Its content was already as desired, or an earlier release wrote it.
+    #[default]
+    Adopted,
+    Replaced,
+    Created,
+}
+
+impl Record {
+    /// The record that follows `before`. It keeps the origin only if the path leads to the same
+    /// file, and otherwise has `origin`.
+    pub(super) fn after(before: Option<&Self>, written: Wanted, origin: Origin) -> Self {
+        let location = Location::of(&written.at);
+        let before = before.filter(|it| it.written.at == written.at);
+        let same = before.and_then(|it| it.of_file(&written.at, &location));
+        let origin = match same {
+            Some(it) if it.is_unmanaged => origin.max(it.origin.min(Origin::Replaced)),
+            Some(it) => it.origin,
+            None => origin,
+        };
+        let others = before.filter(|it| !it.is_unmanaged).into_iter().flat_map(Self::all);
+        let elsewhere = others
+            .filter(|it| !it.is_in(&location))
+            .map(|it| Self { elsewhere: Vec::new(), ..it.clone() });
+        Self {
+            version: VERSION,
+            had: before.and_then(|it| it.had),
+            unfinished: false,
+            is_unmanaged: false,
+            origin,
+            born: same.and_then(|it| it.born),
+            elsewhere: elsewhere.take(ELSEWHERE).collect(),
+            location: Some(location),
+            written: written.for_record(),
+        }
+    }
+
+    /// The same with the metadata of the file that is written.
+    pub(super) fn with(&self, metadata: Option<&fs::Metadata>) -> Self {
+        let born = metadata.filter(|_| self.origin == Origin::Created).and_then(birth);
+        let born = born.into_iter().chain(self.born).min();
+        Self { had: metadata.map(Access::of), born, ..self.clone() }
+    }
+
+    /// Notes that Cfg no longer enforces the file. Only an undo removes one that `is_observed`.
+    pub(super) fn unmanaged(mut self, is_observed: bool) -> Self {
+        (self.is_unmanaged, self.elsewhere) = (true, Vec::new());
+        if !is_observed {
+            self.origin = self.origin.min(Origin::Replaced);
+        }
+        self
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(&self.elsewhere)
+    }
+
+    fn is_in(&self, location: &Location) -> bool {
+        self.location.as_ref().is_none_or(|it| it == location)
+    }
+
+    fn is_displaced(&self, path: &Path) -> bool {
+        let found = || birth(&fs::symlink_metadata(path).ok()?);
+        self.born.is_some_and(|born| found().is_some_and(|it| it < born))
+    }
+
+    /// The record of the file in a location, to which `path` leads.
+    pub(super) fn of_file(&self, path: &Path, location: &Location) -> Option<&Self> {
+        self.all().find(|it| it.is_in(location) && !it.is_displaced(path))
+    }
+
+    /// Whether the file at `path` is as it was written. One without declared content must be empty.
+    pub(super) fn is_intact(&self, path: &Path) -> bool {
+        is_unchanged(&Wanted { at: path.to_owned(), keeps_content: false, ..self.written.clone() })
+    }
+
+    /// The files that this module created and nobody has changed. No others are removed unasked.
+    pub(super) fn removable(&self) -> impl Iterator<Item = Route> {
+        self.all().filter(|it| it.origin == Origin::Created).filter_map(|it| {
+            let at = &it.written.at;
+            let route = it.location.clone().unwrap_or_else(|| Location::of(at)).route(at)?;
+            (!it.is_displaced(&route.path) && it.is_intact(&route.path)).then_some(route)
+        })
+    }
+
+    /// Removes those files. A directory stays unless it is empty.
+    pub(in crate::node::file) fn remove_created(&self) {
+        for route in self.removable() {
+            if let Err(error) = remove(&route.path) {
+                tracing::warn!(path = ?self.written.at, %error, "cannot remove a created file");
+            }
+        }
+    }
+
+    pub(super) fn has_secret(&self) -> bool {
+        self.all()
+            .map(|it| &it.written)
+            .any(|it| it.names_secret || it.form == Form::Literal && it.secret.is_some())
+    }
+}
+
+/// Removes a file, a link or an empty directory.
+pub(super) fn remove(path: &Path) -> std::io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
+}
