@@ -60,6 +60,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     profiles::inherited,
     profiles::not_undone,
     profiles::suspended,
+    profiles::only_observed,
 ];
 
 /// A warning about one object.

@@ -50,15 +50,8 @@ impl Merged {
             }
             state.put_all(&joined);
         }
-        let mut observed_variables: Option<BTreeSet<String>> = None;
-        for profile in current {
-            add_default_states(&mut state, profile.defaults());
-            if profile.is_observed {
-                state.put_all(&observed_marks(profile.resources.iter().map(String::as_str)));
-                let names = profile.values.below("/vars/").filter_map(|it| it.0.split('/').next());
-                observed_variables.get_or_insert_default().extend(names.map(str::to_owned));
-            }
-        }
+        add_default_states(&mut state, current.iter().flat_map(|it| it.defaults()));
+        let observed_variables = mark_observed(&mut state, current);
         for profile in former {
             let mut removals = State::new();
             for prefix in profile.left_behind(current) {
@@ -84,6 +77,19 @@ impl Merged {
     ) -> impl Iterator<Item = (&'a Path, &'a [Name; 2])> {
         self.conflicts.iter().filter(|(path, _)| own.get(path.as_str()).is_none())
     }
+}
+
+/// Marks the resources that profiles in observe mode add or change, and returns the variables that
+/// they set. A resource that they only repeat stays enforced.
+fn mark_observed(state: &mut State, all: &[&Profile]) -> Option<BTreeSet<String>> {
+    let (observing, enforcing): (Vec<&Profile>, Vec<_>) = all.iter().partition(|it| it.is_observed);
+    observing.first()?;
+    let enforced = Merged::of(&enforcing, &[], &[]).state;
+    let resources = observing.iter().flat_map(|it| &it.resources).map(String::as_str);
+    let marks = observed_marks(resources.filter(|it| state.below(it).ne(enforced.below(it))));
+    state.put_all(&marks);
+    let variables = observing.iter().flat_map(|it| it.values.below("/vars/"));
+    Some(variables.filter_map(|it| it.0.split('/').next()).map(str::to_owned).collect())
 }
 
 /// The lists of references in which profiles of equal priority differ, joined.

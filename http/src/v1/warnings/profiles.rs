@@ -79,17 +79,34 @@ pub(super) fn not_undone(write: &Write<'_>, report: &mut Report) {
     for [old, new] in changed_nodes(write) {
         let (old, new) = (write.before.effective(old), write.after.effective(new));
         for part in resource::irreversible(schema, &old.cfg, &new.cfg) {
-            report.general(format!("what {part} has done is not undone"));
+            report.general(format!("the effects of {part} are not undone"));
         }
-        let mut observed = resource::prefixes(&old.cfg);
-        observed
-            .retain(|it| resource::is_observed(&old.cfg, it) && !resource::exists(&new.cfg, it));
-        if !observed.is_empty() {
-            report.general(format!(
-                "what is only observed is not restored: {}; if it was enforced earlier, use \
-                 `kraken resource restore`",
-                super::report::list(observed.iter().map(|it| it.trim_matches('/')))
-            ));
+        if schema.is_observing(&old.cfg) && schema.is_observing(&new.cfg) {
+            report.general("nothing is restored on a node that stays in observe mode".to_owned());
+        }
+    }
+}
+
+/// The changes of enforcing profiles that a profile in observe mode holds back.
+pub(super) fn only_observed(write: &Write<'_>, report: &mut Report) {
+    let observes = |it: &Object| it.cfg.text(inherit::MODE) == Some(inherit::OBSERVE);
+    if !write.after.of_kind(inherit::PROFILE_KIND).any(|it| observes(it)) {
+        return;
+    }
+    let written = write.edits.iter().filter_map(|it| it.after);
+    let profiles: Vec<_> = written
+        .filter(|it| write.after.catalog().is_profile(&it.key.kind) && !observes(it))
+        .collect();
+    for [_, node] in changed_nodes(write).filter(|it| !profiles.is_empty() && !observes(it[1])) {
+        let node = write.after.effective(node);
+        let mut prefixes = resource::prefixes(&node.cfg);
+        prefixes.retain(|prefix| {
+            resource::is_observed(&node.cfg, prefix)
+                && profiles.iter().any(|it| resource::exists(&it.cfg, &format!("/node{prefix}")))
+        });
+        if !prefixes.is_empty() {
+            let names = super::report::list(prefixes.iter().map(|it| it.trim_matches('/')));
+            report.general(format!("a profile in observe mode keeps {names} from being enforced"));
         }
     }
 }
