@@ -132,6 +132,8 @@ impl ChangePlan {
                 let value = match path.as_str().strip_prefix(prefix) {
                     _ if comparison.is_equal() => Some(goal),
                     Some("state") => comparison.state.as_deref().map(Value::from),
+                    // A process that only awaits a restart or a reload has its settings.
+                    _ if comparison.state.as_deref() == Some("OUTDATED") => continue,
                     _ => None,
                 };
                 dsc.merge(path, Observed { value, stamp: stamp.clone(), seen_at: Millis::new(1) });

@@ -66,13 +66,16 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use actix::{Actor, AsyncContext, Context, Handler, ResponseFuture};
 use kraken_actors::{
-    module::{ConfigureError, Kit, Module, Mutate, MutateError, Poll, Stopping},
+    module::{ConfigureError, Factory, Inspect, Kit, Module, Mutate, MutateError, Poll, Stopping},
     task,
 };
 use kraken_engine::model::{
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, To, Type},
-    resource,
+    resource::{
+        self,
+        inspection::{Inspected, Inspection},
+    },
     state::State,
 };
 use serde::Deserialize;
@@ -153,9 +156,12 @@ impl Module for Service {
     fn manifest() -> Manifest {
         let declaration = resource::ResourceType::new("services")
             .process()
+            .refresh()
             .explicit_state()
             .yields_to("execs")
             .yields_to("files");
+        let mut shared = declaration.extension();
+        shared.paths.extend(declaration.watch_paths());
         let states = ["STOP", "INIT", "DONE", "FAILED"];
         let start_max = Duration::from_millis(READY_TIMEOUT_MS_MAX + STOP_GRACE_MS_MAX + 30_000);
         let start = MutationSpec::new("Start")
@@ -198,7 +204,7 @@ impl Module for Service {
             .extension(inputs())
             .extension(discoveries())
             .extension(resource::extension("services"))
-            .extension(declaration.extension())
+            .extension(shared)
             .mutation(start)
             .mutation(restart)
             .mutation(refresh)
@@ -206,6 +212,10 @@ impl Module for Service {
             .mutation(limit)
             .mutation(look)
             .poll(POLL_INTERVAL)
+    }
+
+    fn factory() -> Factory {
+        Factory::inspected::<Self>()
     }
 
     fn build(config: Config, kit: Kit) -> Result<Self, ConfigureError> {
@@ -269,6 +279,20 @@ impl Handler<Poll> for Service {
             if let Some(object) = poll.objects.first() {
                 keeper.poll(object).await;
             }
+        })
+    }
+}
+
+impl Handler<Inspect> for Service {
+    type Result = ResponseFuture<Result<Inspected, String>>;
+
+    fn handle(&mut self, inspect: Inspect, _: &mut Self::Context) -> Self::Result {
+        let keeper = self.keeper.clone();
+        Box::pin(async move {
+            let Inspection::Compare { prefixes, .. } = inspect.request else {
+                return Err("nothing is saved of a service; roll its settings back".to_owned());
+            };
+            Ok(Inspected::Compared(keeper.preview(&inspect.node, prefixes).await))
         })
     }
 }

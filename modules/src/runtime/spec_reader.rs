@@ -153,6 +153,15 @@ pub(crate) fn referenced_files<'a>(
         .collect()
 }
 
+/// The files that a service watches: those that it names, and the files of their trees.
+pub(crate) fn watched_files<'a>(cfg: &State, names: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let with_tree = |name: &str| {
+        let found = referenced_files(cfg, [format!("files/{name}").as_str()].into_iter());
+        if found.is_empty() { vec![name.to_owned()] } else { found }
+    };
+    names.flat_map(with_tree).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

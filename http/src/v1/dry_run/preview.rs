@@ -87,11 +87,9 @@ fn questions(
         }
         let (old, new) = (before.effective(old), after.effective(new));
         let prefixes = changed(schema, &old.cfg, &new.cfg);
-        // What a service runs is known from its reports.
-        if prefixes
-            .iter()
-            .any(|it| !it.starts_with("/services/") && new.cfg.get(&format!("{it}state")).is_some())
-        {
+        // The steps of a service are no estimate, even if its node cannot be asked.
+        let is_asked = |it: &str| admitted.is_ok() || !it.starts_with("/services/");
+        if prefixes.iter().any(|it| is_asked(it) && new.cfg.get(&format!("{it}state")).is_some()) {
             let request = admitted.map(|()| {
                 choice.count();
                 let proposed = Some(proposal(plan, schema, &new, &prefixes));
@@ -166,10 +164,15 @@ fn describe(cfg: &State, answer: Answer) -> Vec<String> {
     for (prefix, found) in
         answer.into_iter().flatten().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
     {
+        // The steps of the plan already show what happens to a service.
+        if prefix.starts_with("/services/") && found.warnings.is_empty() && found.state.is_none() {
+            continue;
+        }
+        let remarks = [found.differences, found.warnings].concat();
         let text = match found.error {
             Some(why) => format!("unknown: {why}"),
-            None if found.differences.is_empty() => "nothing to change".to_owned(),
-            None => found.differences.join("; "),
+            None if remarks.is_empty() => "nothing to change".to_owned(),
+            None => remarks.join("; "),
         };
         let mode = if resource::is_observed(cfg, &prefix) { " (only observed)" } else { "" };
         lines.push(format!("  {}{mode}: {text}", prefix.trim_matches('/')));

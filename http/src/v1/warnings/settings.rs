@@ -117,7 +117,13 @@ pub(super) fn service(section: &mut Section<'_>) {
             section.ignores(key, "there is no probe; set ready/exec, ready/tcp or ready/http");
         }
     }
-    if !section.has("watch/reload") {
+    let names_it = |it: &str| it.trim_matches('/') == section.prefix.trim_matches('/');
+    let is_notified = || {
+        let mut lists = section.cfg.iter().filter(|it| it.0.as_str().ends_with("/notifyReload"));
+        lists.any(|it| it.1.texts().any(names_it))
+    };
+    let has_reload = section.has("reload/exec") || section.has("reload/signal");
+    if has_reload && !section.has("watch/reload") && !section.has("reloadOn") && !is_notified() {
         for key in ["reload/exec", "reload/signal"] {
             section.ignores(key, "nothing triggers a reload; set watch/reload");
         }

@@ -7,6 +7,7 @@
 mod adoption;
 mod following;
 mod preflight;
+mod preview;
 mod task;
 
 use std::{
@@ -174,27 +175,31 @@ impl Keeper {
             gate = slot.gate.lock() => gate,
             () = ask.cancel.cancelled() => return Err(MutateError::Cancelled),
         };
-        let outcome = match ask.mutation.as_str() {
+        let outcome = Box::pin(self.announced(&slot, ask, self.execute(&slot, ask))).await;
+        self.report(&slot).await;
+        drop(gate);
+        outcome
+    }
+
+    async fn execute(self: &Arc<Self>, slot: &Arc<Slot>, ask: &Mutate) -> Outcome {
+        match ask.mutation.as_str() {
             "Start" | "Restart" => {
-                let outcome = self.start(&slot, ask).await;
+                let outcome = self.start(slot, ask).await;
                 if outcome.is_ok() {
                     // It was ready, though it may have ended since: who waits for it hears that.
                     self.reporter.look().saw(ask.object.uid, slot.running()).await;
                 }
                 outcome
             }
-            "Refresh" => self.refresh(&slot, ask).await,
-            "Stop" => self.stop(&slot, ask).await,
+            "Refresh" => self.refresh(slot, ask).await,
+            "Stop" => self.stop(slot, ask).await,
             "Limit" => {
                 slot.take_desired(&ask.object.cfg);
-                self.limit(&slot).map_err(MutateError::transient)
+                self.limit(slot).map_err(MutateError::transient)
             }
             "Look" => Ok(()),
             other => Err(MutateError::permanent(format!("module service has no mutation {other}"))),
-        };
-        self.report(&slot).await;
-        drop(gate);
-        outcome
+        }
     }
 
     /// Rotates the output of all services. Blocks on the disk.
@@ -322,7 +327,7 @@ impl Keeper {
     ) -> Result<Arc<Up>, MutateError> {
         ending::end_earlier(slot).await?;
         // Before it begins: what changes while it reads is taken up once more.
-        let taken = desired.follows.now(self.modules());
+        let (taken, due) = (desired.follows.now(self.modules()), self.due(slot));
         let found = spawn::spawn(slot, desired, (launch, secrets), &self.shim, self.place.as_ref());
         let found = found.map_err(MutateError::transient)?;
         let (up, gate) = match found {
@@ -332,6 +337,7 @@ impl Keeper {
         if desired.follows.is_any() {
             taken.of_run(&up.nonce, slot.folder.path());
         }
+        self.finish_refreshes(slot, due);
         if let Err(why) = spawn::await_exec(gate).await {
             self.keep_log(slot, &up);
             up.members.signal(Signal::SIGKILL);

@@ -10,7 +10,8 @@ use std::{
 };
 
 use kraken_engine::model::{
-    id::Name, path::Path, state::State, value::Value, workload::kinds::OTHER,
+    id::Name, path::Path, resource::inspection::Comparison, state::State, value::Value,
+    workload::kinds::OTHER,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -286,6 +287,26 @@ impl Slot {
     /// Puts something on the record of the node with the next report.
     pub(super) fn tell(&self, text: String) {
         self.lock().tell(text);
+    }
+
+    /// How it differs from a desired state.
+    pub(super) fn compare(&self, should: &str, desired: &DesiredSpec) -> Comparison {
+        let inner = self.lock();
+        let is_restart_due =
+            desired.follows.restart.is_some() && desired.follows.restart != inner.standing.restart;
+        let has_limits = || inner.limits() == Some(desired.limits.digest.as_str().into());
+        let (difference, refreshes) = match (inner.state(), &inner.phase) {
+            (is, _) if is != should => (format!("state is {is}, should be {should}"), true),
+            (_, Phase::Up(up)) if up.spec != desired.digest => {
+                ("it runs with other settings".to_owned(), true)
+            }
+            (_, Phase::Up(_)) if is_restart_due => ("it needs a restart".to_owned(), true),
+            (_, Phase::Up(_)) if !desired.limits.digest.is_empty() && !has_limits() => {
+                ("it runs with other limits".to_owned(), false)
+            }
+            _ => return Comparison::default(),
+        };
+        Comparison { differences: vec![difference], refreshes, ..Comparison::default() }
     }
 
     /// What is seen of it now, and what has happened since this was asked last.

@@ -5,18 +5,22 @@
 //! `taken.json` in the service's folder holds it for the last run.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
 
 use kraken_engine::model::{
-    id::Name, path::Pattern, schema::digest_of, state::State, value::Value,
+    id::Name, path::Pattern, resource::TREE_SEPARATOR, schema::digest_of, state::State,
+    value::Value,
 };
 use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
-use crate::{node::file, runtime::spec_reader::SpecReader};
+use crate::{
+    node::file,
+    runtime::spec_reader::{SpecReader, watched_files},
+};
 
 /// Files by name, each with the digest of its content.
 type Files = BTreeMap<String, String>;
@@ -44,7 +48,7 @@ pub(super) struct Taken {
 }
 
 /// What a run lags behind.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lag {
     /// Nothing.
     #[default]
@@ -59,10 +63,7 @@ impl Follows {
     /// What Cfg asks of a service.
     pub(super) fn read(service: &Name, cfg: &State) -> Self {
         let asked = SpecReader { cfg, top: "/services", name: service.as_str() };
-        let names = |key| {
-            let names = asked.value(key).and_then(Value::as_list).unwrap_or_default();
-            names.iter().filter_map(|name| name.as_str().map(str::to_owned)).collect()
-        };
+        let names = |key| watched_files(cfg, asked.value(key).into_iter().flat_map(Value::texts));
         let restart = asked.value("restartedAt").map(|_| {
             let pattern = Pattern::new("/services/*/restartedAt");
             let patterns: Vec<Pattern> = pattern.into_iter().collect();
@@ -148,14 +149,19 @@ impl Taken {
         }
     }
 
-    /// Takes note of files that were not followed before: what they held then is not known, and
-    /// counts as what they hold now.
+    /// Adds the files that were not watched before. Their content counts as unchanged, unless they
+    /// are new in a watched tree.
     fn follow(&mut self, now: &Self) -> bool {
-        let known = self.files.len();
-        for (name, digest) in &now.files {
-            self.files.entry(name.clone()).or_insert_with(|| digest.clone());
-        }
-        self.files.len() > known
+        let trees: BTreeSet<&str> = self.files.keys().filter_map(|it| tree_of(it)).collect();
+        let new = now.files.iter().filter(|it| !self.files.contains_key(it.0)).map(|(name, it)| {
+            let is_added = tree_of(name)
+                .is_some_and(|tree| trees.contains(tree) && self.files.contains_key(tree));
+            (name.clone(), if is_added { String::new() } else { it.clone() })
+        });
+        let mut new: Files = new.collect();
+        let has_new = !new.is_empty();
+        self.files.append(&mut new);
+        has_new
     }
 
     /// What a run lags behind that has taken this up.
@@ -177,6 +183,10 @@ impl Taken {
         let last = Self::read(folder).filter(|last| last.nonce == nonce);
         Self { restart: last.and_then(|last| last.restart), ..self }.of_run(nonce, folder);
     }
+}
+
+fn tree_of(file: &str) -> Option<&str> {
+    Some(file.split_once(TREE_SEPARATOR)?.0)
 }
 
 fn path(folder: &Path) -> PathBuf {

@@ -1,8 +1,11 @@
-//! What services follow besides their spec: restarts that are asked for, and files that change.
+//! What services follow besides their spec: restarts that are asked for, and resources that change.
 
 use std::{collections::BTreeMap, path::Path, str::FromStr, sync::Arc, time::Duration};
 
-use kraken_actors::module::{Mutate, MutateError, ObjectView};
+use kraken_actors::module::{
+    Mutate, MutateError, ObjectView,
+    resource::{Refresh, refreshes::Refreshes, roster::followers},
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -14,7 +17,7 @@ use crate::{
         probe::{self, Subject},
         slot::{Slot, Up},
         spec::{Launch, Reader, Reload},
-        taken::Standing,
+        taken::{Lag, Standing},
     },
     runtime::{cgroup::Group, mounts::Mounts, secrets},
 };
@@ -24,13 +27,58 @@ const LAUNCH_MAX: Duration = Duration::from_secs(10);
 /// How long the command of a reload may take.
 const RELOAD_MAX: Duration = Duration::from_secs(10);
 
+fn prefix(slot: &Slot) -> String {
+    format!("/services/{}/", slot.name)
+}
+
 impl Keeper {
-    /// Looks how a service stands to what it follows.
+    /// Finds out whether a service needs a restart or a reload.
     pub(super) fn compare(&self, slot: &Slot) {
         let up = slot.up();
         let nonce = up.as_ref().map(|up| up.nonce.as_str());
         let folder = slot.folder.path();
-        slot.take_standing(Standing::of(&slot.follows(), nonce, folder, self.modules()));
+        let mut standing = Standing::of(&slot.follows(), nonce, folder, self.modules());
+        standing.lag = standing.lag.max(match nonce.and_then(|_| self.due(slot).pop_last()) {
+            Some((Refresh::Restart, _)) => Lag::Restart,
+            Some((Refresh::Reload, _)) => Lag::Reload,
+            None => Lag::None,
+        });
+        slot.take_standing(standing);
+    }
+
+    /// The restart and the reload that other resources have asked for.
+    pub(super) fn due(&self, slot: &Slot) -> BTreeMap<Refresh, String> {
+        if self.is_task {
+            BTreeMap::new()
+        } else {
+            Refreshes::beside(&self.data).due(&prefix(slot))
+        }
+    }
+
+    pub(super) fn finish_refreshes(&self, slot: &Slot, due: BTreeMap<Refresh, String>) {
+        for (how, id) in due {
+            Refreshes::beside(&self.data).finish(&prefix(slot), how, &id);
+        }
+    }
+
+    /// Runs a step, and has the service's followers refreshed if it starts or stops a process.
+    pub(super) async fn announced(
+        &self,
+        slot: &Slot,
+        ask: &Mutate,
+        step: impl Future<Output = Outcome>,
+    ) -> Outcome {
+        let Some(followers) = followers(&ask.object).remove(&prefix(slot)) else {
+            return step.await;
+        };
+        let (refreshes, run) = (Refreshes::beside(&self.data), || Some(slot.up()?.nonce.clone()));
+        let before = run();
+        let announcement = refreshes.announce(&followers).map_err(MutateError::Transient)?;
+        let outcome = step.await;
+        announcement.end(run() != before);
+        let look = self.reporter.look();
+        refreshes.report(&look, &ask.object, Vec::new(), followers.iter().collect()).await;
+        outcome
     }
 
     /// Has a service take up what it lags behind: while it runs where it can, else by a restart.
@@ -43,7 +91,8 @@ impl Keeper {
         let (data, cfg) = (slot.folder.work(), &ask.object.cfg);
         let reader = Reader { node: &self.node, service: &slot.name, data: &data, cfg };
         // Before the process reads them: what changes meanwhile is read once more.
-        let now = desired.follows.now(self.modules());
+        let (now, mut due) = (desired.follows.now(self.modules()), self.due(slot));
+        due.remove(&Refresh::Restart);
         match reader.reload()? {
             Reload::Signal(signal) => {
                 let signal = Signal::from_str(&signal).unwrap_or(Signal::SIGHUP);
@@ -61,6 +110,7 @@ impl Keeper {
             }
         }
         now.reloaded(&up.nonce, slot.folder.path());
+        self.finish_refreshes(slot, due);
         Ok(())
     }
 
