@@ -2,8 +2,10 @@
 
 mod authorized_keys;
 mod groups;
+mod home;
 mod key_list;
 mod shadow;
+mod sshd;
 mod users;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -45,6 +45,22 @@ pub(super) fn is_whole(line: &str) -> bool {
     fields > 1 && rest.is_some_and(<[u8]>::is_empty)
 }
 
+/// Whether the key of a line begins as a real one, with the name of its type, but is not whole.
+pub(super) fn is_truncated(line: &str) -> bool {
+    let start = public_key(line.as_bytes()).and_then(|it| STANDARD.decode(it.get(..12)?).ok());
+    let is_real =
+        |it: Vec<u8>| ["ssh", "ecd", "sk-"].iter().any(|name| it[4..].starts_with(name.as_bytes()));
+    start.is_some_and(is_real) && !is_whole(line)
+}
+
+/// `file` without the keys that none of the `new` files has.
+pub(super) fn without_revoked(file: &[u8], new: &[&[u8]]) -> Vec<u8> {
+    let valid: BTreeSet<_> = new.iter().flat_map(|it| lines(it)).filter_map(public_key).collect();
+    let mut kept = lines(file);
+    kept.retain(|line| public_key(line).is_none_or(|it| valid.contains(it)));
+    kept.concat()
+}
+
 /// The block with its markers; an empty range at the end if there is none.
 fn block(lines: &[&[u8]]) -> Range<usize> {
     let is = |line: &[u8], marker: &[u8]| line.trim_ascii() == marker.trim_ascii();
@@ -77,10 +93,9 @@ pub(super) fn restored(original: &[u8], now: &[u8], is_taken: impl Fn(u64) -> bo
 }
 
 impl KeyList {
-    /// The new contents of `authorized_keys` and `authorized_keys2`, and the lines with keys that
-    /// the new block replaces.
-    pub(super) fn edit(&self, files: [&[u8]; 2]) -> ([Vec<u8>; 2], Vec<String>) {
-        let [first, second] = files.map(lines);
+    /// The new contents of a user's files, and the lines with keys that the new block replaces.
+    pub(super) fn edit(&self, files: &[&[u8]]) -> (Vec<Vec<u8>>, Vec<String>) {
+        let first = lines(files[0]);
         let (block, mut replaced) = (block(&first), Vec::new());
         let ours =
             first[block.clone()].iter().copied().chain(self.lines.iter().map(String::as_bytes));
@@ -101,7 +116,8 @@ impl KeyList {
             new.extend([BEGIN, self.lines.join("\n").as_bytes(), b"\n", END].concat());
         }
         new.extend(keep(&first[block.end..], self.is_exclusive));
-        ([new, keep(&second, self.is_exclusive)], replaced)
+        let others = files[1..].iter().map(|it| keep(&lines(it), self.is_exclusive));
+        ([new].into_iter().chain(others).collect(), replaced)
     }
 }
 
@@ -113,38 +129,39 @@ mod properties {
 
     fn with_keys(file: &[u8], keys: &[&str]) -> Vec<u8> {
         let lines = keys.iter().map(|it| (*it).to_owned()).collect();
-        KeyList { lines, is_exclusive: false }.edit([file, b""]).0[0].clone()
+        KeyList { lines, is_exclusive: false }.edit(&[file]).0[0].clone()
     }
 
     proptest! {
-        #[test]
-        fn only_managed_keys_change(own in "(key\r?\n|\n|# BEGIN kraken\n|\\PC{0,5}\n){0,6}x?") {
-            let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
-            prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
-            prop_assert!(second.starts_with(own.as_bytes()));
-            prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
-            let emptied = with_keys(&second, &[]);
-            prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
-        }
+            #[test]
+            fn only_managed_keys_change(own in "(key\r?\n|\n|# BEGIN kraken\n|\\PC{0,5}\n){0,6}x?") {
+                let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
+                prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
+                prop_assert!(second.starts_with(own.as_bytes()));
+                prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
+                let emptied = with_keys(&second, &[]);
+                prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
+            }
 
-        #[test]
-        fn a_truncated_key_is_not_whole(key in "x AAAAC3NzaC1lZDI1NTE5AAAAIA[a-z]{42}") {
-            for end in 0..=key.len() {
-                prop_assert_eq!(super::is_whole(&key[..end]), end == key.len());
+            #[test]
+            fn a_truncated_key_is_not_whole(key in "x AAAAC3NzaC1lZDI1NTE5AAAAIA[a-z]{42}") {
+                for end in 0..=key.len() {
+                    prop_assert_eq!(super::is_whole(&key[..end]), end == key.len());
+    prop_assert_eq!(super::is_truncated(&key[..end]), (14..key.len()).contains(&end));
+                }
+            }
+
+            #[test]
+            fn a_declared_key_is_revoked_in_any_form(
+                line in concat!(
+                    r#" ?(restrict |command="a \\" AAAAb c",pty\t)?"#,
+                    r#"ssh-rsa[ \t]{1,2}AAAAa( "x| AAAAb)?\r?\n"#,
+                ),
+            ) {
+                let other = "# ssh-rsa AAAAa\nssh-rsa AAAAb AAAAa\n";
+                let adopted = with_keys([&line, other].concat().as_bytes(), &["ssh-rsa AAAAa"]);
+                let copied = [&adopted, line.as_bytes()].concat();
+                prop_assert_eq!(with_keys(&copied, &[]), other.as_bytes());
             }
         }
-
-        #[test]
-        fn a_declared_key_is_revoked_in_any_form(
-            line in concat!(
-                r#" ?(restrict |command="a \\" AAAAb c",pty\t)?"#,
-                r#"ssh-rsa[ \t]{1,2}AAAAa( "x| AAAAb)?\r?\n"#,
-            ),
-        ) {
-            let other = "# ssh-rsa AAAAa\nssh-rsa AAAAb AAAAa\n";
-            let adopted = with_keys([&line, other].concat().as_bytes(), &["ssh-rsa AAAAa"]);
-            let copied = [&adopted, line.as_bytes()].concat();
-            prop_assert_eq!(with_keys(&copied, &[]), other.as_bytes());
-        }
-    }
 }

@@ -19,11 +19,13 @@ use nix::unistd::{Group, User};
 
 use super::{
     Argument, ID, Table,
-    authorized_keys::{Home, Taken},
+    authorized_keys::Taken,
     check_not_root, free_ranges,
-    key_list::{KeyList, is_whole},
+    home::Home,
+    key_list::{KeyList, is_truncated, is_whole},
     look_up, remote, run,
     shadow::{self, Locks},
+    sshd::Sshd,
     table,
 };
 use crate::{
@@ -45,6 +47,7 @@ const OPTIONS: [(&str, &str); 6] = [
 
 pub(in crate::system) struct Users {
     locks: Locks,
+    sshd: Sshd,
 }
 
 /// The primary group's id and the row of `/etc/shadow` of a user who is removed.
@@ -123,24 +126,12 @@ fn key_list(user: &Instance) -> KeyList {
     }
 }
 
-/// Writes the declared keys. Without any, it only removes the block, if it can read the file.
-async fn write_keys(user: &Instance, taken: &Taken, only_to_revoke: bool) -> Result {
-    let Some(row) = row_of(user)? else { return Ok(()) };
-    let (home, keys) = (Home::of(&row)?, key_list(user));
-    let old = match home.read().await {
-        Err(_) if user.value(KEYS).is_none() => return Ok(()),
-        read => read?.0,
-    };
-    let (new, replaced) = old.with(&keys);
-    if new == old || only_to_revoke && !revokes(&keys, &replaced) {
-        Ok(())
-    } else {
-        taken.write(&home, &old, new).await
-    }
-}
-
 fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
     replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
+}
+
+fn incomplete(key: &str) -> String {
+    format!("the key {key:?} is incomplete; copy all of its .pub file")
 }
 
 /// Says so if the shell of a user with keys does not exist.
@@ -150,8 +141,8 @@ fn missing_shell(user: &Instance, shell: &str) -> Option<String> {
         .then(|| format!("its shell {shell} does not exist, so it cannot log in"))
 }
 
-async fn observe_keys(user: &Instance, row: &[String], actual: &mut Actual) -> Result {
-    let (old, is_home_open) = match Home::of(row)?.read().await {
+async fn observe_keys(user: &Instance, home: &Home, actual: &mut Actual) -> Result {
+    let (old, obstacle) = match home.read().await {
         Err(_) if user.value(KEYS).is_none() => return Ok(()),
         read => read?,
     };
@@ -173,9 +164,8 @@ async fn observe_keys(user: &Instance, row: &[String], actual: &mut Actual) -> R
     if new != old.with(&KeyList { is_exclusive: false, ..keys.clone() }).0 {
         actual.settings.get_or_insert_default().insert(EXCLUSIVE.to_owned(), false.into());
     }
-    if is_home_open && !keys.lines.is_empty() {
-        actual.drift.push(format!("others may write to {}, so sshd ignores its keys", row[5]));
-    }
+    actual.drift.extend(obstacle.filter(|_| !keys.lines.is_empty()));
+    actual.drift.extend(keys.lines.iter().filter(|it| is_truncated(it)).map(|it| incomplete(it)));
     Ok(())
 }
 
@@ -197,11 +187,31 @@ fn check_own_home(name: &str, home: &str) -> Result {
 impl Users {
     /// `data` is the module's directory.
     pub(in crate::system) fn new(data: PathBuf) -> Self {
-        Self { locks: Locks(data) }
+        Self { locks: Locks(data), sshd: Sshd::default() }
     }
 
     fn taken(&self, user: &Instance) -> Taken {
         Taken(self.locks.0.join(format!("{}.taken", user.name)))
+    }
+
+    async fn home(&self, row: &[String]) -> Result<Home> {
+        Ok(Home::of(row, self.sshd.settings(row).await)?)
+    }
+
+    /// Writes the declared keys. Without any, it only removes the block, if it can read the file.
+    async fn write_keys(&self, user: &Instance, only_to_revoke: bool) -> Result {
+        let Some(row) = row_of(user)? else { return Ok(()) };
+        let (home, keys) = (self.home(&row).await?, key_list(user));
+        let old = match home.read().await {
+            Err(_) if user.value(KEYS).is_none() => return Ok(()),
+            read => read?.0,
+        };
+        let (new, replaced) = old.with(&keys);
+        if new == old || only_to_revoke && !revokes(&keys, &replaced) {
+            Ok(())
+        } else {
+            self.taken(user).write(&home, &old, new).await
+        }
     }
 
     pub(in crate::system) fn declaration() -> ResourceType {
@@ -260,7 +270,7 @@ impl Users {
             .urgent(is_urgent)
             .drift(missing_shell(user, &row[6]))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
-        match observe_keys(user, row, &mut actual).await {
+        match observe_keys(user, &self.home(row).await?, &mut actual).await {
             // Unreadable keys must not hold up the other revocations.
             Err(why) if is_urgent => Ok(actual.drift([why.to_string()])),
             result => result.map(|()| actual),
@@ -345,7 +355,7 @@ impl Resource for Users {
         if let Some(line) =
             keys.lines.iter().find(|it| keys.is_exclusive && user.is_present && !is_whole(it))
         {
-            return Err(format!("the key {line:?} is incomplete; copy all of its .pub file").into());
+            return Err(incomplete(line).into());
         }
         validate(user)
     }
@@ -383,7 +393,7 @@ impl Resource for Users {
             check_not_root(&row)?;
             return self.locks.lock(&user.name).await;
         }
-        let mut result = write_keys(user, &self.taken(user), true).await;
+        let mut result = self.write_keys(user, true).await;
         for argument in revocations(user, &settings(user, &row, &table("/etc/group", 4)?).await) {
             result = result.and(run(&["usermod"], &[argument], &user.name).await);
         }
@@ -393,7 +403,7 @@ impl Resource for Users {
     async fn apply(&self, user: &Instance) -> Result {
         let revoked = self.recover(user).await;
         self.change(user).await?;
-        revoked.and(write_keys(user, &self.taken(user), false).await)
+        revoked.and(self.write_keys(user, false).await)
     }
 
     async fn save(&self, user: &Instance) -> Result<Saved> {
@@ -405,7 +415,7 @@ impl Resource for Users {
             }
             Some(row) if user.value(KEYS).is_some() => {
                 let found = settings(user, &row, &table("/etc/group", 4)?).await;
-                let files = match Home::of(&row)?.read().await {
+                let files = match self.home(&row).await?.read().await {
                     Err(_) if !revocations(user, &found).is_empty() => return Ok(Saved::new()),
                     read => serde_json::to_string(&read?.0)?,
                 };
@@ -435,6 +445,6 @@ impl Resource for Users {
         else {
             return Ok(());
         };
-        self.taken(user).restore(&Home::of(&row)?, serde_json::from_str(files)?).await
+        self.taken(user).restore(&self.home(&row).await?, serde_json::from_str(files)?).await
     }
 }

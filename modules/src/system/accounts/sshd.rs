@@ -1,0 +1,129 @@
+//! Finds the files in which sshd looks for a user's keys.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{runtime::tool, system::config_file};
+
+pub(super) const DEFAULT_FILES: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys2"];
+const FILES: &str = "authorizedkeysfile";
+const STRICT: &str = "strictmodes";
+
+/// What sshd does for one user.
+#[derive(Clone)]
+pub(super) struct Settings {
+    /// The files that are the user's alone. The declared keys belong in the first.
+    pub(super) files: Vec<PathBuf>,
+    /// Whether it ignores a file that others may write to.
+    pub(super) is_strict: bool,
+}
+
+/// For each user: the output of `sshd -T`, and the digest of its inputs.
+#[derive(Default)]
+pub(super) struct Sshd(RefCell<BTreeMap<String, (u64, String)>>);
+
+/// The keyword of a line in lower case, and its arguments.
+fn directive(line: &str) -> Option<(String, Vec<&str>)> {
+    let words = line.split([' ', '\t', '=', '"']).filter(|it| !it.is_empty());
+    let mut words = words.take_while(|it| !it.starts_with('#'));
+    Some((words.next()?.to_ascii_lowercase(), words.collect()))
+}
+
+/// The configuration files, in the order in which distributions include them.
+fn configuration() -> String {
+    let entries = fs::read_dir("/etc/ssh/sshd_config.d").into_iter().flatten().flatten();
+    let mut paths: BTreeSet<PathBuf> = entries.map(|it| it.path()).collect();
+    paths.retain(|it| it.extension().is_some_and(|it| it == "conf"));
+    let all = paths.into_iter().chain(["/etc/ssh/sshd_config".into()]);
+    all.flat_map(config_file::text).collect::<Vec<_>>().join("\n")
+}
+
+fn is_usual(configuration: &str) -> bool {
+    configuration.lines().filter_map(directive).all(|(keyword, arguments)| match &*keyword {
+        FILES => arguments == DEFAULT_FILES || arguments == DEFAULT_FILES[..1],
+        STRICT => arguments == ["yes"],
+        "include" => arguments.iter().all(|it| it.contains("sshd_config.d/*.conf")),
+        _ => true,
+    })
+}
+
+impl Settings {
+    /// Reads the lines before the first `Match`. `row` is the user's row of `/etc/passwd`.
+    fn parse(text: &str, row: &[String]) -> Self {
+        let find = |keyword: &str| {
+            let mut global = text.lines().filter_map(directive).take_while(|it| it.0 != "match");
+            global.find(|it| it.0 == keyword).map(|it| it.1)
+        };
+        let is_own = |it: &&str| {
+            *it != "none" && !it.starts_with('/')
+                || ["%h", "%u", "%U"].iter().any(|t| it.contains(t))
+        };
+        let expand = |pattern: &str| {
+            let path = pattern.replace("%u", &row[0]).replace("%U", &row[2]).replace("%h", &row[5]);
+            Path::new(&row[5]).join(path.trim_start_matches("~/"))
+        };
+        let (patterns, usual) =
+            (find(FILES).unwrap_or(DEFAULT_FILES.into()), DEFAULT_FILES.map(expand));
+        let mut files: Vec<PathBuf> = patterns.into_iter().filter(is_own).map(expand).collect();
+        if files.contains(&usual[0]) {
+            files.retain(|it| !usual.contains(it));
+            files.splice(..0, usual);
+        }
+        Self { files, is_strict: find(STRICT).is_none_or(|it| it != ["no"]) }
+    }
+}
+
+impl Sshd {
+    /// Asks sshd itself if its configuration is unusual, because of `Match` and `Include`.
+    pub(super) async fn settings(&self, row: &[String]) -> Settings {
+        let (text, name) = (configuration(), &row[0]);
+        if is_usual(&text) {
+            return Settings::parse("", row);
+        }
+        let groups = config_file::text("/etc/group").unwrap_or_default();
+        let digest = xxh3_64([&*text, &groups, &row[3]].concat().as_bytes());
+        if self.0.borrow().get(name).is_none_or(|it| it.0 != digest) {
+            let connection = format!("user={name},host=localhost,addr=127.0.0.1");
+            // If the configuration is invalid, the daemon probably still runs with the last one.
+            if let Ok(output) = tool::query(&["sshd", "-T", "-C", &connection]).await {
+                self.0.borrow_mut().insert(name.clone(), (digest, output));
+            }
+        }
+        Settings::parse(self.0.borrow().get(name).map_or(&text, |it| &it.1), row)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(text: &str) -> Vec<PathBuf> {
+        Settings::parse(text, &["ops", "x", "7", "7", "", "/h", ""].map(str::to_owned)).files
+    }
+
+    #[test]
+    fn only_the_users_own_files_are_listed() {
+        let usual = "/h/.ssh/authorized_keys /h/.ssh/authorized_keys2";
+        for (text, expected) in [
+            ("#AuthorizedKeysFile a\nMatch User b\n AuthorizedKeysFile c", usual),
+            ("AuthorizedKeysFile\t/k/%u %h/.ssh/authorized_keys\r\n", &format!("{usual} /k/ops")),
+            ("authorizedkeysfile=\"/k/%U\" /k/all # comment", "/k/7"),
+            ("AuthorizedKeysFile none", ""),
+        ] {
+            assert_eq!(files(text), expected.split_whitespace().map(Path::new).collect::<Vec<_>>());
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_line_gives_absolute_paths(text in "AuthorizedKeysFile([ =\"#/~]|%[huU%]|\\PC){0,20}") {
+            proptest::prop_assert!(files(&text).iter().all(|it| it.is_absolute()));
+        }
+    }
+}
