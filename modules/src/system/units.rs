@@ -1,5 +1,6 @@
 //! The module `units`: systemd units, and their restart after a change of their files.
 
+mod links;
 mod record;
 mod systemd;
 
@@ -15,6 +16,7 @@ use kraken_engine::model::{manifest::Type, resource};
 use tokio::time::sleep;
 
 use self::{
+    links::Links,
     record::{Inputs, Record, Records},
     systemd::{Unit, drop_ins, load, show, show_one, start, systemctl},
 };
@@ -102,6 +104,8 @@ impl Units {
             (!matches!(state, "active" | "inactive")).then(|| format!("it is {state} ({detail})"))
         } else if let Some(name) = found.keys().find(|it| !declared.contains_key(*it)) {
             Some(format!("it has the drop-in kraken-{name}.conf"))
+        } else if unit.has_runtime_mask() && desired.flag("masked") == Some(true) {
+            Some("it is masked only until the next boot".to_owned())
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {
             Some("its unit file has changed".to_owned())
         } else {
@@ -129,6 +133,22 @@ impl Units {
         }
         check_stays_up(desired).await?;
         Ok(config_file::write(note, None::<&str>)?)
+    }
+
+    /// Restores a unit that has left.
+    async fn give_back(&self, desired: &Instance) -> Result {
+        let unit = stop_and_load(desired).await?;
+        for command in unit.file_commands(desired).await? {
+            unit.change_file(command).await?;
+        }
+        let record = self.records.find(desired);
+        let lags = record.as_ref().is_some_and(|it| it.has_other_drop_ins(desired));
+        if desired.is_present
+            && (!unit.is_active() || lags && !desired.refreshes.contains_key(&Refresh::Restart))
+        {
+            self.restart_once(desired, "restart", &unit).await?;
+        }
+        if record.is_some() { self.records.write(desired, None) } else { Ok(()) }
     }
 
     async fn run(
@@ -191,7 +211,7 @@ impl Resource for Units {
         for command in unit.file_commands(desired).await? {
             record.was_enabled_here |= command == "enable" && !record.ran_before;
             self.records.write(desired, Some(&record))?;
-            systemctl(command, name(desired)).await?;
+            unit.change_file(command).await?;
         }
         if desired.is_present { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
     }
@@ -211,22 +231,31 @@ impl Resource for Units {
         self.restart_once(desired, command(how), &load(name(desired), &found).await?).await
     }
 
-    async fn restore(&self, desired: &Instance, _: &Saved) -> Result {
-        if desired.is_enforced {
-            return self.apply(desired).await;
+    async fn save(&self, desired: &Instance) -> Result<Saved> {
+        if desired.flag("enabled").is_none() {
+            return Ok(Saved::new());
         }
-        let unit = stop_and_load(desired).await?;
-        for command in unit.file_commands(desired).await? {
-            systemctl(command, name(desired)).await?;
-        }
-        let record = self.records.find(desired);
-        let lags = record.as_ref().is_some_and(|it| it.has_other_drop_ins(desired));
-        if desired.is_present
-            && (!unit.is_active() || lags && !desired.refreshes.contains_key(&Refresh::Restart))
+        let links = Links::of(show_one(name(desired)).await?.get("Id"));
+        Ok([("enabled".to_owned(), serde_json::to_string(&links)?)].into())
+    }
+
+    async fn restore(&self, desired: &Instance, saved: &Saved) -> Result {
+        let links: Option<Links> =
+            saved.get("enabled").map(|it| serde_json::from_str(it)).transpose()?;
+        // The links come first, because the unit may be named by one of them.
+        if let Some(links) = &links
+            && links.create().await?
+            && desired.flag("enabled") == Some(true)
         {
-            self.restart_once(desired, "restart", &unit).await?;
+            // For the links of a SysV script. A masked unit is enabled below.
+            drop(systemctl("enable", &links.id).await);
         }
-        if record.is_some() { self.records.write(desired, None) } else { Ok(()) }
+        if desired.is_enforced {
+            self.apply(desired).await
+        } else {
+            self.give_back(desired).await
+        }?;
+        if let Some(links) = links { links.restore().await } else { Ok(()) }
     }
 
     /// Removes the drop-ins, and stops and disables a unit if Kraken was the one to start it.
@@ -248,7 +277,7 @@ impl Resource for Units {
             }
             let unit = load(&record.name, &BTreeMap::new()).await?;
             if record.was_enabled_here && unit.is_enabled().await? == Some(true) {
-                systemctl("disable", &record.name).await?;
+                unit.change_file("disable").await?;
             }
         }
         self.records.write(desired, None)

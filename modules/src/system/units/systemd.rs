@@ -5,7 +5,11 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use kraken_actors::module::resource::{Instance, Result};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::{runtime::tool, system::config_file};
+use super::links::Links;
+use crate::{
+    runtime::tool,
+    system::{config_file, name},
+};
 
 /// How long systemd may take for one job.
 const JOB_TIMEOUT: Duration = Duration::from_mins(5);
@@ -35,6 +39,11 @@ impl Unit {
 
     pub(super) fn is_masked(&self) -> bool {
         self.get("UnitFileState").starts_with("masked") || self.get("LoadState") == "masked"
+    }
+
+    /// Whether its mask ends with the next boot.
+    pub(super) fn has_runtime_mask(&self) -> bool {
+        self.get("UnitFileState") == "masked-runtime"
     }
 
     /// Says so if systemd has restarted it, and it has not run steadily since.
@@ -80,13 +89,25 @@ impl Unit {
         let unmasks = self.is_masked() && masked == Some(false);
         let differs =
             enabled.is_some() && (unmasks || self.is_enabled().await?.or(enabled) != enabled);
+        let (id, disables) = (self.get("Id"), differs && enabled == Some(false));
+        if disables && desired.is_present && Links::of(id).has_alias(name(desired)) {
+            return Err(format!("disabling {id} would remove this alias; set name: {id}").into());
+        }
         let commands = [
             ("unmask", unmasks),
+            ("unmask --runtime", unmasks),
             ("enable", differs && enabled == Some(true)),
-            ("disable", differs && enabled == Some(false)),
-            ("mask", !self.is_masked() && masked == Some(true)),
+            ("disable", disables),
+            ("mask", (!self.is_masked() || self.has_runtime_mask()) && masked == Some(true)),
         ];
         Ok(commands.into_iter().filter(|it| it.1).map(|it| it.0).collect())
+    }
+
+    /// Runs one of those commands. A unit file that is linked from elsewhere stays linked.
+    pub(super) async fn change_file(&self, command: &str) -> Result {
+        let linked = Links::of(self.get("Id")).into_unit_file();
+        let result = systemctl(command, &linked.id).await;
+        linked.create().await.and(result)
     }
 
     fn directory(&self) -> String {
@@ -125,8 +146,8 @@ pub(super) async fn show_one(name: &str) -> Result<Unit> {
 }
 
 pub(super) async fn systemctl(command: &str, name: &str) -> Result {
-    Ok(tool::run_within(&["systemctl", "--no-ask-password", command, "--", name], JOB_TIMEOUT)
-        .await?)
+    let words = ["systemctl", "--no-ask-password"].into_iter().chain(command.split(' '));
+    Ok(tool::run_within(&words.chain(["--", name]).collect::<Vec<_>>(), JOB_TIMEOUT).await?)
 }
 
 /// Starts, restarts or reloads a unit.
