@@ -225,7 +225,7 @@ impl MountPoints {
             (None, Some(wanted)) => mount(path, wanted).await?,
             (Some(_), None) => unmount(path).await?,
             (Some(current), Some(wanted)) => {
-                self.remount(path, &current, listed.as_ref(), wanted).await?;
+                self.remount(point, &current, listed.as_ref(), wanted).await?;
             }
         }
         Ok(wanted)
@@ -234,11 +234,12 @@ impl MountPoints {
     /// Changes a mounted file system. It is only unmounted if `listed` can bring it back.
     async fn remount(
         &self,
-        path: &str,
+        point: &Instance,
         current: &Mount,
         listed: Option<&Entry>,
         wanted: &Entry,
     ) -> Result {
+        let path = point.required("path")?;
         let is_in_memory = matches!(&*current.fs_type, "tmpfs" | "ramfs")
             && !listed.is_some_and(|it| options::is_bind(&it.options));
         let old = match listed {
@@ -257,6 +258,13 @@ impl MountPoints {
                 )
             };
             return replace(path, old.ok_or_else(other)?, wanted).await;
+        }
+        if point.text("options").is_none() {
+            return Ok(());
+        }
+        if let Some(option) = options::needs_new_mount(current, &wanted.options) {
+            let why = || format!("a remount cannot set {option}; unmount {path}");
+            return replace(path, old.filter(|it| *it != wanted).ok_or_else(why)?, wanted).await;
         }
         let before = listed.map_or("defaults", |it| &it.options);
         if (before == wanted.options

@@ -44,12 +44,42 @@ fn size(options: &str) -> Option<u64> {
     Some(digits.parse::<u64>().ok()?.checked_mul(1 << (10 * power))?.div_ceil(64 << 10))
 }
 
-/// The first declared option that is not in effect.
-pub(super) fn missing(mount: &Mount, options: &str) -> Option<&'static str> {
+/// The first declared option that is not in effect, and that only a new mount can set.
+pub(super) fn needs_new_mount<'a>(mount: &Mount, options: &'a str) -> Option<&'a str> {
+    let defaults = if mount.fs_type == "tmpfs" { "mode=1777,uid=0,gid=0" } else { "" };
+    let differs = |option: &str| {
+        let (name, declared) = option.split_once('=').unwrap_or((option, ""));
+        let actual = |name: &str| {
+            let mut all = mount.fs_options.split(',').chain(defaults.split(','));
+            all.find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+        };
+        Some(match name {
+            "mode" | "uid" | "gid" | "fmask" | "dmask" | "file_mode" | "dir_mode" | "subvolid" => {
+                actual(name)?.parse::<u64>().ok()? != declared.parse::<u64>().ok()?
+            }
+
+            "subvol" => actual(name)?.trim_matches('/') != declared.trim_matches('/'),
+            _ if !mount.fs_type.starts_with("nfs") => false,
+            "vers" | "nfsvers" => !actual("vers")?.starts_with(declared),
+            "sec" => !declared.split(':').any(|it| actual(name).is_none_or(|found| found == it)),
+            "soft" => has(&mount.fs_options, "hard") && !has(options, "hard"),
+            "hard" => has(&mount.fs_options, "soft") && !has(options, "soft"),
+            _ => false,
+        })
+    };
+    let is_last = |it: &&str| options.rsplit(',').find(|other| key(other) == key(it)) == Some(it);
+    options.split(',').filter(is_last).find(|it| !is_bind(options) && differs(it) == Some(true))
+}
+
+/// The first option that is declared or implied, and not in effect.
+pub(super) fn missing<'a>(mount: &Mount, options: &'a str) -> Option<&'a str> {
+    // These imply `nosuid` and `nodev`.
+    let is_for_users = ["user", "users", "owner", "group"].iter().any(|it| has(options, it));
+    let is_default = |it| it == "rw" || !is_for_users && ["suid", "dev", "exec"].contains(&it);
     let is_writable = WRITABLE.contains(&&*mount.fs_type) && !is_bind(options);
     let differs = |(on, off): (&'static str, &'static str)| {
         let declared = options.rsplit(',').find(|it| [on, off].contains(it));
-        let is_on = declared.or((is_writable && off == "rw").then_some(off))? == on;
+        let is_on = declared.or((is_writable && is_default(off)).then_some(off))? == on;
         (is_on != (has(&mount.options, on) || has(&mount.fs_options, on))).then_some(if is_on {
             on
         } else {
@@ -59,13 +89,20 @@ pub(super) fn missing(mount: &Mount, options: &str) -> Option<&'static str> {
     // A bind has no file system options of its own.
     let flags = FLAGS.into_iter().take(if is_bind(options) { 6 } else { FLAGS.len() });
     let sizes = size(options).zip(size(&mount.fs_options)).filter(|_| mount.fs_type == "tmpfs");
-    flags.into_iter().find_map(differs).or(sizes.filter(|it| it.0 != it.1).map(|_| "its size"))
+    let size = sizes.filter(|it| it.0 != it.1).map(|_| "its size");
+    flags.into_iter().find_map(differs).or(size).or_else(|| needs_new_mount(mount, options))
 }
 
 /// The options of a remount from `old` to `new`. An error names one that only a new mount drops.
 pub(super) fn remount(mount: &Mount, old: &str, new: &str) -> Result<String, String> {
     let mut all = vec!["remount"];
-    all.extend(FLAGS.into_iter().filter(|it| has(old, it.0) && !has(new, it.0)).map(|it| it.1));
+    let had = |flag| {
+        has(old, flag)
+            || FLAGS[1..4].iter().any(|it| it.0 == flag)
+                && has(&mount.options, flag)
+                && !is_bind(new)
+    };
+    all.extend(FLAGS.into_iter().filter(|it| had(it.0) && !has(new, it.0)).map(|it| it.1));
     let is_in = |options: &str, option| options.split(',').any(|it| key(it) == key(option));
     for dropped in old.split(',').filter(|it| !is_in(new, it) && is_in(&mount.fs_options, it)) {
         match TMPFS_DEFAULTS.iter().find(|it| mount.fs_type == "tmpfs" && key(it) == key(dropped)) {
@@ -83,6 +120,15 @@ mod tests {
     use crate::runtime::mounts::table::mounts;
 
     #[test]
+    fn negotiated_values_count_as_the_declared_ones() {
+        let mount = &mounts(b"9 1 0:4 / /m rw - nfs4 a:/b rw,vers=4.2,rsize=8192,hard,sec=sys")[0];
+        assert_eq!(missing(mount, "nfsvers=4,rsize=1048576,sec=krb5:sys"), None);
+        for option in ["vers=3", "nfsvers=4.1", "soft", "sec=krb5p"] {
+            assert_eq!(missing(mount, option), Some(option));
+        }
+    }
+
+    #[test]
     fn options_are_compared_in_both_directions_and_dropped_ones_are_reset() {
         let mount = &mounts(b"9 1 0:4 / /m rw,noatime - tmpfs tmpfs ro,size=1024k,mode=700")[0];
         for (declared, expected) in [
@@ -90,6 +136,8 @@ mod tests {
             ("defaults", Some("rw")),
             ("ro,nosuid", Some("nosuid")),
             ("ro,size=2M", Some("its size")),
+            ("ro,mode=1,mode=0700,uid=0,gid=adm", None),
+            ("ro,uid=5", Some("uid=5")),
         ] {
             assert_eq!(missing(mount, declared), expected, "{declared}");
         }
