@@ -66,6 +66,11 @@ pub(crate) async fn query_within(
     exchange(words, "", limit).await
 }
 
+/// The standard output of a command, whatever its exit status.
+pub(crate) async fn output(words: &[impl AsRef<str>], limit: Duration) -> Result<String, String> {
+    Ok(capture(&call(words), "", limit).await?.1)
+}
+
 /// Runs a command with a short input, which other users must not see among its arguments.
 pub(crate) async fn feed(words: &[impl AsRef<str>], input: &str) -> Result<(), String> {
     exchange(words, input, CHANGE_TIMEOUT).await.map(drop)
@@ -76,16 +81,17 @@ async fn exchange(
     input: &str,
     limit: Duration,
 ) -> Result<String, String> {
+    let call = call(words);
+    let (finished, output) = capture(&call, input, limit).await?;
+    if finished.status.success() { Ok(output) } else { Err(failure(&call, &finished)) }
+}
+
+async fn capture(call: &Call, input: &str, limit: Duration) -> Result<(Finished, String), String> {
     let filled = io::pipe()
         .and_then(|(reader, mut writer)| writer.write_all(input.as_bytes()).map(|()| reader));
-    let (call, input) =
-        (call(words), fs::File::from(OwnedFd::from(filled.map_err(|error| error.to_string())?)));
-    let (finished, output) = Box::pin(command::capture(&call, input, limit))
+    let input = fs::File::from(OwnedFd::from(filled.map_err(|error| error.to_string())?));
+    let (finished, output) = Box::pin(command::capture(call, input, limit))
         .await
         .map_err(|it| format!("{}: {it}", call.program))?;
-    if finished.status.success() {
-        Ok(String::from_utf8_lossy(&output).into_owned())
-    } else {
-        Err(failure(&call, &finished))
-    }
+    Ok((finished, String::from_utf8_lossy(&output).into_owned()))
 }

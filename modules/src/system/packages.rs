@@ -120,9 +120,21 @@ async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
         // A package that comes back takes the place of its replacement.
         packages.last().map(|it| declared::undone(it)).unwrap_or_default()
     };
-    Declared::beside(packages).check(&plan, is_removal, &may_go)?;
+    Declared::beside(packages).check_apt(&plan, is_removal, &may_go)?;
     let removes = plan.lines().any(|it| it.starts_with("Remv "));
     transaction(&[&APT, if removes { &[] } else { &["--no-remove"] }, command]).await
+}
+
+/// Installs with dnf if its plan agrees with all declarations.
+async fn dnf_install(words: &[&str], packages: &[&Instance]) -> Result {
+    let command = [&["--setopt=clean_requirements_on_remove=false", "install"], words].concat();
+    let simulation = [&["dnf", "--assumeno", DNF[3]], &command[..], &["--allowerasing"]].concat();
+    // If it has no plan, the transaction says why.
+    let plan = tool::output(&simulation, TRANSACTION_TIMEOUT).await?;
+    let may_go = packages.last().map(|it| declared::undone(it)).unwrap_or_default();
+    Declared::beside(packages).check_dnf(&plan, &may_go)?;
+    let removes = plan.lines().any(|it| it.starts_with("Removing"));
+    transaction(&[&DNF, &command, if removes { &["--allowerasing"] } else { &[] }]).await
 }
 
 async fn remove(packages: &[&Instance]) -> Result {
@@ -200,7 +212,8 @@ impl Packages {
                 .iter()
                 .filter(|(name, it)| it.is_some() && has_version(&installed, name, **it));
             words.extend(held.map(|(name, version)| word(name, *version)));
-            words.extend(declared.absent.iter().map(|it| format!("--exclude={it}")));
+            let absent = declared.absent.iter().filter(|it| !installed.contains_key(**it));
+            words.extend(absent.map(|it| format!("--exclude={it}")));
         }
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match count {
@@ -208,7 +221,7 @@ impl Packages {
             _ if uses_apt() => {
                 apt(&[&["install", "--allow-downgrades"], &words[..]].concat(), packages).await?;
             }
-            _ => transaction(&[&DNF, &["install"], &words]).await?,
+            _ => dnf_install(&words, packages).await?,
         }
         let automatic = automatic()?;
         let marked: Vec<&str> =

@@ -59,19 +59,17 @@ impl<'a> Declared<'a> {
         }
     }
 
-    /// Checks the output of `apt-get --simulate`. `may_go` has more packages that may be removed.
-    pub(super) fn check(
+    /// Checks what a transaction removes. `may_go` has more packages that may be removed.
+    fn check_removed<'b>(
         &self,
-        plan: &str,
+        removed: impl Iterator<Item = &'b str>,
         is_removal: bool,
         may_go: &BTreeSet<String>,
     ) -> Result<(), String> {
-        let lines =
-            |action| plan.lines().filter_map(move |it| it.strip_prefix(action)?.split_once(' '));
         let is_kept = |it: &&str| {
             !self.absent.contains(it) && (self.present.contains_key(it) || !may_go.contains(*it))
         };
-        let others: Vec<&str> = lines("Remv ").map(|it| bare(it.0)).filter(is_kept).collect();
+        let others: Vec<&str> = removed.filter(is_kept).collect();
         if !others.is_empty() {
             let (relation, also) =
                 if is_removal { ("is needed by", " too") } else { ("conflicts with", "") };
@@ -80,6 +78,41 @@ impl<'a> Declared<'a> {
                 others.join(", ")
             ));
         }
+        Ok(())
+    }
+
+    /// Checks the table that `dnf install --assumeno` prints. A successor may replace a package that is
+    /// not declared.
+    pub(super) fn check_dnf(&self, plan: &str, may_go: &BTreeSet<String>) -> Result<(), String> {
+        let (mut heading, mut added, mut removed) = ("", BTreeSet::new(), BTreeSet::new());
+        for line in plan.lines() {
+            match line.split_whitespace().collect::<Vec<_>>()[..] {
+                [first, ..] if !line.starts_with(' ') => heading = first,
+                ["replacing", name, ..] => {
+                    // dnf 4 appends the architecture.
+                    let names = [name, name.rsplit_once('.').map_or(name, |it| it.0)];
+                    removed.extend(names.into_iter().find(|it| self.present.contains_key(it)));
+                }
+                // The rest of a long row.
+                _ if line.starts_with("  ") => {}
+                [name, ..] if heading.starts_with("Removing") => drop(removed.insert(name)),
+                [name, ..] => drop(added.insert(name)),
+                [] => {}
+            }
+        }
+        self.check_removed(removed.difference(&added).copied(), false, may_go)
+    }
+
+    /// Checks the output of `apt-get --simulate`.
+    pub(super) fn check_apt(
+        &self,
+        plan: &str,
+        is_removal: bool,
+        may_go: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        let lines =
+            |action| plan.lines().filter_map(move |it| it.strip_prefix(action)?.split_once(' '));
+        self.check_removed(lines("Remv ").map(|it| bare(it.0)), is_removal, may_go)?;
         for (name, rest) in lines("Inst ").map(|(name, rest)| (bare(name), rest)) {
             let version =
                 rest.split_once('(').and_then(|it| it.1.split(' ').next()).unwrap_or_default();
