@@ -51,6 +51,33 @@ async fn files_are_previewed_saved_and_restored() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_undo_restores_each_file_that_a_path_has_led_to() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    scenario(&cluster, "moved_files").await?;
+    cluster.kill9("n1")?;
+    cluster.linked(&["n1"], "DOWN", PATIENCE).await?;
+    scenario(&cluster, "disconnected_drift").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn services_are_previewed_and_refreshed_like_other_resources() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "service_refresh").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bash_scaffold_passes_the_conformance_suite() -> Result<()> {
+    on_a_fleet(Shape::of(1, 0), "scaffold_conforms bash").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_python_scaffold_passes_the_conformance_suite_and_a_greedy_type_does_not() -> Result<()>
+{
+    on_a_fleet(Shape::of(1, 0), "scaffold_conforms python").await?;
+    on_a_fleet(Shape::of(1, 0), "greedy_type").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_resource_type_in_python_has_all_that_built_in_ones_have() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "program_type").await
 }
@@ -180,4 +207,9 @@ async fn built_in_types_pass_the_conformance_suite() -> Result<()> {
 #[ignore = "run .ci/run long machines"]
 async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
     on_machines("kernel").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusual_key_files_unit_links_and_hidden_files_are_given_back() -> Result<()> {
+    on_machines("unusual_server").await
 }

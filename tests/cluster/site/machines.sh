@@ -139,6 +139,21 @@ packages() {
   on n1 "$@" probe-tool
 }
 
+dnf_transactions() {
+  local before
+  before=$(revision)
+  printf '%s\n' 'Name: probe-heir' 'Version: 1' 'Release: 1' 'Summary: test' 'License: none' 'Obsoletes: probe-tool' \
+    %description %files >n1/spec
+  on n1 sh -ec 'rpmbuild --quiet -bb --define "_rpmdir /srv/dnf" /spec; rm -r /srv/dnf/repodata; createrepo_c --quiet /srv/dnf
+    dnf -qy --refresh install probe-mailer-a probe-client'
+  want packages 'packages: {probe-tool: {}, probe-heir: {}}'
+  soon says 'conflicts with probe-tool' kraken why n1
+  have packages 'packages: {probe-mailer-c: {}, probe-mailer-a: {state: ABSENT}}'
+  on n1 rpm --query probe-client probe-mailer-c
+  undo_to "$before"
+  on n1 rpm --query probe-client probe-mailer-a probe-tool
+}
+
 accounts() {
   have accounts 'userGroups: {hpc: {gid: 4000}}, users: {batch: {uid: 4001, groups: [hpc]}},
     files: {own: {path: /home/batch/own, owner: batch}}'
@@ -241,6 +256,7 @@ fcntl.lockf(lock := open("/var/lib/dpkg/lock-frontend", "w"), fcntl.LOCK_EX); ti
   grep 'Commandline.*probe-app probe-lib=1.0' n1/var/log/apt/history.log
   rm n1/usr/bin/apt-get
   packages rpm --query
+  dnf_transactions
   mounts
 }
 

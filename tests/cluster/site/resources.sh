@@ -81,6 +81,67 @@ originals() {
   holds n1 kept first
 }
 
+# What is known of one file is not applied to another at the same path.
+moved_files() {
+  local folder=n1/$FILES before
+  kraken label n1 role=old
+  mkdir "$folder"/{v1,v2,saved}
+  echo first >"$folder/v1/conf"
+  echo second | tee "$folder"/{v2/{conf,made},saved/made}
+  ln -s v1 "$folder/current"
+  before=$(revision)
+  profile old role=old 'files: {conf: {path: current/conf, content: ours}, made: {path: current/made, content: ours},
+    moved: {path: app/made, content: ours}, swapped: {content: ours}}'
+  converged n1
+  ln -sfn v2 "$folder/current"
+  mv "$folder"/{saved,app}/made
+  soon says oursoursours cat "$folder"/{v2,app}/*
+  kraken set profile/old node/files/swapped/{content-,directory=true}
+  converged n1
+  [[ -d $folder/swapped ]]
+  kraken set profile/old mode=observe
+  converged n1
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(cat "$folder"/{v1/conf,{v2,app}/*} | xargs) = 'first second second second' && ! -e $folder/swapped ]]
+
+  profile old role=old 'files: {conf: {content: ours}}'
+  kraken apply -f - <<<'{kind: profile, name: audit, cfg: {selector: role=old, mode: observe, node: {files: {conf: {content: ours}}}}}'
+  soon holds n1 conf ours
+  echo drift >"$folder/conf"
+  soon holds n1 conf ours
+  kraken drift --exit-code
+}
+
+disconnected_drift() { exits 5 'n1 not connected' kraken drift --exit-code; }
+
+service_refresh() {
+  mkdir tree
+  echo one >tree/a
+  printf 'trap "echo reload >>$1" HUP; echo start >>$1; while sleep 0.1; do :; done' >daemon
+  kraken label n1 role=app
+  local node="files: {hard: {content: a}, soft: {content: a, notifyReload: [services/app]}, tree: {source: $PWD/tree}},
+    services: {app: {command: sh, args: [$PWD/daemon, $PWD/app.log], restartOn: [files/hard]},
+      side: {command: sh, args: [$PWD/daemon, $PWD/side.log], restartOn: [services/app], watch: {restart: [tree]}}}"
+  profile app role=app "$node"
+  logged start start
+  echo two >tree/b
+  profile app role=app "$node"
+  logged '' start
+  says 'services/app: it is reloaded' kraken set profile/app node/files/soft/content=b --plan
+  kraken set profile/app node/files/soft/content=b
+  logged reload ''
+  kraken set profile/app node/files/{hard,soft}/content=c
+  logged start start
+  echo drift >"n1/$FILES/hard"
+  logged start start
+  says 'services/app: *cannot start yet' kraken set profile/app node/services/app/command=/typo --plan
+}
+
+# logged APP SIDE: what the two services have logged since the last call.
+logged() { soon has_logged "$@" && converged n1 && has_logged "$@" && truncate -s 0 {app,side}.log; }
+has_logged() { diff <(echo "$(<app.log)/$(<side.log)") - <<<"$1/$2"; }
+
 # own_type COMMAND..: the command validates a file.
 own_type() {
   local rules=n1/data/modules/rules meet="touch $PWD/met.\$\$; until test \$(ls $PWD/met.* | wc -l) -ge 4; do sleep 0.2; done"
@@ -128,17 +189,32 @@ END
   fails 'cannot be rendered' "$@" own.yaml
 }
 
-program_type() {
-  kraken module new shell --resource --lang bash
-  kraken module test shell
-  kraken module new rules --resource --lang python
+# scaffold_conforms LANGUAGE
+scaffold_conforms() {
+  kraken module new rules --resource --lang "$1"
   kraken module test rules
-  cp -r rules greedy
+}
+
+greedy_type() {
+  kraken module new greedy --resource --lang python
   sed -i 's/if "text" in settings or .*/if True:/' greedy/main.py
   fails 'take over ?mode?*other settings undeclared' kraken module test greedy
+}
+
+program_type() {
+  local before
+  before=$(revision)
+  kraken module new rules --resource --lang python
   kraken module add rules
   converged n1
   own_type kraken validate rules/module.yaml
+
+  # The program stays until it has restored its resources.
+  profile own role=own 'rules: {old: {text: ours}}'
+  converged n1
+  kraken rollback "$before" --all
+  converged n1
+  grep -x mine n1/data/modules/rules/old
 }
 
 # compiled_type PROGRAM

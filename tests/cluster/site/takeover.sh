@@ -198,6 +198,10 @@ file_systems() {
   [[ $(on n1 findmnt -no OPTIONS /data) != *@(noatime|size=2048k)* ]]
   on n1 mount -o remount,ro /data
   soon on n1 touch /data/file
+  on n1 sh -ec 'cp /bin/true /data; mount -o remount,noexec /data'
+  soon on n1 /data/true
+  want disks "mounts: {data: {path: /data, $tmpfs, options: mode=700}}"
+  soon says 'cannot set mode=700' kraken why n1
   have disks "mounts: {inner: {path: /m/inner, $tmpfs}, outer: {path: /m, $tmpfs}}"
   soon on n1 mountpoint /m/inner
   on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
@@ -239,9 +243,92 @@ behaviour() {
   transactions
 }
 
+# rotates USER: replaces the key `old` of a user by `new`, and undoes that.
+rotates() {
+  local before
+  logs_in old 22 "$1"
+  inventory >original
+  before=$(revision)
+  have keys "users: {$1: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  logs_in new 22 "$1"
+  not logs_in old 22 "$1"
+  cmp n1/root/old.pub n1/etc/team.pub
+  undo_to "$before"
+  inventory | diff original -
+}
+
+key_files() {
+  local user
+  on n1 sh -ec 'for user in locked dotfiles shared central full; do useradd -m -p "*" $user; mkdir /home/$user/.ssh; done
+    mkdir /etc/ssh/keys /var/www
+    tee </root/old.pub ~locked/.ssh/authorized_keys ~dotfiles/keys /etc/team.pub /etc/ssh/keys/central
+    ln -s ../keys ~dotfiles/.ssh/authorized_keys; ln -s /etc/team.pub ~shared/.ssh/authorized_keys
+    chown -Rh dotfiles: ~dotfiles; chown -Rh shared: ~shared
+    printf "Match User central\nAuthorizedKeysFile /etc/ssh/keys/%%u\n" >>/etc/ssh/sshd_config; systemctl restart ssh
+    mount -t tmpfs -o size=16k,mode=700,uid=full tmpfs ~full'
+  for user in locked dotfiles shared central; do rotates $user; done
+
+  have keys "users: {full: {authorizedKeys: [$(key old), $(key new)]}}"
+  not on n1 cp /dev/zero /home/full/ballast
+  have keys "users: {full: {authorizedKeys: [$(key new)]}}"
+  not logs_in old 22 full
+  logs_in new 22 full
+  on n1 sh -ec 'rm ~full/ballast; chgrp adm ~full; chmod 770 ~full'
+  not logs_in new 22 full
+  soon says 'others may write to /home/full' kraken why n1
+  want keys "users: {ops: {authorizedKeys: [$(head -c 60 n1/root/new.pub)]}}"
+  soon says 'is incomplete' kraken why n1
+
+  # A user cannot lead the agent to a directory of root's.
+  on n1 sh -ec 'rm -r ~shared/.ssh; ln -s /etc/ssh/keys ~shared/.ssh'
+  want keys "users: {shared: {authorizedKeys: [$(key new)]}}"
+  soon says 'Permission denied' kraken why n1
+  [[ $(ls n1/etc/ssh/keys) = central ]]
+  have keys ''
+}
+
+unit_links() {
+  local before
+  printf '[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' >n1/opt/linked.service
+  on n1 sh -ec 'systemctl enable --now ssh /opt/linked.service; systemctl add-wants graphical.target ssh'
+  inventory >original
+  before=$(revision)
+  have links 'units: {ssh: {enabled: false}, linked: {enabled: false}}'
+  on n1 systemctl restart linked
+  undo_to "$before"
+  inventory | diff original -
+  want links 'units: {sshd: {enabled: false}}'
+  soon says 'set name: ssh.service' kraken why n1
+  on n1 systemctl mask --runtime fstrim.timer
+  have links 'units: {fstrim.timer: {state: STOP, masked: true}}'
+  [[ -L n1/etc/systemd/system/fstrim.timer ]]
+  have links 'units: {fstrim.timer: {state: STOP, masked: false}}'
+}
+
+# A mount puts other files at the managed paths.
+hidden_files() {
+  local before
+  on n1 sh -ec 'mkdir /app /volume; echo below >/app/conf; echo above | tee /volume/conf /volume/made'
+  before=$(revision)
+  have hidden 'files: {conf: {path: /app/conf, content: ours}, made: {path: /app/made, content: ours}}'
+  on n1 mount --bind /volume /app
+  soon says oursours cat n1/volume/{conf,made}
+  undo_to "$before"
+  on n1 umount /app
+  [[ $(cat n1/{app,volume}/* | xargs) = 'below above above' ]]
+}
+
+unusual_server() {
+  set_up_by_hand
+  key_files
+  unit_links
+  hidden_files
+}
+
 # conforms TYPE NAME FIRST SECOND SHOW
 conforms() {
   samples "${@:2}" >m1/root/test.yaml
+  [[ $1 != @(services|execs) ]] || echo '  createdOnly: true' >>m1/root/test.yaml
   on m1 /usr/local/bin/kraken module test --type "$1" /root
 }
 
@@ -273,5 +360,7 @@ conformance() {
     'cat /proc/sys/net/ipv4/ip_default_ttl; grep -rh ttl /etc/sysctl.d'
   conforms packages p 'name: probe-lib, version: "1.0"' 'name: probe-lib, version: "2.0"' 'dpkg --status probe-lib'
   conforms units u 'name: probe, enabled: true' 'name: probe, enabled: false' 'systemctl is-active probe; systemctl is-enabled probe'
+  conforms services s 'command: sleep, args: ["7001"]' 'command: sleep, args: ["7002"]' 'pgrep -afx "sleep 700." | cut -d" " -f2-'
+  conforms execs e 'apply: [sh, -c, "echo one >/e"]' 'apply: [sh, -c, "echo two >/e"]' 'cat /e'
   conforms files c 'path: /c, directory: true, mode: "0700"' 'path: /c, directory: true, mode: "1777"' 'stat -c %a /c'
 }

@@ -15,7 +15,7 @@ use tokio::{process::Command, time::timeout};
 use crate::{PATIENCE, wait_calmly};
 
 /// How long a line may take: it may build a program.
-const LINE_MAX: Duration = Duration::from_mins(5);
+const LINE_MAX: Duration = Duration::from_mins(10);
 
 /// A folder and an environment. Each line has a shell of its own.
 #[derive(Debug, Clone)]
