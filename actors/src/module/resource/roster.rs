@@ -85,7 +85,10 @@ pub fn withdrawn(node: &ObjectView, top: &str) -> Vec<(Path, Option<Value>)> {
 /// The followers of all resources of a node.
 pub fn followers(node: &ObjectView) -> Followers {
     let Some(types) = node.dsc.get(resource::REFRESHABLE) else { return Followers::new() };
-    resource::followers(&node.cfg, |top| types.texts().any(|it| it == top))
+    resource::followers(&node.cfg, |prefix| {
+        types.texts().any(|it| it == resource::type_name(prefix))
+            && !resource::is_observed(&node.cfg, prefix)
+    })
 }
 
 fn basis(node: &ObjectView) -> Option<Basis> {

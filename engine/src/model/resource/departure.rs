@@ -49,8 +49,10 @@ impl Transition<'_> {
     /// The tombstones and marks to add to the new Cfg.
     pub fn departures(&self) -> State {
         let Self { schema, before, after, .. } = *self;
-        let can_refresh =
-            |top: &str| schema.resource_type(&format!("/{top}/")).is_some_and(|it| it.refresh);
+        let can_refresh = |prefix: &str| {
+            schema.resource_type(prefix).is_some_and(|it| it.refresh)
+                && (!is_observed(before, prefix) || self.undoes_observed(prefix))
+        };
         let followers = LazyCell::new(|| followers(before, can_refresh));
         let heirs = LazyCell::new(|| identities(schema, after));
         let mut values = BTreeMap::new();

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use petgraph::{algo::kosaraju_scc, graph::DiGraph};
 
 use super::{
-    NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving, is_observed,
-    resolve, split, type_name,
+    NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving, resolve, split,
 };
 use crate::model::{schema::Schema, state::State};
 
@@ -190,7 +189,7 @@ pub(super) fn find_cycle(schema: &Schema, cfg: &State) -> Option<Vec<String>> {
     cycles(&all).into_iter().next()
 }
 
-/// The followers of each resource. `can_refresh` gets the name of a type.
+/// The followers of each resource. `can_refresh` gets the prefix of a resource.
 pub fn followers(cfg: &State, can_refresh: impl Fn(&str) -> bool) -> Followers {
     let mut all = Followers::new();
     for (path, value) in cfg.iter().filter(|it| it.1.as_list().is_some()) {
@@ -201,7 +200,7 @@ pub fn followers(cfg: &State, can_refresh: impl Fn(&str) -> bool) -> Followers {
         for other in value.texts().flat_map(|it| resolve(cfg, it)) {
             let own = prefix.to_owned();
             let (source, follower) = if watch.is_some() { (other, own) } else { (own, other) };
-            if can_refresh(type_name(&follower)) && !is_observed(cfg, &follower) {
+            if can_refresh(&follower) {
                 all.entry(source).or_default().push((follower, refresh));
             }
         }
