@@ -160,8 +160,7 @@ impl Counts {
         let count = self.of(failure.step);
         count.relapses = count.relapses.saturating_add(1);
         count.failures = count.relapses - 1;
-        let longest_ms = if failure.tries.disruptive { u64::MAX } else { RELAPSE_PAUSE_MS_MAX };
-        self.fail_for(failure, longest_ms);
+        self.fail(failure);
     }
 
     /// The step has succeeded: its failures are forgotten, but not how often it did not last.
@@ -181,15 +180,13 @@ impl Counts {
     /// Counts a failure and says when to try again: exponential, with jitter that is the same on
     /// every machine, between a half and the whole of the wait.
     pub(super) fn fail(&mut self, failure: &Failure<'_>) -> Count {
-        self.fail_for(failure, u64::MAX)
-    }
-
-    fn fail_for(&mut self, failure: &Failure<'_>, longest_ms: u64) -> Count {
         let Failure { step, error, tries, uid, now } = failure;
         let count = self.of(step);
         count.succeeded_at = None;
         count.failures = count.failures.saturating_add(1);
         (*error).clone_into(&mut count.error);
+        let has_worked = count.relapses > 0 && !tries.disruptive;
+        let longest_ms = if has_worked { RELAPSE_PAUSE_MS_MAX } else { u64::MAX };
         let wait = tries.pause_ms(count.failures).min(longest_ms);
         let seed = format!("{uid} {step} {}", count.failures);
         let jitter = xxh3_64(seed.as_bytes()) % (wait / 2).saturating_add(1);

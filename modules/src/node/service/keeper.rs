@@ -258,7 +258,7 @@ impl Keeper {
             None => self.launch(slot, desired, &prepared, ask).await?,
         };
         up.secrets.get_or_init(|| prepared.secrets.clone());
-        let outcome = self.await_ready(&up, &prepared, ask).await;
+        let outcome = self.await_ready(slot, &up, &prepared, ask).await;
         if outcome.is_ok() {
             up.members.look();
             // What is not held is asked of the module once more, and told then.
@@ -276,11 +276,18 @@ impl Keeper {
         outcome
     }
 
-    async fn await_ready(&self, up: &Arc<Up>, prepared: &Prepared, ask: &Mutate) -> Outcome {
+    async fn await_ready(
+        &self,
+        slot: &Slot,
+        up: &Arc<Up>,
+        prepared: &Prepared,
+        ask: &Mutate,
+    ) -> Outcome {
         let Prepared { launch, ready, secrets } = prepared;
         let pid = up.identity.pid;
         let deadline = Instant::now() + ready.timeout;
         let subject = self.subject(up, launch, secrets, &ask.object);
+        let steady = slot.probation(up).map(tokio::time::sleep);
         let probing = async {
             if ready.probe == Probe::Alive {
                 tokio::time::sleep(SETTLE).await;
@@ -290,6 +297,9 @@ impl Keeper {
             loop {
                 let left = deadline.saturating_duration_since(Instant::now());
                 let Err(why) = probe::attempt(&ready.probe, &subject, left).await else {
+                    if let Some(steady) = steady {
+                        steady.await;
+                    }
                     return Ok(());
                 };
                 if Instant::now() + wait >= deadline {
@@ -356,8 +366,9 @@ impl Keeper {
         self.keep_log(slot, &up);
         let (keeper, slot, watched) = (self.clone(), slot.clone(), up.clone());
         kraken_actors::task::spawn(async move {
-            let exit = watched.identity.ended().await;
+            let (since, exit) = (Instant::now(), watched.identity.ended().await);
             let asked = watched.asked.load(Ordering::Acquire);
+            slot.note_crash(&watched, (!asked && exit.is_crash()).then(|| since.elapsed()));
             let mut end = ending::end_of(&watched.identity, exit, asked);
             if !asked {
                 if ending::end_left(&slot, &watched).await && exit.is_success() {

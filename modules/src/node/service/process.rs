@@ -111,6 +111,16 @@ impl Identity {
 }
 
 impl Exit {
+    /// Whether the process failed by itself, and was not ended from outside.
+    pub(crate) fn is_crash(self) -> bool {
+        !matches!(
+            self,
+            Self::Code(0)
+                | Self::Unknown
+                | Self::Killed(Signal::SIGKILL | Signal::SIGTERM | Signal::SIGINT)
+        )
+    }
+
     /// Whether the process said that all was well.
     pub(crate) fn is_success(self) -> bool {
         self == Self::Code(0)

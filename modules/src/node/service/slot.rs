@@ -7,6 +7,7 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use kraken_engine::model::{
@@ -26,6 +27,8 @@ use crate::runtime::limits::Limits;
 
 /// Most events of one service that wait to be told; the oldest goes first.
 const NEWS_MAX: usize = 16;
+/// A crash after a shorter run may be part of a crash loop.
+const STEADY: Duration = Duration::from_secs(10);
 
 /// One service of the node.
 pub(super) struct Slot {
@@ -54,6 +57,8 @@ struct Inner {
     held_to: Option<Limits>,
     /// Its limits were told, and are to be taken back when there are none.
     told_limits: bool,
+    /// The spec and the length of its last run, if that crashed early.
+    crash: Option<(String, Duration)>,
 }
 
 /// What a service does.
@@ -121,6 +126,7 @@ impl Slot {
             news: Vec::new(),
             held_to: None,
             told_limits: false,
+            crash: None,
         };
         Self {
             name,
@@ -258,6 +264,17 @@ impl Slot {
     pub(super) fn stopped(&self) {
         let mut inner = self.lock();
         (inner.phase, inner.restarts) = (Phase::Stopped, 0);
+    }
+
+    /// Records after what time a run crashed, if it did.
+    pub(super) fn note_crash(&self, up: &Up, after: Option<Duration>) {
+        self.lock().crash =
+            after.filter(|it| *it < STEADY && !self.is_task).map(|it| (up.spec.clone(), it));
+    }
+
+    /// How long a run must last to be ready, so that a crash loop never counts as running.
+    pub(super) fn probation(&self, up: &Up) -> Option<Duration> {
+        self.lock().crash.as_ref().filter(|it| it.0 == up.spec).map(|it| STEADY.min(it.1 * 2))
     }
 
     /// Its process has ended.
