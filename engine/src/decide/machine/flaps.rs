@@ -35,8 +35,12 @@ impl Machine {
     }
 }
 
-/// How often a path may come back to where it was; [`u32::MAX`]: for ever, as it does so by itself.
+/// How often a path may return to an earlier value; [`u32::MAX`] for no limit.
 pub(super) fn flaps_max(kind: &KindCatalog, path: &Path) -> u32 {
+    // A quarantine would stop urgent work, such as revoking a key that somebody keeps adding.
+    if kind.schema.resource_type(path.as_str()).is_some_and(|it| it.recover) {
+        return u32::MAX;
+    }
     let rule = kind.schema.rule_at(path);
     rule.and_then(|rule| rule.flaps_max).unwrap_or(brake::FLAPS_MAX)
 }
