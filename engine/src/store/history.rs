@@ -7,6 +7,7 @@
 //!
 //! Where records are kept, and for how long, is not known here: callers hand them over in order.
 
+mod abandoned;
 mod alteration;
 mod replay;
 mod rollback;
@@ -19,6 +20,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    abandoned::Abandoned,
     alteration::{Alteration, LabelChange, PathChange, Turn},
     replay::{AtThatTime, Replay, Replayed},
     rollback::{Unrestorable, rollback},

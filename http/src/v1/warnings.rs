@@ -18,6 +18,8 @@ mod scope;
 mod selectors;
 mod settings;
 
+use std::collections::BTreeSet;
+
 use kraken_engine::{
     model::{dsc::Dsc, object::Object},
     store::Store,
@@ -143,6 +145,17 @@ fn findings(source: ObjectSource, store: &Store, object: Option<&Object>) -> Vec
 /// The warnings of a write or a plan that leads from one store to the other.
 pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
     Write { scope, before, after, edits: &scope.edits(before, after) }.warnings()
+}
+
+/// The warning of a rollback about resources that have left before it.
+pub(crate) fn of_abandoned(names: &BTreeSet<String>) -> Option<String> {
+    let list = report::list(names.iter().map(String::as_str));
+    (!names.is_empty()).then(|| {
+        format!(
+            "this leaves {list} unchanged, because their enforcement ended earlier; \
+         `kraken resource restore` brings back an original"
+        )
+    })
 }
 
 /// The warnings that `why` shows for an object.
