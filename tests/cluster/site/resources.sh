@@ -110,6 +110,12 @@ moved_files() {
   soon holds n1 conf ours
   echo drift >"$folder/conf"
   soon holds n1 conf ours
+  says 'files/below: unknown: the link files/link' kraken set profile/old \
+    node/files/{link/{path=current,link=v1},below/{path=current/conf,content=ours}} --plan
+  kraken set profile/old node/files/early/content=ours
+  kraken set profile/old node/files/early-
+  says 'leaves files/*early*resource restore' kraken rollback "$before" --all --plan
+  converged n1
   kraken drift --exit-code
 }
 
@@ -136,6 +142,10 @@ service_refresh() {
   echo drift >"n1/$FILES/hard"
   logged start start
   says 'services/app: *cannot start yet' kraken set profile/app node/services/app/command=/typo --plan
+
+  profile app role=app 'services: {loop: {command: sh, args: [-c, "sleep 3; exit 1"]}}'
+  soon says 'before it was ready' kraken why n1
+  not kraken wait n1 --timeout 8s
 }
 
 # logged APP SIDE: what the two services have logged since the last call.

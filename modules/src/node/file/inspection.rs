@@ -20,6 +20,22 @@ use super::{
 };
 use crate::runtime::secrets::AGE_FOR_LOOKS;
 
+/// A file below a link that changes has been compared in the wrong directory.
+fn withdraw_below_links(targets: &[Arc<Target>], results: &mut BTreeMap<String, Comparison>) {
+    let is_changed_link = |it: &&Arc<Target>| {
+        it.cfg.get(&format!("{}link", it.prefix())).is_some()
+            && results.get(&it.prefix()).is_some_and(|it| !it.is_equal())
+    };
+    let links: BTreeMap<&Path, &Name> =
+        targets.iter().filter(is_changed_link).map(|it| (&*it.at, &it.name)).collect();
+    for target in targets {
+        if let Some(link) = target.at.ancestors().skip(1).find_map(|it| links.get(it)) {
+            let why = format!("the link files/{link} will lead its path to another directory");
+            results.insert(target.prefix(), Comparison::failed(why));
+        }
+    }
+}
+
 impl Keeper {
     pub(super) async fn inspect(
         self: Arc<Self>,
@@ -103,6 +119,7 @@ impl Keeper {
                 .zip(found)
                 .map(|(it, found)| (it.prefix(), found.unwrap_or_else(Comparison::failed))),
         );
+        withdraw_below_links(&targets, &mut results);
         results
     }
 

@@ -83,7 +83,14 @@ impl Item {
     /// What a declaration makes of `found`.
     pub(super) fn declared(wanted: &Wanted, found: Option<&Self>) -> Self {
         let has = found.map_or(Access { mode: wanted.mode, uid: 0, gid: 0 }, |it| it.access);
-        let mode = if wanted.mode_asked { wanted.mode } else { has.mode };
+        let (uid, gid) = (wanted.uid.unwrap_or(has.uid), wanted.gid.unwrap_or(has.gid));
+        // `chown` clears the setuid bit of a file, and the setgid bit if the group may execute it.
+        let is_chowned = wanted.keeps_content
+            && (uid, gid) != (has.uid, has.gid)
+            && found.is_some_and(|it| matches!(it.body, Body::File(_)));
+        let cleared = if has.mode & 0o010 == 0 { 0o4000 } else { 0o6000 };
+        let kept = if is_chowned { has.mode & !cleared } else { has.mode };
+        let mode = if wanted.mode_asked { wanted.mode } else { kept };
         let body = match wanted.form {
             Form::Directory => Body::Directory,
             Form::Link => Body::Link(wanted.content.clone()),
@@ -91,9 +98,7 @@ impl Item {
                 Body::File((!wanted.keeps_content).then(|| wanted.bytes().into_owned()))
             }
         };
-        let access =
-            Access { mode, uid: wanted.uid.unwrap_or(has.uid), gid: wanted.gid.unwrap_or(has.gid) };
-        Self { body, access, extended: None }
+        Self { body, access: Access { mode, uid, gid }, extended: None }
     }
 
     pub(super) fn into_snapshot(self, is_secret: bool) -> Snapshot {
