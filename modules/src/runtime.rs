@@ -3,6 +3,7 @@
 pub(crate) mod cgroup;
 pub(crate) mod command;
 pub(crate) mod limits;
+pub(crate) mod location;
 pub(crate) mod mounts;
 pub(crate) mod processes;
 pub(crate) mod secrets;

@@ -2,7 +2,6 @@
 //!
 //! `records/<name>.json` in the module's folder holds what was written last of each file.
 
-mod location;
 mod originals;
 mod record;
 mod staged;

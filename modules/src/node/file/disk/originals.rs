@@ -19,14 +19,14 @@ use kraken_engine::model::{
     state::State,
 };
 
-use super::{
-    Error, Folder, Origin, Record, is_unchanged,
-    location::{Location, Route},
-};
-use crate::node::file::{
-    TOP, Target,
-    snapshot::{self, Body, Item},
-    wanted::{Wanted, has_secrets},
+use super::{Error, Folder, Origin, Record, is_unchanged};
+use crate::{
+    node::file::{
+        TOP, Target,
+        snapshot::{self, Body, Item},
+        wanted::{Wanted, has_secrets},
+    },
+    runtime::location::{Location, Route},
 };
 
 const CONTENT: &str = "content";

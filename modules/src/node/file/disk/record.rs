@@ -4,13 +4,13 @@ use std::{fs, path::Path, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    is_unchanged,
-    location::{Location, Route, birth},
-};
-use crate::node::file::{
-    attributes::Access,
-    wanted::{Form, Wanted},
+use super::is_unchanged;
+use crate::{
+    node::file::{
+        attributes::Access,
+        wanted::{Form, Wanted},
+    },
+    runtime::location::{Location, Route, birth},
 };
 
 /// The version of the format.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 /// A directory entry, which need not exist. It stays equal across reboots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Location {
+pub(crate) struct Location {
     /// With the links above it resolved.
     path: String,
     /// The mount point at or above it.
@@ -30,13 +30,13 @@ pub(super) struct Location {
 }
 
 /// A path to a [`Location`], valid until this is dropped.
-pub(super) struct Route {
-    pub(super) path: PathBuf,
+pub(crate) struct Route {
+    pub(crate) path: PathBuf,
     _tree: Option<OwnedFd>,
 }
 
 /// When a file was created, if its file system records that.
-pub(super) fn birth(metadata: &fs::Metadata) -> Option<SystemTime> {
+pub(crate) fn birth(metadata: &fs::Metadata) -> Option<SystemTime> {
     metadata.created().ok().filter(|it| *it > UNIX_EPOCH)
 }
 
@@ -54,7 +54,7 @@ fn is_mount_point(path: &Path) -> bool {
 }
 
 impl Location {
-    pub(super) fn of(path: &Path) -> Self {
+    pub(crate) fn of(path: &Path) -> Self {
         let resolve = |it: &Path| Some(it.canonicalize().ok()?.join(path.strip_prefix(it).ok()?));
         let path = path.ancestors().skip(1).find_map(resolve).unwrap_or_else(|| path.to_owned());
         let mount = path.ancestors().find(|it| it.parent().is_some() && is_mount_point(it));
@@ -65,17 +65,17 @@ impl Location {
     }
 
     /// Its form in the ledger.
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Reads [`key`](Self::key). An empty one stands for where `path` leads now.
-    pub(super) fn from_key(key: &str, path: &Path) -> Self {
+    pub(crate) fn from_key(key: &str, path: &Path) -> Self {
         serde_json::from_str(key).unwrap_or_else(|_| Self::of(path))
     }
 
     /// Finds it by its declared path, by its resolved one, or beneath a mount that hides it.
-    pub(super) fn route(&self, declared: &Path) -> Option<Route> {
+    pub(crate) fn route(&self, declared: &Path) -> Option<Route> {
         let visible = [declared, self.path.as_ref()].into_iter().find(|it| Self::of(it) == *self);
         visible.map(|it| Route { path: it.to_owned(), _tree: None }).or_else(|| self.hidden_route())
     }
