@@ -147,6 +147,20 @@ async fn remove(packages: &[&Instance]) -> Result {
     transaction(&[&DNF, &["--setopt=clean_requirements_on_remove=false", "remove"], &names]).await
 }
 
+/// The argument that names a package.
+fn word(name: &str, version: Option<&str>) -> String {
+    let separator = if uses_apt() { '=' } else { '-' };
+    version.map_or_else(|| name.to_owned(), |it| format!("{name}{separator}{it}"))
+}
+
+async fn install_words(words: &[&str], packages: &[&Instance]) -> Result {
+    if uses_apt() {
+        apt(&[&["install", "--allow-downgrades"], words].concat(), packages).await
+    } else {
+        dnf_install(words, packages).await
+    }
+}
+
 fn has_version(installed: &Installed, name: &str, version: Option<&str>) -> bool {
     installed.get(name).into_iter().flatten().any(|it| version.is_none_or(|version| it == version))
 }
@@ -189,10 +203,6 @@ impl Packages {
 
     async fn try_install(&self, packages: &[&Instance]) -> Result {
         let (installed, declared) = (self.installed().await?, Declared::beside(packages));
-        let separator = if uses_apt() { '=' } else { '-' };
-        let word = |name: &str, version: Option<&str>| {
-            version.map_or_else(|| name.to_owned(), |it| format!("{name}{separator}{it}"))
-        };
         // Naming a package that is installed would upgrade it.
         let missing =
             packages.iter().filter(|it| !has_version(&installed, name(it), it.text("version")));
@@ -216,12 +226,8 @@ impl Packages {
             words.extend(absent.map(|it| format!("--exclude={it}")));
         }
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        match count {
-            0 => {}
-            _ if uses_apt() => {
-                apt(&[&["install", "--allow-downgrades"], &words[..]].concat(), packages).await?;
-            }
-            _ => dnf_install(&words, packages).await?,
+        if count > 0 {
+            install_words(&words, packages).await?;
         }
         let automatic = automatic()?;
         let marked: Vec<&str> =
@@ -326,12 +332,25 @@ impl Resource for Packages {
 
     async fn save(&self, package: &Instance) -> Result<Saved> {
         let is_automatic = automatic()?.contains(bare(name(package)));
-        Ok(is_automatic.then(|| ("state".to_owned(), "automatic".to_owned())).into_iter().collect())
+        let installed = self.installed().await?;
+        let version =
+            installed.get(name(package)).and_then(|it| it.first()).filter(|_| !package.is_present);
+        let mark = is_automatic.then(|| ("state".to_owned(), "automatic".to_owned()));
+        Ok(mark.into_iter().chain(version.map(|it| ("version".to_owned(), it.clone()))).collect())
     }
 
     async fn restore(&self, package: &Instance, saved: &Saved) -> Result {
+        let is_missing = package.is_present && !self.installed().await?.contains_key(name(package));
+        if let Some(version) = saved.get("version").filter(|_| is_missing) {
+            if let Err(error) =
+                install_words(&[&word(name(package), Some(version))], &[package]).await
+            {
+                tracing::warn!(package = name(package), %error, "cannot install the removed version");
+            }
+            self.listing.take();
+        }
         self.apply(package).await?;
-        if saved.is_empty() || !package.is_present {
+        if !saved.contains_key("state") || !package.is_present {
             Ok(())
         } else {
             transaction(&[&["apt-mark", "auto", name(package)]]).await
