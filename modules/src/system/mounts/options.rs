@@ -58,7 +58,9 @@ pub(super) fn needs_new_mount<'a>(mount: &Mount, options: &'a str) -> Option<&'a
                 actual(name)?.parse::<u64>().ok()? != declared.parse::<u64>().ok()?
             }
 
-            "subvol" => actual(name)?.trim_matches('/') != declared.trim_matches('/'),
+            "subvol" | "lowerdir" | "upperdir" => {
+                actual(name)?.trim_matches('/') != declared.trim_matches('/')
+            }
             _ if !mount.fs_type.starts_with("nfs") => false,
             "vers" | "nfsvers" => !actual("vers")?.starts_with(declared),
             "sec" => !declared.split(':').any(|it| actual(name).is_none_or(|found| found == it)),
