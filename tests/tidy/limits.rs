@@ -48,6 +48,7 @@ const ROWS: &[(&str, &str)] = &[
     ("size of a file that a node saves before a change", "SAVED_BYTES_MAX"),
     ("recent versions that are kept of a resource, besides its originals", "RECENT_VERSIONS_MAX"),
     ("different files behind one path whose originals are kept", "LOCATIONS_MAX"),
+    ("earlier takeovers of a resource whose originals are kept", "TAKEOVERS_MAX"),
     ("nodes that one plan or drift report asks", "ASKED_NODES_MAX"),
     ("time for all of those nodes to answer", "ANSWERS_TIMEOUT"),
     ("size of a file whose diff or saved content a node shows", "SHOWN_BYTES_MAX"),

@@ -282,7 +282,10 @@ pub enum Op {
     },
     /// Marks the transaction as a rollback or an undo, after which nodes restore the resources that
     /// it takes away. It needs feature level 4.
-    Undo,
+    Undo {
+        /// The revision that a rollback returns to.
+        to: Option<Revision>,
+    },
 }
 
 /// The objects of one operation.

@@ -59,6 +59,8 @@ pub const LEAVING: &str = "kraken.leaving";
 /// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned. A
 /// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed.
 pub const UNDONE: &str = "kraken.undone";
+/// In the mark of a tombstone, this precedes the revision that a rollback returns to.
+pub const BACK_TO: &str = "kraken.to=";
 /// Reported of a resource with work that must not wait for its dependencies.
 pub const URGENT: &str = "kraken.urgent";
 /// Reported of a resource that existed before Kraken managed it.

@@ -61,7 +61,7 @@ impl Footprint for Op {
                 Self::Delete { .. }
                 | Self::Remove { .. }
                 | Self::Release { .. }
-                | Self::Undo
+                | Self::Undo { .. }
                 | Self::Own { .. } => 0,
             }
     }

@@ -33,7 +33,7 @@ pub(super) fn apply(
     by: Option<&By>,
     txn: &Txn,
 ) -> Result<Vec<Change>, Refusal> {
-    if txn.ops.len() > OPS_MAX + usize::from(txn.ops.last() == Some(&Op::Undo)) {
+    if txn.ops.len() > OPS_MAX + usize::from(matches!(txn.ops.last(), Some(Op::Undo { .. }))) {
         return Err(Refusal::Limit {
             what: "the number of operations".to_owned(),
             limit: OPS_MAX as u64,
@@ -123,7 +123,7 @@ impl<'a> Staged<'a> {
                 let uid = self.find(object)?.uid;
                 self.delete(uid, *force)
             }
-            Op::Undo => Ok(()),
+            Op::Undo { .. } => Ok(()),
             Op::Remove { uid, revision } => self.finish(*uid, *revision),
             Op::Release { uid, revision, floor_ms } => self.release(*uid, *revision, *floor_ms),
             Op::Own { object, owner, on_delete } => {

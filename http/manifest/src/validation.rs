@@ -123,7 +123,7 @@ impl Sense<'_> {
             | Op::Remove { .. }
             | Op::Release { .. }
             | Op::Own { .. }
-            | Op::Undo => {
+            | Op::Undo { .. } => {
                 return Vec::new();
             }
         };

@@ -105,6 +105,26 @@ moved_files() {
   converged n1
   [[ $(cat "$folder"/{v1/conf,{v2,app}/*} | xargs) = 'first second second second' && ! -e $folder/swapped ]]
 
+  # A mistyped label interrupts a takeover.
+  echo mine >"$folder/conf"
+  before=$(revision)
+  profile old role=old 'files: {conf: {content: ours}}'
+  converged n1
+  kraken label n1 role=typo
+  converged n1
+  says 'leaves files/conf unchanged' kraken rollback "$before" --all --plan
+  undone kraken label n1 role=old
+  holds n1 conf ours
+  kraken label n1 role=old
+  converged n1
+  kraken rollback "$before" --all
+  converged n1
+  holds n1 conf mine
+
+  profile old role=old 'files: {conf: {mode: "0600"}}'
+  undone profile second role=old 'files: {same: {path: conf, content: ours}}'
+  holds n1 conf mine
+
   profile old role=old 'files: {conf: {content: ours}}'
   kraken apply -f - <<<'{kind: profile, name: audit, cfg: {selector: role=old, mode: observe, node: {files: {conf: {content: ours}}}}}'
   soon holds n1 conf ours

@@ -26,6 +26,8 @@ pub struct Instance<S = Values> {
     pub is_enforced: bool,
     /// The restart and the reload that are due, each with an id that is new for each change.
     pub refreshes: BTreeMap<Refresh, String>,
+    /// The settings that it has had since it was declared, and that a write has removed.
+    pub unset: Vec<String>,
     /// The node, with its other resources.
     pub node: Arc<ObjectView>,
     pub(super) values: Values,
@@ -45,6 +47,7 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
             settings: S::default(),
             is_enforced: resource::is_enforced(cfg, &prefix),
             refreshes: BTreeMap::new(),
+            unset: Vec::new(),
             node: node.clone(),
             values: Values::new(),
             prefix,
@@ -73,29 +76,20 @@ impl Instance {
     pub(super) fn typed<S: Serialize + DeserializeOwned + Default>(
         &self,
     ) -> Result<Instance<S>, String> {
-        let Self {
-            name,
-            identity,
-            is_present,
-            settings,
-            is_enforced,
-            refreshes,
-            node,
-            values,
-            prefix,
-        } = self.clone();
-        Instance {
-            name,
-            identity,
-            is_present,
+        let it = self.clone();
+        let empty = Instance {
+            name: it.name,
+            identity: it.identity,
+            is_present: it.is_present,
             settings: S::default(),
-            is_enforced,
-            refreshes,
-            node,
-            values,
-            prefix,
-        }
-        .with(settings)
+            is_enforced: it.is_enforced,
+            refreshes: it.refreshes,
+            unset: it.unset,
+            node: it.node,
+            values: it.values,
+            prefix: it.prefix,
+        };
+        empty.with(it.settings)
     }
 }
 

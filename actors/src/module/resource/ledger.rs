@@ -58,6 +58,8 @@ pub struct Ledger {
 
 #[derive(Debug, Default)]
 struct Index {
+    /// That of the node's latest Cfg.
+    revision: i64,
     entries: BTreeMap<String, Entry>,
     /// The identities that each key in Cfg has had.
     names: BTreeMap<String, BTreeSet<String>>,
@@ -114,6 +116,16 @@ impl Ledger {
         lock(&self.index).entries.get(identity)?.existed()
     }
 
+    /// The settings that have an original of the present takeover.
+    pub(super) fn keys(&self, identity: &str) -> Vec<String> {
+        lock(&self.index).entries.get(identity).map(Entry::keys).unwrap_or_default()
+    }
+
+    /// Whether a setting is no longer enforced, and Kraken did not change it while it was.
+    pub(super) fn is_untouched(&self, identity: &str, key: &str) -> bool {
+        lock(&self.index).entries.get(identity).is_some_and(|it| it.is_untouched(key))
+    }
+
     /// Saves a version durably, before a change. It becomes the original of those claimed settings
     /// that have none.
     pub fn save(&self, claim: &Claim, snapshot: &Snapshot, is_removal: bool) -> Result<(), String> {
@@ -125,6 +137,7 @@ impl Ledger {
             }
             let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            entry.begin(claim, index.revision);
             let added =
                 entry.save(claim, Version::of(snapshot, Millis::new(whole_ms(now))), is_removal);
             if !self.folder.exists() {
@@ -165,6 +178,7 @@ impl Ledger {
     /// Follows renamed keys, and notes what Cfg no longer manages.
     pub fn follow(&self, roster: &Roster) {
         let mut index = lock(&self.index);
+        index.revision = roster.revision;
         let changed: Vec<Entry> =
             index.entries.values().filter_map(|it| it.following(roster)).collect();
         for entry in changed {
@@ -196,7 +210,8 @@ impl Ledger {
             () if undone.contains(&resource::OBSERVED) => Since::Enforced,
             () => Since::Declared,
         };
-        left.flat_map(|it| it.whole_reverts(since))
+        let back_to = mark.texts().find_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok());
+        left.flat_map(|it| it.whole_reverts(since, back_to))
             .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone)))
             .filter(|it| !it.versions.is_empty())
             .collect()

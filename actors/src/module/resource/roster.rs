@@ -30,11 +30,15 @@ pub struct Claim {
     pub location: String,
     /// The settings that it declares, and `state`.
     pub keys: BTreeSet<String>,
+    /// Those of them that are about to be changed.
+    pub changes: BTreeSet<String>,
 }
 
 /// The resources of one type.
 #[derive(Debug, Default)]
 pub struct Roster {
+    /// The revision of the Cfg; 0 if it is unknown.
+    pub(super) revision: i64,
     /// The enforced ones, by identity. Several with one identity are joined.
     pub claims: BTreeMap<String, Claim>,
     /// The keys of those that are only observed, by identity.
@@ -105,6 +109,7 @@ impl Roster {
         claim: impl Fn(&str) -> Option<Claim>,
     ) -> Self {
         let (cfg, names, mut roster) = (&node.cfg, names(node, &of.name), Self::default());
+        roster.revision = basis(node).map_or(0, |it| it.1);
         if !names.is_empty() {
             roster.followers = followers(node);
         }

@@ -76,6 +76,8 @@ struct Core {
     busy: RefCell<BTreeSet<String>>,
     /// The digests of the tombstones and marked instances that have been dealt with, by key.
     reverted: RefCell<BTreeMap<String, Value>>,
+    /// The originals from before urgent work that the ledger has yet to take, by identity.
+    unsaved: RefCell<BTreeMap<String, changes::Original>>,
     ending: CancellationToken,
 }
 
@@ -94,7 +96,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, reverted, ending) = <_>::default();
+        let (latest, templates, busy, reverted, unsaved, ending) = <_>::default();
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
             of,
@@ -107,6 +109,7 @@ impl Runtime {
             templates,
             busy,
             reverted,
+            unsaved,
             ending,
         };
         Ok(Self { _ending: core.ending.clone().drop_guard(), core: Rc::new(core), batcher: None })
@@ -209,6 +212,7 @@ impl Core {
             name: instance.name.clone(),
             identity: instance.identity.clone(),
             location: String::new(),
+            changes: BTreeSet::new(),
             keys: keys.collect(),
         }
     }
@@ -254,6 +258,12 @@ impl Core {
                 *value = rendered.map_err(MutateError::Transient)?.unwrap_or_else(|| value.clone());
             }
         }
+        let undone: Vec<&str> =
+            resource::undo_mark(&node.cfg, prefix).into_iter().flat_map(Value::texts).collect();
+        instance.unset = self.ledger.keys(&instance.identity);
+        instance
+            .unset
+            .retain(|it| it != STATE && !values.contains_key(it) && !undone.contains(&&**it));
         if self.of.refresh {
             instance.refreshes = self.refreshes.due(prefix);
         }
@@ -321,6 +331,8 @@ impl Core {
         let Comparison { state, mut differences, error, .. } = self.compare(instance, seen);
         if self.awaits_revert(instance) {
             differences.push("it has yet to be cleaned up or restored".to_owned());
+        } else if self.unsaved.borrow().contains_key(&instance.identity) {
+            differences.push("its original has yet to be saved".to_owned());
         } else if self.of.refresh
             && differences.is_empty()
             && !resource::is_observed(&instance.node.cfg, &instance.prefix)

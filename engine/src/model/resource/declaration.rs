@@ -86,6 +86,8 @@ pub struct Setting {
     pub refers_to: Vec<String>,
     /// Whether it is a path on the node. Resources at the paths above it come first.
     pub place: Option<Place>,
+    /// Where it usually is if it is not set: in this directory, under the key of its resource.
+    pub usual_parent: Option<String>,
 }
 
 /// What a resource has at a path.
@@ -279,6 +281,7 @@ impl Setting {
             irreversible: false,
             refers_to: Vec::new(),
             place: None,
+            usual_parent: None,
         }
     }
 
@@ -331,6 +334,11 @@ impl Setting {
     pub fn refers_to(mut self, name: &str) -> Self {
         self.refers_to.push(name.to_owned());
         self
+    }
+
+    /// Makes an instance without this setting wait for the mounts of `directory/KEY`.
+    pub fn usual_parent(self, directory: &str) -> Self {
+        Self { usual_parent: Some(directory.to_owned()), ..self }
     }
 
     /// Makes it a path on the node.

@@ -3,7 +3,8 @@
 //! | after the write, a resource that was enforced is | the write is | the result has |
 //! |---|---|---|
 //! | still enforced | an undo | `kraken.undone`, with the settings that it has lost |
-//! | enforced under another key | any | nothing |
+//! | enforced under another key | an undo | the same, on that key |
+//! | enforced under another key | another | nothing |
 //! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
 //! | only observed | another | nothing |
 //! | gone | another | a tombstone as `onLeave` says |
@@ -20,9 +21,9 @@ use std::{
 };
 
 use super::{
-    Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE, WATCH_KEYS,
-    fixed, followers, identity::identities, is_derived, is_leaving, is_observed, is_restored,
-    prefixes, undo_mark,
+    BACK_TO, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
+    WATCH_KEYS, fixed, followers, identity::identities, is_derived, is_leaving, is_observed,
+    is_restored, prefixes, undo_mark,
 };
 use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
 
@@ -43,6 +44,8 @@ pub struct Transition<'a> {
     pub revision: Revision,
     /// Whether the write is a rollback or an undo.
     pub is_undo: bool,
+    /// The revision that a rollback returns to.
+    pub back_to: Option<Revision>,
 }
 
 impl Transition<'_> {
@@ -55,7 +58,7 @@ impl Transition<'_> {
         };
         let followers = LazyCell::new(|| followers(before, can_refresh));
         let heirs = LazyCell::new(|| identities(schema, after));
-        let mut values = BTreeMap::new();
+        let (mut values, mut handed_over) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
         for prefix in prefixes(before) {
             let Some(of) = schema.resource_type(prefix).filter(|it| !it.irreversible) else {
                 continue;
@@ -75,6 +78,19 @@ impl Transition<'_> {
             let heirs = heirs.get(&(of.name.as_str(), of.identity(before, prefix)));
             let has_heir =
                 heirs.into_iter().flatten().any(|it| !is_undone || !is_observed(after, it));
+            for heir in
+                heirs.into_iter().flatten().filter(|it| is_undone && !is_observed(after, it))
+            {
+                // A tombstone no longer has its settings.
+                let all =
+                    of.settings.keys().map(String::as_str).filter(|_| is_leaving(before, prefix));
+                let lost = before
+                    .below(prefix)
+                    .map(|it| it.0)
+                    .chain(all)
+                    .filter(|key| self.is_lost(of, heir, key));
+                handed_over.entry(format!("{heir}{UNDONE}")).or_default().extend(lost);
+            }
             let action = match () {
                 () if has_heir => OnLeave::Keep,
                 () if is_undone => OnLeave::Restore,
@@ -85,6 +101,11 @@ impl Transition<'_> {
                 let tombstone = self.tombstone(of, prefix, action, &followers).into_iter();
                 values.extend(tombstone.map(|(key, value)| (format!("{prefix}{key}"), value)));
             }
+        }
+        for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
+            let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
+            let mark = self.mark(own.chain(keys).collect());
+            values.insert(path, mark);
         }
         let mut state = State::new();
         for (path, value) in values {
@@ -131,18 +152,20 @@ impl Transition<'_> {
         }
     }
 
+    /// Whether a setting can be restored, and a resource does not have it after the write.
+    fn is_lost(&self, of: &ResourceType, prefix: &str, key: &str) -> bool {
+        of.setting_at(key).is_some_and(|it| !it.parameter && !it.identity && !it.irreversible)
+            && self.after.get(&format!("{prefix}{key}")).is_none()
+    }
+
     /// The mark of a resource that stays enforced, if an undo has taken something from it.
     fn undone(&self, of: &ResourceType, prefix: &str) -> Option<Value> {
         let Self { before, after, .. } = *self;
         let pending = self.pending_mark(prefix).filter(|_| !is_leaving(self.pending, prefix));
         let identity = || of.settings.iter().filter(|it| it.1.identity).map(|it| it.0.as_str());
+        let is_lost = |key: &&str| self.is_lost(of, prefix, key);
         let mut keys = BTreeSet::new();
         if self.is_undo && of.is_declared() && !is_leaving(before, prefix) {
-            let is_lost = |key: &&str| {
-                of.setting_at(key)
-                    .is_some_and(|it| !it.parameter && !it.identity && !it.irreversible)
-                    && after.get(&format!("{prefix}{key}")).is_none()
-            };
             if of.identity(before, prefix) == of.identity(after, prefix) {
                 keys.extend(before.below(prefix).map(|it| it.0).filter(is_lost));
                 let returns = of.is_absent(before, prefix) && !of.is_absent(after, prefix);
@@ -151,12 +174,14 @@ impl Transition<'_> {
                 keys.extend(identity());
             }
         }
-        // The key is used for another thing before the first one has been restored.
-        if pending.is_none()
-            && self.pending_mark(prefix).is_some()
-            && of.identity(self.pending, prefix) != of.identity(after, prefix)
-        {
-            keys.extend(identity());
+        // The key is used again before its tombstone has been restored.
+        if is_restored(self.pending, prefix) {
+            if of.identity(self.pending, prefix) == of.identity(after, prefix) {
+                keys.extend(of.settings.keys().map(String::as_str).filter(is_lost));
+                keys.extend((!of.is_absent(after, prefix) && !of.process).then_some("state"));
+            } else {
+                keys.extend(identity());
+            }
         }
         if keys.is_empty() {
             return pending.cloned();
@@ -192,7 +217,9 @@ impl Transition<'_> {
         values.extend(fixed::has_released_key(&of.name).then(|| ("released", true.into())));
         if action == OnLeave::Restore {
             let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
-            let keys = is_observed(self.after, prefix).then_some(OBSERVED).into_iter().collect();
+            let target = self.back_to.map(|it| format!("{BACK_TO}{it}"));
+            let observed = is_observed(self.after, prefix).then_some(OBSERVED);
+            let keys = observed.into_iter().chain(target.as_deref()).collect();
             values.insert(UNDONE, pending.cloned().unwrap_or_else(|| self.mark(keys)));
         }
         // Its followers may stop naming it in the same write.

@@ -77,14 +77,19 @@ fn references(schema: &Schema, cfg: &State) -> Vec<Edge> {
 
 /// Each resource with a path comes after those at the nearest path above it.
 fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
-    let mut places = BTreeMap::<String, Vec<_>>::new();
+    let (mut places, mut guesses) = (BTreeMap::<String, Vec<_>>::new(), Vec::new());
     for (path, value) in cfg.iter() {
         let Some((prefix, key)) = split(path.as_str()) else { continue };
         let Some(of) = schema.resource_type(prefix) else { continue };
         let name = prefix.split('/').nth(2).unwrap_or_default();
         let found = if key == "state" {
-            // The resource's key stands in for an identity that is not set.
             let is_unset = |key: &str| cfg.get(&[prefix, key].concat()).is_none();
+            let parents = of
+                .settings
+                .iter()
+                .filter_map(|(key, it)| it.usual_parent.as_ref().filter(|_| is_unset(key)));
+            guesses.extend(parents.map(|it| (prefix, format!("{it}/{name}/"))));
+            // The resource's key stands in for an identity that is not set.
             let mut unset = of.settings.iter().filter(|it| it.1.identity && is_unset(it.0));
             unset.find_map(|it| it.1.place).zip(Some(name))
         } else {
@@ -95,6 +100,11 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
         }
     }
     let mut edges = Vec::new();
+    for (prefix, at) in guesses {
+        let above = at.rmatch_indices('/').filter_map(|(end, _)| places.get(&at[..end])).flatten();
+        let mounts = above.filter(|it| it.1 == Place::Mount);
+        edges.extend(mounts.map(|it| (prefix.to_owned(), it.0.to_owned(), Cause::Place)));
+    }
     for (at, here) in &places {
         let above = at.rmatch_indices('/').find_map(|(end, _)| places.get(&at[..end]));
         for (prefix, place) in here {

@@ -98,6 +98,12 @@ fn departures_follow_their_table() {
         ("f/a; p/b reloadOn=f/a", "p/b", false, format!("f/a {gone} notifyReload=p/b")),
         ("f/a text=1 owner=x", "f/a text=2", true, "f/a kraken.undone=@7,owner".to_owned()),
         ("f/a path=/x", "f/a path=/y", true, "f/a kraken.undone=@7,path".to_owned()),
+        (
+            "f/a path=/x text=1; f/b path=/x",
+            "f/b path=/x",
+            true,
+            "f/b kraken.undone=@7,text".to_owned(),
+        ),
         ("f/a state=ABSENT", "f/a", true, "f/a kraken.undone=@7,state".to_owned()),
     ] {
         let (schema, before, after, revision) =
@@ -110,6 +116,7 @@ fn departures_follow_their_table() {
             pending: &State::new(),
             revision,
             is_undo,
+            back_to: None,
         };
         let (found, expected) = (first.departures(), cfg(&expected));
         assert_eq!(found, expected.filtered(|it| expected.text(it.as_str()) != Some("PRESENT")));

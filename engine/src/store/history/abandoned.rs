@@ -8,15 +8,21 @@ use crate::{
     model::{
         id::Revision,
         inherit,
-        object::{Object, ObjectRef},
+        object::{Labels, Object, ObjectRef},
         resource,
+        selector::Selector,
     },
     store::Store,
 };
 
-/// For each object: the resources that it has enforced since a revision.
+/// What has been enforced since a revision.
 #[derive(Debug, Default)]
-pub struct Abandoned(BTreeMap<ObjectRef, BTreeSet<String>>);
+pub struct Abandoned {
+    /// The resources that each object has declared.
+    declared: BTreeMap<ObjectRef, BTreeSet<String>>,
+    /// The labels that each node has had, and no longer has.
+    labels: BTreeMap<ObjectRef, BTreeSet<Labels>>,
+}
 
 fn is_observing(object: &Object) -> bool {
     object.cfg.text(inherit::MODE) == Some(inherit::OBSERVE)
@@ -48,8 +54,15 @@ impl Abandoned {
         wanted: impl Fn(&Object) -> bool,
     ) {
         let versions = record.changes.iter().filter_map(|it| it.before.as_deref());
-        for object in versions.filter(|it| it.revision > since && !is_observing(it) && wanted(it)) {
-            self.0.entry(object.key.clone()).or_default().extend(resources(store, object));
+        for object in versions
+            .filter(|it| it.revision > since && !it.deleting && !is_observing(it) && wanted(it))
+        {
+            if object.key.is_node()
+                && store.find(&object.key).is_some_and(|it| it.labels != object.labels)
+            {
+                self.labels.entry(object.key.clone()).or_default().insert(object.labels.clone());
+            }
+            self.declared.entry(object.key.clone()).or_default().extend(resources(store, object));
         }
     }
 
@@ -69,6 +82,26 @@ impl Abandoned {
             }
             rest
         };
-        self.0.into_iter().flat_map(of_object).collect()
+        let profiles = store.of_kind(inherit::PROFILE_KIND).filter(|it| !is_observing(it));
+        let lost = profiles
+            .filter(|it| self.has_lost_node(it, past, store))
+            .flat_map(|it| resources(store, it));
+        let mut names: BTreeSet<String> = lost.collect();
+        names.extend(self.declared.into_iter().flat_map(of_object));
+        names
+    }
+
+    /// Whether a profile has selected a node in between, but neither then nor now.
+    fn has_lost_node(&self, profile: &Object, past: &Past, store: &Store) -> bool {
+        let Some(Ok(selector)) = profile.cfg.text("/selector").map(str::parse::<Selector>) else {
+            return false;
+        };
+        let is_new = past.object(&profile.key, store.find(&profile.key)).is_none();
+        self.labels.iter().any(|(key, between)| {
+            let now = store.find(key);
+            let then = past.object(key, now).filter(|_| !is_new);
+            between.iter().any(|it| selector.matches(it))
+                && !now.into_iter().chain(&then).any(|it| selector.matches(&it.labels))
+        })
     }
 }

@@ -61,7 +61,8 @@ pub fn rollback(
     if count > OPS_MAX {
         return Err(Unrestorable::TooMany { count, limit: OPS_MAX });
     }
-    txn.ops.extend((count > 0 && store.level >= RESOURCE_LEVEL).then_some(Op::Undo));
+    let to = Some(past.at).filter(|it| it.get() > 0);
+    txn.ops.extend((count > 0 && store.level >= RESOURCE_LEVEL).then_some(Op::Undo { to }));
     Ok(txn)
 }
 

@@ -56,10 +56,9 @@ impl Staged<'_> {
         if self.read_profiles(&mut profiles, schema)? {
             nodes.extend(self.all_of(NODE_KIND, None).map(|node| node.uid));
         }
-        let is_undo = ops.last() == Some(&Op::Undo);
         let mut departures = schema
             .rule_at(&Path::constant(inherit::DEPARTURES))
-            .map(|_| Departures::new(schema, self.index, is_undo));
+            .map(|_| Departures::new(schema, self.index, ops));
         let (layers, checked) = <_>::default();
         let mut assigner =
             Assigner { profiles, schema, layers, checked, adds_former: departures.is_none() };

@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     model::{
+        command::Op,
         id::Revision,
         inherit,
         object::Object,
@@ -25,12 +26,17 @@ pub(super) struct Departures<'a> {
     schema: &'a Schema,
     revision: Revision,
     is_undo: bool,
+    back_to: Option<Revision>,
     known: BTreeMap<[(Layers, bool); 3], Option<Value>>,
 }
 
 impl<'a> Departures<'a> {
-    pub(super) fn new(schema: &'a Schema, revision: Revision, is_undo: bool) -> Self {
-        Self { schema, revision, is_undo, known: BTreeMap::new() }
+    pub(super) fn new(schema: &'a Schema, revision: Revision, ops: &[Op]) -> Self {
+        let (is_undo, back_to) = match ops.last() {
+            Some(Op::Undo { to }) => (true, *to),
+            _ => (false, None),
+        };
+        Self { schema, revision, is_undo, back_to, known: BTreeMap::new() }
     }
 
     /// Stores the departures of a node whose own Cfg becomes `cfg`, and returns their id. Refuses
@@ -74,6 +80,7 @@ impl<'a> Departures<'a> {
             pending: pending.first().map_or(&empty, |it| &it.values),
             revision: self.revision,
             is_undo: self.is_undo,
+            back_to: self.back_to,
         };
         let id = Some(transition.departures()).filter(|it| !it.is_empty()).map(|values| {
             // Plain data always encodes.

@@ -69,7 +69,7 @@ impl Scope {
                 Op::Delete { object, .. } | Op::Own { object, .. } => {
                     scope.add(Target::One(object.clone()));
                 }
-                Op::Undo => scope.is_undo = true,
+                Op::Undo { .. } => scope.is_undo = true,
                 Op::Remove { .. } | Op::Release { .. } => {}
             }
         }

@@ -138,8 +138,10 @@ impl Keeper {
                 Some(&*revert.identity).filter(|_| !it.is_secret),
             );
             if !found.is_equal() {
+                let is_visible = it.route.path == Path::new(&revert.identity);
+                let which = if is_visible { "" } else { "the file that used to be at " };
                 result.differences.push(format!(
-                    "{} is restored: {}",
+                    "{which}{} is restored: {}",
                     revert.identity,
                     found.differences.join("; ")
                 ));

@@ -147,6 +147,7 @@ impl Node {
             pending: &State::new(),
             revision: Revision::new(self.revision),
             is_undo: matches!(write, Write::Undo(_)),
+            back_to: None,
         };
         let mut first = transition.departures();
         first.put_all(&after);

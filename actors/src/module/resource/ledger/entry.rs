@@ -18,6 +18,8 @@ const REMOVED: &str = "kraken.removed";
 const RECENT_VERSIONS_MAX: usize = 4;
 /// For how many locations of one identity originals are kept: the first and the latest ones.
 const LOCATIONS_MAX: usize = 8;
+/// For how many ended takeovers originals are kept: the first and the latest ones.
+const TAKEOVERS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,7 +35,12 @@ pub(super) struct Entry {
 
 /// The versions that an undo goes back to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 struct Originals {
+    /// The revision at which the takeover began.
+    began: i64,
+    /// The takeovers that have ended without an undo, oldest first: their `began` and `first`.
+    ended: Vec<(i64, BTreeMap<String, u32>)>,
     /// For each setting that the resource has had since it is enforced: the version from before.
     first: BTreeMap<String, u32>,
     /// For each setting that it has now: the version from before it was last added.
@@ -42,6 +49,10 @@ struct Originals {
     suspended: BTreeMap<String, u32>,
     /// The version from before Kraken last removed the thing.
     removed: Option<u32>,
+    /// The same for a removal after which Kraken has created the thing anew.
+    replaced: Option<u32>,
+    /// The settings that Kraken has changed.
+    changed: BTreeSet<String>,
 }
 
 /// How far a revert goes back.
@@ -101,7 +112,22 @@ impl Version {
 impl Originals {
     fn numbers(&self) -> impl Iterator<Item = u32> {
         let maps = [&self.first, &self.latest, &self.suspended];
-        maps.into_iter().flat_map(BTreeMap::values).chain(&self.removed).copied()
+        maps.into_iter()
+            .chain(self.ended.iter().map(|it| &it.1))
+            .flat_map(BTreeMap::values)
+            .chain(&self.removed)
+            .chain(&self.replaced)
+            .copied()
+    }
+
+    /// Ends the takeover. Only a rollback to before it still restores its originals.
+    fn end(&mut self) {
+        let (first, mut ended) = (self.since(Since::Declared), std::mem::take(&mut self.ended));
+        ended.extend((!first.is_empty()).then_some((self.began, first)));
+        if ended.len() > TAKEOVERS_MAX {
+            ended.remove(1);
+        }
+        *self = Self { ended, changed: std::mem::take(&mut self.changed), ..Self::default() };
     }
 
     fn since(&self, since: Since) -> BTreeMap<String, u32> {
@@ -129,6 +155,24 @@ impl Entry {
         Some(self.versions.get(self.originals.get("")?.latest.get(STATE)?)?.exists)
     }
 
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.originals.values().flat_map(|it| it.since(Since::Declared).into_keys()).collect()
+    }
+
+    pub(super) fn is_untouched(&self, key: &str) -> bool {
+        self.originals.values().all(|it| !it.latest.contains_key(key) && !it.changed.contains(key))
+    }
+
+    /// Notes the revision of a takeover, unless one is under way.
+    pub(super) fn begin(&mut self, claim: &Claim, revision: i64) {
+        let it = self.originals.entry(claim.location.clone()).or_default();
+        if it.since(Since::Declared).is_empty() && !claim.keys.is_empty() {
+            it.began = revision;
+            // After a restore from a backup, revisions are used again.
+            it.ended.retain(|ended| ended.0 < revision);
+        }
+    }
+
     /// Returns the number of the version, unless it repeats the last one.
     pub(super) fn save(
         &mut self,
@@ -144,6 +188,7 @@ impl Entry {
             self.name.clone_from(&claim.name);
         }
         let originals = self.originals.entry(claim.location.clone()).or_default();
+        originals.changed.extend(claim.changes.iter().cloned());
         // A removal that is retried has already changed the thing.
         if is_removal && version.exists {
             originals.removed.get_or_insert(number);
@@ -172,7 +217,10 @@ impl Entry {
 
     /// The entry for a new Cfg, if it changes.
     pub(super) fn following(&self, roster: &Roster) -> Option<Self> {
-        if self.originals.is_empty() || roster.pending.contains(&self.name) {
+        let heir = roster.claims.get(&self.identity).map_or(&self.name, |it| &it.name);
+        if self.originals.is_empty()
+            || [&self.name, heir].iter().any(|it| roster.pending.contains(*it))
+        {
             return None;
         }
         let mut next = self.clone();
@@ -180,26 +228,36 @@ impl Entry {
             if let Some(claim) = roster.claims.get(&self.identity) {
                 next.name.clone_from(&claim.name);
                 it.latest.retain(|key, _| claim.keys.contains(key));
-                it.removed.take_if(|_| !roster.absent.contains(&claim.name));
+                let removed = it.removed.take_if(|_| !roster.absent.contains(&claim.name));
+                it.replaced = it.replaced.or(removed);
             } else if let Some(name) = roster.observed.get(&self.identity) {
                 next.name.clone_from(name);
                 it.suspended = it.since(Since::Declared);
-                (it.first, it.latest) = <_>::default();
+                (it.first, it.latest, it.replaced) = <_>::default();
             } else if roster.enforced.contains(&self.name) {
                 // Its resource now has another identity. An undo of that resource restores both.
                 it.latest.clear();
             } else {
-                *it = Originals::default();
+                it.end();
             }
         }
         (next != *self).then_some(next)
     }
 
-    /// Takes all settings back, in each location.
-    pub(super) fn whole_reverts(&self, since: Since) -> impl Iterator<Item = Revert> {
+    /// Takes all settings back in each location, also those of ended takeovers after `back_to`.
+    pub(super) fn whole_reverts(
+        &self,
+        since: Since,
+        back_to: Option<i64>,
+    ) -> impl Iterator<Item = Revert> {
         self.originals.iter().map(move |(location, it)| {
             let mut versions = it.since(since);
-            let removed = it.removed.filter(|_| !versions.is_empty());
+            let passed = it.ended.iter().filter(|ended| back_to.is_some_and(|to| to < ended.0));
+            versions.extend(passed.rev().flat_map(|ended| ended.1.clone()));
+            let removed = it.replaced.or(it.removed).filter(|_| !versions.is_empty());
+            for number in versions.values_mut() {
+                *number = it.replaced.map_or(*number, |replaced| replaced.min(*number));
+            }
             versions.extend(removed.map(|it| (REMOVED.to_owned(), it)));
             let (identity, location) = (self.identity.clone(), location.clone());
             Revert { identity, location, versions, ends: true, is_exact: removed.is_some() }
@@ -227,13 +285,20 @@ impl Entry {
         it.first.retain(|key, number| stays(key) || !revert.ends && is_other(key, number));
         it.suspended.retain(|key, number| stays(key) || is_other(key, number));
         it.latest.retain(|key, _| stays(key));
+        let oldest = revert.versions.values().min();
+        it.ended.retain(|ended| !revert.ends || ended.1.values().min() < oldest);
         it.removed.take_if(|_| revert.ends || revert.is_exact);
+        it.replaced.take_if(|_| revert.ends);
     }
 
     /// Ends the takeover. The versions stay.
     pub(super) fn release(&mut self) {
         for it in self.originals.values_mut() {
-            (it.first, it.latest, it.removed) = <_>::default();
+            let original = it.first.get(STATE).and_then(|number| self.versions.get(number));
+            if original.is_some_and(|it| it.exists) {
+                it.end();
+            }
+            (it.first, it.latest, it.removed, it.replaced) = <_>::default();
         }
     }
 }
@@ -260,12 +325,13 @@ mod tests {
         roster.claims.insert("/a".to_owned(), claim(keys));
         *entry = entry.following(&roster).unwrap_or(entry.clone());
         let snapshot = Snapshot { exists: true, data: vec![before], ..Snapshot::default() };
+        entry.begin(&claim(keys), before.into());
         entry.save(&claim(keys), Version::of(&snapshot, Millis::ZERO), false);
         entry.trim();
     }
 
     fn originals(entry: &Entry, since: Since) -> Vec<u32> {
-        entry.whole_reverts(since).map(|it| it.versions["x"]).collect()
+        entry.whole_reverts(since, None).map(|it| it.versions["x"]).collect()
     }
 
     #[test]
@@ -288,6 +354,8 @@ mod tests {
         assert_eq!(entry.existed(), None);
         change(&mut entry, &["x"], 2);
         assert_eq!(originals(&entry, Since::Declared), [2]);
+        let back_to = |to| entry.whole_reverts(Since::Declared, Some(to)).next().unwrap();
+        assert_eq!([0, 1].map(|to| back_to(to).versions["x"]), [1, 2]);
     }
 
     #[test]

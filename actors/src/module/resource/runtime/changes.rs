@@ -5,11 +5,18 @@ use std::collections::BTreeMap;
 use super::{Core, Observation, Request, driver::Action, is_leaving};
 use crate::module::{
     MutateError,
-    resource::{Actual, Instance, ledger::Snapshot, roster::Roster},
+    resource::{
+        Actual, Instance,
+        ledger::Snapshot,
+        roster::{Claim, Roster},
+    },
 };
 
 /// By key.
 pub(super) type Errors = BTreeMap<String, String>;
+
+/// The arguments of [`Ledger::save`](crate::module::resource::ledger::Ledger::save).
+pub(super) type Original = (Claim, Snapshot, bool);
 
 impl Core {
     pub(super) async fn change(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
@@ -61,6 +68,9 @@ impl Core {
         for (instance, seen) in all.iter().zip(&before) {
             if self.compare(instance, seen).is_equal() {
                 self.adopt(instance, seen).await;
+                errors.extend(
+                    self.save_pending(instance).err().map(|why| (instance.name.clone(), why)),
+                );
                 continue;
             }
             let followers = roster.followers(&instance.prefix);
@@ -162,7 +172,33 @@ impl Core {
         let actual = seen.as_ref()?;
         let mut snapshot = self.snapshot(instance, actual).await?;
         snapshot.exists &= !actual.was_created || self.ledger.knows(&instance.identity);
-        self.ledger.save(&self.claim(instance), &snapshot, !instance.is_present && !self.of.process)
+        let (mut claim, is_removal) =
+            (self.claim(instance), !instance.is_present && !self.of.process);
+        let differs = |key: &&String| match instance.value(key) {
+            Some(declared) => snapshot.settings.get(*key) != Some(declared),
+            None => snapshot.exists != instance.is_present,
+        };
+        claim.changes = claim.keys.iter().filter(differs).cloned().collect();
+        let result = self
+            .save_pending(instance)
+            .and_then(|()| self.ledger.save(&claim, &snapshot, is_removal));
+        if result.is_err() && actual.is_urgent {
+            self.unsaved
+                .borrow_mut()
+                .entry(claim.identity.clone())
+                .or_insert((claim, snapshot, is_removal));
+        }
+        result
+    }
+
+    /// Saves the original from before urgent work, if that has failed so far.
+    pub(super) fn save_pending(&self, instance: &Instance) -> Result<(), String> {
+        let mut unsaved = self.unsaved.borrow_mut();
+        if let Some((claim, snapshot, is_removal)) = unsaved.get(&instance.identity) {
+            self.ledger.save(claim, snapshot, *is_removal)?;
+            unsaved.remove(&instance.identity);
+        }
+        Ok(())
     }
 
     pub(super) async fn snapshot(

@@ -56,6 +56,7 @@ impl Core {
     }
 
     async fn revert(&self, instance: &Instance, roster: &Roster) -> Result<(), String> {
+        self.save_pending(instance)?;
         let runs = async || {
             !instance.refreshes.is_empty()
                 && self.observe_one(instance).await.is_ok_and(|it| it.exists)
@@ -110,7 +111,10 @@ impl Core {
         if saved.is_empty() && self.compare(&instance, &Ok(actual.clone())).is_equal() {
             return Ok(());
         }
-        let after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
+        let mut after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
+        // What the module has saved itself, it may have merged with later changes by others.
+        let own = instance.values.clone().into_iter().filter(|it| saved.contains_key(&it.0));
+        after.settings.get_or_insert_default().extend(own);
         // The original need not have been healthy, so only its settings count.
         let rest = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..after }));
         if revert.ends && !rest.is_equal() {
@@ -152,11 +156,24 @@ impl Core {
         }
         for (key, number) in &revert.versions {
             let (mut data, mut version) = load(*number)?;
+            saved.extend(data.remove_entry(key));
+            if !revert.is_exact && self.ledger.is_untouched(&revert.identity, key) {
+                // Any change is somebody else's.
+                instance.is_present = if key == STATE { now.exists } else { instance.is_present };
+                continue;
+            }
             values.remove(key);
             values.extend(version.settings.remove_entry(key));
-            saved.extend(data.remove_entry(key));
             instance.is_present = if key == STATE { version.exists } else { instance.is_present };
             is_secret |= version.is_secret;
+        }
+        // Somebody else has removed it while Kraken did not enforce it.
+        if !(revert.is_exact || now.exists || self.of.process)
+            && self.ledger.existed(&revert.identity).is_none()
+            && revert.ends
+        {
+            instance.is_present = false;
+            saved.clear();
         }
         values.extend(declared);
         let instance = instance.with(values)?;

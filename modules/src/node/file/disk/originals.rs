@@ -51,8 +51,8 @@ pub(in crate::node::file) fn claim(name: &Name, at: &Path, cfg: &State) -> Claim
     Claim {
         name: name.to_string(),
         identity: identity(at),
-        location: String::new(),
         keys: keys.map(str::to_owned).collect(),
+        ..Claim::default()
     }
 }
 
@@ -72,7 +72,7 @@ pub(in crate::node::file) struct Restoration {
     /// `None` if there is nothing to restore, as for the mode of a file that is gone.
     pub(in crate::node::file) original: Option<Item>,
     pub(in crate::node::file) is_secret: bool,
-    route: Route,
+    pub(in crate::node::file) route: Route,
 }
 
 /// Says that the file of a revert cannot be found.
