@@ -340,8 +340,11 @@ impl Resource for Packages {
     }
 
     async fn restore(&self, package: &Instance, saved: &Saved) -> Result {
-        let is_missing = package.is_present && !self.installed().await?.contains_key(name(package));
-        if let Some(version) = saved.get("version").filter(|_| is_missing) {
+        // Another package may have brought it back already, in the latest version.
+        let installed = self.installed().await?;
+        let is_missing =
+            |it: &&String| package.is_present && !has_version(&installed, name(package), Some(it));
+        if let Some(version) = saved.get("version").filter(is_missing) {
             if let Err(error) =
                 install_words(&[&word(name(package), Some(version))], &[package]).await
             {
