@@ -121,7 +121,10 @@ impl Resource for Sysctl {
 
     /// Unlike `ABSENT`, this gives the running kernel its earlier value too.
     async fn restore(&self, parameter: &Instance, _: &Saved) -> Result {
-        set_live(parameter)?;
+        // A parameter goes away with its interface or its kernel module.
+        if fs::exists(live_path(name(parameter)))? {
+            set_live(parameter)?;
+        }
         self.apply(parameter).await
     }
 }
