@@ -86,7 +86,7 @@ fn validate(instance: &Instance) -> Result {
         .node
         .cfg
         .starting_with(instance.prefix())
-        .try_for_each(|(path, value)| check(path, value))?)
+        .try_for_each(|(path, value)| validation::check_syntax(path, value))?)
 }
 
 /// Observes one instance of a type that observes all in one pass.

@@ -213,3 +213,8 @@ async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
 async fn unusual_key_files_unit_links_and_hidden_files_are_given_back() -> Result<()> {
     on_machines("unusual_server").await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_works_after_a_full_disk_and_changes_by_others() -> Result<()> {
+    on_machines("difficult_undos").await
+}

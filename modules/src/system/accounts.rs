@@ -3,7 +3,9 @@
 mod authorized_keys;
 mod groups;
 mod home;
+pub(super) mod key_line;
 mod key_list;
+mod keys;
 mod shadow;
 mod sshd;
 mod users;
@@ -70,9 +72,9 @@ fn check_not_root(row: &[String]) -> Result {
     if row[2] == "0" { Err("an account with the id 0 is never removed".into()) } else { Ok(()) }
 }
 
-/// Narrows the range from which a new account gets its ids, so that it takes none that another
-/// resource declares. The shadow tools count upwards, and for system accounts downwards.
-fn free_ranges(account: &Instance) -> Result<Vec<Argument>> {
+/// Narrows the range from which a new account gets its ids, so that it takes none that is
+/// reserved or declared. The shadow tools count upwards, and for system accounts downwards.
+fn free_ranges(account: &Instance, reserved_uids: &[i64]) -> Result<Vec<Argument>> {
     let definitions = config_file::text("/etc/login.defs")?;
     let limit = |key: String, default| {
         let mut values = definitions
@@ -86,7 +88,8 @@ fn free_ranges(account: &Instance) -> Result<Vec<Argument>> {
             .cfg
             .below(top)
             .filter(|it| it.0.ends_with(key))
-            .filter_map(|it| it.1.as_int());
+            .filter_map(|it| it.1.as_int())
+            .chain(reserved_uids.iter().copied().filter(|_| id == "UID"));
         let first = limit(format!("{id}_MIN"), 1_000);
         if account.flag("system") == Some(true) {
             let range =

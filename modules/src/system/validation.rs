@@ -6,6 +6,8 @@ use kraken_engine::model::{
     value::Value,
 };
 
+use super::accounts::key_line;
+
 /// Whether a name starts with a letter, a digit or `_`, and goes on with those and `extra`.
 fn is_name(text: &str, extra: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -22,8 +24,17 @@ fn is_name_of(top: &str, name: &str) -> bool {
     }
 }
 
-/// Checks one value of an operating system resource. Other paths pass.
+/// Checks one value that is written to an operating system resource. Other paths pass.
 pub(crate) fn check(path: &Path, value: &Value) -> Result<(), String> {
+    check_syntax(path, value)?;
+    // Nodes only report such a key, so that a stored one does not hold up a revocation.
+    let has_keys =
+        path.as_str().starts_with("/users/") && path.as_str().ends_with("/authorizedKeys");
+    value.texts().filter(|_| has_keys).try_for_each(key_line::check)
+}
+
+/// The part of [`check`] that nodes repeat.
+pub(super) fn check_syntax(path: &Path, value: &Value) -> Result<(), String> {
     let of = fixed::type_of(path.as_str()).filter(|it| !it.explicit_state);
     let Some((of, (_, key))) = of.zip(resource::split(path.as_str())) else { return Ok(()) };
     let name = path.segments().nth(1).unwrap_or_default();

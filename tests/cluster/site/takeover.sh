@@ -79,6 +79,14 @@ END
   says kept on n1 cat /data/file
   [[ $(kraken events n1 --limit 1000) != *stepFailed* ]]
 
+  kraken delete -k profile web
+  before=$(revision)
+  have ssh 'files: {sshd: {path: /etc/ssh/sshd_config, content: Port 2222, notify: [units/ssh]}}, units: {ssh: {}}'
+  kraken set profile/ssh mode=observe
+  converged n1
+  undo_to "$before"
+  logs_in old
+
   before=$(revision)
   have agent 'units: {kraken-agent: {dropIns: {nice: "[Service]\nNice=1\n"}}}'
   undo_to "$before"
@@ -86,7 +94,6 @@ END
   undo_to "$before"
 
   # A first takeover that breaks the daemon.
-  kraken delete -k profile web
   kraken apply -f - <<<'{kind: policy, name: lab, cfg: {selector: site=lab, scope: all, canary: "1"}}'
   want ssh 'files: {sshd: {path: /etc/ssh/sshd_config, content: Prot}}, units: {ssh: {restartOn: [files/sshd]}}'
   fails Stopped kraken rollout status --wait
@@ -227,6 +234,10 @@ transactions() {
   on n1 dpkg --status probe-client probe-mailer-c
   undo_to "$before"
   on n1 dpkg --status probe-client probe-mailer-a
+  on n1 apt-get -qqy --allow-downgrades install probe-app- probe-lib=1.0
+  have apt 'packages: {probe-lib: {state: ABSENT}}'
+  undo_to "$before"
+  says 1.0 on n1 dpkg-query --show probe-lib
 }
 
 behaviour() {
@@ -268,6 +279,14 @@ key_files() {
     mount -t tmpfs -o size=16k,mode=700,uid=full tmpfs ~full'
   for user in locked dotfiles shared central; do rotates $user; done
 
+  have keys "users: {locked: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  for _ in {1..5}; do
+    cat n1/root/old.pub >>n1/home/locked/.ssh/authorized_keys
+    soon not grep ' old$' n1/home/locked/.ssh/authorized_keys
+  done
+  kraken set profile/keys node/files/rival/{path=/home/locked/.ssh/authorized_keys,content=none}
+  soon says 'files/rival also manages' kraken why n1
+
   have keys "users: {full: {authorizedKeys: [$(key old), $(key new)]}}"
   not on n1 cp /dev/zero /home/full/ballast
   have keys "users: {full: {authorizedKeys: [$(key new)]}}"
@@ -276,8 +295,22 @@ key_files() {
   on n1 sh -ec 'rm ~full/ballast; chgrp adm ~full; chmod 770 ~full'
   not logs_in new 22 full
   soon says 'others may write to /home/full' kraken why n1
-  want keys "users: {ops: {authorizedKeys: [$(head -c 60 n1/root/new.pub)]}}"
-  soon says 'is incomplete' kraken why n1
+
+  fails 'is incomplete' want keys "users: {ops: {authorizedKeys: [$(head -c 60 n1/root/new.pub)]}}"
+  fails 'option no-ptty' want keys "users: {ops: {authorizedKeys: [no-ptty $(<n1/root/new.pub)]}}"
+  want keys 'users: {ops: {shell: /bin/bsah}}'
+  soon says 'failures:*/bin/bsah does not exist' kraken why n1
+  logs_in old
+  have keys 'users: {ops: {state: ABSENT}, full: {state: ABSENT}}'
+  have keys "users: {ops: {authorizedKeys: [$(key new)]}, fresh: {}}"
+  logs_in new
+  says UNKNOWN on n1 stat -c %U /home/full
+  on n1 sh -c 'useradd -o -u "$(id -u ops)" -g ops -d ~ops twin'
+  have keys "users: {ops: {authorizedKeys: [$(key new)]}, twin: {shell: /bin/bash}}"
+  logs_in new
+  on n1 sh -ec 'passwd --lock ops; echo UsePAM no >/etc/ssh/sshd_config.d/pam.conf; systemctl restart ssh'
+  not logs_in new
+  soon says 'password is locked' kraken why n1
 
   # A user cannot lead the agent to a directory of root's.
   on n1 sh -ec 'rm -r ~shared/.ssh; ln -s /etc/ssh/keys ~shared/.ssh'
@@ -316,6 +349,94 @@ hidden_files() {
   undo_to "$before"
   on n1 umount /app
   [[ $(cat n1/{app,volume}/* | xargs) = 'below above above' ]]
+
+  on n1 runuser -u fresh -- sh -ec 'for home in ~ ~/late; do mkdir -p $home/.ssh; echo "ssh-rsa AAAA$home" >$home/.ssh/authorized_keys; done'
+  inventory >original
+  have hidden "users: {fresh: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  on n1 mount --bind /home/fresh/late /home/fresh
+  soon logs_in new 22 fresh
+  undo_to "$before"
+  on n1 umount /home/fresh
+  inventory | diff original -
+}
+
+full_data_disk() {
+  local before folder folders=(/var/lib/kraken/agent/modules/{.ledger,users})
+  for folder in "${folders[@]}"; do
+    on n1 mount --mkdir -t tmpfs -o size=2m tmpfs "$folder"
+    not on n1 cp /dev/zero "$folder/ballast"
+  done
+  before=$(revision)
+  want keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  soon says 'cannot be saved' kraken why n1
+  not logs_in old
+  on n1 rm "${folders[@]/%//ballast}"
+  converged n1
+  on n1 systemctl restart kraken-agent
+  undo_to "$before"
+  logs_in old
+  not logs_in new
+}
+
+late_undos() {
+  local before
+  on n1 usermod --groups adm ops
+  before=$(revision)
+  have keys 'users: {ops: {state: ABSENT}}'
+  have keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  undo_to "$before"
+  says adm on n1 id ops
+  logs_in old
+
+  have keys "users: {second: {uid: $(on n1 id -u ops), home: /home/ops, authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  undo_to "$before"
+  logs_in old
+  not logs_in new
+
+  on n1 cp -a /home /srv/homes
+  have keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}}, mounts: {h: {path: /home, device: /srv/homes, options: bind}}"
+  undo_to "$before"
+  diff -r n1/home n1/srv/homes
+
+  printf '[Service]\nExecStart=sleep infinity\n' >n1/etc/systemd/system/idle.service
+  on n1 sh -ec 'useradd gone; systemctl start idle; ip link add br9 type bridge'
+  have keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}, gone: {shell: /bin/bash}},
+    units: {idle: {}}, sysctl: {net.ipv4.conf.br9.arp_ignore: {value: '2'}}"
+  kraken set profile/keys mode=observe
+  converged n1
+  on n1 sh -ec 'usermod -m -d /home/moved ops; userdel gone; systemctl stop idle; ip link delete br9'
+  undo_to "$before"
+  logs_in old
+  not on n1 id gone
+  not on n1 systemctl is-active idle
+
+  on n1 groupadd --users ops team
+  have keys "users: {ops: {groups: [], authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  have keys ''
+  have keys 'users: {ops: {shell: /bin/bash}}'
+  logs_in new
+  on n1 groupdel team
+  kraken rollback "$before" --all
+  soon logs_in old
+  on n1 groupadd team
+  converged n1
+
+  # The node gets the undo together with the next write.
+  have keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}}, files: {a: {path: /data/file, content: ours}}"
+  on n1 systemctl stop kraken-agent
+  kraken rollback "$before" --all
+  want keys 'users: {ops: {shell: /bin/bash}}, files: {a: {path: /data/file, mode: "0600"}}'
+  on n1 systemctl start kraken-agent
+  converged n1
+  logs_in old
+  says kept on n1 cat /data/file
+  undo_to "$before"
+}
+
+difficult_undos() {
+  set_up_by_hand
+  full_data_disk
+  late_undos
 }
 
 unusual_server() {

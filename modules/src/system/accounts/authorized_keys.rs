@@ -1,13 +1,18 @@
 //! What a user's key files are to become, for a declaration and for an undo.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use kraken_actors::module::resource::Result;
+use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::{
     home::Home,
-    key_list::{KeyList, digests, restored},
+    key_list::{KeyList, digests, has_block, restored},
 };
 use crate::system::config_file;
 
@@ -25,6 +30,8 @@ pub(super) struct KeyFiles {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KeyFile {
     pub(super) path: PathBuf,
+    /// Tells it from other files that a mount or a link puts at that path.
+    pub(super) location: String,
     /// Its bytes and its mode, if it exists.
     pub(super) content: Option<(Vec<u8>, u32)>,
     /// Its target, if it is a link to a file that is not the user's.
@@ -48,6 +55,21 @@ impl KeyFile {
 impl KeyFiles {
     pub(super) fn contents(&self) -> Vec<&[u8]> {
         self.files.iter().map(KeyFile::bytes).collect()
+    }
+
+    fn location(&self) -> &str {
+        &self.files[0].location
+    }
+
+    /// Files that were found with Kraken's block have been moved or copied, so their original is
+    /// `first`.
+    fn before_copy(mut self, first: Option<&Self>) -> Self {
+        if let Some(first) = first.filter(|_| has_block(self.files[0].bytes())) {
+            for (file, original) in self.files.iter_mut().zip(&first.files) {
+                file.content.clone_from(&original.content);
+            }
+        }
+        self
     }
 
     /// What they are to become, and the lines that the declared keys replace.
@@ -80,23 +102,70 @@ impl KeyFiles {
 
 /// A file with the digests of the lines that Kraken has removed from a user's key files. An undo
 /// brings back those, and none that somebody else has revoked.
-pub(super) struct Taken(pub(super) PathBuf);
+pub(super) struct Taken<'a>(pub(super) PathBuf, pub(super) &'a Unwritten);
 
-impl Taken {
+/// The contents of those files that could not be written.
+pub(super) type Unwritten = RefCell<BTreeMap<PathBuf, BTreeSet<u64>>>;
+
+impl Taken<'_> {
     /// With this many lines, every line counts as taken.
     const FULL: usize = 4096;
+    /// How many changes of location are noted.
+    const MOVES: usize = 256;
 
-    fn read(&self) -> Result<BTreeSet<u64>> {
+    /// Also repeats a write that has failed.
+    pub(super) fn read(&self) -> Result<BTreeSet<u64>> {
+        let unwritten = self.1.borrow().get(&self.0).cloned();
+        if let Some(all) = unwritten {
+            // The disk may still be full.
+            drop(self.put(&all));
+            return Ok(all);
+        }
         Ok(config_file::text(&self.0)?.lines().flat_map(str::parse).collect())
     }
 
     fn put(&self, all: &BTreeSet<u64>) -> Result {
         let lines: Vec<String> = all.iter().take(Self::FULL).map(u64::to_string).collect();
-        Ok(config_file::write(&self.0, (!lines.is_empty()).then(|| lines.join("\n")))?)
+        self.1.borrow_mut().insert(self.0.clone(), all.clone());
+        config_file::write(&self.0, (!lines.is_empty()).then(|| lines.join("\n")))?;
+        self.1.borrow_mut().remove(&self.0);
+        Ok(())
+    }
+
+    /// A second file has the key files as they were each time that Kraken first changed them in
+    /// another location.
+    fn moves(&self) -> Result<Vec<KeyFiles>> {
+        let bytes = config_file::read(self.0.with_extension("moves"))?;
+        Ok(bytes.map(|it| serde_json::from_slice(&it)).transpose()?.unwrap_or_default())
+    }
+
+    fn note_move(&self, files: &KeyFiles) -> Result {
+        let mut all = self.moves()?;
+        if all.len() < Self::MOVES && all.last().is_none_or(|it| it.location() != files.location())
+        {
+            all.push(files.clone());
+            atomic_file::replace(
+                &self.0.with_extension("moves"),
+                &serde_json::to_vec(&all)?,
+                0o600,
+                |_| Ok(()),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns what [`restore`](Self::restore) needs. A user that is yet to be created has no files.
+    pub(super) fn save(&self, files: Option<&KeyFiles>) -> Result<String> {
+        Ok(serde_json::to_string(&(files, self.moves()?.len()))?)
     }
 
     /// Replaces the files `old` by `new`.
     pub(super) async fn write(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
+        let noted = self.note_move(old);
+        self.replace(home, old, new).await.and(noted)
+    }
+
+    async fn replace(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
         let (removed, added) = (old.lines_beyond(&new), new.lines_beyond(old));
         let all = &self.read()? | &removed;
         // A full disk must not prevent a revocation.
@@ -106,23 +175,32 @@ impl Taken {
         if all.len() < Self::FULL { self.put(&(&(&all - &added) | &removed)) } else { Ok(()) }
     }
 
-    /// Takes back Kraken's changes since `original`.
-    pub(super) async fn restore(&self, home: &Home, mut original: KeyFiles) -> Result {
-        let current = home.read().await?.0;
-        if original.files.iter().all(|it| it.path != current.files[0].path) {
-            // The home directory or the configuration of sshd has changed.
-            self.write(home, &current, current.with(&KeyList::default()).0).await?;
-        }
-        let home = home.with_paths_of(&original);
-        let (now, taken) = (home.read().await?.0, self.read()?);
+    /// Takes back Kraken's changes since the files were saved, in each location.
+    pub(super) async fn restore(&self, home: &Home, saved: &str) -> Result {
+        let (first, earlier_moves): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
+        let (taken, mut done) = (self.read()?, BTreeSet::new());
         let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
-        for (file, now) in original.files.iter_mut().zip(&now.files) {
-            match &now.content {
-                _ if now.link.is_some() => file.clone_from(now),
-                Some((bytes, mode)) => file.set(restored(file.bytes(), bytes, is_taken), *mode),
-                None => {}
+        let current = home.read().await.ok().map(|it| it.0);
+        let later = self.moves()?.into_iter().skip(earlier_moves).chain(current);
+        let all = first.clone().into_iter().chain(later.map(|it| it.before_copy(first.as_ref())));
+        for mut original in all.filter(|it| done.insert(it.location().to_owned())) {
+            let Some((home, _routes)) = home.at(&original).await? else {
+                tracing::warn!(path = ?original.files[0].path, "cannot find a key file to restore it");
+                continue;
+            };
+            let now = home.read().await?.0;
+            for (file, now) in original.files.iter_mut().zip(&now.files) {
+                (file.path, file.location) = (now.path.clone(), now.location.clone());
+                match &now.content {
+                    _ if now.link.is_some() => file.clone_from(now),
+                    Some((bytes, mode)) => file.set(restored(file.bytes(), bytes, is_taken), *mode),
+                    // Somebody has revoked all keys.
+                    None => (file.content, file.link) = (None, None),
+                }
             }
+            original.mode = now.mode.and(original.mode);
+            self.replace(&home, &now, original).await?;
         }
-        self.write(&home, &now, original).await
+        Ok(())
     }
 }

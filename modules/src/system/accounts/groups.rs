@@ -58,7 +58,7 @@ impl Resource for UserGroups {
                 } else {
                     &["groupadd"]
                 };
-                run(command, &[gid, free_ranges(group)?].concat(), &group.name).await
+                run(command, &[gid, free_ranges(group, &[])?].concat(), &group.name).await
             }
             (Some(row), true) if gid.iter().any(|it| it.1 != row[2]) => {
                 run(&["groupmod"], &gid, &group.name).await

@@ -31,7 +31,10 @@ use super::{
     sshd::{DEFAULT_FILES, Settings},
     table,
 };
-use crate::runtime::mounts::{Mounts, Touched};
+use crate::runtime::{
+    location::{Location, Route},
+    mounts::{Mounts, Touched},
+};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const HOME_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +45,7 @@ pub(super) struct Home {
     path: PathBuf,
     uid: u32,
     gid: u32,
-    sshd: Settings,
+    pub(super) sshd: Settings,
     /// At least one.
     files: Vec<PathBuf>,
 }
@@ -63,7 +66,20 @@ fn parent(path: &Path) -> &Path {
 }
 
 fn named(path: &Path) -> impl Fn(io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
+    move |error| {
+        let is_denied = error.kind() == ErrorKind::PermissionDenied;
+        let remedy = if is_denied { "; the user must own its home and .ssh" } else { "" };
+        format!("{}: {error}{remedy}", path.display())
+    }
+}
+
+/// Resolves links, but not the route to a hidden file, which would become the path of another.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    if path.starts_with("/proc/self") {
+        Err(ErrorKind::NotFound.into())
+    } else {
+        path.canonicalize()
+    }
 }
 
 fn become_root() {
@@ -83,9 +99,33 @@ impl Home {
         Ok(Self { path, uid, gid, sshd, files })
     }
 
-    /// The same with the paths of earlier key files.
-    pub(super) fn with_paths_of(&self, earlier: &KeyFiles) -> Self {
-        Self { files: earlier.files.iter().map(|it| it.path.clone()).collect(), ..self.clone() }
+    /// Whether the declared keys are in the home directory.
+    pub(super) fn has_key_file(&self) -> bool {
+        self.files[0].starts_with(&self.path)
+    }
+
+    /// The same with the paths that now lead to earlier key files, if there are any. They are valid
+    /// until the routes are dropped.
+    pub(super) async fn at(
+        &self,
+        earlier: &KeyFiles,
+    ) -> Result<Option<(Self, Vec<Route>)>, String> {
+        let files = earlier.files.clone();
+        let home = Self { files: files.iter().map(|it| it.path.clone()).collect(), ..self.clone() };
+        home.run(move |home| {
+            let routes =
+                files.iter().map(|it| Location::from_key(&it.location, &it.path).route(&it.path));
+            Ok(routes.collect::<Option<Vec<_>>>().map(|routes| {
+                (
+                    Self {
+                        files: routes.iter().map(|it| it.path.clone()).collect(),
+                        ..home.clone()
+                    },
+                    routes,
+                )
+            }))
+        })
+        .await
     }
 
     /// Runs `work` on a thread that ends afterwards.
@@ -108,7 +148,7 @@ impl Home {
     fn access(&self, path: &Path) -> Access {
         self.become_user();
         let is_own = |path: &Path| path.metadata().is_ok_and(|it| it.uid() == self.uid);
-        let real = path.canonicalize().ok().filter(|it| is_own(it));
+        let real = resolve(path).ok().filter(|it| is_own(it));
         become_root();
         let is_followed = real.is_some() && path.is_symlink();
         self.access_as_root(path).filter(|_| !is_followed).unwrap_or_else(|| {
@@ -140,10 +180,12 @@ impl Home {
     fn read_files(&self) -> Result<KeyFiles, String> {
         let (mut all, mut seen) = (KeyFiles::default(), BTreeSet::new());
         for path in &self.files {
+            become_root();
+            let location = Location::of(path).key();
             self.become_user();
-            let mut file = KeyFile { path: path.clone(), ..KeyFile::default() };
+            let mut file = KeyFile { path: path.clone(), location, ..KeyFile::default() };
             // The second file is often a link to the first.
-            if path.canonicalize().ok().is_none_or(|real| seen.insert(real)) {
+            if resolve(path).ok().is_none_or(|real| seen.insert(real)) {
                 self.read_file(&mut file).map_err(named(path))?;
             }
             all.files.push(file);
@@ -158,7 +200,7 @@ impl Home {
         into.link = access.path.read_link().ok();
         let path = if into.link.is_some() {
             self.become_user();
-            into.path.canonicalize()
+            resolve(&into.path)
         } else {
             Ok(access.path.clone())
         };

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use super::key_line::{is_comment, public_key};
 
 const BEGIN: &[u8] = b"# BEGIN kraken\n";
 const END: &[u8] = b"# END kraken\n";
@@ -18,39 +18,6 @@ pub(super) struct KeyList {
 
 fn lines(file: &[u8]) -> Vec<&[u8]> {
     file.split_inclusive(|byte| *byte == b'\n').collect()
-}
-
-fn is_comment(line: &[u8]) -> bool {
-    line.trim_ascii().first().is_none_or(|first| *first == b'#')
-}
-
-/// The public key of a line, without its options and its comment.
-fn public_key(line: &[u8]) -> Option<&[u8]> {
-    let (mut is_quoted, mut previous) = (false, 0);
-    let words = line.split(|byte| {
-        is_quoted ^= *byte == b'"' && previous != b'\\';
-        previous = *byte;
-        byte.is_ascii_whitespace() && !is_quoted
-    });
-    words.filter(|_| !is_comment(line)).find(|word| word.starts_with(b"AAAA"))
-}
-
-/// Whether the key of a line is complete: a type and further fields, each with its length.
-pub(super) fn is_whole(line: &str) -> bool {
-    let key = public_key(line.as_bytes()).and_then(|it| STANDARD.decode(it).ok());
-    let (mut rest, mut fields) = (key.as_deref(), 0);
-    while let Some((length, tail)) = rest.and_then(<[u8]>::split_first_chunk) {
-        (rest, fields) = (tail.get(u32::from_be_bytes(*length) as usize..), fields + 1);
-    }
-    fields > 1 && rest.is_some_and(<[u8]>::is_empty)
-}
-
-/// Whether the key of a line begins as a real one, with the name of its type, but is not whole.
-pub(super) fn is_truncated(line: &str) -> bool {
-    let start = public_key(line.as_bytes()).and_then(|it| STANDARD.decode(it.get(..12)?).ok());
-    let is_real =
-        |it: Vec<u8>| ["ssh", "ecd", "sk-"].iter().any(|name| it[4..].starts_with(name.as_bytes()));
-    start.is_some_and(is_real) && !is_whole(line)
 }
 
 /// `file` without the keys that none of the `new` files has.
@@ -68,6 +35,10 @@ fn block(lines: &[&[u8]]) -> Range<usize> {
     let block =
         end.and_then(|end| Some(lines[..end].iter().rposition(|it| is(it, BEGIN))?..end + 1));
     block.unwrap_or(lines.len()..lines.len())
+}
+
+pub(super) fn has_block(file: &[u8]) -> bool {
+    !block(&lines(file)).is_empty()
 }
 
 /// The digests of the lines of a file.
@@ -133,35 +104,27 @@ mod properties {
     }
 
     proptest! {
-            #[test]
-            fn only_managed_keys_change(own in "(key\r?\n|\n|# BEGIN kraken\n|\\PC{0,5}\n){0,6}x?") {
-                let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
-                prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
-                prop_assert!(second.starts_with(own.as_bytes()));
-                prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
-                let emptied = with_keys(&second, &[]);
-                prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
-            }
-
-            #[test]
-            fn a_truncated_key_is_not_whole(key in "x AAAAC3NzaC1lZDI1NTE5AAAAIA[a-z]{42}") {
-                for end in 0..=key.len() {
-                    prop_assert_eq!(super::is_whole(&key[..end]), end == key.len());
-    prop_assert_eq!(super::is_truncated(&key[..end]), (14..key.len()).contains(&end));
-                }
-            }
-
-            #[test]
-            fn a_declared_key_is_revoked_in_any_form(
-                line in concat!(
-                    r#" ?(restrict |command="a \\" AAAAb c",pty\t)?"#,
-                    r#"ssh-rsa[ \t]{1,2}AAAAa( "x| AAAAb)?\r?\n"#,
-                ),
-            ) {
-                let other = "# ssh-rsa AAAAa\nssh-rsa AAAAb AAAAa\n";
-                let adopted = with_keys([&line, other].concat().as_bytes(), &["ssh-rsa AAAAa"]);
-                let copied = [&adopted, line.as_bytes()].concat();
-                prop_assert_eq!(with_keys(&copied, &[]), other.as_bytes());
-            }
+        #[test]
+        fn only_managed_keys_change(own in "(key\r?\n|\n|# BEGIN kraken\n|\\PC{0,5}\n){0,6}x?") {
+            let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
+            prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
+            prop_assert!(second.starts_with(own.as_bytes()));
+            prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
+            let emptied = with_keys(&second, &[]);
+            prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
         }
+
+        #[test]
+        fn a_declared_key_is_revoked_in_any_form(
+            line in concat!(
+                r#" ?(restrict |command="a \\" AAAAb c",pty\t)?"#,
+                r#"ssh-rsa[ \t]{1,2}AAAAa( "x| AAAAb)?\r?\n"#,
+            ),
+        ) {
+            let other = "# ssh-rsa AAAAa\nssh-rsa AAAAb AAAAa\n";
+            let adopted = with_keys([&line, other].concat().as_bytes(), &["ssh-rsa AAAAa"]);
+            let copied = [&adopted, line.as_bytes()].concat();
+            prop_assert_eq!(with_keys(&copied, &[]), other.as_bytes());
+        }
+    }
 }

@@ -56,8 +56,10 @@ impl Locks {
 
     pub(super) async fn lock(&self, name: &str) -> Result {
         let Some(row) = rows()?.remove(name).filter(|it| !has_expired(it)) else { return Ok(()) };
-        config_file::write(self.path(name), Some(&row[EXPIRY]))?;
-        run(&["chage"], &[("--expiredate", "1".to_owned())], name).await
+        // A full data disk must not keep the account open.
+        let noted = config_file::write(self.path(name), Some(&row[EXPIRY]));
+        run(&["chage"], &[("--expiredate", "1".to_owned())], name).await?;
+        Ok(noted?)
     }
 
     /// Takes a lock back, or forgets it if the account is gone.

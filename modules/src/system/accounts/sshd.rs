@@ -22,6 +22,8 @@ pub(super) struct Settings {
     pub(super) files: Vec<PathBuf>,
     /// Whether it ignores a file that others may write to.
     pub(super) is_strict: bool,
+    /// Whether it refuses an account with a locked password, as it does without PAM.
+    pub(super) checks_lock: bool,
 }
 
 /// For each user: the output of `sshd -T`, and the digest of its inputs.
@@ -75,7 +77,8 @@ impl Settings {
             files.retain(|it| !usual.contains(it));
             files.splice(..0, usual);
         }
-        Self { files, is_strict: find(STRICT).is_none_or(|it| it != ["no"]) }
+        let checks_lock = !text.is_empty() && find("usepam").is_none_or(|it| it == ["no"]);
+        Self { files, checks_lock, is_strict: find(STRICT).is_none_or(|it| it != ["no"]) }
     }
 }
 
@@ -84,7 +87,7 @@ impl Sshd {
     pub(super) async fn settings(&self, row: &[String]) -> Settings {
         let (text, name) = (configuration(), &row[0]);
         if is_usual(&text) {
-            return Settings::parse("", row);
+            return Settings::parse(&text, row);
         }
         let groups = config_file::text("/etc/group").unwrap_or_default();
         let digest = xxh3_64([&*text, &groups, &row[3]].concat().as_bytes());

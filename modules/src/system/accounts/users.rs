@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -12,20 +13,16 @@ use kraken_actors::module::{
 };
 use kraken_engine::model::{
     manifest::Type,
-    resource::{self, PROCESSES_MAX, is_leaving},
+    resource::{self, PROCESSES_MAX},
     value::Value,
 };
 use nix::unistd::{Group, User};
 
 use super::{
-    Argument, ID, Table,
-    authorized_keys::Taken,
-    check_not_root, free_ranges,
-    home::Home,
-    key_list::{KeyList, is_truncated, is_whole},
+    Argument, ID, Table, check_not_root, free_ranges,
+    keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up, remote, run,
     shadow::{self, Locks},
-    sshd::Sshd,
     table,
 };
 use crate::{
@@ -33,8 +30,6 @@ use crate::{
     system::{config_file, observe_alone, validate, values},
 };
 
-const KEYS: &str = "authorizedKeys";
-const EXCLUSIVE: &str = "exclusiveKeys";
 /// Each setting with its option of `useradd` and `usermod`.
 const OPTIONS: [(&str, &str); 6] = [
     ("groups", "--groups"),
@@ -47,7 +42,7 @@ const OPTIONS: [(&str, &str); 6] = [
 
 pub(in crate::system) struct Users {
     locks: Locks,
-    sshd: Sshd,
+    keys: Keys,
 }
 
 /// The primary group's id and the row of `/etc/shadow` of a user who is removed.
@@ -110,63 +105,21 @@ fn revocations(user: &Instance, (actual, leaves_group): &(Values, bool)) -> Vec<
     let mut all = changes(user, actual);
     all.retain(|(option, value)| match *option {
         "--groups" => *leaves_group,
-        "--shell" => value.ends_with("/nologin") || value.ends_with("/false"),
+        "--shell" => denies_login(value),
         _ => false,
     });
     all
 }
 
-fn key_list(user: &Instance) -> KeyList {
-    let lines = user.list(KEYS).map(|all| all.into_iter().map(str::to_owned).collect());
-    KeyList {
-        is_exclusive: lines.is_some()
-            && user.flag(EXCLUSIVE) == Some(true)
-            && !is_leaving(&user.node.cfg, user.prefix()),
-        lines: lines.unwrap_or_default(),
-    }
+/// Says so if a shell does not exist, unless that is meant to keep the user out.
+fn missing_shell(shell: &str) -> Option<String> {
+    let runs = Path::new(shell).metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
+    (!denies_login(shell) && !shell.is_empty() && !runs)
+        .then(|| format!("the shell {shell} does not exist as a program, so it cannot log in"))
 }
 
-fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
-    replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
-}
-
-fn incomplete(key: &str) -> String {
-    format!("the key {key:?} is incomplete; copy all of its .pub file")
-}
-
-/// Says so if the shell of a user with keys does not exist.
-fn missing_shell(user: &Instance, shell: &str) -> Option<String> {
-    let has_keys = user.list(KEYS).is_some_and(|it| !it.is_empty());
-    (has_keys && !shell.is_empty() && !Path::new(shell).exists())
-        .then(|| format!("its shell {shell} does not exist, so it cannot log in"))
-}
-
-async fn observe_keys(user: &Instance, home: &Home, actual: &mut Actual) -> Result {
-    let (old, obstacle) = match home.read().await {
-        Err(_) if user.value(KEYS).is_none() => return Ok(()),
-        read => read?,
-    };
-    let keys = key_list(user);
-    let (new, replaced) = old.with(&keys);
-    actual.is_urgent |= revokes(&keys, &replaced);
-    let is_same = replaced.iter().eq(keys.lines.iter().map(|it| it.trim()));
-    actual.drift.extend(
-        old.difference(&new).filter(|_| is_same || user.value(KEYS).is_none()).map(str::to_owned),
-    );
-    if let Some(declared) = user.value(KEYS) {
-        let found = if is_same || new == old {
-            declared.clone()
-        } else {
-            replaced.into_iter().map(Value::from).collect()
-        };
-        actual.settings.get_or_insert_default().insert(KEYS.to_owned(), found);
-    }
-    if new != old.with(&KeyList { is_exclusive: false, ..keys.clone() }).0 {
-        actual.settings.get_or_insert_default().insert(EXCLUSIVE.to_owned(), false.into());
-    }
-    actual.drift.extend(obstacle.filter(|_| !keys.lines.is_empty()));
-    actual.drift.extend(keys.lines.iter().filter(|it| is_truncated(it)).map(|it| incomplete(it)));
-    Ok(())
+fn denies_login(shell: &str) -> bool {
+    ["/nologin", "/false", "/nonexistent", "/dev/null"].iter().any(|it| shell.ends_with(it))
 }
 
 /// Refuses a home directory that contains another user's home, or a mount point.
@@ -187,31 +140,7 @@ fn check_own_home(name: &str, home: &str) -> Result {
 impl Users {
     /// `data` is the module's directory.
     pub(in crate::system) fn new(data: PathBuf) -> Self {
-        Self { locks: Locks(data), sshd: Sshd::default() }
-    }
-
-    fn taken(&self, user: &Instance) -> Taken {
-        Taken(self.locks.0.join(format!("{}.taken", user.name)))
-    }
-
-    async fn home(&self, row: &[String]) -> Result<Home> {
-        Ok(Home::of(row, self.sshd.settings(row).await)?)
-    }
-
-    /// Writes the declared keys. Without any, it only removes the block, if it can read the file.
-    async fn write_keys(&self, user: &Instance, only_to_revoke: bool) -> Result {
-        let Some(row) = row_of(user)? else { return Ok(()) };
-        let (home, keys) = (self.home(&row).await?, key_list(user));
-        let old = match home.read().await {
-            Err(_) if user.value(KEYS).is_none() => return Ok(()),
-            read => read?.0,
-        };
-        let (new, replaced) = old.with(&keys);
-        if new == old || only_to_revoke && !revokes(&keys, &replaced) {
-            Ok(())
-        } else {
-            self.taken(user).write(&home, &old, new).await
-        }
+        Self { locks: Locks(data.clone()), keys: Keys::new(data) }
     }
 
     pub(in crate::system) fn declaration() -> ResourceType {
@@ -237,7 +166,9 @@ impl Users {
             .setting("comment", Setting::text("The full name."))
             .setting(
                 "home",
-                Setting::text("The home directory. A change moves no files.").place(Place::Entry),
+                Setting::text("The home directory. A change moves no files.")
+                    .place(Place::Entry)
+                    .usual_parent("/home"),
             )
             .setting("shell", Setting::text("The login shell."))
             .setting("system", flag("Creates a system account, without a home directory."))
@@ -256,7 +187,7 @@ impl Users {
         &self,
         user: &Instance,
         row: &[String],
-        groups: &Table,
+        [users, groups]: [&Table; 2],
         has_expired: bool,
     ) -> Result<Actual> {
         let found = settings(user, row, groups).await;
@@ -264,13 +195,14 @@ impl Users {
             return Ok(Actual::present(found.0).urgent(!has_expired && row[2] != "0"));
         }
         let is_urgent = !revocations(user, &found).is_empty();
-        let is_shut_out =
-            has_expired && (self.locks.is_locked(&user.name) || !key_list(user).lines.is_empty());
+        let has_keys = user.list(KEYS).is_some_and(|it| !it.is_empty());
+        let shell = user.text("shell").filter(|it| *it != row[6]);
+        let is_shut_out = has_expired && (self.locks.is_locked(&user.name) || has_keys);
         let mut actual = Actual::present(found.0)
             .urgent(is_urgent)
-            .drift(missing_shell(user, &row[6]))
+            .drift(shell.or(has_keys.then_some(&row[6])).and_then(missing_shell))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
-        match observe_keys(user, &self.home(row).await?, &mut actual).await {
+        match self.keys.observe(user, users, &mut actual).await {
             // Unreadable keys must not hold up the other revocations.
             Err(why) if is_urgent => Ok(actual.drift([why.to_string()])),
             result => result.map(|()| actual),
@@ -278,15 +210,23 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
-        let mut arguments = [changes(user, &Values::new()), free_ranges(user)?].concat();
+        let mut arguments =
+            [changes(user, &Values::new()), free_ranges(user, &self.former_uids())?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
         config_file::write(self.group_marker(user), (has_group && user.is_enforced).then_some(""))?;
         if user.text("group").is_none() && has_group {
             arguments.push(("--gid", user.name.clone()));
         }
+        arguments.extend(self.former_uid(user)?.map(|it| ("--uid", it)));
         // No password matches `*`. With the default `!`, sshd without PAM refuses keys too.
         arguments.push(("--password", "*".to_owned()));
-        run(&["useradd", kind], &arguments, &user.name).await
+        let uid = user.value("uid").map(Value::to_string);
+        let is_second_name = table("/etc/passwd", 7)?
+            .values()
+            .any(|it| Some(&it[2]) == uid.as_ref() && user.text("home") == Some(&it[5]));
+        let command: Vec<&str> =
+            ["useradd", kind].into_iter().chain(is_second_name.then_some("--non-unique")).collect();
+        run(&command, &arguments, &user.name).await
     }
 
     /// A file that says that the group of a user's name was there before the user.
@@ -294,13 +234,38 @@ impl Users {
         self.locks.0.join(format!("{}.group", user.name))
     }
 
-    async fn remove(&self, user: &Instance, home: &str) -> Result {
+    /// A file with the id of a user that was removed.
+    fn uid_marker(&self, user: &Instance) -> PathBuf {
+        self.locks.0.join(format!("{}.uid", user.name))
+    }
+
+    /// The ids of all removed users. A new user with one of them would own their files.
+    fn former_uids(&self) -> Vec<i64> {
+        let paths = self.locks.0.read_dir().into_iter().flatten().flatten().map(|it| it.path());
+        let markers = paths.filter(|it| it.extension().is_some_and(|it| it == "uid"));
+        markers.flat_map(config_file::text).flat_map(|it| it.parse()).collect()
+    }
+
+    /// The id that the files of a returning user have, unless another user has or declares it.
+    fn former_uid(&self, user: &Instance) -> Result<Option<String>> {
+        let uid = config_file::text(self.uid_marker(user))?;
+        let is_taken = table("/etc/passwd", 7)?.values().any(|it| it[2] == uid)
+            || user
+                .node
+                .cfg
+                .below("/users/")
+                .any(|it| it.0.ends_with("/uid") && it.1.to_string() == uid);
+        Ok((!uid.is_empty() && !is_taken && user.value("uid").is_none()).then_some(uid))
+    }
+
+    async fn remove(&self, user: &Instance, row: &[String]) -> Result {
+        config_file::write(self.uid_marker(user), Some(&row[2]))?;
         let group = || table("/etc/group", 4).map(|mut it| it.remove(&user.name));
         let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
         let kept = group()?.filter(|_| is_declared || self.group_marker(user).exists());
         let mut command = vec!["userdel"];
         if user.flag("removeHome") == Some(true) {
-            check_own_home(&user.name, home)?;
+            check_own_home(&user.name, &row[5])?;
             command.push("--remove");
         }
         let removed = run(&command, &[], &user.name).await;
@@ -324,7 +289,7 @@ impl Users {
             }
             (Some(row), false) => {
                 self.recover(user).await?;
-                self.remove(user, &row[5])
+                self.remove(user, &row)
                     .await
                     .map_err(|why| format!("it can no longer log in, but {why}"))?;
             }
@@ -334,7 +299,7 @@ impl Users {
                     changes(user, &settings(user, &row, &table("/etc/group", 4)?).await.0);
                 let shell =
                     arguments.iter().find(|it| it.0 == "--shell").filter(|_| user.is_enforced);
-                shell.and_then(|it| missing_shell(user, &it.1)).map_or(Ok(()), Err)?;
+                shell.and_then(|it| missing_shell(&it.1)).map_or(Ok(()), Err)?;
                 if !arguments.is_empty() {
                     run(&["usermod"], &arguments, &user.name).await?;
                 }
@@ -348,15 +313,7 @@ impl Resource for Users {
     type Settings = Values;
 
     fn check(&self, user: &Instance) -> Result {
-        if user.flag(EXCLUSIVE) == Some(true) && user.is_present && user.value(KEYS).is_none() {
-            return Err("exclusiveKeys needs authorizedKeys; write [] to remove all keys".into());
-        }
-        let keys = key_list(user);
-        if let Some(line) =
-            keys.lines.iter().find(|it| keys.is_exclusive && user.is_present && !is_whole(it))
-        {
-            return Err(incomplete(line).into());
-        }
+        keys::check(user)?;
         validate(user)
     }
 
@@ -373,7 +330,7 @@ impl Resource for Users {
                 self.observe_local(
                     user,
                     row,
-                    &groups,
+                    [&users, &groups],
                     shadow.get(&user.name).is_some_and(|it| shadow::has_expired(it)),
                 )
                 .await
@@ -393,7 +350,7 @@ impl Resource for Users {
             check_not_root(&row)?;
             return self.locks.lock(&user.name).await;
         }
-        let mut result = self.write_keys(user, true).await;
+        let mut result = self.keys.write(user, true).await;
         for argument in revocations(user, &settings(user, &row, &table("/etc/group", 4)?).await) {
             result = result.and(run(&["usermod"], &[argument], &user.name).await);
         }
@@ -403,26 +360,31 @@ impl Resource for Users {
     async fn apply(&self, user: &Instance) -> Result {
         let revoked = self.recover(user).await;
         self.change(user).await?;
-        revoked.and(self.write_keys(user, false).await)
+        revoked.and(self.keys.write(user, false).await)
     }
 
     async fn save(&self, user: &Instance) -> Result<Saved> {
-        match row_of(user)? {
-            Some(row) if !user.is_present => {
-                let removed: Removed =
-                    (row[3].clone(), shadow::rows()?.remove(&user.name).unwrap_or_default());
-                Ok([("state".to_owned(), serde_json::to_string(&removed)?)].into())
-            }
-            Some(row) if user.value(KEYS).is_some() => {
-                let found = settings(user, &row, &table("/etc/group", 4)?).await;
-                let files = match self.home(&row).await?.read().await {
-                    Err(_) if !revocations(user, &found).is_empty() => return Ok(Saved::new()),
-                    read => serde_json::to_string(&read?.0)?,
-                };
-                Ok([KEYS, EXCLUSIVE].map(|key| (key.to_owned(), files.clone())).into())
-            }
-            _ => Ok(Saved::new()),
+        let (row, mut saved) = (row_of(user)?, Saved::new());
+        if let Some(row) = row.as_ref().filter(|_| !user.is_present) {
+            let removed: Removed =
+                (row[3].clone(), shadow::rows()?.remove(&user.name).unwrap_or_default());
+            saved.insert("state".to_owned(), serde_json::to_string(&removed)?);
+        } else if user.value(KEYS).is_none() {
+            return Ok(saved);
         }
+        match self.keys.save(&user.name, row.as_deref()).await {
+            Ok(files) => saved.extend([KEYS, EXCLUSIVE].map(|key| (key.to_owned(), files.clone()))),
+            // A removal does not change the keys.
+            Err(_) if !user.is_present => {}
+            Err(why) => {
+                let groups = table("/etc/group", 4)?;
+                let Some(row) = row else { return Err(why) };
+                if revocations(user, &settings(user, &row, &groups).await).is_empty() {
+                    return Err(why);
+                }
+            }
+        }
+        Ok(saved)
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
@@ -439,12 +401,16 @@ impl Resource for Users {
             }
             shadow::restore(&row).await?;
         }
-        self.change(user).await?;
-        let Some((row, files)) =
-            row_of(user)?.zip(saved.get(KEYS).or_else(|| saved.get(EXCLUSIVE)))
-        else {
-            return Ok(());
-        };
-        self.taken(user).restore(&self.home(&row).await?, serde_json::from_str(files)?).await
+        // The keys are restored whatever else fails.
+        let changed = if user.is_present { self.change(user).await } else { Ok(()) };
+        let files = saved.get(KEYS).or_else(|| saved.get(EXCLUSIVE));
+        if let Some((row, files)) = row_of(user)?.zip(files) {
+            self.keys.restore(&row, files).await?;
+        }
+        if user.is_present {
+            return changed;
+        }
+        // Its home stays, and may be another user's too.
+        self.keys.write(user, true).await.and(self.change(user).await)
     }
 }

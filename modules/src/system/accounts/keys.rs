@@ -1,0 +1,210 @@
+//! Observes, writes, saves and restores the declared SSH keys of users.
+
+use std::path::{Path, PathBuf};
+
+use kraken_actors::module::resource::{Actual, Instance, Result, roster};
+use kraken_engine::model::{resource, value::Value};
+
+use super::{
+    Table,
+    authorized_keys::{KeyFiles, Taken, Unwritten},
+    home::Home,
+    key_line,
+    key_list::KeyList,
+    shadow,
+    sshd::Sshd,
+    table,
+};
+
+pub(super) const KEYS: &str = "authorizedKeys";
+pub(super) const EXCLUSIVE: &str = "exclusiveKeys";
+
+pub(super) struct Keys {
+    data: PathBuf,
+    sshd: Sshd,
+    unwritten: Unwritten,
+}
+
+/// The key files of a user, and the keys that belong in them.
+struct Found {
+    home: Home,
+    old: KeyFiles,
+    obstacle: Option<String>,
+    keys: KeyList,
+}
+
+fn key_list(user: &Instance) -> KeyList {
+    let lines = user.list(KEYS).map(|all| all.into_iter().map(str::to_owned).collect());
+    KeyList {
+        is_exclusive: lines.is_some()
+            && user.flag(EXCLUSIVE) == Some(true)
+            && !resource::is_leaving(&user.node.cfg, user.prefix()),
+        lines: lines.unwrap_or_default(),
+    }
+}
+
+/// The declared keys of all names of an account, such as `root` and `toor`, which share their files.
+fn shared_keys(user: &Instance, row: &[String], users: &Table) -> Vec<String> {
+    let declared = |name: &str| {
+        let (cfg, prefix) = (&user.node.cfg, format!("/users/{name}/"));
+        let is_wanted = resource::is_enforced(cfg, &prefix)
+            && cfg.text(&format!("{prefix}state")) != Some("ABSENT");
+        let keys = if name == user.name {
+            user.value(KEYS)
+        } else {
+            cfg.get(&(prefix + KEYS)).filter(|_| is_wanted)
+        };
+        keys.into_iter().flat_map(Value::texts).map(str::to_owned)
+    };
+    users
+        .values()
+        .filter(|it| it[2] == row[2] && it[5] == row[5])
+        .flat_map(|it| declared(&it[0]))
+        .collect()
+}
+
+/// The resource that declares the content of a key file which is to change.
+fn rival<'a>(user: &'a Instance, old: &KeyFiles, keys: &KeyList) -> Option<&'a str> {
+    let (cfg, new) = (&user.node.cfg, old.with(keys).0);
+    let mut changed = old.files.iter().zip(&new.files).filter(|it| it.0.bytes() != it.1.bytes());
+    changed.find_map(|(file, _)| {
+        roster::names(&user.node, "files").into_iter().find(|name| {
+            let prefix = format!("/files/{name}/");
+            cfg.text(&format!("{prefix}path")).is_some_and(|it| file.path == Path::new(it))
+                && resource::is_enforced(cfg, &prefix)
+                && resource::FILE_CONTENTS
+                    .iter()
+                    .any(|key| *key != "link" && cfg.get(&[&prefix, *key].concat()).is_some())
+        })
+    })
+}
+
+fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
+    replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
+}
+
+/// Refuses settings that would remove all working keys by mistake.
+pub(super) fn check(user: &Instance) -> Result {
+    if user.flag(EXCLUSIVE) != Some(true) || !user.is_present {
+        return Ok(());
+    }
+    let lines =
+        user.list(KEYS).ok_or("exclusiveKeys needs authorizedKeys; write [] to remove all keys")?;
+    match lines.iter().find(|it| key_list(user).is_exclusive && !key_line::is_whole(it)) {
+        Some(line) => {
+            Err(format!("the key {line:?} is incomplete; copy all of its .pub file").into())
+        }
+        None => Ok(()),
+    }
+}
+
+impl Keys {
+    /// `data` is the module's directory.
+    pub(super) fn new(data: PathBuf) -> Self {
+        Self { data, sshd: Sshd::default(), unwritten: Unwritten::default() }
+    }
+
+    fn taken(&self, name: &str) -> Taken<'_> {
+        Taken(self.data.join(format!("{name}.taken")), &self.unwritten)
+    }
+
+    async fn home(&self, row: &[String]) -> Result<Home> {
+        Ok(Home::of(row, self.sshd.settings(row).await)?)
+    }
+
+    /// `None` for a user without declared keys that has no block of its own to remove.
+    async fn find(&self, user: &Instance, users: &Table) -> Result<Option<Found>> {
+        if !self.unwritten.borrow().is_empty() {
+            self.taken(&user.name).read()?;
+        }
+        let is_managed = user.value(KEYS).is_some() || user.unset.iter().any(|it| it == KEYS);
+        let Some(row) = users.get(&user.name).filter(|_| is_managed) else { return Ok(None) };
+        let (home, mut keys) = (self.home(row).await?, key_list(user));
+        if home.has_key_file() {
+            keys.lines = shared_keys(user, row, users);
+        }
+        let read = home.read().await;
+        if user.value(KEYS).is_none() && (read.is_err() || !keys.lines.is_empty()) {
+            return Ok(None);
+        }
+        let (old, obstacle) = read?;
+        match rival(user, &old, &keys) {
+            None => Ok(Some(Found { home, old, obstacle, keys })),
+            Some(_)
+                if user.value(KEYS).is_none()
+                    || resource::is_leaving(&user.node.cfg, user.prefix()) =>
+            {
+                Ok(None)
+            }
+            Some(name) => {
+                Err(format!("files/{name} also manages its keys; keep one of the two").into())
+            }
+        }
+    }
+
+    pub(super) async fn observe(
+        &self,
+        user: &Instance,
+        users: &Table,
+        actual: &mut Actual,
+    ) -> Result {
+        let Some(Found { home, old, obstacle, keys }) = self.find(user, users).await? else {
+            return Ok(());
+        };
+        let (new, replaced) = old.with(&keys);
+        actual.is_urgent |= revokes(&keys, &replaced);
+        let is_same = replaced.iter().eq(keys.lines.iter().map(|it| it.trim()));
+        actual.drift.extend(
+            old.difference(&new)
+                .filter(|_| is_same || user.value(KEYS).is_none())
+                .map(str::to_owned),
+        );
+        if let Some(declared) = user.value(KEYS) {
+            let found = if is_same || new == old {
+                declared.clone()
+            } else {
+                replaced.into_iter().map(Value::from).collect()
+            };
+            actual.settings.get_or_insert_default().insert(KEYS.to_owned(), found);
+        }
+        if new != old.with(&KeyList { is_exclusive: false, ..keys.clone() }).0 {
+            actual.settings.get_or_insert_default().insert(EXCLUSIVE.to_owned(), false.into());
+        }
+        if keys.lines.is_empty() {
+            return Ok(());
+        }
+        actual
+            .drift
+            .extend(keys.lines.iter().filter_map(|it| key_line::check(it).err()).chain(obstacle));
+        let is_locked = |rows: Table| rows.get(&user.name).is_some_and(|it| it[1].starts_with('!'));
+        if home.sshd.checks_lock && shadow::rows().is_ok_and(is_locked) {
+            actual
+                .drift
+                .push("its password is locked, so sshd without UsePAM refuses its keys".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Writes the declared keys. Without any, it only removes the block.
+    pub(super) async fn write(&self, user: &Instance, only_to_revoke: bool) -> Result {
+        let found = self.find(user, &table("/etc/passwd", 7)?).await?;
+        let Some(Found { home, old, keys, .. }) = found else { return Ok(()) };
+        let (new, replaced) = old.with(&keys);
+        if new == old || only_to_revoke && !revokes(&keys, &replaced) {
+            return Ok(());
+        }
+        self.taken(&user.name).write(&home, &old, new).await
+    }
+
+    pub(super) async fn save(&self, name: &str, row: Option<&[String]>) -> Result<String> {
+        let files = match row {
+            Some(row) => Some(self.home(row).await?.read().await?.0),
+            None => None,
+        };
+        self.taken(name).save(files.as_ref())
+    }
+
+    pub(super) async fn restore(&self, row: &[String], saved: &str) -> Result {
+        self.taken(&row[0]).restore(&self.home(row).await?, saved).await
+    }
+}
