@@ -348,7 +348,7 @@ impl Resource for Packages {
             if let Err(error) =
                 install_words(&[&word(name(package), Some(version))], &[package]).await
             {
-                tracing::warn!(package = name(package), %error, "cannot install the removed version");
+                tracing::warn!(package = name(package), %error, "cannot install its old version");
             }
             self.listing.take();
         }

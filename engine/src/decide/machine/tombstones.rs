@@ -1,5 +1,5 @@
-//! A tombstone needs the module of its type. So a program stays until its tombstones are done, and a
-//! tombstone does not wait for a module that the node does not have.
+//! A tombstone needs the module of its type. So a program stays until its tombstones are done, and
+//! a tombstone does not wait for a module that the node does not have.
 
 use crate::{
     model::{

@@ -154,7 +154,7 @@ impl Taken<'_> {
         Ok(())
     }
 
-    /// Returns what [`restore`](Self::restore) needs. A user that is yet to be created has no files.
+    /// Returns what [`restore`](Self::restore) needs. A new user has no files.
     pub(super) fn save(&self, files: Option<&KeyFiles>) -> Result<String> {
         Ok(serde_json::to_string(&(files, self.moves()?.len()))?)
     }
@@ -185,7 +185,7 @@ impl Taken<'_> {
         let all = first.clone().into_iter().chain(later.map(|it| it.before_copy(first.as_ref())));
         for mut original in all.filter(|it| done.insert(it.location().to_owned())) {
             let Some((home, _routes)) = home.at(&original).await? else {
-                tracing::warn!(path = ?original.files[0].path, "cannot find a key file to restore it");
+                tracing::warn!(path = ?original.files[0].path, "cannot find a saved key file");
                 continue;
             };
             let now = home.read().await?.0;

@@ -43,7 +43,7 @@ fn key_list(user: &Instance) -> KeyList {
     }
 }
 
-/// The declared keys of all names of an account, such as `root` and `toor`, which share their files.
+/// The declared keys of all names of an account, such as `root` and `toor`, which share files.
 fn shared_keys(user: &Instance, row: &[String], users: &Table) -> Vec<String> {
     let declared = |name: &str| {
         let (cfg, prefix) = (&user.node.cfg, format!("/users/{name}/"));

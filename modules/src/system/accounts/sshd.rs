@@ -125,7 +125,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_line_gives_absolute_paths(text in "AuthorizedKeysFile([ =\"#/~]|%[huU%]|\\PC){0,20}") {
+        fn all_paths_are_absolute(text in "AuthorizedKeysFile([ =\"#/~]|%[huU%]|\\PC){0,20}") {
             proptest::prop_assert!(files(&text).iter().all(|it| it.is_absolute()));
         }
     }

@@ -81,8 +81,8 @@ impl<'a> Declared<'a> {
         Ok(())
     }
 
-    /// Checks the table that `dnf install --assumeno` prints. A successor may replace a package that is
-    /// not declared.
+    /// Checks the table that `dnf install --assumeno` prints. A successor may replace a package
+    /// that is not declared.
     pub(super) fn check_dnf(&self, plan: &str, may_go: &BTreeSet<String>) -> Result<(), String> {
         let (mut heading, mut added, mut removed) = ("", BTreeSet::new(), BTreeSet::new());
         for line in plan.lines() {
