@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use kraken_actors::quorum::{QuorumError, QuorumStatus};
 use kraken_engine::model::{
     id::{MemberId, Name},
-    security::Class,
+    security::{By, Class, Operation},
 };
 use kraken_manifest::parse;
 use kraken_types::view::{LeaderView, MembershipView};
@@ -134,11 +134,18 @@ async fn remove(name: String, mut call: Call) -> Result<Response, Problem> {
     let quorum = &call.shared.api.quorum;
     let status = quorum.status();
     let id = member(&status, &IdOrName::Name(name))?;
+    let (registrar, node) = (&call.shared.api.registrar, &call.shared.api.node);
+    let before = registrar.tls().registry();
     within(&call, quorum.remove(id)).await?;
     let removed = status.members.iter().find(|member| member.id == id);
     // A member that has removed itself receives no further entries.
-    if let Some(removed) = removed.filter(|member| member.name != call.shared.api.node) {
-        drop(timeout(KEY_RETIRED_WITHIN, key_retired(&call, &removed.name)).await);
+    if let Some(removed) = removed.filter(|member| member.name != *node)
+        && timeout(KEY_RETIRED_WITHIN, key_retired(&call, &removed.name)).await.is_err()
+        && let Some((key, _)) = before.key_of(&removed.name)
+    {
+        // A leader that has only just started takes it for the key of a member that is joining.
+        let by = By::engine(node);
+        drop(timeout(KEY_RETIRED_WITHIN, registrar.change(&by, Operation::Retire(key))).await);
     }
     reply::json(&membership(id))
 }
