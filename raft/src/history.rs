@@ -205,6 +205,7 @@ fn record_of(commit: &Commit) -> Record {
         author: commit.author.clone(),
         by: commit.by.clone(),
         note: commit.note.clone(),
+        undone: commit.undone.clone(),
         changes: commit.changes.iter().map(Changed::of).collect(),
     }
 }

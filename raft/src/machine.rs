@@ -24,7 +24,7 @@ use kraken_engine::{
         object::Object,
         time::Millis,
     },
-    store::{Change, Commit, LEVEL, Store},
+    store::{Change, Commit, LEVEL, Store, history::Undone},
 };
 use kraken_tls::Tls;
 use openraft::{
@@ -307,6 +307,7 @@ impl Shared {
             at: proposal.at,
             enforced,
             note,
+            undone: Undone::of(&proposal.command),
             changes,
             declared,
             reset: false,
@@ -334,6 +335,7 @@ impl Shared {
             by: None,
             at: Millis::ZERO,
             note: None,
+            undone: None,
             changes: Vec::new(),
             declared: true,
             reset: true,

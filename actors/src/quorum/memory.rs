@@ -18,7 +18,7 @@ use kraken_engine::{
     },
     store::{
         Store,
-        history::{Changed, Record},
+        history::{Changed, Record, Undone},
     },
 };
 use kraken_tls::Tls;
@@ -132,6 +132,7 @@ impl MemoryQuorum {
                     author: proposal.author.clone(),
                     by: proposal.by.as_ref().map(|by| by.subject.clone()),
                     note: note.clone(),
+                    undone: Undone::of(&proposal.command),
                     changes,
                 });
             }
@@ -143,6 +144,7 @@ impl MemoryQuorum {
                 by: proposal.by.as_ref().map(|by| by.subject.clone()),
                 at: proposal.at,
                 note,
+                undone: Undone::of(&proposal.command),
                 changes: applied.changes,
                 declared: applied.declared,
                 reset: false,
@@ -165,6 +167,7 @@ impl MemoryQuorum {
             by: None,
             at: <_>::default(),
             note: None,
+            undone: None,
             changes: Vec::new(),
             declared: false,
             reset: true,

@@ -285,7 +285,21 @@ pub enum Op {
     Undo {
         /// The revision that a rollback returns to.
         to: Option<Revision>,
+        /// The resources whose enforcement has begun and ended since then.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        former: Vec<Former>,
     },
+}
+
+/// Resources that some nodes have enforced earlier.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Former {
+    /// The profile that had them; `None` if they came from a node's own values or labels.
+    pub profile: Option<ObjectRef>,
+    /// The nodes, in order.
+    pub nodes: Vec<Uid>,
+    /// Their [outlines](crate::model::resource::outlines).
+    pub resources: State,
 }
 
 /// The objects of one operation.

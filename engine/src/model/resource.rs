@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 pub(crate) use self::identity::conflicts;
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
-    departure::{Transition, irreversible},
+    departure::{Transition, add_outlines, irreversible, outlines},
     identity::{describe_conflict, disagreement},
     order::{Followers, Order, Wait, followers, order},
 };
@@ -59,7 +59,7 @@ pub const LEAVING: &str = "kraken.leaving";
 /// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned. A
 /// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed.
 pub const UNDONE: &str = "kraken.undone";
-/// In the mark of a tombstone, this precedes the revision that a rollback returns to.
+/// In such a mark, this precedes the revision that a rollback returns to.
 pub const BACK_TO: &str = "kraken.to=";
 /// Reported of a resource with work that must not wait for its dependencies.
 pub const URGENT: &str = "kraken.urgent";

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Change;
+use super::{Change, history::Undone};
 use crate::model::{id::Revision, object::Object, time::Millis};
 
 /// One entry of the log that was applied.
@@ -18,6 +18,8 @@ pub struct Commit {
     pub at: Millis,
     /// The proposer's note to those who read the history.
     pub note: Option<String>,
+    /// What it took back, if it is a rollback or an undo.
+    pub undone: Option<Undone>,
     /// The objects that changed, in order of uid.
     pub changes: Vec<Change>,
     /// The changed nodes whose agents get another Cfg than the node's own, in order of uid.

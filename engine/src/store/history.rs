@@ -7,27 +7,31 @@
 //!
 //! Where records are kept, and for how long, is not known here: callers hand them over in order.
 
-mod abandoned;
 mod alteration;
+mod interim;
 mod replay;
 mod rollback;
 #[cfg(test)]
 mod tests;
 mod versions;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    abandoned::Abandoned,
     alteration::{Alteration, LabelChange, PathChange, Turn},
+    interim::Interim,
     replay::{AtThatTime, Replay, Replayed},
     rollback::{Unrestorable, rollback},
     versions::{Blame, Deed, Version, Versions, blame},
 };
 use crate::{
     model::{
+        command::{Command, Op},
         footprint::{Footprint, OBJECT_BYTES},
         id::{Revision, Uid},
         object::{Object, ObjectRef},
@@ -53,6 +57,34 @@ pub struct Record {
     pub note: Option<String>,
     /// The objects that it changed, in order of uid.
     pub changes: Vec<Changed>,
+    /// What it took back, if it is a rollback or an undo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undone: Option<Undone>,
+}
+
+/// What a rollback or an undo took back, besides the objects that it changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undone {
+    /// The revision that a rollback returned to.
+    pub to: Option<Revision>,
+    /// The profiles whose former resources it restored.
+    pub profiles: BTreeSet<ObjectRef>,
+}
+
+impl Undone {
+    /// `None` for any other write.
+    pub fn of(command: &Command) -> Option<Self> {
+        let txn = match command {
+            Command::Txn(txn) => txn,
+            Command::Packed(packed) => &packed.txn,
+            _ => return None,
+        };
+        let Op::Undo { to, former } = txn.ops.last()? else { return None };
+        Some(Self {
+            to: *to,
+            profiles: former.iter().filter_map(|it| it.profile.clone()).collect(),
+        })
+    }
 }
 
 impl Record {

@@ -260,6 +260,6 @@ impl Store {
             self.staging.rollouts.get(&policy).into_iter().flat_map(|it| it.before.clone());
         let is_restored =
             |it: &Object| self.shows(it) && (!it.key.is_node() || self.find(&it.key).is_some());
-        rollback(&Past::of(before.collect()), self, is_restored)
+        rollback(&Past::of(before.collect()), self, Vec::new(), is_restored)
     }
 }

@@ -224,6 +224,7 @@ mod tests {
             author: String::new(),
             at: Millis::ZERO,
             note: None,
+            undone: None,
             changes: Vec::new(),
             declared: false,
             reset,

@@ -61,6 +61,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::left_behind,
     profiles::inherited,
     profiles::not_undone,
+    profiles::restored_late,
     profiles::suspended,
     profiles::only_observed,
 ];
@@ -147,13 +148,13 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
     Write { scope, before, after, edits: &scope.edits(before, after) }.warnings()
 }
 
-/// The warning of a rollback about resources that have left before it.
-pub(crate) fn of_abandoned(names: &BTreeSet<String>) -> Option<String> {
+/// The warning of a rollback about resources that have left with `onLeave: KEEP` before it.
+pub(crate) fn of_kept(names: &BTreeSet<String>) -> Option<String> {
     let list = report::list(names.iter().map(String::as_str));
     (!names.is_empty()).then(|| {
         format!(
-            "this leaves {list} unchanged, because their enforcement ended earlier; \
-         `kraken resource restore` brings back an original"
+            "this leaves {list} unchanged, because of onLeave: KEEP; \
+             `kraken resource restore` brings back an original"
         )
     })
 }

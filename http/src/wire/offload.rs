@@ -65,7 +65,15 @@ mod tests {
     #[tokio::test]
     async fn reading_ends_when_nobody_waits_for_it() {
         let (revision, at, author) = (Revision::new(1), Millis::ZERO, String::new());
-        let record = Record { revision, at, author, by: None, note: None, changes: Vec::new() };
+        let record = Record {
+            revision,
+            at,
+            author,
+            by: None,
+            note: None,
+            undone: None,
+            changes: Vec::new(),
+        };
         let ((sees, seen), (go_on, goes_on)) = (mpsc::sync_channel(9), mpsc::sync_channel::<()>(0));
         let mut reading = Box::pin(offload_reading(Box::new(vec![record; 9]), move |records| {
             let read = records.each(&mut |_| {

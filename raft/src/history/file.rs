@@ -259,7 +259,15 @@ impl Files {
     pub(super) fn mark(&mut self, upto: Revision) -> io::Result<()> {
         let at = self.volumes.last().map(|volume| volume.newest_at).unwrap_or_default();
         let (author, changes) = (String::new(), Vec::new());
-        self.append(&Record { revision: upto, at, author, by: None, note: None, changes })
+        self.append(&Record {
+            revision: upto,
+            at,
+            author,
+            by: None,
+            note: None,
+            undone: None,
+            changes,
+        })
     }
 
     /// Begins the next file where the last one is full.

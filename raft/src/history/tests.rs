@@ -47,6 +47,7 @@ fn record(revision: u64) -> Record {
         at: Millis::new(revision * 1_000),
         author: format!("author {revision}"),
         note: None,
+        undone: None,
         changes: vec![Changed { uid, key, before: Some(Arc::new(before)), removed: false }],
     }
 }
@@ -243,7 +244,7 @@ async fn a_revision_before_the_horizon_is_said_to_be_gone() {
     let history = History::open(shelf, Revision::new(40)).unwrap();
     let gone = history.read(Revision::new(39)).await.unwrap_err();
     assert_eq!(gone.to_string(), "the history of this member begins after revision 40");
-    let Record { revision, at, author, by, note, changes } = record(41);
+    let Record { revision, at, author, by, note, undone, changes } = record(41);
     let before = changes[0].before.clone();
     let changes = vec![Change::Put { object: before.clone().unwrap(), before }];
     let commit = Commit {
@@ -252,6 +253,7 @@ async fn a_revision_before_the_horizon_is_said_to_be_gone() {
         author,
         by,
         note,
+        undone,
         enforced: Vec::new(),
         changes,
         declared: false,

@@ -112,7 +112,7 @@ moved_files() {
   converged n1
   kraken label n1 role=typo
   converged n1
-  says 'leaves files/conf unchanged' kraken rollback "$before" --all --plan
+  says 'conf is restored*-ours*+mine' kraken rollback "$before" --all --plan
   undone kraken label n1 role=old
   holds n1 conf ours
   kraken label n1 role=old
@@ -132,11 +132,65 @@ moved_files() {
   soon holds n1 conf ours
   says 'files/below: unknown: the link files/link' kraken set profile/old \
     node/files/{link/{path=current,link=v1},below/{path=current/conf,content=ours}} --plan
-  kraken set profile/old node/files/early/content=ours
+  kraken set profile/old node/files/early/{content=ours,onLeave=KEEP}
   kraken set profile/old node/files/early-
-  says 'leaves files/*early*resource restore' kraken rollback "$before" --all --plan
+  says 'leaves files/early unchanged*resource restore' kraken rollback "$before" --all --plan
   converged n1
   kraken drift --exit-code
+}
+
+# A rollback restores what has been declared and dropped again since its revision.
+former_files() {
+  local folder=n1/$FILES before name
+  kraken label n1 role=old
+  for name in base dropped typo own other watched; do echo mine | install -m 604 /dev/stdin "$folder/$name"; done
+  profile old role=old 'files: {base: {content: ours}}'
+  profile other role=other 'files: {other: {content: ours}}'
+  observed() { kraken apply -f - <<<"{kind: profile, name: w, cfg: {mode: $1, selector: role, node: {files: {watched: {content: ours}}}}}"; }
+  observed observe
+  converged n1
+  before=$(revision)
+  # Each of these is corrected by a later write, so that Cfg ends as it began.
+  step() { "$@" && converged n1; }
+  step profile old role=old 'files: {base: {content: ours, mode: "0600"}, dropped: {content: ours}}'
+  step profile old role=old 'files: {base: {path: typo, content: ours}}'
+  step profile old role=old 'files: {base: {content: ours}}'
+  step kraken set n1 files/own/{state=PRESENT,content=ours}
+  step kraken set n1 files/own-
+  step observed enforce
+  step observed observe
+  step kraken label n1 role=other
+  step kraken label n1 role=old
+  [[ $(cat "$folder"/{dropped,typo,own,other,watched}) = oursoursoursoursours ]]
+
+  says 'also restores*files/dropped' kraken rollback "$before" --all
+  converged n1
+  for name in dropped typo own other watched; do holds n1 $name mine; done
+  holds n1 base ours
+  says 604 stat -c %a "$folder/base"
+  echo later >"$folder/dropped"
+  says 'nothing to change' kraken rollback "$before" --all
+
+  before=$(revision)
+  step kraken set profile/old node/files/base/mode=0640
+  step kraken set profile/old node/files/base/mode-
+  says 640 stat -c %a "$folder/base"
+  step kraken rollback "$before" --all
+  says 604 stat -c %a "$folder/base"
+
+  # A rollout holds the rollback while another write arrives.
+  before=$(revision)
+  step kraken set profile/old node/files/dropped/content=ours
+  step kraken set profile/old node/files/dropped-
+  kraken apply -f - <<<'{kind: policy, name: all, cfg: {selector: role=old, scope: all}}'
+  kraken rollout pause
+  kraken rollback "$before" n1 --plan | not grep dropped
+  kraken label profile/old part=yes
+  kraken rollback "$before" -l part=yes
+  kraken set n1 vars/note=x
+  holds n1 dropped ours
+  kraken rollout resume
+  soon holds n1 dropped later
 }
 
 disconnected_drift() { exits 5 'n1 not connected' kraken drift --exit-code; }

@@ -137,9 +137,8 @@ impl Ledger {
             }
             let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            entry.begin(claim, index.revision);
-            let added =
-                entry.save(claim, Version::of(snapshot, Millis::new(whole_ms(now))), is_removal);
+            let version = Version::of(snapshot, Millis::new(whole_ms(now)));
+            let added = entry.save(claim, version, is_removal, index.revision);
             if !self.folder.exists() {
                 DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
                 self.folder.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_folder)?;
@@ -210,9 +209,10 @@ impl Ledger {
             () if undone.contains(&resource::OBSERVED) => Since::Enforced,
             () => Since::Declared,
         };
-        let back_to = mark.texts().find_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok());
+        let back_to =
+            mark.texts().filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok()).min();
         left.flat_map(|it| it.whole_reverts(since, back_to))
-            .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone)))
+            .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone, back_to)))
             .filter(|it| !it.versions.is_empty())
             .collect()
     }

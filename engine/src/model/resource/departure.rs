@@ -10,7 +10,8 @@
 //! | gone | another | a tombstone as `onLeave` says |
 //!
 //! An undo also restores a resource that was observed and no longer is, as it may have been
-//! enforced earlier. The node changes nothing unless it has saved an original.
+//! enforced earlier. A rollback does the same for resources and settings that have come and gone
+//! since its revision. The node changes nothing unless it has saved an original.
 //!
 //! A tombstone is the resource with `kraken.leaving`, its absent state, its identity and its
 //! references. All of this stays in the node's Cfg until the node has converged on it.
@@ -22,8 +23,9 @@ use std::{
 
 use super::{
     BACK_TO, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
-    WATCH_KEYS, fixed, followers, identity::identities, is_derived, is_leaving, is_observed,
-    is_restored, prefixes, undo_mark,
+    WATCH_KEYS, fixed, followers,
+    identity::{Identities, identities},
+    is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark,
 };
 use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
 
@@ -46,6 +48,8 @@ pub struct Transition<'a> {
     pub is_undo: bool,
     /// The revision that a rollback returns to.
     pub back_to: Option<Revision>,
+    /// The [`outlines`] of the resources that the node has enforced since then, and no longer does.
+    pub former: &'a State,
 }
 
 impl Transition<'_> {
@@ -102,6 +106,7 @@ impl Transition<'_> {
                 values.extend(tombstone.map(|(key, value)| (format!("{prefix}{key}"), value)));
             }
         }
+        self.add_former(&heirs, &mut values, &mut handed_over);
         for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
             let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
             let mark = self.mark(own.chain(keys).collect());
@@ -112,6 +117,40 @@ impl Transition<'_> {
             state.put(&path, Some(value));
         }
         state
+    }
+
+    /// Adds the tombstones of resources that have left earlier. For one that is still enforced,
+    /// `lost` gets the settings to take back.
+    fn add_former<'a>(
+        &'a self,
+        heirs: &LazyCell<Identities<'a>, impl FnOnce() -> Identities<'a>>,
+        values: &mut BTreeMap<String, Value>,
+        lost: &mut BTreeMap<String, BTreeSet<&'a str>>,
+    ) {
+        let Self { schema, before, after, .. } = *self;
+        // A rollout may hold back those of an earlier rollback.
+        let held = prefixes(self.pending).into_iter().filter(|it| {
+            is_restored(self.pending, it) && !is_enforced(before, it) && !is_leaving(before, it)
+        });
+        let former = prefixes(self.former).into_iter().filter(|_| !schema.is_observing(after));
+        for (source, prefix) in
+            held.map(|it| (self.pending, it)).chain(former.map(|it| (self.former, it)))
+        {
+            let Some(of) = schema.resource_type(prefix) else { continue };
+            let mark = format!("{prefix}{UNDONE}");
+            let heirs = heirs.get(&(of.name.as_str(), of.identity(source, prefix)));
+            let heir = heirs.into_iter().flatten().find(|it| !is_observed(after, it));
+            if let Some(key) = heir.copied().or(is_enforced(after, prefix).then_some(prefix)) {
+                let keys = source.texts(&mark).filter(|it| self.is_lost(of, key, it));
+                let moved = identity_keys(of).filter(|_| heir.is_none());
+                lost.entry(format!("{key}{UNDONE}")).or_default().extend(keys.chain(moved));
+            } else if !values.contains_key(&mark) {
+                // This also restores one that the node has yet to remove.
+                let tombstone = source.starting_with(prefix);
+                values.extend(tombstone.map(|(path, it)| (path.to_string(), it.clone())));
+                values.insert(mark, self.tombstone_mark(prefix));
+            }
+        }
     }
 
     /// Whether the resource is still declared. A node's override of one setting does not keep it.
@@ -162,7 +201,6 @@ impl Transition<'_> {
     fn undone(&self, of: &ResourceType, prefix: &str) -> Option<Value> {
         let Self { before, after, .. } = *self;
         let pending = self.pending_mark(prefix).filter(|_| !is_leaving(self.pending, prefix));
-        let identity = || of.settings.iter().filter(|it| it.1.identity).map(|it| it.0.as_str());
         let is_lost = |key: &&str| self.is_lost(of, prefix, key);
         let mut keys = BTreeSet::new();
         if self.is_undo && of.is_declared() && !is_leaving(before, prefix) {
@@ -171,7 +209,7 @@ impl Transition<'_> {
                 let returns = of.is_absent(before, prefix) && !of.is_absent(after, prefix);
                 keys.extend((returns && !of.process).then_some("state"));
             } else {
-                keys.extend(identity());
+                keys.extend(identity_keys(of));
             }
         }
         // The key is used again before its tombstone has been restored.
@@ -180,7 +218,7 @@ impl Transition<'_> {
                 keys.extend(of.settings.keys().map(String::as_str).filter(is_lost));
                 keys.extend((!of.is_absent(after, prefix) && !of.process).then_some("state"));
             } else {
-                keys.extend(identity());
+                keys.extend(identity_keys(of));
             }
         }
         if keys.is_empty() {
@@ -191,10 +229,23 @@ impl Transition<'_> {
     }
 
     fn mark(&self, keys: BTreeSet<&str>) -> Value {
+        let target = self.back_to.map(|it| format!("{BACK_TO}{it}"));
+        let keys: BTreeSet<&str> = keys.into_iter().chain(target.as_deref()).collect();
         [format!("@{}", self.revision).into()]
             .into_iter()
             .chain(keys.into_iter().map(Value::from))
             .collect()
+    }
+
+    /// A tombstone keeps its mark, unless another rollback may go further back.
+    fn tombstone_mark(&self, prefix: &str) -> Value {
+        let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
+        let observed = is_observed(self.after, prefix).then_some(OBSERVED);
+        match pending {
+            Some(mark) if self.back_to.is_none() => mark.clone(),
+            Some(mark) => self.mark(mark.texts().skip(1).collect()),
+            None => self.mark(observed.into_iter().collect()),
+        }
     }
 
     fn tombstone<'a>(
@@ -216,11 +267,7 @@ impl Transition<'_> {
         values.extend([("state", of.states[1].as_str().into()), (LEAVING, true.into())]);
         values.extend(fixed::has_released_key(&of.name).then(|| ("released", true.into())));
         if action == OnLeave::Restore {
-            let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
-            let target = self.back_to.map(|it| format!("{BACK_TO}{it}"));
-            let observed = is_observed(self.after, prefix).then_some(OBSERVED);
-            let keys = observed.into_iter().chain(target.as_deref()).collect();
-            values.insert(UNDONE, pending.cloned().unwrap_or_else(|| self.mark(keys)));
+            values.insert(UNDONE, self.tombstone_mark(prefix));
         }
         // Its followers may stop naming it in the same write.
         for (key, refresh) in NOTIFY_KEYS.into_iter().filter(|_| of.is_declared()) {
@@ -233,6 +280,57 @@ impl Transition<'_> {
             );
         }
         values
+    }
+}
+
+fn identity_keys(of: &ResourceType) -> impl Iterator<Item = &str> {
+    of.settings.iter().filter(|it| it.1.identity).map(|it| it.0.as_str())
+}
+
+/// What a rollback has to know of resources after they have left: their tombstones, whose marks
+/// list the settings that they had. All resources of `cfg` must have a state.
+pub fn outlines(schema: &Schema, cfg: &State) -> State {
+    let empty = &State::new();
+    let transition = Transition {
+        schema,
+        before: cfg,
+        inherited: empty,
+        after: empty,
+        pending: empty,
+        revision: Revision::default(),
+        is_undo: true,
+        back_to: None,
+        former: empty,
+    };
+    let tombstones = transition.departures();
+    // References from different versions could form a cycle.
+    let is_order = |key: &str| key == "after" || WATCH_KEYS.iter().any(|it| it.0 == key);
+    let mut all =
+        tombstones.filtered(|it| !super::split(it.as_str()).is_some_and(|it| is_order(it.1)));
+    for prefix in prefixes(&tombstones) {
+        let Some(of) = schema.resource_type(prefix) else { continue };
+        let keys = cfg.below(prefix).map(|it| it.0).filter(|it| transition.is_lost(of, prefix, it));
+        all.put(&format!("{prefix}{UNDONE}"), Some(keys.map(Value::from).collect()));
+        for path in NOTIFY_KEYS.map(|it| [prefix, it.0].concat()) {
+            let names: BTreeSet<&str> = cfg.texts(&path).chain(tombstones.texts(&path)).collect();
+            all.put(
+                &path,
+                (!names.is_empty()).then(|| names.into_iter().map(Value::from).collect()),
+            );
+        }
+    }
+    all
+}
+
+/// Adds later outlines to earlier ones. A resource keeps the settings that it had before.
+pub fn add_outlines(all: &mut State, later: &State) {
+    for prefix in prefixes(later) {
+        let mark = format!("{prefix}{UNDONE}");
+        let keys: BTreeSet<&str> = all.texts(&mark).chain(later.texts(&mark)).collect();
+        let keys = keys.into_iter().map(Value::from).collect();
+        all.put(prefix.trim_end_matches('/'), None);
+        all.put_all(&later.section(prefix));
+        all.put(&mark, Some(keys));
     }
 }
 

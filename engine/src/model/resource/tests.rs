@@ -117,6 +117,7 @@ fn departures_follow_their_table() {
             revision,
             is_undo,
             back_to: None,
+            former: &State::new(),
         };
         let (found, expected) = (first.departures(), cfg(&expected));
         assert_eq!(found, expected.filtered(|it| expected.text(it.as_str()) != Some("PRESENT")));

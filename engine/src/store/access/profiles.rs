@@ -6,7 +6,7 @@ use super::paths::{names_machine, names_secret};
 use crate::{
     model::{
         command::Refusal,
-        id::Name,
+        id::{Name, Uid},
         inherit,
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
@@ -94,10 +94,12 @@ impl Store {
     }
 
     /// Judges the change of each node's effective Cfg as if the caller had written it there.
+    /// `restoring` has the nodes that get more than a change of their profiles.
     pub(in crate::store) fn permit_effective<'a>(
         &self,
         profiles: &Profiles,
         nodes: impl Iterator<Item = &'a Object>,
+        restoring: &BTreeSet<Uid>,
     ) -> Result<(), Refusal> {
         let Some((view, schema)) = self.restricted_view().zip(self.catalog.node_schema()) else {
             return Ok(());
@@ -108,6 +110,7 @@ impl Store {
             let is_member = self.is_on_member(node);
             // Nodes that only inherit a change are alike, unless they have secrets of their own.
             if let Some(before) = before.filter(|it| !is_member && it.has_same_own_values(node))
+                && !restoring.contains(&node.uid)
                 && !node.cfg.iter().any(|(path, _)| {
                     names_secret(&self.catalog, &node.key, path) && !names_machine(&node.key, path)
                 })

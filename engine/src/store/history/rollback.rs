@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Past;
 use crate::{
     model::{
-        command::{Condition, OPS_MAX, Op, Precondition, Txn},
+        command::{Condition, Former, OPS_MAX, Op, Precondition, Txn},
         manifest::SetBy,
         object::{Object, ObjectRef, OnDelete},
         state::State,
@@ -31,9 +31,11 @@ pub enum Unrestorable {
 /// A transaction that makes the objects that `wanted` chooses what they were: those that changed
 /// are put, those that came are deleted, those that went are created anew, with another uid. It
 /// touches what people set and nothing else, and is refused where an object moves meanwhile.
+/// Nodes also restore their `former` resources.
 pub fn rollback(
     past: &Past,
     store: &Store,
+    former: Vec<Former>,
     wanted: impl Fn(&Object) -> bool,
 ) -> Result<Txn, Unrestorable> {
     let mut txn = Txn::default();
@@ -62,7 +64,9 @@ pub fn rollback(
         return Err(Unrestorable::TooMany { count, limit: OPS_MAX });
     }
     let to = Some(past.at).filter(|it| it.get() > 0);
-    txn.ops.extend((count > 0 && store.level >= RESOURCE_LEVEL).then_some(Op::Undo { to }));
+    if (count > 0 || !former.is_empty()) && store.level >= RESOURCE_LEVEL {
+        txn.ops.push(Op::Undo { to, former });
+    }
     Ok(txn)
 }
 

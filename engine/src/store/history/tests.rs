@@ -81,7 +81,8 @@ impl Book {
         let applied = self.store.apply(revision, Term::new(1), &proposal);
         let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
         if !changes.is_empty() {
-            self.records.push(Record { revision, at, author, by: None, note, changes });
+            let undone = Undone::of(&proposal.command);
+            self.records.push(Record { revision, at, author, by: None, note, changes, undone });
             self.told.push(Replayed { revision, changes: applied.changes });
         }
         self.copies.insert(revision, self.store.clone());
@@ -197,11 +198,12 @@ fn a_way_back_that_is_too_long_is_refused() {
     for part in (0..nodes).collect::<Vec<_>>().chunks(crate::model::command::OPS_MAX) {
         book.txn(part.iter().map(|number| put(&format!("n{number}"), &[])).collect());
     }
-    let refused = rollback(&book.past(Revision::new(2)), &book.store, |_| true).unwrap_err();
+    let refused =
+        rollback(&book.past(Revision::new(2)), &book.store, Vec::new(), |_| true).unwrap_err();
     let limit = crate::model::command::OPS_MAX;
     assert_eq!(refused, Unrestorable::TooMany { count: nodes, limit });
     let few = |object: &Object| object.key.name.as_str() < "n2";
-    assert!(rollback(&book.past(Revision::new(2)), &book.store, few).is_ok());
+    assert!(rollback(&book.past(Revision::new(2)), &book.store, Vec::new(), few).is_ok());
 }
 
 #[test]
@@ -209,7 +211,7 @@ fn a_way_back_is_refused_when_an_object_moves_meanwhile() {
     let mut book = Book::new();
     book.txn(vec![put("n1", &[("/x", "A")])]);
     book.txn(vec![put("n1", &[("/x", "B")])]);
-    let txn = rollback(&book.past(Revision::new(3)), &book.store, |_| true).unwrap();
+    let txn = rollback(&book.past(Revision::new(3)), &book.store, Vec::new(), |_| true).unwrap();
     book.txn(vec![put("n1", &[("/x", "C")])]);
     assert!(matches!(book.write(Command::Txn(txn)), Outcome::Refused(_)));
 }
@@ -306,7 +308,7 @@ proptest! {
         let to = book.pick(to);
         // What is being deleted cannot be put back before it is gone.
         let stays = |object: &Object| !object.deleting;
-        let txn = rollback(&book.past(to), &book.store, stays).unwrap();
+        let txn = rollback(&book.past(to), &book.store, Vec::new(), stays).unwrap();
         let outcome = book.write(Command::Txn(txn));
         prop_assert!(matches!(outcome, Outcome::Applied { .. }), "{:?}", outcome);
         for object in NAMES {

@@ -59,11 +59,16 @@ impl Staged<'_> {
         let mut departures = schema
             .rule_at(&Path::constant(inherit::DEPARTURES))
             .map(|_| Departures::new(schema, self.index, ops));
+        let restoring: BTreeSet<Uid> =
+            departures.iter().flat_map(Departures::nodes_with_former).collect();
+        nodes.extend(&restoring);
         let (layers, checked) = <_>::default();
         let mut assigner =
             Assigner { profiles, schema, layers, checked, adds_former: departures.is_none() };
         for uid in nodes {
-            let Some(node) = self.current(uid).filter(|node| !node.deleting) else { continue };
+            let Some(node) = self.current(uid).filter(|it| it.key.is_node() && !it.deleting) else {
+                continue;
+            };
             let stored = store.objects.get(&uid);
             let enforced = store.staging.held.get(&uid).or(stored).map(Arc::as_ref);
             let mut cfg = assigner.assign(node, enforced.map(|it| &it.cfg));
@@ -94,7 +99,7 @@ impl Staged<'_> {
             }
         }
         let changed = self.touched.values().flatten().filter(|it| it.key.is_node() && !it.deleting);
-        store.permit_effective(&assigner.profiles, changed)?;
+        store.permit_effective(&assigner.profiles, changed, &restoring)?;
         Ok(assigner.profiles)
     }
 

@@ -6,8 +6,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     model::{
-        command::Op,
-        id::Revision,
+        command::{Former, Op},
+        id::{Revision, Uid},
         inherit,
         object::Object,
         resource::{self, Transition},
@@ -27,16 +27,42 @@ pub(super) struct Departures<'a> {
     revision: Revision,
     is_undo: bool,
     back_to: Option<Revision>,
-    known: BTreeMap<[(Layers, bool); 3], Option<Value>>,
+    former: &'a [Former],
+    /// For each node that has former resources: their indexes in `former`.
+    had: BTreeMap<Uid, Vec<usize>>,
+    known: BTreeMap<Key, Option<Value>>,
 }
 
+/// A node's layers and whether it is in observe mode, as enforced, stored and written; and the
+/// indexes of its former resources.
+type Key = ([(Layers, bool); 3], Vec<usize>);
+
 impl<'a> Departures<'a> {
-    pub(super) fn new(schema: &'a Schema, revision: Revision, ops: &[Op]) -> Self {
-        let (is_undo, back_to) = match ops.last() {
-            Some(Op::Undo { to }) => (true, *to),
-            _ => (false, None),
+    pub(super) fn new(schema: &'a Schema, revision: Revision, ops: &'a [Op]) -> Self {
+        let (is_undo, back_to, former) = match ops.last() {
+            Some(Op::Undo { to, former }) => (true, *to, former.as_slice()),
+            _ => (false, None, &[][..]),
         };
-        Self { schema, revision, is_undo, back_to, known: BTreeMap::new() }
+        let mut had = BTreeMap::<_, Vec<_>>::new();
+        for (index, it) in former.iter().enumerate() {
+            for node in &it.nodes {
+                had.entry(*node).or_default().push(index);
+            }
+        }
+        Self { schema, revision, is_undo, back_to, former, had, known: BTreeMap::new() }
+    }
+
+    /// The nodes on which a rollback restores resources that have left earlier.
+    pub(super) fn nodes_with_former(&self) -> impl Iterator<Item = Uid> {
+        self.had.keys().copied()
+    }
+
+    fn former(&self, indexes: &[usize]) -> State {
+        let mut all = State::new();
+        for index in indexes {
+            resource::add_outlines(&mut all, &self.former[*index].resources);
+        }
+        all
     }
 
     /// Stores the departures of a node whose own Cfg becomes `cfg`, and returns their id. Refuses
@@ -50,10 +76,13 @@ impl<'a> Departures<'a> {
     ) -> Result<Option<Value>, Fault> {
         let (schema, empty) = (self.schema, State::new());
         let old = enforced.map_or(&empty, |it| &it.cfg);
-        let key = [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it)));
+        let key: Key = (
+            [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it))),
+            self.had.get(&node.uid).cloned().unwrap_or_default(),
+        );
         let is_plain =
             old.iter().chain(cfg.iter()).all(|it| schema.resource_type(it.0.as_str()).is_none());
-        if is_plain && key.iter().all(|it| it.0 == NO_LAYERS) {
+        if is_plain && key.1.is_empty() && key.0.iter().all(|it| it.0 == NO_LAYERS) {
             return Ok(None);
         }
         if let Some(id) = self.known.get(&key).filter(|_| is_plain) {
@@ -70,7 +99,7 @@ impl<'a> Departures<'a> {
         {
             return Err(new.clone());
         }
-        let inherited = profiles.merged(&key[0].0).state.clone();
+        let inherited = profiles.merged(&key.0[0].0).state.clone();
         let pending = profiles.listed(node.cfg.get(inherit::DEPARTURES));
         let transition = Transition {
             schema,
@@ -81,6 +110,7 @@ impl<'a> Departures<'a> {
             revision: self.revision,
             is_undo: self.is_undo,
             back_to: self.back_to,
+            former: &self.former(&key.1),
         };
         let id = Some(transition.departures()).filter(|it| !it.is_empty()).map(|values| {
             // Plain data always encodes.

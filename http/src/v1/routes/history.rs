@@ -368,22 +368,22 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             Targets::Selector(selector) => selector.matches(&object.labels),
             Targets::Names(names) => object.key.is_node() && names.contains(&object.key.name),
         };
-        let (mut past, mut abandoned) = (Past::at(to), history::Abandoned::default());
+        let (mut past, mut interim) = (Past::at(to), history::Interim::default());
         time.each(|record| {
             past.see(&record);
-            abandoned.see(&record, to, &time.store, wanted);
+            interim.see(&record, to, &time.store, wanted);
             ControlFlow::Continue(())
         })?;
-        let txn = history::rollback(&past, &time.store, wanted)
-            .map(|txn| (txn, abandoned.names(&past, &time.store)));
+        let (former, kept) = interim.former(&past, &time.store);
+        let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, kept));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {
             what: "objects to bring back; choose some by names or by a selector: objects"
                 .to_owned(),
             limit: limit as u64,
         })
     });
-    let (mut txn, abandoned) = txn.await??;
-    options.warnings.extend(warnings::of_abandoned(&abandoned));
+    let (mut txn, kept) = txn.await??;
+    options.warnings.extend(warnings::of_kept(&kept));
     if options.note().is_none() {
         txn.note = Some(format!("rollback to revision {to}"));
     }

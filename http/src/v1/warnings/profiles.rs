@@ -66,7 +66,9 @@ fn changed_nodes<'a>(write: &'a Write<'_>) -> impl Iterator<Item = [&'a Arc<Obje
     let mut compared = BTreeSet::new();
     write.after.of_kind(NODE_KIND).filter_map(move |new| {
         let old = write.before.object(new.uid).filter(|it| it.revision != new.revision)?;
-        let profiles = [old, new].map(|it| it.cfg.get(inherit::PROFILES));
+        let profiles =
+            [(old, inherit::PROFILES), (new, inherit::PROFILES), (new, inherit::DEPARTURES)]
+                .map(|(node, path)| node.cfg.get(path));
         (!old.has_same_own_values(new) || compared.insert(profiles)).then_some([old, new])
     })
 }
@@ -83,6 +85,22 @@ pub(super) fn not_undone(write: &Write<'_>, report: &mut Report) {
         }
         if schema.is_observing(&old.cfg) && schema.is_observing(&new.cfg) {
             report.general("nothing is restored on a node that stays in observe mode".to_owned());
+        }
+    }
+}
+
+/// The resources that a rollback restores although they have left before it.
+pub(super) fn restored_late(write: &Write<'_>, report: &mut Report) {
+    for [old, new] in changed_nodes(write).take_while(|_| write.scope.is_undo) {
+        let (old, new) = (write.before.effective(old), write.after.effective(new));
+        let mut prefixes = resource::prefixes(&new.cfg);
+        prefixes
+            .retain(|it| resource::is_restored(&new.cfg, it) && !resource::exists(&old.cfg, it));
+        if !prefixes.is_empty() {
+            let names = super::report::list(prefixes.iter().map(|it| it.trim_matches('/')));
+            report.general(format!(
+                "this also restores any saved originals of {names}, which Kraken managed earlier"
+            ));
         }
     }
 }

@@ -148,6 +148,7 @@ impl Node {
             revision: Revision::new(self.revision),
             is_undo: matches!(write, Write::Undo(_)),
             back_to: None,
+            former: &State::new(),
         };
         let mut first = transition.departures();
         first.put_all(&after);

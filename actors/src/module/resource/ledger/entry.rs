@@ -18,7 +18,7 @@ const REMOVED: &str = "kraken.removed";
 const RECENT_VERSIONS_MAX: usize = 4;
 /// For how many locations of one identity originals are kept: the first and the latest ones.
 const LOCATIONS_MAX: usize = 8;
-/// For how many ended takeovers originals are kept: the first and the latest ones.
+/// For how many ended takeovers of a thing or a setting originals are kept: the first and the latest ones.
 const TAKEOVERS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +43,8 @@ struct Originals {
     ended: Vec<(i64, BTreeMap<String, u32>)>,
     /// For each setting that the resource has had since it is enforced: the version from before.
     first: BTreeMap<String, u32>,
+    /// For each time that a setting was added: the revision, and the version from before.
+    added: BTreeMap<String, Vec<(i64, u32)>>,
     /// For each setting that it has now: the version from before it was last added.
     latest: BTreeMap<String, u32>,
     /// What `first` had before the resource went into observe mode.
@@ -115,6 +117,7 @@ impl Originals {
         maps.into_iter()
             .chain(self.ended.iter().map(|it| &it.1))
             .flat_map(BTreeMap::values)
+            .chain(self.added.values().flatten().map(|it| &it.1))
             .chain(&self.removed)
             .chain(&self.replaced)
             .copied()
@@ -127,7 +130,8 @@ impl Originals {
         if ended.len() > TAKEOVERS_MAX {
             ended.remove(1);
         }
-        *self = Self { ended, changed: std::mem::take(&mut self.changed), ..Self::default() };
+        let Self { added, changed, .. } = std::mem::take(self);
+        *self = Self { ended, added, changed, ..Self::default() };
     }
 
     fn since(&self, since: Since) -> BTreeMap<String, u32> {
@@ -164,7 +168,7 @@ impl Entry {
     }
 
     /// Notes the revision of a takeover, unless one is under way.
-    pub(super) fn begin(&mut self, claim: &Claim, revision: i64) {
+    fn begin(&mut self, claim: &Claim, revision: i64) {
         let it = self.originals.entry(claim.location.clone()).or_default();
         if it.since(Since::Declared).is_empty() && !claim.keys.is_empty() {
             it.began = revision;
@@ -179,7 +183,9 @@ impl Entry {
         claim: &Claim,
         version: Version,
         is_removal: bool,
+        revision: i64,
     ) -> Option<u32> {
+        self.begin(claim, revision);
         let last = self.versions.last_key_value();
         let is_new =
             last.is_none_or(|(_, last)| Version { at: last.at, ..version.clone() } != *last);
@@ -194,6 +200,16 @@ impl Entry {
             originals.removed.get_or_insert(number);
         }
         self.versions.entry(number).or_insert(version);
+        for key in
+            claim.keys.iter().filter(|it| *it != STATE && !originals.latest.contains_key(*it))
+        {
+            let added = originals.added.entry(key.clone()).or_default();
+            added.retain(|it| it.0 < revision);
+            added.push((revision, number));
+            if added.len() > TAKEOVERS_MAX {
+                added.remove(1);
+            }
+        }
         for key in &claim.keys {
             originals.first.entry(key.clone()).or_insert(number);
             originals.latest.entry(key.clone()).or_insert(number);
@@ -251,6 +267,8 @@ impl Entry {
         back_to: Option<i64>,
     ) -> impl Iterator<Item = Revert> {
         self.originals.iter().map(move |(location, it)| {
+            let is_passed = back_to.is_some_and(|to| to < it.began);
+            let since = if is_passed { Since::Declared } else { since };
             let mut versions = it.since(since);
             let passed = it.ended.iter().filter(|ended| back_to.is_some_and(|to| to < ended.0));
             versions.extend(passed.rev().flat_map(|ended| ended.1.clone()));
@@ -264,11 +282,19 @@ impl Entry {
         })
     }
 
-    /// Takes some settings back, in each location. `state` stands for a removal.
-    pub(super) fn reverts_of(&self, keys: &[&str]) -> impl Iterator<Item = Revert> {
+    /// Takes some settings back, in each location. `state` stands for a removal. A setting that was
+    /// added after `back_to` need not be declared any more.
+    pub(super) fn reverts_of(
+        &self,
+        keys: &[&str],
+        back_to: Option<i64>,
+    ) -> impl Iterator<Item = Revert> {
         self.originals.iter().map(move |(location, it)| {
-            let version =
-                |key: &str| if key == STATE { it.removed } else { it.latest.get(key).copied() };
+            let version = |key: &str| {
+                let mut added = it.added.get(key).into_iter().flatten();
+                let passed = added.find(|it| back_to.is_some_and(|to| to < it.0)).map(|it| it.1);
+                if key == STATE { it.removed } else { passed.or(it.latest.get(key).copied()) }
+            };
             let versions: BTreeMap<_, _> =
                 keys.iter().filter_map(|key| Some(((*key).to_owned(), version(key)?))).collect();
             let (identity, location) = (self.identity.clone(), location.clone());
@@ -285,6 +311,10 @@ impl Entry {
         it.first.retain(|key, number| stays(key) || !revert.ends && is_other(key, number));
         it.suspended.retain(|key, number| stays(key) || is_other(key, number));
         it.latest.retain(|key, _| stays(key));
+        it.added.retain(|key, all| {
+            all.retain(|added| revert.versions.get(key).is_none_or(|number| added.1 < *number));
+            !all.is_empty()
+        });
         let oldest = revert.versions.values().min();
         it.ended.retain(|ended| !revert.ends || ended.1.values().min() < oldest);
         it.removed.take_if(|_| revert.ends || revert.is_exact);
@@ -297,6 +327,8 @@ impl Entry {
             let original = it.first.get(STATE).and_then(|number| self.versions.get(number));
             if original.is_some_and(|it| it.exists) {
                 it.end();
+            } else if original.is_some() {
+                it.added.clear();
             }
             (it.first, it.latest, it.removed, it.replaced) = <_>::default();
         }
@@ -325,8 +357,7 @@ mod tests {
         roster.claims.insert("/a".to_owned(), claim(keys));
         *entry = entry.following(&roster).unwrap_or(entry.clone());
         let snapshot = Snapshot { exists: true, data: vec![before], ..Snapshot::default() };
-        entry.begin(&claim(keys), before.into());
-        entry.save(&claim(keys), Version::of(&snapshot, Millis::ZERO), false);
+        entry.save(&claim(keys), Version::of(&snapshot, Millis::ZERO), false, before.into());
         entry.trim();
     }
 
@@ -343,7 +374,7 @@ mod tests {
         (4..=20).for_each(|before| change(&mut entry, &["x"], before));
         assert_eq!(entry.versions.keys().copied().collect::<Vec<_>>(), [1, 3, 17, 18, 19, 20]);
         assert_eq!(originals(&entry, Since::Declared), [1]);
-        assert_eq!(entry.reverts_of(&["x"]).next().unwrap().versions["x"], 3);
+        assert_eq!(entry.reverts_of(&["x"], None).next().unwrap().versions["x"], 3);
     }
 
     #[test]
@@ -374,7 +405,7 @@ mod tests {
         for number in 1..=9 {
             let claim = Claim { location: number.to_string(), ..claim(&["x"]) };
             let snapshot = Snapshot { data: vec![number], ..Snapshot::default() };
-            entry.save(&claim, Version::of(&snapshot, Millis::ZERO), false);
+            entry.save(&claim, Version::of(&snapshot, Millis::ZERO), false, 1);
             entry.trim();
         }
         assert_eq!(originals(&entry, Since::Declared), [1, 3, 4, 5, 6, 7, 8, 9]);

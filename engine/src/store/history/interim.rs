@@ -1,0 +1,197 @@
+//! Finds the resources whose enforcement has begun and ended since a revision. Neither that
+//! revision nor the present one has them, but a rollback must restore their originals.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Past, Record};
+use crate::{
+    model::{
+        command::Former,
+        id::{Revision, Uid},
+        inherit,
+        manifest::NODE_KIND,
+        object::{Labels, Object, ObjectRef},
+        resource,
+        schema::Schema,
+        selector::Selector,
+        state::State,
+    },
+    store::{RESOURCE_LEVEL, Store},
+};
+
+/// The versions of nodes and profiles between a revision and the present one.
+#[derive(Debug, Default)]
+pub struct Interim(BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>);
+
+/// What one version of a node or a profile enforces.
+#[derive(Debug, Default, PartialEq)]
+struct Enforced {
+    /// Of a node.
+    labels: Labels,
+    /// Of a profile.
+    selector: Option<Selector>,
+    outlines: State,
+    /// The prefixes of the resources with `onLeave: KEEP`.
+    kept: BTreeSet<String>,
+}
+
+impl Enforced {
+    /// `None` for an object of another kind, and in observe mode.
+    fn of(store: &Store, object: &Object) -> Option<Self> {
+        let (schema, is_node) = (store.catalog().node_schema()?, object.key.is_node());
+        if !is_node && !store.catalog().is_profile(&object.key.kind)
+            || object.deleting
+            || object.cfg.text(inherit::MODE) == Some(inherit::OBSERVE)
+        {
+            return None;
+        }
+        let mut cfg = State::new();
+        for (path, value) in object.cfg.below(if is_node { "" } else { "/node" }) {
+            // A node's own process goes on running when it is no longer declared.
+            let Some(of) = schema.resource_type(path).filter(|it| !(is_node && it.process)) else {
+                continue;
+            };
+            let Some((prefix, _)) = resource::split(path) else { continue };
+            cfg.put(&format!("{prefix}state"), Some(of.states[0].as_str().into()));
+            cfg.put(path, Some(value.clone()));
+        }
+        let mut kept = resource::prefixes(&cfg);
+        kept.retain(|it| cfg.text(&format!("{it}onLeave")) == Some("KEEP"));
+        let selector = object.cfg.text("/selector").filter(|_| !is_node).map(str::parse);
+        Some(Self {
+            labels: object.labels.clone(),
+            selector: selector.transpose().ok()?,
+            outlines: if cfg.is_empty() { State::new() } else { resource::outlines(schema, &cfg) },
+            kept: kept.into_iter().map(str::to_owned).collect(),
+        })
+    }
+
+    fn selects(&self, labels: &Labels) -> bool {
+        self.selector.as_ref().is_none_or(|it| it.matches(labels))
+    }
+
+    /// Whether it enforces all that another version does of a resource.
+    fn covers(&self, schema: &Schema, other: &Self, prefix: &str) -> bool {
+        let (own, theirs) = (&self.outlines, &other.outlines);
+        let mark = [prefix, resource::UNDONE].concat();
+        self.selector == other.selector
+            && resource::exists(own, prefix)
+            && schema
+                .resource_type(prefix)
+                .is_none_or(|it| it.identity(own, prefix) == it.identity(theirs, prefix))
+            && theirs.texts(&mark).all(|key| own.texts(&mark).any(|it| it == key))
+    }
+}
+
+/// The result of a search.
+struct Found<'a> {
+    schema: &'a Schema,
+    former: Vec<Former>,
+    kept: BTreeSet<String>,
+}
+
+impl Found<'_> {
+    /// Adds what `versions` of an object enforce, and none of the `covering` ones does.
+    fn add(
+        &mut self,
+        profile: Option<&ObjectRef>,
+        nodes: Vec<Uid>,
+        versions: &[&Enforced],
+        covering: &[&Enforced],
+    ) {
+        let mut resources = State::new();
+        for version in versions.iter().filter(|_| !nodes.is_empty()) {
+            let is_covered = |it: &str| covering.iter().any(|c| c.covers(self.schema, version, it));
+            let rest = resource::without(&version.outlines, is_covered);
+            resource::add_outlines(&mut resources, &rest);
+        }
+        // The last version says whether it was handed over to somebody else.
+        let is_kept = |prefix: &str| {
+            let last = versions.iter().rfind(|it| resource::exists(&it.outlines, prefix));
+            last.is_some_and(|it| it.kept.contains(prefix))
+        };
+        let kept = resource::prefixes(&resources).into_iter().filter(|it| is_kept(it));
+        self.kept.extend(kept.map(|it| it.trim_matches('/').to_owned()));
+        let resources = resource::without(&resources, is_kept);
+        if !resources.is_empty() {
+            self.former.push(Former { profile: profile.cloned(), nodes, resources });
+        }
+    }
+}
+
+impl Interim {
+    /// Takes the next record of the history.
+    pub fn see(
+        &mut self,
+        record: &Record,
+        since: Revision,
+        store: &Store,
+        wanted: impl Fn(&Object) -> bool,
+    ) {
+        let replaced = || record.changes.iter().filter_map(|it| it.before.as_deref());
+        let is_wanted = |it: &Object| wanted(store.find(&it.key).map_or(it, AsRef::as_ref));
+        for object in replaced().filter(|it| it.revision > since && is_wanted(it)) {
+            let Some(enforced) = Enforced::of(store, object) else { continue };
+            let versions = self.0.entry(object.key.clone()).or_default();
+            if versions.last().is_none_or(|it| it.1 != enforced) {
+                versions.push((object.revision, enforced));
+            }
+        }
+        // What an undo has restored, somebody else may have changed since.
+        let Some(undone) = &record.undone else { return };
+        let changed = record.changes.iter().map(|it| (&it.key, it.before.as_deref()));
+        for (key, before) in changed.chain(undone.profiles.iter().map(|it| (it, None))) {
+            let stays = |revision: Revision| match undone.to {
+                Some(to) => revision <= to,
+                None => before.is_none_or(|it| revision < it.revision),
+            };
+            self.0.entry(key.clone()).or_default().retain(|it| stays(it.0));
+        }
+    }
+
+    /// Returns the resources to restore, and the names of those that `onLeave: KEEP` excludes.
+    pub fn former(&self, past: &Past, store: &Store) -> (Vec<Former>, BTreeSet<String>) {
+        let schema = store.catalog().node_schema().filter(|_| store.level >= RESOURCE_LEVEL);
+        let Some(schema) = schema else { return <_>::default() };
+        let mut found = Found { schema, former: Vec::new(), kept: BTreeSet::new() };
+        let ends = |key: &ObjectRef| {
+            let now = store.find(key);
+            [past.object(key, now).as_ref(), now].map(|it| Enforced::of(store, it?))
+        };
+        let between = |key| self.0.get(key).into_iter().flatten().map(|it| &it.1);
+        let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();
+        for (key, versions) in self.0.iter().filter(|it| !it.0.is_node()) {
+            let (ends, versions) = (ends(key), versions.iter().map(|it| &it.1).collect::<Vec<_>>());
+            for alike in versions.chunk_by(|a, b| a.selector == b.selector) {
+                let selected = nodes.iter().filter(|(node, ends)| {
+                    let mut all = between(&node.key).chain(ends.iter().flatten());
+                    all.any(|it| alike[0].selects(&it.labels))
+                });
+                let selected = selected.map(|it| it.0.uid).collect();
+                found.add(Some(key), selected, alike, &Vec::from_iter(ends.iter().flatten()));
+            }
+        }
+        // A profile that has selected a node only in between.
+        let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
+        let keys = keys.chain(past.changed().filter(|it| store.catalog().is_profile(&it.kind)));
+        for key in keys.collect::<BTreeSet<_>>() {
+            let [then, now] = ends(key);
+            let is_selected = |profile: &Option<Enforced>, node: &Option<Enforced>| {
+                profile.as_ref().zip(node.as_ref()).is_some_and(|it| it.0.selects(&it.1.labels))
+            };
+            for profile in then.iter().chain(now.iter().filter(|it| then.as_ref() != Some(it))) {
+                let lost = nodes.iter().filter(|(node, ends)| {
+                    between(&node.key).any(|it| profile.selects(&it.labels))
+                        && !is_selected(&then, &ends[0])
+                        && !is_selected(&now, &ends[1])
+                });
+                found.add(None, lost.map(|it| it.0.uid).collect(), &[profile], &[]);
+            }
+        }
+        for (node, ends) in &nodes {
+            let (versions, ends) = (between(&node.key), ends.iter().flatten());
+            found.add(None, vec![node.uid], &Vec::from_iter(versions), &Vec::from_iter(ends));
+        }
+        (found.former, found.kept)
+    }
+}
