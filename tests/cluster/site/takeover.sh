@@ -388,6 +388,13 @@ late_undos() {
   says adm on n1 id ops
   logs_in old
 
+  have keys 'users: {ops: {state: ABSENT}}'
+  have keys 'users: {ops: {shell: /bin/bash}}'
+  kraken set profile/keys mode=observe
+  converged n1
+  undo_to "$before"
+  says adm on n1 id ops
+
   have keys "users: {second: {uid: $(on n1 id -u ops), home: /home/ops, authorizedKeys: [$(key new)], exclusiveKeys: true}}"
   undo_to "$before"
   logs_in old

@@ -249,7 +249,7 @@ impl Entry {
             } else if let Some(name) = roster.observed.get(&self.identity) {
                 next.name.clone_from(name);
                 it.suspended = it.since(Since::Declared);
-                (it.first, it.latest, it.replaced) = <_>::default();
+                (it.first, it.latest) = <_>::default();
             } else if roster.enforced.contains(&self.name) {
                 // Its resource now has another identity. An undo of that resource restores both.
                 it.latest.clear();
@@ -272,9 +272,15 @@ impl Entry {
             let mut versions = it.since(since);
             let passed = it.ended.iter().filter(|ended| back_to.is_some_and(|to| to < ended.0));
             versions.extend(passed.rev().flat_map(|ended| ended.1.clone()));
-            let removed = it.replaced.or(it.removed).filter(|_| !versions.is_empty());
+            // A removal from before observe mode stays if the revert goes back only to that.
+            let is_passed = |number: &u32| {
+                since != Since::Enforced || versions.values().min().is_some_and(|it| it <= number)
+            };
+            let replaced = it.replaced.filter(is_passed);
+            let removed =
+                replaced.or(it.removed.filter(is_passed)).filter(|_| !versions.is_empty());
             for number in versions.values_mut() {
-                *number = it.replaced.map_or(*number, |replaced| replaced.min(*number));
+                *number = replaced.map_or(*number, |replaced| replaced.min(*number));
             }
             versions.extend(removed.map(|it| (REMOVED.to_owned(), it)));
             let (identity, location) = (self.identity.clone(), location.clone());
@@ -317,8 +323,9 @@ impl Entry {
         });
         let oldest = revert.versions.values().min();
         it.ended.retain(|ended| !revert.ends || ended.1.values().min() < oldest);
-        it.removed.take_if(|_| revert.ends || revert.is_exact);
-        it.replaced.take_if(|_| revert.ends);
+        let is_whole = revert.ends && it.suspended.is_empty();
+        it.removed.take_if(|_| is_whole || revert.is_exact);
+        it.replaced.take_if(|replaced| is_whole || revert.versions.get(REMOVED) == Some(replaced));
     }
 
     /// Ends the takeover. The versions stay.
