@@ -440,8 +440,24 @@ late_undos() {
   undo_to "$before"
 }
 
+lost_ledger() {
+  local before lost name
+  for lost in modules/.ledger 'modules sync'; do
+    on n1 sh -c 'echo mine >/lost; usermod --comment mine ops'
+    before=$(revision)
+    have lost 'files: {lost: {path: /lost, content: ours}}, users: {ops: {comment: ours}}'
+    [[ $(kraken rollback "$before" --all --plan) != *'no saved original'* ]]
+    on n1 sh -ec "systemctl stop kraken-agent; cd /var/lib/kraken/agent; rm -r $lost; systemctl start kraken-agent"
+    soon says '/lost has no saved original*ops has no saved original' kraken rollback "$before" --all --plan
+    undo_to "$before"
+    says ours cat n1/lost
+    for name in /lost ops; do says "$name has no saved original" kraken events n1 --limit 30; done
+  done
+}
+
 difficult_undos() {
   set_up_by_hand
+  lost_ledger
   full_data_disk
   late_undos
 }

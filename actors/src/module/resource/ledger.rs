@@ -4,6 +4,7 @@
 //! file `HASH.NUMBER` for the data of each version. Only the agent's user can read them.
 
 mod entry;
+mod start;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +21,16 @@ use kraken_engine::model::{
     resource::{self, inspection::SavedVersion},
     state::State,
     time::{Millis, whole_ms},
+    value::Value,
 };
 use kraken_os::atomic_file::{self, Fresh};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::entry::Revert;
-use self::entry::{Entry, Since, Version};
+use self::{
+    entry::{Entry, Since, Version},
+    start::Start,
+};
 use super::{
     ResourceType, Values,
     roster::{Claim, Roster},
@@ -60,6 +65,10 @@ pub struct Ledger {
 struct Index {
     /// That of the node's latest Cfg.
     revision: i64,
+    /// `None` until the first Cfg has arrived.
+    start: Option<Start>,
+    /// Whether this process has made the folder itself durable.
+    is_synced: bool,
     entries: BTreeMap<String, Entry>,
     /// The identities that each key in Cfg has had.
     names: BTreeMap<String, BTreeSet<String>>,
@@ -77,11 +86,20 @@ impl Index {
     }
 }
 
+fn create_folder(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// The earliest revision that a mark goes back to.
+fn back_to(mark: &Value) -> Option<i64> {
+    mark.texts().filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok()).min()
+}
+
 impl Ledger {
     /// Reads the ledger of the module whose folder is `data`.
     pub fn open(data: &Path) -> io::Result<Self> {
         let folder = data.with_file_name(FOLDER).join(data.file_name().unwrap_or_default());
-        let mut index = Index::default();
+        let mut index = Index { start: Start::read(&folder), ..Index::default() };
         let files = folder.try_exists()?.then(|| fs::read_dir(&folder)).transpose()?;
         for file in files.into_iter().flatten() {
             let path = file?.path();
@@ -136,12 +154,14 @@ impl Ledger {
                 return Err(io::Error::other("it is damaged; move it and its versions away"));
             }
             let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));
+            entry.has_differed |= old.is_none() && !claim.changes.is_empty();
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let version = Version::of(snapshot, Millis::new(whole_ms(now)));
             let added = entry.save(claim, version, is_removal, index.revision);
-            if !self.folder.exists() {
-                DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+            if !index.is_synced || !self.folder.exists() {
+                create_folder(&self.folder)?;
                 self.folder.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_folder)?;
+                index.is_synced = true;
             }
             if let Some(path) =
                 added.filter(|_| !snapshot.data.is_empty()).map(|it| self.path(identity, it))
@@ -178,6 +198,16 @@ impl Ledger {
     pub fn follow(&self, roster: &Roster) {
         let mut index = lock(&self.index);
         index.revision = roster.revision;
+        if index.start.is_none() {
+            let declared = roster.claims.keys().chain(roster.observed.keys());
+            let identities = declared.filter(|it| !index.entries.contains_key(*it));
+            let start =
+                Start { revision: roster.revision, identities: identities.cloned().collect() };
+            if let Err(error) = start.write(&self.folder) {
+                tracing::warn!(folder = ?self.folder, %error, "cannot create the ledger");
+            }
+            index.start = Some(start);
+        }
         let changed: Vec<Entry> =
             index.entries.values().filter_map(|it| it.following(roster)).collect();
         for entry in changed {
@@ -209,12 +239,35 @@ impl Ledger {
             () if undone.contains(&resource::OBSERVED) => Since::Enforced,
             () => Since::Declared,
         };
-        let back_to =
-            mark.texts().filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok()).min();
+        let back_to = back_to(mark);
         left.flat_map(|it| it.whole_reverts(since, back_to))
             .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone, back_to)))
             .filter(|it| !it.versions.is_empty())
             .collect()
+    }
+
+    /// The warning for a marked resource whose original the ledger may have missed.
+    pub fn missing_original(
+        &self,
+        (cfg, prefix): (&State, &str),
+        identity: &str,
+    ) -> Option<String> {
+        let (mark, index) = (resource::undo_mark(cfg, prefix)?, lock(&self.index));
+        let (entry, path) = (index.entries.get(identity), self.path(identity, "json"));
+        if entry.is_none() && path.exists() {
+            return Some(format!("{identity} is not restored: {} is damaged", path.display()));
+        }
+        let start = index.start.as_ref()?;
+        let written: Option<i64> = mark.texts().next()?.trim_start_matches('@').parse().ok();
+        let was_declared = start.identities.contains(identity) || written? <= start.revision;
+        let is_passed = back_to(mark).is_none_or(|to| to < start.revision);
+        (was_declared && is_passed && !entry.is_some_and(|it| it.has_differed)).then(|| {
+            format!(
+                "{identity} has no saved original from before revision {}: if Kraken changed it \
+                 with an older agent, or before the agent's data was lost, that is not undone",
+                start.revision
+            )
+        })
     }
 
     fn update(&self, identity: &str, change: impl FnOnce(&mut Entry)) -> Result<(), String> {

@@ -28,6 +28,10 @@ pub(super) struct Entry {
     /// The key in Cfg that manages it, or managed it last.
     pub(super) name: String,
     pub(super) versions: BTreeMap<u32, Version>,
+    /// Whether it differed from its declaration when it was first saved. Then that version is not
+    /// Kraken's own work.
+    #[serde(default)]
+    pub(super) has_differed: bool,
     /// By [location](Claim::location).
     #[serde(default)]
     originals: BTreeMap<String, Originals>,

@@ -61,6 +61,7 @@ impl Core {
             if let Err(why) = self.add_reverts(instance, &roster, &mut result).await {
                 result = Comparison::failed(why);
             }
+            result.warnings.extend(self.missing_original(instance));
             results.insert(instance.prefix.clone(), result);
         }
         results

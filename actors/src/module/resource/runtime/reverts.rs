@@ -50,6 +50,10 @@ impl Core {
         )
     }
 
+    pub(super) fn missing_original(&self, instance: &Instance) -> Option<String> {
+        self.ledger.missing_original((&instance.node.cfg, &instance.prefix), &instance.identity)
+    }
+
     pub(super) fn was_created(&self, instance: &Instance, roster: &Roster) -> bool {
         self.ledger.existed(&instance.identity) == Some(false)
             && !roster.claims.contains_key(&instance.identity)
@@ -71,6 +75,9 @@ impl Core {
         }
         if is_leaving(instance) {
             self.refresh(instance, ran && runs().await).await?;
+        }
+        if let Some(warning) = self.missing_original(instance) {
+            self.reporter.event(instance.node.uid, warning).await;
         }
         reverts.iter().try_for_each(|it| self.ledger.finish(it))
     }

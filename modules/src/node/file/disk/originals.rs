@@ -105,6 +105,9 @@ impl Folder {
         let with_content = is_removal || claim.keys.contains(CONTENT);
         let record = self.record(name).filter(|it| it.written.at == at);
         let is_secret = has_secrets(name, cfg) || record.as_ref().is_some_and(Record::has_secret);
+        if record.is_none() {
+            claim.changes.clone_from(&claim.keys);
+        }
         let location = Location::of(at);
         claim.location = location.key();
         let record = record.as_ref().and_then(|it| it.of_file(at, &location));
@@ -189,6 +192,17 @@ impl Folder {
         self.ledger.reverts((&target.cfg, &target.prefix()), &claim, &target.roster, group)
     }
 
+    /// The warning for a marked file whose original may be lost. One that was created has none.
+    pub(in crate::node::file) fn missing_original(&self, target: &Target) -> Option<String> {
+        let warning =
+            self.ledger.missing_original((&target.cfg, &target.prefix()), &identity(&target.at))?;
+        let is_created = self.record(&target.name).map_or_else(
+            || fs::symlink_metadata(&target.at).is_err(),
+            |it| it.origin == Origin::Created,
+        );
+        (!is_created).then_some(warning)
+    }
+
     /// Records that a file has left, so that a later takeover saves an original of its own.
     pub(in crate::node::file) fn end_takeover(&self, target: &Target) -> Result<(), String> {
         self.ledger.release(&identity(&target.at), &target.roster)
@@ -203,7 +217,7 @@ impl Folder {
 
     /// Does what the mark of an undo asks for. Returns warnings.
     pub(in crate::node::file) fn undo(&self, target: &Target) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.missing_original(target));
         for revert in self.reverts(target) {
             if let Some(route) = route(&revert) {
                 let record = self.record_of(&target.name, &revert, &route);
