@@ -12,6 +12,7 @@ pub mod conformance;
 mod instance;
 pub mod ledger;
 pub mod refreshes;
+pub mod reserve;
 pub mod roster;
 mod runtime;
 mod templates;

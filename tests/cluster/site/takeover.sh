@@ -362,14 +362,15 @@ hidden_files() {
 
 full_data_disk() {
   local before folder folders=(/var/lib/kraken/agent/modules/{.ledger,users})
-  for folder in "${folders[@]}"; do
-    on n1 mount --mkdir -t tmpfs -o size=2m tmpfs "$folder"
-    not on n1 cp /dev/zero "$folder/ballast"
-  done
+  for folder in "${folders[@]}"; do on n1 mount --mkdir -t tmpfs -o size=2m tmpfs "$folder"; done
+  on n1 systemctl restart kraken-agent
+  soon on n1 ls "${folders[0]}"/{users,units}/reserve "${folders[1]}/reserve"
+  for folder in "${folders[@]}"; do not on n1 cp /dev/zero "$folder/ballast"; done
   before=$(revision)
   want keys "users: {ops: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
   soon says 'cannot be saved' kraken why n1
   not logs_in old
+  on n1 systemctl restart kraken-agent
   on n1 rm "${folders[@]/%//ballast}"
   converged n1
   on n1 systemctl restart kraken-agent

@@ -24,6 +24,7 @@ use kraken_engine::model::{
     value::Value,
 };
 use kraken_os::atomic_file::{self, Fresh};
+use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::entry::Revert;
@@ -33,6 +34,7 @@ use self::{
 };
 use super::{
     ResourceType, Values,
+    reserve::Reserve,
     roster::{Claim, Roster},
 };
 
@@ -117,6 +119,13 @@ impl Ledger {
 
     fn path(&self, identity: &str, ending: impl std::fmt::Display) -> PathBuf {
         self.folder.join(format!("{:032x}.{ending}", xxh3_128(identity.as_bytes())))
+    }
+
+    /// Opens the space for originals that cannot be saved while the disk is full.
+    pub(super) fn reserve<V: Serialize + DeserializeOwned>(&self) -> Reserve<V> {
+        // Without the folder, they are kept in memory.
+        drop(create_folder(&self.folder));
+        Reserve::open(self.folder.join("reserve"))
     }
 
     /// Whether it has anything about an identity.

@@ -14,12 +14,13 @@ use kraken_engine::model::{
     resource::{self, Followers},
     value::Value,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{ResourceType, refreshes::Follower};
 use crate::module::ObjectView;
 
 /// What a resource manages.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Claim {
     /// Its key in Cfg.
     pub name: String,

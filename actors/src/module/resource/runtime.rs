@@ -36,6 +36,7 @@ use super::{
     comparison::compare,
     ledger::{Ledger, STATE},
     refreshes::Refreshes,
+    reserve::Reserve,
     roster::{Claim, Latest, Roster, is_displaced, names, withdrawn},
     templates::Templates,
 };
@@ -76,8 +77,9 @@ struct Core {
     busy: RefCell<BTreeSet<String>>,
     /// The digests of the tombstones and marked instances that have been dealt with, by key.
     reverted: RefCell<BTreeMap<String, Value>>,
-    /// The originals from before urgent work that the ledger has yet to take, by identity.
-    unsaved: RefCell<BTreeMap<String, changes::Original>>,
+    /// The originals from before urgent work that the ledger has yet to take, by identity. Only
+    /// a type with such work has any.
+    unsaved: Option<Reserve<changes::Original>>,
     ending: CancellationToken,
 }
 
@@ -96,7 +98,8 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, reverted, unsaved, ending) = <_>::default();
+        let (latest, templates, busy, reverted, ending) = <_>::default();
+        let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
             of,
@@ -331,7 +334,11 @@ impl Core {
         let Comparison { state, mut differences, error, .. } = self.compare(instance, seen);
         if self.awaits_revert(instance) {
             differences.push("it has yet to be cleaned up or restored".to_owned());
-        } else if self.unsaved.borrow().contains_key(&instance.identity) {
+        } else if self
+            .unsaved
+            .as_ref()
+            .is_some_and(|it| it.entries().contains_key(&instance.identity))
+        {
             differences.push("its original has yet to be saved".to_owned());
         } else if self.of.refresh
             && differences.is_empty()

@@ -1,12 +1,8 @@
 //! What a user's key files are to become, for a declaration and for an undo.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
-use kraken_actors::module::resource::Result;
+use kraken_actors::module::resource::{Result, reserve::Reserve};
 use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +101,7 @@ impl KeyFiles {
 pub(super) struct Taken<'a>(pub(super) PathBuf, pub(super) &'a Unwritten);
 
 /// The contents of those files that could not be written.
-pub(super) type Unwritten = RefCell<BTreeMap<PathBuf, BTreeSet<u64>>>;
+pub(super) type Unwritten = Reserve<BTreeSet<u64>>;
 
 impl Taken<'_> {
     /// With this many lines, every line counts as taken.
@@ -115,7 +111,7 @@ impl Taken<'_> {
 
     /// Also repeats a write that has failed.
     pub(super) fn read(&self) -> Result<BTreeSet<u64>> {
-        let unwritten = self.1.borrow().get(&self.0).cloned();
+        let unwritten = self.1.entries().get(&*self.0.to_string_lossy()).cloned();
         if let Some(all) = unwritten {
             // The disk may still be full.
             drop(self.put(&all));
@@ -126,10 +122,12 @@ impl Taken<'_> {
 
     fn put(&self, all: &BTreeSet<u64>) -> Result {
         let lines: Vec<String> = all.iter().take(Self::FULL).map(u64::to_string).collect();
-        self.1.borrow_mut().insert(self.0.clone(), all.clone());
-        config_file::write(&self.0, (!lines.is_empty()).then(|| lines.join("\n")))?;
-        self.1.borrow_mut().remove(&self.0);
-        Ok(())
+        let written = config_file::write(&self.0, (!lines.is_empty()).then(|| lines.join("\n")));
+        let (key, unwritten) = (self.0.to_string_lossy(), written.is_err().then_some(all));
+        if self.1.entries().get(&*key) != unwritten {
+            self.1.put(&key, unwritten.cloned());
+        }
+        Ok(written?)
     }
 
     /// A second file has the key files as they were each time that Kraken first changed them in

@@ -101,7 +101,7 @@ pub(super) fn check(user: &Instance) -> Result {
 impl Keys {
     /// `data` is the module's directory.
     pub(super) fn new(data: PathBuf) -> Self {
-        Self { data, sshd: Sshd::default(), unwritten: Unwritten::default() }
+        Self { unwritten: Unwritten::open(data.join("reserve")), data, sshd: Sshd::default() }
     }
 
     fn taken(&self, name: &str) -> Taken<'_> {
@@ -114,7 +114,7 @@ impl Keys {
 
     /// `None` for a user without declared keys that has no block of its own to remove.
     async fn find(&self, user: &Instance, users: &Table) -> Result<Option<Found>> {
-        if !self.unwritten.borrow().is_empty() {
+        if !self.unwritten.entries().is_empty() {
             self.taken(&user.name).read()?;
         }
         let is_managed = user.value(KEYS).is_some() || user.unset.iter().any(|it| it == KEYS);

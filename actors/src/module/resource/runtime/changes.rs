@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Core, Observation, Request, driver::Action, is_leaving};
 use crate::module::{
     MutateError,
     resource::{
-        Actual, Instance,
+        Actual, Instance, Values,
         ledger::Snapshot,
         roster::{Claim, Roster},
     },
@@ -16,7 +18,16 @@ use crate::module::{
 pub(super) type Errors = BTreeMap<String, String>;
 
 /// The arguments of [`Ledger::save`](crate::module::resource::ledger::Ledger::save).
-pub(super) type Original = (Claim, Snapshot, bool);
+#[derive(Serialize, Deserialize)]
+pub(super) struct Original {
+    claim: Claim,
+    exists: bool,
+    settings: Values,
+    /// It is JSON, which takes less space as a string than as bytes.
+    data: String,
+    is_secret: bool,
+    is_removal: bool,
+}
 
 impl Core {
     pub(super) async fn change(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
@@ -140,7 +151,9 @@ impl Core {
             return why;
         }
         match self.driver.act(instance, Action::Recover).await {
-            Ok(()) => format!("apart from urgent work, {why}"),
+            Ok(()) => {
+                format!("urgent changes, such as revoking access, were made; otherwise {why}")
+            }
             Err(error) => format!("{error}; {why}"),
         }
     }
@@ -182,22 +195,26 @@ impl Core {
         let result = self
             .save_pending(instance)
             .and_then(|()| self.ledger.save(&claim, &snapshot, is_removal));
-        if result.is_err() && actual.is_urgent {
-            self.unsaved
-                .borrow_mut()
-                .entry(claim.identity.clone())
-                .or_insert((claim, snapshot, is_removal));
+        if let Some(unsaved) = self.unsaved.as_ref().filter(|_| result.is_err() && actual.is_urgent)
+            && !unsaved.entries().contains_key(&instance.identity)
+        {
+            let Snapshot { exists, settings, data, is_secret } = snapshot;
+            let data = String::from_utf8_lossy(&data).into_owned();
+            let original = Original { claim, exists, settings, data, is_secret, is_removal };
+            unsaved.put(&instance.identity, Some(original));
         }
         result
     }
 
     /// Saves the original from before urgent work, if that has failed so far.
     pub(super) fn save_pending(&self, instance: &Instance) -> Result<(), String> {
-        let mut unsaved = self.unsaved.borrow_mut();
-        if let Some((claim, snapshot, is_removal)) = unsaved.get(&instance.identity) {
-            self.ledger.save(claim, snapshot, *is_removal)?;
-            unsaved.remove(&instance.identity);
+        let Some(unsaved) = &self.unsaved else { return Ok(()) };
+        if let Some(it) = unsaved.entries().get(&instance.identity) {
+            let (settings, data) = (it.settings.clone(), it.data.clone().into_bytes());
+            let snapshot = Snapshot { exists: it.exists, settings, data, is_secret: it.is_secret };
+            self.ledger.save(&it.claim, &snapshot, it.is_removal)?;
         }
+        unsaved.put(&instance.identity, None);
         Ok(())
     }
 
