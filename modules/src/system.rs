@@ -37,7 +37,7 @@ pub(crate) fn factories() -> [Factory; 7] {
             |kit| Units::new(kit.data.clone()),
         ),
         factory(Users::declaration(), "Manages local users and their SSH keys.", |kit| {
-            Users::new(kit.data.clone())
+            Users::new(kit.data.clone(), Some(kit.reporter.clone()))
         }),
         factory(UserGroups::declaration(), "Manages local groups of users.", |_| UserGroups),
         factory(

@@ -64,6 +64,11 @@ impl Location {
         Self { path, mount, volume }
     }
 
+    /// Whether both are on the same mount.
+    pub(crate) fn has_mount_of(&self, other: &Self) -> bool {
+        (&self.mount, self.volume) == (&other.mount, other.volume)
+    }
+
     /// Its form in the ledger.
     pub(crate) fn key(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

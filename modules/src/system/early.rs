@@ -46,7 +46,7 @@ pub async fn before_init(
             UserGroups.apply(&group).await.ok();
         }
     }
-    let users = Users::new(data.join("users"));
+    let users = Users::new(data.join("users"), None);
     for user in due(&Users::declaration(), &view) {
         // An account of a directory service exists without settings.
         if users.observe(&user).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {

@@ -360,6 +360,31 @@ hidden_files() {
   inventory | diff original -
 }
 
+# A home that is mounted late has Kraken's block: from this node, or from another.
+shared_homes() {
+  local before keys=n1/srv/shared/.ssh/authorized_keys declared
+  declared="users: {fresh: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  before=$(revision)
+  have homes "$declared"
+  on n1 sh -ec 'cp -a /home/fresh /srv/shared; mount --bind /srv/shared /home/fresh'
+  undo_to "$before"
+  says AAAA/home/fresh cat $keys
+  on n1 umount /home/fresh
+
+  have homes "$declared"
+  cat n1/home/fresh/.ssh/authorized_keys | tee $keys >theirs
+  on n1 mount --bind /srv/shared /home/fresh
+  undo_to "$before"
+  cmp theirs $keys
+  says 'another node may have written' kraken events n1
+
+  have homes "users: {fresh: {authorizedKeys: [$(key old)]}}"
+  on n1 umount /home/fresh
+  soon logs_in old 22 fresh
+  undo_to "$before"
+  says 'earlier key file at /home/fresh/.ssh/authorized_keys is not restored' kraken events n1
+}
+
 full_data_disk() {
   local before folder folders=(/var/lib/kraken/agent/modules/{.ledger,users})
   for folder in "${folders[@]}"; do on n1 mount --mkdir -t tmpfs -o size=2m tmpfs "$folder"; done
@@ -468,6 +493,7 @@ unusual_server() {
   key_files
   unit_links
   hidden_files
+  shared_homes
 }
 
 # conforms TYPE NAME FIRST SECOND SHOW

@@ -10,7 +10,7 @@ use super::{
     home::Home,
     key_list::{KeyList, digests, has_block, restored},
 };
-use crate::system::config_file;
+use crate::{runtime::location::Location, system::config_file};
 
 /// The permissions with which sshd ignores a file.
 pub(super) const UNSAFE: u32 = 0o022;
@@ -57,17 +57,6 @@ impl KeyFiles {
         &self.files[0].location
     }
 
-    /// Files that were found with Kraken's block have been moved or copied, so their original is
-    /// `first`.
-    fn before_copy(mut self, first: Option<&Self>) -> Self {
-        if let Some(first) = first.filter(|_| has_block(self.files[0].bytes())) {
-            for (file, original) in self.files.iter_mut().zip(&first.files) {
-                file.content.clone_from(&original.content);
-            }
-        }
-        self
-    }
-
     /// What they are to become, and the lines that the declared keys replace.
     pub(super) fn with(&self, keys: &KeyList) -> (Self, Vec<String>) {
         let ((contents, replaced), mut new) = (keys.edit(&self.contents()), self.clone());
@@ -93,6 +82,34 @@ impl KeyFiles {
         }
         (self != new)
             .then_some("others may write to .ssh or authorized_keys, so sshd ignores its keys")
+    }
+}
+
+/// Key files as they were found in a new location.
+#[derive(Serialize, Deserialize)]
+struct Move {
+    #[serde(flatten)]
+    found: KeyFiles,
+    /// Whether the first one has the modification time of this node's last write.
+    #[serde(default)]
+    is_copy: bool,
+}
+
+impl Move {
+    /// Their original, which is `first` if they have been moved or copied from there. Also says
+    /// whether they have the block of another node, as a shared home directory may.
+    fn original(self, first: Option<&KeyFiles>) -> (KeyFiles, bool) {
+        let Self { mut found, is_copy } = self;
+        let Some(first) = first.filter(|_| has_block(found.files[0].bytes())) else {
+            return (found, false);
+        };
+        let [here, there] =
+            [&found, first].map(|it| Location::from_key(it.location(), &it.files[0].path));
+        let is_own = is_copy || here.has_mount_of(&there);
+        for (file, original) in found.files.iter_mut().zip(&first.files).filter(|_| is_own) {
+            file.content.clone_from(&original.content);
+        }
+        (found, !is_own)
     }
 }
 
@@ -132,16 +149,33 @@ impl Taken<'_> {
 
     /// A second file has the key files as they were each time that Kraken first changed them in
     /// another location.
-    fn moves(&self) -> Result<Vec<KeyFiles>> {
+    fn moves(&self) -> Result<Vec<Move>> {
         let bytes = config_file::read(self.0.with_extension("moves"))?;
         Ok(bytes.map(|it| serde_json::from_slice(&it)).transpose()?.unwrap_or_default())
     }
 
-    fn note_move(&self, files: &KeyFiles) -> Result {
+    /// A third file has the modification time of the key file that this node wrote last.
+    fn stamp(&self) -> PathBuf {
+        self.0.with_extension("written")
+    }
+
+    async fn found(&self, home: &Home, found: KeyFiles) -> Move {
+        let written = config_file::text(self.stamp()).ok();
+        Move { found, is_copy: written.is_some() && home.modified().await == written }
+    }
+
+    async fn note_move(&self, home: &Home, files: &KeyFiles) -> Result {
         let mut all = self.moves()?;
-        if all.len() < Self::MOVES && all.last().is_none_or(|it| it.location() != files.location())
-        {
-            all.push(files.clone());
+        if all.last().is_none_or(|it| it.found.location() != files.location()) {
+            if all.len() >= Self::MOVES {
+                let count = Self::MOVES;
+                return Err(format!(
+                    "its keys are written, but an undo will not restore them: the key file has \
+                     moved more than {count} times"
+                )
+                .into());
+            }
+            all.push(self.found(home, files.clone()).await);
             atomic_file::replace(
                 &self.0.with_extension("moves"),
                 &serde_json::to_vec(&all)?,
@@ -159,8 +193,10 @@ impl Taken<'_> {
 
     /// Replaces the files `old` by `new`.
     pub(super) async fn write(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
-        let noted = self.note_move(old);
-        self.replace(home, old, new).await.and(noted)
+        let noted = self.note_move(home, old).await;
+        self.replace(home, old, new).await?;
+        noted?;
+        Ok(config_file::write(self.stamp(), home.modified().await)?)
     }
 
     async fn replace(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
@@ -173,19 +209,30 @@ impl Taken<'_> {
         if all.len() < Self::FULL { self.put(&(&(&all - &added) | &removed)) } else { Ok(()) }
     }
 
-    /// Takes back Kraken's changes since the files were saved, in each location.
-    pub(super) async fn restore(&self, home: &Home, saved: &str) -> Result {
+    /// Takes back Kraken's changes since the files were saved, in each location. Returns warnings.
+    pub(super) async fn restore(&self, home: &Home, saved: &str) -> Result<Vec<String>> {
         let (first, earlier_moves): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
         let (taken, mut done) = (self.read()?, BTreeSet::new());
         let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
-        let current = home.read().await.ok().map(|it| it.0);
-        let later = self.moves()?.into_iter().skip(earlier_moves).chain(current);
-        let all = first.clone().into_iter().chain(later.map(|it| it.before_copy(first.as_ref())));
-        for mut original in all.filter(|it| done.insert(it.location().to_owned())) {
+        let (mut later, mut warnings) = (self.moves()?, Vec::new());
+        later.drain(..earlier_moves.min(later.len()));
+        if let Ok((current, _)) = home.read().await {
+            later.push(self.found(home, current).await);
+        }
+        let later = later.into_iter().map(|it| it.original(first.as_ref()));
+        let all = first.clone().map(|it| (it, false)).into_iter().chain(later);
+        for (mut original, is_shared) in all.filter(|it| done.insert(it.0.location().to_owned())) {
+            let path = original.files[0].path.display();
             let Some((home, _routes)) = home.at(&original).await? else {
-                tracing::warn!(path = ?original.files[0].path, "cannot find a saved key file");
+                warnings.push(format!(
+                    "an earlier key file at {path} is not restored, because a mount or a link no \
+                     longer leads to it"
+                ));
                 continue;
             };
+            warnings.extend(is_shared.then(|| {
+                format!("{path} keeps Kraken's block, because another node may have written it")
+            }));
             let now = home.read().await?.0;
             for (file, now) in original.files.iter_mut().zip(&now.files) {
                 (file.path, file.location) = (now.path.clone(), now.location.clone());
@@ -199,6 +246,6 @@ impl Taken<'_> {
             original.mode = now.mode.and(original.mode);
             self.replace(&home, &now, original).await?;
         }
-        Ok(())
+        Ok(warnings)
     }
 }

@@ -177,6 +177,16 @@ impl Home {
         self.run(|home| Ok((home.read_files()?, home.obstacle()))).await
     }
 
+    /// When the first key file was last modified, in seconds and nanoseconds.
+    pub(super) async fn modified(&self) -> Option<String> {
+        let read = |home: &Self| {
+            let access = home.access(&home.files[0]);
+            let found = access.path.symlink_metadata().map_err(named(&home.files[0]))?;
+            Ok(format!("{}.{:09}", found.mtime(), found.mtime_nsec()))
+        };
+        self.run(read).await.ok()
+    }
+
     fn read_files(&self) -> Result<KeyFiles, String> {
         let (mut all, mut seen) = (KeyFiles::default(), BTreeSet::new());
         for path in &self.files {

@@ -204,7 +204,8 @@ impl Keys {
         self.taken(name).save(files.as_ref())
     }
 
-    pub(super) async fn restore(&self, row: &[String], saved: &str) -> Result {
+    /// Returns warnings.
+    pub(super) async fn restore(&self, row: &[String], saved: &str) -> Result<Vec<String>> {
         self.taken(&row[0]).restore(&self.home(row).await?, saved).await
     }
 }

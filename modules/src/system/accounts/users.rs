@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kraken_actors::module::{
-    Resource,
+    Reporter, Resource,
     resource::{Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values},
 };
 use kraken_engine::model::{
@@ -43,6 +43,7 @@ const OPTIONS: [(&str, &str); 6] = [
 pub(in crate::system) struct Users {
     locks: Locks,
     keys: Keys,
+    reporter: Option<Reporter>,
 }
 
 /// The primary group's id and the row of `/etc/shadow` of a user who is removed.
@@ -138,9 +139,9 @@ fn check_own_home(name: &str, home: &str) -> Result {
 }
 
 impl Users {
-    /// `data` is the module's directory.
-    pub(in crate::system) fn new(data: PathBuf) -> Self {
-        Self { locks: Locks(data.clone()), keys: Keys::new(data) }
+    /// `data` is the module's directory. There is no reporter while the machine boots.
+    pub(in crate::system) fn new(data: PathBuf, reporter: Option<Reporter>) -> Self {
+        Self { locks: Locks(data.clone()), keys: Keys::new(data), reporter }
     }
 
     pub(in crate::system) fn declaration() -> ResourceType {
@@ -405,7 +406,11 @@ impl Resource for Users {
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
         let files = saved.get(KEYS).or_else(|| saved.get(EXCLUSIVE));
         if let Some((row, files)) = row_of(user)?.zip(files) {
-            self.keys.restore(&row, files).await?;
+            for warning in self.keys.restore(&row, files).await? {
+                if let Some(reporter) = &self.reporter {
+                    reporter.event(user.node.uid, warning).await;
+                }
+            }
         }
         if user.is_present {
             return changed;
