@@ -40,6 +40,16 @@ fn with_hint(why: &str, desired: &Instance) -> Result {
     Err(format!("{why}; see `kraken logs {} {}`", desired.node.key.name, name(desired)).into())
 }
 
+/// Whether the node of an instance enforces a unit.
+fn is_declared(beside: &Instance, unit: &str) -> bool {
+    let cfg = &beside.node.cfg;
+    names(&beside.node, "units").into_iter().any(|key| {
+        let prefix = format!("/units/{key}/");
+        cfg.text(&format!("{prefix}name")).unwrap_or(key) == unit
+            && resource::is_enforced(cfg, &prefix)
+    })
+}
+
 async fn check_stays_up(desired: &Instance) -> Result {
     let started = show_one(name(desired)).await?;
     sleep(PROBATION).await;
@@ -108,6 +118,9 @@ impl Units {
             Some("it is masked only until the next boot".to_owned())
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {
             Some("its unit file has changed".to_owned())
+        } else if !desired.is_present {
+            let socket = unit.open_socket(|it| is_declared(desired, it)).await?;
+            socket.map(|it| format!("{it} starts it for each connection; declare that unit too"))
         } else {
             let lags = exists && found == declared && record.lag(&inputs).is_some();
             unit.crash_loop().or_else(|| lags.then(|| "it was started with older files".to_owned()))

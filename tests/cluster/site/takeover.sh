@@ -332,6 +332,13 @@ unit_links() {
   inventory | diff original -
   want links 'units: {sshd: {enabled: false}}'
   soon says 'set name: ssh.service' kraken why n1
+  on n1 sh -ec 'systemctl stop ssh; systemctl start ssh.socket'
+  on n1 ssh-keyscan 127.0.0.1
+  want links 'units: {ssh: {state: STOP}}'
+  soon says 'ssh.socket starts it' kraken why n1
+  have links 'units: {ssh: {state: STOP}, ssh.socket: {state: STOP}}'
+  not on n1 ssh-keyscan 127.0.0.1
+  have links 'units: {ssh: {}}'
   on n1 systemctl mask --runtime fstrim.timer
   have links 'units: {fstrim.timer: {state: STOP, masked: true}}'
   [[ -L n1/etc/systemd/system/fstrim.timer ]]

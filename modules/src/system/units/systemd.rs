@@ -14,7 +14,7 @@ use crate::{
 /// How long systemd may take for one job.
 const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
-    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic";
+    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -55,6 +55,19 @@ impl Unit {
         let needed = STEADY_SECONDS[usize::from(restarts > 1)];
         (seconds < needed)
             .then(|| format!("it exited and systemd restarted it, less than {needed} s ago"))
+    }
+
+    /// A listening socket that would start it again, unless `is_declared` says so of its name.
+    pub(super) async fn open_socket(
+        &self,
+        is_declared: impl Fn(&str) -> bool,
+    ) -> Result<Option<String>> {
+        let mut sockets: Vec<&str> = self.get("TriggeredBy").split(' ').collect();
+        sockets.retain(|it| it.rsplit('.').next() == Some("socket") && !is_declared(it));
+        if sockets.is_empty() || self.is_masked() {
+            return Ok(None);
+        }
+        Ok(show(&sockets).await?.iter().find(|it| it.is_active()).map(|it| it.get("Id").to_owned()))
     }
 
     /// Whether it starts at boot; `None` if that cannot be changed.
