@@ -99,6 +99,8 @@ impl Inspector {
         prefixes: &[String],
         proposed: Option<State>,
     ) -> BTreeMap<String, Comparison> {
+        // A module finds the proposed Cfg in its node, and only learns that there is one.
+        let proposal = proposed.as_ref().map(|_| State::new());
         if let Some(proposed) = proposed {
             let replaced: BTreeSet<&str> = prefixes.iter().map(String::as_str).collect();
             let is_kept = |it: &str| {
@@ -116,9 +118,10 @@ impl Inspector {
                 resource::type_name(it) == top && resource::exists(&self.node.cfg, it)
             });
             let own: Vec<String> = own.cloned().collect();
-            let request = own
-                .first()
-                .map(|_| Inspection::Compare { prefixes: own.clone(), proposed: None })?;
+            let request = own.first().map(|_| Inspection::Compare {
+                prefixes: own.clone(),
+                proposed: proposal.clone(),
+            })?;
             match self.ask(top, request).await {
                 Ok(Inspected::Compared(all)) => Some(all),
                 Ok(Inspected::Saved(..)) => None,

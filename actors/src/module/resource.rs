@@ -77,6 +77,12 @@ pub trait Resource: Sized + 'static {
         all
     }
 
+    /// Says what else changing these instances would do, or why it would fail. Plans show the
+    /// remarks, which are returned by key. It changes nothing, and has a few seconds.
+    async fn preview(&self, _differing: &[Instance<Self::Settings>]) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
     /// Returns what [`restore`](Self::restore) needs besides the observed settings.
     async fn save(&self, _instance: &Instance<Self::Settings>) -> Result<Saved> {
         Ok(Saved::new())

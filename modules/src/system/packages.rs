@@ -1,6 +1,7 @@
 //! The module `packages`, with apt or dnf. No transaction may contradict a declared package.
 
 mod declared;
+mod preview;
 
 use std::{
     cell::{Cell, RefCell},
@@ -105,11 +106,9 @@ fn automatic() -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// Runs apt if its plan agrees with all declarations.
-async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
-    let plan =
-        tool::query_within(&[&APT[..], &["--simulate"], command].concat(), TRANSACTION_TIMEOUT)
-            .await?;
+/// Returns apt's plan, if that agrees with all declarations.
+async fn simulate(command: &[&str], packages: &[&Instance], limit: Duration) -> Result<String> {
+    let plan = tool::query_within(&[&APT[..], &["--simulate"], command].concat(), limit).await?;
     let is_removal = packages.iter().all(|it| !it.is_present);
     // Undoing an installation also takes what came with the package and cannot stay without it.
     let may_go = if is_removal && packages.iter().all(|it| !it.is_enforced) {
@@ -121,6 +120,12 @@ async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
         packages.last().map(|it| declared::undone(it)).unwrap_or_default()
     };
     Declared::beside(packages).check_apt(&plan, is_removal, &may_go)?;
+    Ok(plan)
+}
+
+/// Runs apt if its plan agrees with all declarations.
+async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
+    let plan = simulate(command, packages, TRANSACTION_TIMEOUT).await?;
     let removes = plan.lines().any(|it| it.starts_with("Remv "));
     transaction(&[&APT, if removes { &[] } else { &["--no-remove"] }, command]).await
 }
@@ -201,13 +206,16 @@ impl Packages {
             .setting("version", Setting::text("The exact version; any by default.").irreversible())
     }
 
-    async fn try_install(&self, packages: &[&Instance]) -> Result {
+    /// The arguments that install packages; `None` if all are installed.
+    async fn words(&self, packages: &[&Instance]) -> Result<Option<Vec<String>>> {
         let (installed, declared) = (self.installed().await?, Declared::beside(packages));
         // Naming a package that is installed would upgrade it.
         let missing =
             packages.iter().filter(|it| !has_version(&installed, name(it), it.text("version")));
         let mut words: Vec<String> = missing.map(|it| word(name(it), it.text("version"))).collect();
-        let count = words.len();
+        if words.is_empty() {
+            return Ok(None);
+        }
         if uses_apt() {
             // So that apt leaves out a package that is only recommended.
             let absent = declared.absent.iter().filter(|it| !declared.present.contains_key(*it));
@@ -225,9 +233,12 @@ impl Packages {
             let absent = declared.absent.iter().filter(|it| !installed.contains_key(**it));
             words.extend(absent.map(|it| format!("--exclude={it}")));
         }
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        if count > 0 {
-            install_words(&words, packages).await?;
+        Ok(Some(words))
+    }
+
+    async fn try_install(&self, packages: &[&Instance]) -> Result {
+        if let Some(words) = self.words(packages).await? {
+            install_words(&Vec::from_iter(words.iter().map(String::as_str)), packages).await?;
         }
         let automatic = automatic()?;
         let marked: Vec<&str> =
@@ -328,6 +339,10 @@ impl Resource for Packages {
             }
         }
         all.iter().map(|it| errors.remove(&it.name).map_or(Ok(()), Err)).collect()
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        if uses_apt() { self.preview_apt(differing).await } else { BTreeMap::new() }
     }
 
     async fn save(&self, package: &Instance) -> Result<Saved> {

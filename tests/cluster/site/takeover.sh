@@ -224,7 +224,17 @@ file_systems() {
 transactions() {
   local before
   before=$(revision)
+  plans() {
+    echo "{kind: profile, name: apt, cfg: {selector: site=lab, node: {packages: {$2}}}}" >apt.yaml
+    soon says "$1" kraken plan -f apt.yaml
+  }
+  plans 'packages/probe-app: *also installs or upgrades 1 package: probe-lib*Unable to locate package probe-typo' \
+    'probe-app: {}, probe-typo: {}'
   on n1 apt-get -qqy install probe-mailer-a probe-client probe-app
+  plans 'this fails: it is needed by probe-app' 'probe-lib: {state: ABSENT}'
+  on n1 apt-mark hold probe-lib
+  plans 'this fails: *Held packages' 'probe-lib: {version: "1.0"}'
+  on n1 apt-mark unhold probe-lib
   want apt 'packages: {probe-lib: {version: "1.0"}, probe-new: {after: [packages/probe-lib]}}'
   soon says 'needs probe-lib 2.0, but 1.0 is declared' kraken why n1
   says probe-lib on n1 apt-mark showmanual

@@ -1,6 +1,6 @@
 //! A [`Resource`] behind an interface without generics.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::LocalBoxFuture;
 
@@ -22,6 +22,7 @@ pub(super) trait Driver {
     fn check(&self, instance: &Instance) -> Result<(), String>;
     fn observe<'a>(&'a self, all: &'a [Instance]) -> Call<'a, Vec<Observation>>;
     fn apply<'a>(&'a self, all: &'a [Instance]) -> Call<'a, Vec<Result<(), String>>>;
+    fn preview<'a>(&'a self, all: &'a [Instance]) -> Call<'a, BTreeMap<String, String>>;
     fn save<'a>(&'a self, instance: &'a Instance) -> Call<'a, Saved>;
     fn act<'a>(&'a self, instance: &'a Instance, action: Action<'a>) -> Call<'a>;
 }
@@ -77,6 +78,10 @@ impl<R: Resource> Driver for Timed<R> {
                 .map(|it| it.map_err(text))
                 .collect())
         })
+    }
+
+    fn preview<'a>(&'a self, all: &'a [Instance]) -> Call<'a, BTreeMap<String, String>> {
+        self.call(1, async { Ok(self.resource.preview(&typed::<R>(all)?).await) })
     }
 
     fn save<'a>(&'a self, instance: &'a Instance) -> Call<'a, Saved> {

@@ -17,8 +17,9 @@ impl Core {
     ) -> Result<Inspected, String> {
         let (reference, number) = match &request {
             _ if self.is_displaced(&node) => return Ok(Inspected::Compared(BTreeMap::new())),
-            Inspection::Compare { prefixes, .. } => {
-                return Ok(Inspected::Compared(self.compare_all(&node, prefixes).await));
+            Inspection::Compare { prefixes, proposed } => {
+                let results = self.compare_all(&node, prefixes, proposed.is_some()).await;
+                return Ok(Inspected::Compared(results));
             }
             Inspection::List(reference) => (reference, None),
             Inspection::Read(reference, number) | Inspection::Restore(reference, number) => {
@@ -43,6 +44,7 @@ impl Core {
         &self,
         node: &Arc<ObjectView>,
         prefixes: &[String],
+        is_plan: bool,
     ) -> BTreeMap<String, Comparison> {
         let (roster, mut all, mut results) = (self.read_roster(node), Vec::new(), BTreeMap::new());
         for prefix in prefixes {
@@ -63,6 +65,13 @@ impl Core {
             }
             result.warnings.extend(self.missing_original(instance));
             results.insert(instance.prefix.clone(), result);
+        }
+        all.retain(|it| is_plan && !is_leaving(it) && !results[&it.prefix].differences.is_empty());
+        if !all.is_empty() {
+            for (name, remark) in self.driver.preview(&all).await.unwrap_or_default() {
+                let result = results.entry(format!("/{}/{name}/", self.of.name));
+                result.and_modify(|it| it.warnings.push(remark));
+            }
         }
         results
     }
