@@ -5,9 +5,11 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use kraken_actors::module::{
     Resource,
-    resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
+    resource::{
+        Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values, roster::names,
+    },
 };
-use kraken_engine::model::resource::PROCESSES_MAX;
+use kraken_engine::model::resource::{self, PROCESSES_MAX};
 
 use super::{config_file, name, observe_alone, validate, values};
 use crate::runtime::tool;
@@ -37,6 +39,29 @@ fn sysctl_files() -> BTreeMap<String, String> {
             Some((config_file::text(&path).ok()?.split_once(" = ")?.0.to_owned(), path))
         })
         .collect()
+}
+
+/// Refuses a parameter that another resource sets to another value, with dots for its slashes.
+fn check_spelling(parameter: &Instance) -> Result {
+    let (cfg, path) = (&parameter.node.cfg, live_path(name(parameter)));
+    if !name(parameter).contains('/') || !parameter.is_present {
+        return Ok(());
+    }
+    for key in names(&parameter.node, "sysctl") {
+        let prefix = format!("/sysctl/{key}/");
+        let get = |setting: &str| cfg.get(&[&prefix, setting].concat());
+        let other = cfg.text(&format!("{prefix}name")).unwrap_or(key);
+        if other != name(parameter)
+            && live_path(other) == path
+            && resource::is_enforced(cfg, &prefix)
+            && get("state") != Some(&"ABSENT".into())
+            && get("value") != parameter.value("value")
+        {
+            let both = [parameter.prefix(), &prefix];
+            return Err(resource::describe_conflict(both, &path, "value").into());
+        }
+    }
+    Ok(())
 }
 
 fn sysctl_line(parameter: &Instance) -> Option<String> {
@@ -81,7 +106,8 @@ impl Resource for Sysctl {
     type Settings = Values;
 
     fn check(&self, parameter: &Instance) -> Result {
-        validate(parameter)
+        validate(parameter)?;
+        check_spelling(parameter)
     }
 
     async fn observe(&self, parameter: &Instance) -> Result<Actual> {

@@ -261,6 +261,9 @@ behaviour() {
   removed_users
   daemons
   file_systems
+  want kernel 'sysctl: {net.ipv4.ip_default_ttl: {value: "70"}, ttl: {name: net/ipv4/ip_default_ttl, value: "71"}}'
+  soon says 'sysctl/ttl and sysctl/net.ipv4.ip_default_ttl both manage' kraken why n1
+  have kernel ''
   transactions
 }
 
