@@ -146,11 +146,12 @@ removed_users() {
   local before
   on n1 sh -ec 'groupadd own; useradd -m same; useradd -m one; useradd -d ~one/two two; useradd -m -G adm linked
     mkdir ~linked/.ssh; ln -s ../keys ~linked/.ssh/authorized_keys; mount --mkdir --bind /data ~same/data'
-  sort n1/etc/{group,passwd} >accounts
+  on n1 sh -ec 'groupadd --password hash club; gpasswd --administrators two --members one,two club'
+  sort n1/etc/{group,gshadow,passwd} >accounts
   before=$(revision)
-  have removals 'users: {own: {}, same: {state: ABSENT}}, userGroups: {same: {state: ABSENT}}'
+  have removals 'users: {own: {}, same: {state: ABSENT}}, userGroups: {same: {state: ABSENT}, club: {state: ABSENT}}'
   undo_to "$before"
-  sort n1/etc/{group,passwd} | diff accounts -
+  sort n1/etc/{group,gshadow,passwd} | diff accounts -
 
   want failing 'users: {hand: {groups: [typo]}}'
   # The attempts are now seconds apart.

@@ -5,10 +5,13 @@ use kraken_actors::module::{
     resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
 };
 use kraken_engine::model::{manifest::Type, resource::PROCESSES_MAX, value::Value};
-use nix::unistd::Group;
+use nix::unistd::{Group, User};
 
 use super::{ID, check_not_root, free_ranges, look_up, remote, run, table};
-use crate::system::{observe_alone, validate, values};
+use crate::{
+    runtime::tool,
+    system::{observe_alone, validate, values},
+};
 
 pub(in crate::system) struct UserGroups;
 
@@ -71,23 +74,41 @@ impl Resource for UserGroups {
         }
     }
 
-    /// Keeps the members of a group that is to be removed.
+    /// Keeps the password, the administrators and the members of a group that is to be removed.
     async fn save(&self, group: &Instance) -> Result<Saved> {
-        let row = table("/etc/group", 4)?
-            .remove(&group.name)
-            .filter(|row| !group.is_present && !row[3].is_empty());
-        Ok(row.map(|row| ("state".to_owned(), row[3].clone())).into_iter().collect())
+        let Some(row) = table("/etc/group", 4)?.remove(&group.name).filter(|_| !group.is_present)
+        else {
+            return Ok(Saved::new());
+        };
+        let shadow = table("/etc/gshadow", 4).unwrap_or_default().remove(&group.name);
+        let shadow = shadow.map(|it| format!(":{}:{}", it[2], it[1])).unwrap_or_default();
+        Ok([("state".to_owned(), [&*row[3], &shadow].concat())].into())
     }
 
     async fn restore(&self, group: &Instance, saved: &Saved) -> Result {
         self.apply(group).await?;
-        for member in
-            saved.get("state").filter(|_| group.is_present).into_iter().flat_map(|it| it.split(','))
-        {
-            if look_up(member, nix::unistd::User::from_name).await?.is_some() {
-                run(&["gpasswd"], &[("--add", member.to_owned())], &group.name).await?;
-            }
+        let Some(saved) = saved.get("state").filter(|_| group.is_present) else { return Ok(()) };
+        let mut fields = saved.split(':');
+        for member in existing(fields.next()).await? {
+            run(&["gpasswd"], &[("--add", member.to_owned())], &group.name).await?;
+        }
+        let administrators = existing(fields.next()).await?.join(",");
+        if !administrators.is_empty() {
+            run(&["gpasswd"], &[("--administrators", administrators)], &group.name).await?;
+        }
+        if let Some(password) = fields.next().filter(|it| *it != "!") {
+            let line = format!("{}:{password}\n", group.name);
+            tool::feed(&["chgpasswd", "--encrypted"], &line).await?;
         }
         Ok(())
     }
+}
+
+/// Those users of a list with commas that still exist.
+async fn existing(list: Option<&str>) -> Result<Vec<&str>> {
+    let mut found = Vec::new();
+    for name in list.unwrap_or_default().split_terminator(',') {
+        found.extend(look_up(name, User::from_name).await?.map(|_| name));
+    }
+    Ok(found)
 }
