@@ -20,11 +20,16 @@
 
 declare -A CONFIG CFG DSC TO SETTINGS SAVED
 
-see() { jq -cn --arg path "$1" "--arg${3:-}" value "$2" '{($path): $value}' >&"$_result"; }
+# jq is slow to start, so it encodes only strings that need escapes.
+see() {
+  if [[ -z ${3:-} && $1$2 != *[\"\\[:cntrl:]]* ]]; then printf '{"%s":"%s"}\n' "$1" "$2"; else
+    jq -cn --arg path "$1" "--arg${3:-}" value "$2" '{($path): $value}'
+  fi >&"$_result"
+}
 
-present() { see /exists true json; }
-absent() { see /exists false json; }
-urgent() { see /urgent true json; }
+present() { echo '{"/exists":true}' >&"$_result"; }
+absent() { echo '{"/exists":false}' >&"$_result"; }
+urgent() { echo '{"/urgent":true}' >&"$_result"; }
 drift() { see /drift "$1"; }
 
 fail() {
@@ -41,7 +46,7 @@ pause() {
 
 # Sets variables from JSON. Each value is quoted by jq, so none is ever run.
 _load() {
-  eval "$(jq -r 'def table: "(\([to_entries[]? | @sh "[\(.key)]=\(.value | tostring)"] | join(" ")))";
+  eval "$(jq -r 'def table: "(\([. // {} | to_entries[]? | @sh "[\(.key)]=\(.value | tostring)"] | join(" ")))";
     def object: @sh "NAME=\(.name)", "CFG=\(.cfg | table)", "DSC=\(.dsc | table)";'"$2" <<<"$1")"
 }
 
@@ -76,30 +81,31 @@ _mutate() {
 }
 
 _resource() {
-  local instance action
-  _load "$1" '@sh "action=\(.params.action)"'
+  local instance action=$_action
   if ! declare -F "$action" >/dev/null; then
     case $action in save) action=true ;; restore) action=apply ;; esac
   fi
-  while read -r instance; do
-    _load "$instance" '@sh "NAME=\(.name) IDENTITY=\(.identity) PRESENT=\(.present) HOW=\(.how)",
-      "SETTINGS=\(.settings | table)", "SAVED=\(.saved | table)"'
+  for instance in "${_instances[@]}"; do
+    eval "$instance"
     _call "$action" </dev/null
-    jq -cs --argjson code "$_code" --arg action "$action" '(add // {}) as $all |
-      if $code != 0 then {error: ($all.error // "a command exited with status \($code)")}
-      elif $action == "save" then {saved: $all}
-      else {exists: $all["/exists"], urgent: ($all["/urgent"] // false), drift: map(.["/drift"] | values),
-        settings: ($all | del(.["/exists", "/urgent", "/drift"]))} end' <<<"$_said"
-  done < <(jq -c '.params.instances[]' <<<"$1") | jq -cs '{results: .}'
+    printf '[%s,[%s]]\n' "$_code" "${_said//$'\n'/,}"
+  done | jq -cs --arg action "$action" '{results: map(.[0] as $code | .[1] | (add // {}) as $all |
+    if $code != 0 then {error: ($all.error // "a command exited with status \($code)")}
+    elif $action == "save" then {saved: $all}
+    else {exists: $all["/exists"], urgent: ($all["/urgent"] // false), drift: map(.["/drift"] | values),
+      settings: ($all | del(.["/exists", "/urgent", "/drift"]))} end)}'
 }
 
 serve() {
-  local line result _id _method
+  local line result _id _method _action _instances
   set +e
   exec {_input}<&0 </dev/null
   while IFS= read -r -u "$_input" line; do
     _load "$line" '@sh "_id=\(.id) _method=\(.method)", (.params |
       (select(.config) | "CONFIG=\(.config | table)"),
+      (select(.instances) | @sh "_action=\(.action) _instances=(\(.instances | map(
+        @sh "NAME=\(.name) IDENTITY=\(.identity) PRESENT=\(.present) HOW=\(.how) "
+        + "SETTINGS=\(.settings | table) SAVED=\(.saved | table)")))"),
       (select(.node) | @sh "NODE=\(.node) DATA=\(.data)"))'
     case $_method in
       initialize)
@@ -108,7 +114,7 @@ serve() {
         [[ $_code -eq 0 ]] || { echo "start has failed $_said" >&2 && exit "$_code"; }
         ;;
       discover) result=$(_discover "$line") ;;
-      resource) result=$(_resource "$line") ;;
+      resource) result=$(_resource) ;;
       mutate) result=$(_mutate "$line") ;;
       *) result='{}' ;;
     esac
