@@ -117,3 +117,26 @@ async fn the_status_reports_an_expired_ca_and_its_remedy() -> Result<()> {
     shell.soon("curl -fsS --cacert new.pem https://$HTTP/healthz", "").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_not_finished_its_start_retires_a_removed_members_key() -> Result<()> {
+    let (mut cluster, shell) = required(&Shape::of(2, 0)).await?;
+    let shell = shell.with("KRAKEN_SERVER", cluster.url("m1")?);
+    shell.says("kraken security status", "2 Active").await?;
+    // Without the root key, neither gets as far as noting which keys are those of members.
+    for member in cluster.members() {
+        shell.soon(&format!("ls {member}/data/identity/root-*"), "").await?;
+    }
+    for member in cluster.members() {
+        cluster.kill9(&member)?;
+        shell.run(&format!("rm {member}/data/identity/root-*")).await?;
+    }
+    for member in cluster.members() {
+        cluster.start_node(&member)?;
+    }
+    shell.soon("kraken security status", "m1 does not have the root key").await?;
+    shell.soon("kraken cluster leader m1", "").await?;
+    shell.run("kraken cluster remove m2").await?;
+    shell.says("kraken security status", "1 Active").await?;
+    cluster.pass()
+}
