@@ -502,11 +502,27 @@ lost_ledger() {
   done
 }
 
+# The resources have left the node before the rollback.
+former_resources() {
+  local before
+  on n1 sh -ec 'useradd -m -p "*" once; useradd kept; groupadd crew; echo precious >/precious'
+  have former 'users: {once: {comment: a}}'
+  before=$(revision)
+  have former "users: {once: {comment: a, groups: [adm], authorizedKeys: [$(key new)]}}"
+  kraken label n1 site=lba
+  converged n1
+  logs_in new 22 once
+  undo_to "$before"
+  not logs_in new 22 once
+  not grep 'adm.*once' n1/etc/group
+}
+
 difficult_undos() {
   set_up_by_hand
   lost_ledger
   full_data_disk
   late_undos
+  former_resources
 }
 
 unusual_server() {

@@ -91,24 +91,36 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
-    /// Adds what `versions` of an object enforce, and none of the `covering` ones does.
+    /// Adds what `versions` of an object enforce, and it did not enforce `then`.
     fn add(
         &mut self,
         profile: Option<&ObjectRef>,
-        nodes: Vec<Uid>,
+        nodes: impl Iterator<Item = Uid>,
         versions: &[&Enforced],
-        covering: &[&Enforced],
+        [then, now]: [&Option<Enforced>; 2],
     ) {
         let mut resources = State::new();
-        for version in versions.iter().filter(|_| !nodes.is_empty()) {
-            let is_covered = |it: &str| covering.iter().any(|c| c.covers(self.schema, version, it));
-            let rest = resource::without(&version.outlines, is_covered);
-            resource::add_outlines(&mut resources, &rest);
+        for version in versions {
+            let is_covered = |prefix: &str| {
+                then.as_ref().is_some_and(|it| it.covers(self.schema, version, prefix))
+            };
+            resource::add_outlines(
+                &mut resources,
+                &resource::without(&version.outlines, is_covered),
+            );
+        }
+        let nodes: Vec<Uid> = nodes.take_while(|_| !resources.is_empty()).collect();
+        if nodes.is_empty() {
+            return;
         }
         // The last version says whether it was handed over to somebody else.
         let is_kept = |prefix: &str| {
             let last = versions.iter().rfind(|it| resource::exists(&it.outlines, prefix));
             last.is_some_and(|it| it.kept.contains(prefix))
+                && [then, now]
+                    .into_iter()
+                    .flatten()
+                    .all(|it| !resource::exists(&it.outlines, prefix))
         };
         let kept = resource::prefixes(&resources).into_iter().filter(|it| is_kept(it));
         self.kept.extend(kept.map(|it| it.trim_matches('/').to_owned()));
@@ -150,7 +162,12 @@ impl Interim {
     }
 
     /// Returns the resources to restore, and the names of those that `onLeave: KEEP` excludes.
-    pub fn former(&self, past: &Past, store: &Store) -> (Vec<Former>, BTreeSet<String>) {
+    pub fn former(
+        &self,
+        past: &Past,
+        store: &Store,
+        wanted: impl Fn(&Object) -> bool,
+    ) -> (Vec<Former>, BTreeSet<String>) {
         let schema = store.catalog().node_schema().filter(|_| store.level >= RESOURCE_LEVEL);
         let Some(schema) = schema else { return <_>::default() };
         let mut found = Found { schema, former: Vec::new(), kept: BTreeSet::new() };
@@ -160,22 +177,21 @@ impl Interim {
         };
         let between = |key| self.0.get(key).into_iter().flatten().map(|it| &it.1);
         let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();
-        for (key, versions) in self.0.iter().filter(|it| !it.0.is_node()) {
-            let (ends, versions) = (ends(key), versions.iter().map(|it| &it.1).collect::<Vec<_>>());
+        let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
+        let keys = keys.chain(past.changed().filter(|it| store.catalog().is_profile(&it.kind)));
+        for key in keys.collect::<BTreeSet<_>>() {
+            let [then, now] = ends(key);
+            // A node may have lost the present version too, by its labels.
+            let present = now.iter().filter(|_| store.find(key).is_some_and(|it| wanted(it)));
+            let versions: Vec<&Enforced> = between(key).chain(present).collect();
             for alike in versions.chunk_by(|a, b| a.selector == b.selector) {
                 let selected = nodes.iter().filter(|(node, ends)| {
                     let mut all = between(&node.key).chain(ends.iter().flatten());
                     all.any(|it| alike[0].selects(&it.labels))
                 });
-                let selected = selected.map(|it| it.0.uid).collect();
-                found.add(Some(key), selected, alike, &Vec::from_iter(ends.iter().flatten()));
+                found.add(Some(key), selected.map(|it| it.0.uid), alike, [&then, &now]);
             }
-        }
-        // A profile that has selected a node only in between.
-        let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
-        let keys = keys.chain(past.changed().filter(|it| store.catalog().is_profile(&it.kind)));
-        for key in keys.collect::<BTreeSet<_>>() {
-            let [then, now] = ends(key);
+            // It may have selected a node only in between.
             let is_selected = |profile: &Option<Enforced>, node: &Option<Enforced>| {
                 profile.as_ref().zip(node.as_ref()).is_some_and(|it| it.0.selects(&it.1.labels))
             };
@@ -185,12 +201,12 @@ impl Interim {
                         && !is_selected(&then, &ends[0])
                         && !is_selected(&now, &ends[1])
                 });
-                found.add(None, lost.map(|it| it.0.uid).collect(), &[profile], &[]);
+                found.add(None, lost.map(|it| it.0.uid), &[profile], [&None, &None]);
             }
         }
-        for (node, ends) in &nodes {
-            let (versions, ends) = (between(&node.key), ends.iter().flatten());
-            found.add(None, vec![node.uid], &Vec::from_iter(versions), &Vec::from_iter(ends));
+        for (node, [then, now]) in &nodes {
+            let versions = Vec::from_iter(between(&node.key));
+            found.add(None, [node.uid].into_iter(), &versions, [then, now]);
         }
         (found.former, found.kept)
     }

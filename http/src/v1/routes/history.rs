@@ -374,7 +374,7 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             interim.see(&record, to, &time.store, wanted);
             ControlFlow::Continue(())
         })?;
-        let (former, kept) = interim.former(&past, &time.store);
+        let (former, kept) = interim.former(&past, &time.store, wanted);
         let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, kept));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {
             what: "objects to bring back; choose some by names or by a selector: objects"
