@@ -504,7 +504,7 @@ lost_ledger() {
 
 # The resources have left the node before the rollback.
 former_resources() {
-  local before
+  local before accounts
   on n1 sh -ec 'useradd -m -p "*" once; useradd kept; groupadd crew; echo precious >/precious'
   have former 'users: {once: {comment: a}}'
   before=$(revision)
@@ -515,6 +515,15 @@ former_resources() {
   undo_to "$before"
   not logs_in new 22 once
   not grep 'adm.*once' n1/etc/group
+
+  accounts=$(sort n1/etc/passwd)
+  have former 'users: {once: {state: ABSENT}, kept: {state: ABSENT}}, userGroups: {crew: {state: ABSENT}},
+    files: {precious: {path: /precious, state: ABSENT}}'
+  have former ''
+  undo_to "$before"
+  says precious cat n1/precious
+  on n1 sh -ec 'id once; id kept; getent group crew'
+  diff <(sort n1/etc/passwd) - <<<"$accounts"
 }
 
 difficult_undos() {

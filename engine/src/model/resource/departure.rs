@@ -141,7 +141,9 @@ impl Transition<'_> {
             let heirs = heirs.get(&(of.name.as_str(), of.identity(source, prefix)));
             let heir = heirs.into_iter().flatten().find(|it| !is_observed(after, it));
             if let Some(key) = heir.copied().or(is_enforced(after, prefix).then_some(prefix)) {
-                let keys = source.texts(&mark).filter(|it| self.is_lost(of, key, it));
+                let returns = |it: &str| it == "state" && !of.is_absent(after, key);
+                let keys =
+                    source.texts(&mark).filter(|it| self.is_lost(of, key, it) || returns(it));
                 let moved = identity_keys(of).filter(|_| heir.is_none());
                 lost.entry(format!("{key}{UNDONE}")).or_default().extend(keys.chain(moved));
             } else if !values.contains_key(&mark) {
@@ -288,7 +290,7 @@ fn identity_keys(of: &ResourceType) -> impl Iterator<Item = &str> {
 }
 
 /// What a rollback has to know of resources after they have left: their tombstones, whose marks
-/// list the settings that they had. All resources of `cfg` must have a state.
+/// list the settings that they had, and `state` if they were absent. All resources of `cfg` must have a state.
 pub fn outlines(schema: &Schema, cfg: &State) -> State {
     let empty = &State::new();
     let transition = Transition {
@@ -310,6 +312,7 @@ pub fn outlines(schema: &Schema, cfg: &State) -> State {
     for prefix in prefixes(&tombstones) {
         let Some(of) = schema.resource_type(prefix) else { continue };
         let keys = cfg.below(prefix).map(|it| it.0).filter(|it| transition.is_lost(of, prefix, it));
+        let keys = keys.chain((of.is_absent(cfg, prefix) && !of.process).then_some("state"));
         all.put(&format!("{prefix}{UNDONE}"), Some(keys.map(Value::from).collect()));
         for path in NOTIFY_KEYS.map(|it| [prefix, it.0].concat()) {
             let names: BTreeSet<&str> = cfg.texts(&path).chain(tombstones.texts(&path)).collect();

@@ -52,7 +52,10 @@ impl Enforced {
                 continue;
             };
             let Some((prefix, _)) = resource::split(path) else { continue };
-            cfg.put(&format!("{prefix}state"), Some(of.states[0].as_str().into()));
+            let state = format!("{prefix}state");
+            if cfg.get(&state).is_none() {
+                cfg.put(&state, Some(of.states[0].as_str().into()));
+            }
             cfg.put(path, Some(value.clone()));
         }
         let mut kept = resource::prefixes(&cfg);

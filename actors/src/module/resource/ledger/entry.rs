@@ -47,7 +47,8 @@ struct Originals {
     ended: Vec<(i64, BTreeMap<String, u32>)>,
     /// For each setting that the resource has had since it is enforced: the version from before.
     first: BTreeMap<String, u32>,
-    /// For each time that a setting was added: the revision, and the version from before.
+    /// For each time that a setting was added, or the thing [removed](REMOVED): the revision, and
+    /// the version from before.
     added: BTreeMap<String, Vec<(i64, u32)>>,
     /// For each setting that it has now: the version from before it was last added.
     latest: BTreeMap<String, u32>,
@@ -138,6 +139,11 @@ impl Originals {
         *self = Self { ended, added, changed, ..Self::default() };
     }
 
+    /// The version from before a key was first added after a revision.
+    fn added_after(&self, key: &str, revision: Option<i64>) -> Option<u32> {
+        Some(self.added.get(key)?.iter().find(|it| revision.is_some_and(|to| to < it.0))?.1)
+    }
+
     fn since(&self, since: Since) -> BTreeMap<String, u32> {
         match since {
             Since::Identity => self.latest.clone(),
@@ -200,14 +206,13 @@ impl Entry {
         let originals = self.originals.entry(claim.location.clone()).or_default();
         originals.changed.extend(claim.changes.iter().cloned());
         // A removal that is retried has already changed the thing.
-        if is_removal && version.exists {
-            originals.removed.get_or_insert(number);
-        }
+        let removes = is_removal && version.exists && originals.removed.is_none();
+        originals.removed = originals.removed.or(removes.then_some(number));
         self.versions.entry(number).or_insert(version);
-        for key in
-            claim.keys.iter().filter(|it| *it != STATE && !originals.latest.contains_key(*it))
-        {
-            let added = originals.added.entry(key.clone()).or_default();
+        let new =
+            claim.keys.iter().filter(|it| *it != STATE && !originals.latest.contains_key(*it));
+        for key in new.map(String::as_str).chain(removes.then_some(REMOVED)) {
+            let added = originals.added.entry(key.to_owned()).or_default();
             added.retain(|it| it.0 < revision);
             added.push((revision, number));
             if added.len() > TAKEOVERS_MAX {
@@ -280,7 +285,7 @@ impl Entry {
             let is_passed = |number: &u32| {
                 since != Since::Enforced || versions.values().min().is_some_and(|it| it <= number)
             };
-            let replaced = it.replaced.filter(is_passed);
+            let replaced = it.added_after(REMOVED, back_to).or(it.replaced.filter(is_passed));
             let removed =
                 replaced.or(it.removed.filter(is_passed)).filter(|_| !versions.is_empty());
             for number in versions.values_mut() {
@@ -300,10 +305,9 @@ impl Entry {
         back_to: Option<i64>,
     ) -> impl Iterator<Item = Revert> {
         self.originals.iter().map(move |(location, it)| {
-            let version = |key: &str| {
-                let mut added = it.added.get(key).into_iter().flatten();
-                let passed = added.find(|it| back_to.is_some_and(|to| to < it.0)).map(|it| it.1);
-                if key == STATE { it.removed } else { passed.or(it.latest.get(key).copied()) }
+            let version = |key: &str| match key {
+                STATE => it.added_after(REMOVED, back_to).or(it.removed),
+                _ => it.added_after(key, back_to).or(it.latest.get(key).copied()),
             };
             let versions: BTreeMap<_, _> =
                 keys.iter().filter_map(|key| Some(((*key).to_owned(), version(key)?))).collect();
@@ -322,7 +326,9 @@ impl Entry {
         it.suspended.retain(|key, number| stays(key) || is_other(key, number));
         it.latest.retain(|key, _| stays(key));
         it.added.retain(|key, all| {
-            all.retain(|added| revert.versions.get(key).is_none_or(|number| added.1 < *number));
+            let number = revert.versions.get(key).copied();
+            let number = number.or(revert.base().filter(|_| key == REMOVED));
+            all.retain(|added| number.is_none_or(|number| added.1 < number));
             !all.is_empty()
         });
         let oldest = revert.versions.values().min();
