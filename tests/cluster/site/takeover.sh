@@ -524,6 +524,14 @@ former_resources() {
   says precious cat n1/precious
   on n1 sh -ec 'id once; id kept; getent group crew'
   diff <(sort n1/etc/passwd) - <<<"$accounts"
+
+  have former 'users: {once: {comment: a}, ours: {}, theirs: {}}, mounts: {t: {path: /t, device: tmpfs, type: tmpfs}}'
+  have former 'users: {once: {comment: a}}'
+  on n1 sh -ec 'userdel theirs; useradd --uid 7000 theirs; touch /t/work'
+  says 'theirs is not removed' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  not on n1 id ours
+  says 7000 on n1 id theirs
 }
 
 difficult_undos() {

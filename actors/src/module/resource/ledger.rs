@@ -287,6 +287,22 @@ impl Ledger {
             .map_err(|it| format!("cannot write to {}: {it}", self.folder.display()))
     }
 
+    /// Records the present settings of a thing, if Kraken created it.
+    pub(super) fn note_created(&self, identity: &str, settings: &Values) -> Result<(), String> {
+        let is_due = |it: &Entry| {
+            it.created.as_ref().map_or(it.existed() == Some(false), |known| known != settings)
+        };
+        if !lock(&self.index).entries.get(identity).is_some_and(is_due) {
+            return Ok(());
+        }
+        self.update(identity, |it| it.created = Some(settings.clone()))
+    }
+
+    /// Those settings.
+    pub(super) fn created(&self, identity: &str) -> Option<Values> {
+        lock(&self.index).entries.get(identity)?.created.clone()
+    }
+
     /// Records that a revert is done.
     pub fn finish(&self, revert: &Revert) -> Result<(), String> {
         self.update(&revert.identity, |it| it.finish(revert))

@@ -32,6 +32,9 @@ pub(super) struct Entry {
     /// Kraken's own work.
     #[serde(default)]
     pub(super) has_differed: bool,
+    /// If Kraken created it: its settings when it was last enforced.
+    #[serde(default)]
+    pub(super) created: Option<Values>,
     /// By [location](Claim::location).
     #[serde(default)]
     originals: BTreeMap<String, Originals>,

@@ -53,6 +53,7 @@ impl Core {
                 .then(|| observed.next())
                 .flatten()
                 .unwrap_or(Ok(Actual::absent()));
+            self.note_created(instance, &seen);
             values.extend(self.values(instance, &seen));
             let rest = self.compare(instance, &seen);
             let is_done = rest.is_equal() || *is_recovery && seen.is_ok_and(|it| !it.is_urgent);
@@ -176,6 +177,18 @@ impl Core {
             && !self.ledger.covers(&self.claim(instance))
             && self.compare(instance, seen).is_equal()
             && let Err(why) = self.save(instance, seen).await
+        {
+            tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
+        }
+        self.note_created(instance, seen);
+    }
+
+    /// Records how to recognise a created instance after it has left.
+    fn note_created(&self, instance: &Instance, seen: &Observation) {
+        if let Ok(Actual { exists: true, settings: Some(settings), .. }) = seen
+            && instance.is_enforced
+            && !self.of.process
+            && let Err(why) = self.ledger.note_created(&instance.identity, settings)
         {
             tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
         }

@@ -83,7 +83,12 @@ impl Core {
         result: &mut Comparison,
     ) -> Result<(), String> {
         for revert in self.reverts(of, roster) {
-            let Target { instance, actual, is_secret, saved } = self.target(of, &revert).await?;
+            let Target { instance, actual, is_secret, saved, refusal } =
+                self.target(of, &revert).await?;
+            if refusal.is_some() {
+                result.warnings.extend(refusal);
+                continue;
+            }
             let now = self.driver.save(&instance).await?;
             let mut found = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..actual }));
             let differs = saved.iter().any(|(key, data)| now.get(key) != Some(data));

@@ -17,6 +17,8 @@ pub(super) struct Target {
     pub(super) saved: Saved,
     pub(super) actual: Actual,
     pub(super) is_secret: bool,
+    /// Why it stays as it is, if it does.
+    pub(super) refusal: Option<String>,
 }
 
 impl Core {
@@ -114,7 +116,11 @@ impl Core {
         revert: &Revert,
         roster: &Roster,
     ) -> Result<(), String> {
-        let Target { instance, saved, actual, .. } = self.target(of, revert).await?;
+        let Target { instance, saved, actual, refusal, .. } = self.target(of, revert).await?;
+        if let Some(warning) = refusal {
+            self.reporter.event(of.node.uid, warning).await;
+            return Ok(());
+        }
         if saved.is_empty() && self.compare(&instance, &Ok(actual.clone())).is_equal() {
             return Ok(());
         }
@@ -184,6 +190,36 @@ impl Core {
         }
         values.extend(declared);
         let instance = instance.with(values)?;
-        Ok(Target { actual: self.observe_one(&instance).await?, instance, saved, is_secret })
+        let actual = self.observe_one(&instance).await?;
+        let refusal = self.refusal(&instance, &actual, revert).await?;
+        Ok(Target { instance, saved, actual, is_secret, refusal })
+    }
+
+    /// Refuses to remove a thing that has changed while Kraken did not enforce it. It may be
+    /// another one of the same name.
+    async fn refusal(
+        &self,
+        target: &Instance,
+        actual: &Actual,
+        revert: &Revert,
+    ) -> Result<Option<String>, String> {
+        let identity = &revert.identity;
+        // An operator who restores a version has chosen it.
+        let is_removal = actual.exists && !target.is_present && is_undone(target);
+        if !is_removal || self.of.process || self.ledger.existed(identity).is_some() {
+            return Ok(None);
+        }
+        let Some(mut values) = self.ledger.created(identity) else { return Ok(None) };
+        values.retain(|key, _| self.of.setting_at(key).is_some_and(|it| !it.irreversible));
+        let values = target.values.clone().into_iter().chain(values).collect();
+        let left = Instance { is_present: true, ..target.clone() }.with(values)?;
+        let now = Actual { drift: Vec::new(), ..self.observe_one(&left).await? };
+        Ok((!self.compare(&left, &Ok(now)).is_equal()).then(|| {
+            format!(
+                "{identity} is not removed, because somebody has changed it since Kraken managed \
+                 it; to remove it, declare it {}",
+                self.of.states[1]
+            )
+        }))
     }
 }
