@@ -78,7 +78,8 @@ pub trait Resource: Sized + 'static {
     }
 
     /// Says what else changing these instances would do, or why it would fail. Plans show the
-    /// remarks, which are returned by key. It changes nothing, and has a few seconds.
+    /// remarks, which are returned by key. The instances are as a change would get them. It changes
+    /// nothing, and has a few seconds.
     async fn preview(&self, _differing: &[Instance<Self::Settings>]) -> BTreeMap<String, String> {
         BTreeMap::new()
     }

@@ -528,7 +528,7 @@ former_resources() {
   have former 'users: {once: {comment: a}, ours: {}, theirs: {}}, mounts: {t: {path: /t, device: tmpfs, type: tmpfs}}'
   have former 'users: {once: {comment: a}}'
   on n1 sh -ec 'userdel theirs; useradd --uid 7000 theirs; touch /t/work'
-  says 'theirs is not removed' kraken rollback "$before" --all --plan
+  says 'unmounting destroys the files in /t*theirs is not removed' kraken rollback "$before" --all --plan
   undo_to "$before"
   not on n1 id ours
   says 7000 on n1 id theirs

@@ -37,9 +37,6 @@ impl Packages {
 
     /// Halves a transaction that fails, as a change does.
     pub(super) async fn preview_apt(&self, all: &[Instance]) -> BTreeMap<String, String> {
-        // As in a change, and unlike in an undo, no other package may be removed with them.
-        let mut all = all.to_vec();
-        all.iter_mut().for_each(|it| it.is_enforced = true);
         let (wanted, unwanted): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.is_present);
         let (mut groups, mut remarks) = (vec![&unwanted[..], &wanted[..]], BTreeMap::new());
         let ask = async {

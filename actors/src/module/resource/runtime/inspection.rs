@@ -54,21 +54,25 @@ impl Core {
                 Err(why) => drop(results.insert(prefix.clone(), Comparison::failed(why))),
             }
         }
+        let mut changing = Vec::new();
         for (instance, seen) in all.iter().zip(self.observe(&all).await) {
             let mut result = self.compare(instance, &seen);
+            if !is_leaving(instance) && !is_undone(instance) && !result.differences.is_empty() {
+                changing.push(Instance { is_enforced: true, ..instance.clone() });
+            }
             if is_leaving(instance) && (is_undone(instance) || !self.was_created(instance, &roster))
             {
                 result = Comparison { state: result.state, ..Comparison::default() };
             }
-            if let Err(why) = self.add_reverts(instance, &roster, &mut result).await {
+            if let Err(why) = self.add_reverts(instance, &roster, &mut result, &mut changing).await
+            {
                 result = Comparison::failed(why);
             }
             result.warnings.extend(self.missing_original(instance));
             results.insert(instance.prefix.clone(), result);
         }
-        all.retain(|it| is_plan && !is_leaving(it) && !results[&it.prefix].differences.is_empty());
-        if !all.is_empty() {
-            for (name, remark) in self.driver.preview(&all).await.unwrap_or_default() {
+        if is_plan && !changing.is_empty() {
+            for (name, remark) in self.driver.preview(&changing).await.unwrap_or_default() {
                 let result = results.entry(format!("/{}/{name}/", self.of.name));
                 result.and_modify(|it| it.warnings.push(remark));
             }
@@ -76,13 +80,16 @@ impl Core {
         results
     }
 
+    /// `changing` gets what is to be created or removed.
     async fn add_reverts(
         &self,
         of: &Instance,
         roster: &Roster,
         result: &mut Comparison,
+        changing: &mut Vec<Instance>,
     ) -> Result<(), String> {
-        for revert in self.reverts(of, roster) {
+        let reverts = self.reverts(of, roster);
+        for revert in reverts.clone() {
             let Target { instance, actual, is_secret, saved, refusal } =
                 self.target(of, &revert).await?;
             if refusal.is_some() {
@@ -90,6 +97,10 @@ impl Core {
                 continue;
             }
             let now = self.driver.save(&instance).await?;
+            if actual.exists != instance.is_present {
+                result.warnings.extend(actual.drift.iter().cloned());
+                changing.push(instance.clone());
+            }
             let mut found = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..actual }));
             let differs = saved.iter().any(|(key, data)| now.get(key) != Some(data));
             if if found.is_equal() { differs } else { is_secret } {
@@ -99,7 +110,7 @@ impl Core {
             if !revert.ends {
                 *result = Comparison { state: result.state.take(), ..Comparison::default() };
             }
-            let other = if revert.identity == of.identity {
+            let other = if revert.identity == of.identity && reverts.len() == 1 {
                 String::new()
             } else {
                 format!("{}: ", revert.identity)
