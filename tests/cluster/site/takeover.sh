@@ -493,6 +493,7 @@ lost_ledger() {
     on n1 sh -c 'echo mine >/lost; usermod --comment mine ops'
     before=$(revision)
     have lost 'files: {lost: {path: /lost, content: ours}}, users: {ops: {comment: ours}}'
+    [[ $lost = *ledger ]] || have lost ''
     [[ $(kraken rollback "$before" --all --plan) != *'no saved original'* ]]
     on n1 sh -ec "systemctl stop kraken-agent; cd /var/lib/kraken/agent; rm -r $lost; systemctl start kraken-agent"
     soon says '/lost has no saved original*ops has no saved original' kraken rollback "$before" --all --plan

@@ -268,7 +268,10 @@ impl Ledger {
         }
         let start = index.start.as_ref()?;
         let written: Option<i64> = mark.texts().next()?.trim_start_matches('@').parse().ok();
-        let was_declared = start.identities.contains(identity) || written? <= start.revision;
+        // One that has left before then is unknown here.
+        let may_have_left =
+            entry.is_none() && (back_to(mark).is_some() || written? <= start.revision);
+        let was_declared = start.identities.contains(identity) || may_have_left;
         let is_passed = back_to(mark).is_none_or(|to| to < start.revision);
         (was_declared && is_passed && !entry.is_some_and(|it| it.has_differed)).then(|| {
             format!(
