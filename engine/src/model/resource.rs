@@ -22,6 +22,7 @@ pub use self::{
     order::{Followers, Order, Wait, followers, order},
 };
 use crate::model::{
+    id::Revision,
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
     state::State,
@@ -126,6 +127,11 @@ pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
 /// The mark of a resource that is to be restored; see [`UNDONE`].
 pub fn undo_mark<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Value> {
     cfg.get(&[prefix, UNDONE].concat())
+}
+
+/// The revision of the write that made a mark.
+pub fn written_at(mark: &Value) -> Option<Revision> {
+    mark.texts().next()?.strip_prefix('@')?.parse().ok().map(Revision::new)
 }
 
 /// Whether a resource is a tombstone that is restored, and not removed.

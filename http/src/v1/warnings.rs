@@ -148,15 +148,19 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
     Write { scope, before, after, edits: &scope.edits(before, after) }.warnings()
 }
 
-/// The warning of a rollback about resources that have left with `onLeave: KEEP` before it.
-pub(crate) fn of_kept(names: &BTreeSet<String>) -> Option<String> {
-    let list = report::list(names.iter().map(String::as_str));
-    (!names.is_empty()).then(|| {
+/// The warnings of a rollback about resources that have left before it: those with `onLeave: KEEP`,
+/// and those that a rollback to an earlier revision may have restored.
+pub(crate) fn of_interim(kept: &BTreeSet<String>, has_overshot: bool) -> Vec<String> {
+    let list = report::list(kept.iter().map(String::as_str));
+    let kept = (!kept.is_empty()).then(|| {
         format!(
-            "this leaves {list} unchanged, because of onLeave: KEEP; \
-             `kraken resource restore` brings back an original"
+            "this leaves {list} unchanged, because of onLeave: KEEP; `kraken resource restore` \
+             brings back an original"
         )
-    })
+    });
+    let overshot = "an earlier rollback went further back; undeclared resources that it has already \
+                    restored stay so, and `kraken resource saved` lists their versions";
+    kept.into_iter().chain(has_overshot.then(|| overshot.to_owned())).collect()
 }
 
 /// The warnings that `why` shows for an object.

@@ -178,6 +178,17 @@ former_files() {
   step kraken rollback "$before" --all
   says 604 stat -c %a "$folder/base"
 
+  # A mistaken rollback is taken back before the node has carried it out.
+  before=$(revision)
+  step kraken set profile/old node/files/own/content=ours
+  step kraken set profile/old node/files/own-
+  name=$(revision)
+  kraken freeze n1
+  kraken rollback "$before" --all
+  says 'went further back' kraken rollback "$name" --all
+  step kraken thaw n1
+  holds n1 own ours
+
   # A rollout holds the rollback while another write arrives.
   before=$(revision)
   step kraken set profile/old node/files/dropped/content=ours

@@ -267,7 +267,7 @@ impl Ledger {
             return Some(format!("{identity} is not restored: {} is damaged", path.display()));
         }
         let start = index.start.as_ref()?;
-        let written: Option<i64> = mark.texts().next()?.trim_start_matches('@').parse().ok();
+        let written = i64::try_from(resource::written_at(mark)?.get()).ok();
         // One that has left before then is unknown here.
         let may_have_left =
             entry.is_none() && (back_to(mark).is_some() || written? <= start.revision);

@@ -25,7 +25,7 @@ use super::{
     BACK_TO, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
     WATCH_KEYS, fixed, followers,
     identity::{Identities, identities},
-    is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark,
+    is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
 use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
 
@@ -239,14 +239,19 @@ impl Transition<'_> {
             .collect()
     }
 
-    /// A tombstone keeps its mark, unless another rollback may go further back.
+    /// A tombstone keeps its mark. Another rollback may go further back, or take back the one that
+    /// wrote it.
     fn tombstone_mark(&self, prefix: &str) -> Value {
         let pending = self.pending_mark(prefix).filter(|_| is_leaving(self.pending, prefix));
         let observed = is_observed(self.after, prefix).then_some(OBSERVED);
-        match pending {
-            Some(mark) if self.back_to.is_none() => mark.clone(),
-            Some(mark) => self.mark(mark.texts().skip(1).collect()),
-            None => self.mark(observed.into_iter().collect()),
+        match (pending, self.back_to) {
+            (None, _) => self.mark(observed.into_iter().collect()),
+            (Some(mark), None) => mark.clone(),
+            (Some(mark), Some(to)) => {
+                let is_undone = written_at(mark).is_some_and(|it| to < it);
+                let keys = mark.texts().skip(1);
+                self.mark(keys.filter(|it| !(is_undone && it.starts_with(BACK_TO))).collect())
+            }
         }
     }
 

@@ -21,7 +21,11 @@ use crate::{
 
 /// The versions of nodes and profiles between a revision and the present one.
 #[derive(Debug, Default)]
-pub struct Interim(BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>);
+pub struct Interim {
+    versions: BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>,
+    /// The objects of the rollbacks in between that went further back.
+    overshot: BTreeSet<Uid>,
+}
 
 /// What one version of a node or a profile enforces.
 #[derive(Debug, Default, PartialEq)]
@@ -147,21 +151,28 @@ impl Interim {
         let is_wanted = |it: &Object| wanted(store.find(&it.key).map_or(it, AsRef::as_ref));
         for object in replaced().filter(|it| it.revision > since && is_wanted(it)) {
             let Some(enforced) = Enforced::of(store, object) else { continue };
-            let versions = self.0.entry(object.key.clone()).or_default();
+            let versions = self.versions.entry(object.key.clone()).or_default();
             if versions.last().is_none_or(|it| it.1 != enforced) {
                 versions.push((object.revision, enforced));
             }
         }
         // What an undo has restored, somebody else may have changed since.
         let Some(undone) = &record.undone else { return };
+        if undone.to.is_some_and(|to| to < since) {
+            self.overshot.extend(record.changes.iter().map(|it| it.uid));
+        }
         let changed = record.changes.iter().map(|it| (&it.key, it.before.as_deref()));
         for (key, before) in changed.chain(undone.profiles.iter().map(|it| (it, None))) {
             let stays = |revision: Revision| match undone.to {
                 Some(to) => revision <= to,
                 None => before.is_none_or(|it| revision < it.revision),
             };
-            self.0.entry(key.clone()).or_default().retain(|it| stays(it.0));
+            self.versions.entry(key.clone()).or_default().retain(|it| stays(it.0));
         }
+    }
+
+    fn between(&self, key: &ObjectRef) -> impl Iterator<Item = &Enforced> + use<'_> {
+        self.versions.get(key).into_iter().flatten().map(|it| &it.1)
     }
 
     /// Returns the resources to restore, and the names of those that `onLeave: KEEP` excludes.
@@ -178,7 +189,6 @@ impl Interim {
             let now = store.find(key);
             [past.object(key, now).as_ref(), now].map(|it| Enforced::of(store, it?))
         };
-        let between = |key| self.0.get(key).into_iter().flatten().map(|it| &it.1);
         let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();
         let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
         let keys = keys.chain(past.changed().filter(|it| store.catalog().is_profile(&it.kind)));
@@ -186,10 +196,10 @@ impl Interim {
             let [then, now] = ends(key);
             // A node may have lost the present version too, by its labels.
             let present = now.iter().filter(|_| store.find(key).is_some_and(|it| wanted(it)));
-            let versions: Vec<&Enforced> = between(key).chain(present).collect();
+            let versions: Vec<&Enforced> = self.between(key).chain(present).collect();
             for alike in versions.chunk_by(|a, b| a.selector == b.selector) {
                 let selected = nodes.iter().filter(|(node, ends)| {
-                    let mut all = between(&node.key).chain(ends.iter().flatten());
+                    let mut all = self.between(&node.key).chain(ends.iter().flatten());
                     all.any(|it| alike[0].selects(&it.labels))
                 });
                 found.add(Some(key), selected.map(|it| it.0.uid), alike, [&then, &now]);
@@ -200,7 +210,7 @@ impl Interim {
             };
             for profile in then.iter().chain(now.iter().filter(|it| then.as_ref() != Some(it))) {
                 let lost = nodes.iter().filter(|(node, ends)| {
-                    between(&node.key).any(|it| profile.selects(&it.labels))
+                    self.between(&node.key).any(|it| profile.selects(&it.labels))
                         && !is_selected(&then, &ends[0])
                         && !is_selected(&now, &ends[1])
                 });
@@ -208,9 +218,21 @@ impl Interim {
             }
         }
         for (node, [then, now]) in &nodes {
-            let versions = Vec::from_iter(between(&node.key));
+            let versions = Vec::from_iter(self.between(&node.key));
             found.add(None, [node.uid].into_iter(), &versions, [then, now]);
         }
+        // What those have yet to restore is cancelled.
+        let pending = self.overshot.iter().filter_map(|it| store.object(*it));
+        let pending = pending.filter(|it| it.cfg.get(inherit::DEPARTURES).is_some() && wanted(it));
+        let nodes: Vec<Uid> = pending.map(|it| it.uid).collect();
+        if !nodes.is_empty() {
+            found.former.push(Former { profile: None, nodes, resources: State::new() });
+        }
         (found.former, found.kept)
+    }
+
+    /// Whether a rollback in between went further back.
+    pub fn has_overshot(&self) -> bool {
+        !self.overshot.is_empty()
     }
 }

@@ -375,15 +375,16 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             ControlFlow::Continue(())
         })?;
         let (former, kept) = interim.former(&past, &time.store, wanted);
-        let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, kept));
+        let warnings = warnings::of_interim(&kept, interim.has_overshot());
+        let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, warnings));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {
             what: "objects to bring back; choose some by names or by a selector: objects"
                 .to_owned(),
             limit: limit as u64,
         })
     });
-    let (mut txn, kept) = txn.await??;
-    options.warnings.extend(warnings::of_kept(&kept));
+    let (mut txn, found) = txn.await??;
+    options.warnings.extend(found);
     if options.note().is_none() {
         txn.note = Some(format!("rollback to revision {to}"));
     }
