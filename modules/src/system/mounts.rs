@@ -91,6 +91,17 @@ async fn mounted(path: &str) -> Result<Option<Mount>> {
     }
 }
 
+/// The declared path, or where it leads if only that is in the table.
+async fn mount_point(point: &Instance) -> Result<String> {
+    let path = point.required("path")?;
+    if fstab::find(&table()?, path).is_some() {
+        return Ok(path.to_owned());
+    }
+    let real = mounted(path).await?.map(|it| it.point.display().to_string());
+    let table = table()?;
+    Ok(real.filter(|it| fstab::find(&table, it).is_some()).unwrap_or_else(|| path.to_owned()))
+}
+
 /// What mounting or unmounting would do to files.
 async fn consequence(point: &Instance, path: &str, mount: Option<&Mount>) -> Option<String> {
     let text = match mount {
@@ -214,7 +225,7 @@ impl MountPoints {
 
     /// Mounts, remounts or unmounts. Returns the line for the table.
     async fn change(&self, point: &Instance) -> Result<Option<Entry>> {
-        let path = point.required("path")?;
+        let path = &*mount_point(point).await?;
         let (current, listed) = (mounted(path).await?, fstab::find(&table()?, path));
         let wanted = point
             .is_present
@@ -239,7 +250,7 @@ impl MountPoints {
         listed: Option<&Entry>,
         wanted: &Entry,
     ) -> Result {
-        let path = point.required("path")?;
+        let path = &*mount_point(point).await?;
         let is_in_memory = matches!(&*current.fs_type, "tmpfs" | "ramfs")
             && !listed.is_some_and(|it| options::is_bind(&it.options));
         let old = match listed {
@@ -294,7 +305,7 @@ impl Resource for MountPoints {
     }
 
     async fn observe(&self, point: &Instance) -> Result<Actual> {
-        let path = point.required("path")?;
+        let path = &*mount_point(point).await?;
         let (mount, listed) = (mounted(path).await?, fstab::find(&table()?, path));
         let mut drift = Vec::from_iter(consequence(point, path, mount.as_ref()).await);
         if listed.is_some() != point.is_present && mount.is_some() == point.is_present {
@@ -343,7 +354,7 @@ impl Resource for MountPoints {
     }
 
     async fn apply(&self, point: &Instance) -> Result {
-        let (wanted, path) = (self.change(point).await?, point.required("path")?);
+        let (path, wanted) = (&*mount_point(point).await?, self.change(point).await?);
         // Nothing is awaited between reading and writing, so other mounts lose no line.
         let table = table()?;
         if fstab::find(&table, path) != wanted {
@@ -353,13 +364,15 @@ impl Resource for MountPoints {
     }
 
     async fn save(&self, point: &Instance) -> Result<Saved> {
-        let lines = fstab::lines_of(&table()?, point.required("path")?);
+        let path = mount_point(point).await?;
+        let lines = fstab::lines_of(&table()?, &path);
         Ok([("state".to_owned(), serde_json::to_string(&lines)?)].into())
     }
 
     async fn restore(&self, point: &Instance, saved: &Saved) -> Result {
         let Some(lines) = saved.get("state") else { return self.apply(point).await };
-        let (lines, path): (Vec<_>, _) = (serde_json::from_str(lines)?, point.required("path")?);
+        let (lines, path): (Vec<_>, _) =
+            (serde_json::from_str(lines)?, &*mount_point(point).await?);
         // A declaration that never took effect has left nothing to take back.
         let is_unchanged = fstab::with_lines(&table()?, path, &lines) == table()?;
         if !is_unchanged || mounted(path).await?.is_some() != point.is_present {

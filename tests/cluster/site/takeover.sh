@@ -215,6 +215,9 @@ file_systems() {
   on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
   have disks "mounts: {hand: {path: /hand, $tmpfs}}"
   grep '/hand.*size=3072k' n1/etc/fstab
+  ln -s hand n1/linked
+  have disks "mounts: {hand: {path: /linked, $tmpfs, options: size=5m}}"
+  [[ $(grep '/hand\|/linked' n1/etc/fstab) = 'tmpfs /hand tmpfs size=5m'* ]]
   says 'unmounting destroys the files in /data*no such unit' kraken set n1 mounts/data/{path=/data,state=ABSENT} units/shh/state=RUN --plan
   want disks 'mounts: {data: {path: /data, device: LABEL=typo}}'
   soon says 'and not LABEL=typo' kraken why n1
