@@ -334,11 +334,7 @@ impl Core {
         let Comparison { state, mut differences, error, .. } = self.compare(instance, seen);
         if self.awaits_revert(instance) {
             differences.push("it has yet to be cleaned up or restored".to_owned());
-        } else if self
-            .unsaved
-            .as_ref()
-            .is_some_and(|it| it.entries().contains_key(&instance.identity))
-        {
+        } else if self.is_unsaved(instance) {
             differences.push("its original has yet to be saved".to_owned());
         } else if self.of.refresh
             && differences.is_empty()

@@ -22,7 +22,7 @@ pub(super) fn omitted(write: &Write<'_>, report: &mut Report) {
         let mut gone: Vec<Path> = gone.map(|path| removed_subtree(path, &after.cfg)).collect();
         gone.dedup();
         if !gone.is_empty() {
-            let text = if after.cfg.iter().any(|(path, _)| is_users(&path)) {
+            let text = if write.scope.is_undo || after.cfg.iter().any(|(path, _)| is_users(&path)) {
                 format!("this write removes {}", list(gone))
             } else {
                 format!(

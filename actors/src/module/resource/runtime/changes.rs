@@ -148,10 +148,14 @@ impl Core {
         seen: &Observation,
         why: String,
     ) -> String {
-        if !self.of.recover || !seen.as_ref().is_ok_and(|it| it.is_urgent) {
+        let result = if self.of.recover && seen.as_ref().is_ok_and(|it| it.is_urgent) {
+            self.driver.act(instance, Action::Recover).await
+        } else if self.is_unsaved(instance) {
+            Ok(())
+        } else {
             return why;
-        }
-        match self.driver.act(instance, Action::Recover).await {
+        };
+        match result {
             Ok(()) => {
                 format!("urgent changes, such as revoking access, were made; otherwise {why}")
             }
@@ -217,6 +221,11 @@ impl Core {
             unsaved.put(&instance.identity, Some(original));
         }
         result
+    }
+
+    /// Whether the original from before urgent work has yet to be saved.
+    pub(super) fn is_unsaved(&self, instance: &Instance) -> bool {
+        self.unsaved.as_ref().is_some_and(|it| it.entries().contains_key(&instance.identity))
     }
 
     /// Saves the original from before urgent work, if that has failed so far.
