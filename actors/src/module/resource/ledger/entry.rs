@@ -326,7 +326,9 @@ impl Entry {
             |key: &String| !revert.ends && (key == STATE || !revert.versions.contains_key(key));
         let is_other = |key: &String, number: &u32| revert.versions.get(key) != Some(number);
         it.first.retain(|key, number| stays(key) || !revert.ends && is_other(key, number));
-        it.suspended.retain(|key, number| stays(key) || is_other(key, number));
+        it.suspended.retain(|key, number| {
+            stays(key) || revert.versions.get(key).is_none_or(|restored| *number < *restored)
+        });
         it.latest.retain(|key, _| stays(key));
         it.added.retain(|key, all| {
             let number = revert.versions.get(key).copied();
@@ -417,6 +419,20 @@ mod tests {
         entry = entry.following(&roster).unwrap();
         change(&mut entry, &["x"], 2);
         assert_eq!([Since::Declared, Since::Enforced].map(|it| originals(&entry, it)), [[1], [2]]);
+    }
+
+    #[test]
+    fn a_finished_rollback_leaves_nothing_to_repeat() {
+        let (mut entry, mut roster) = (Entry::new("/a"), Roster::default());
+        let present = Snapshot { exists: true, ..Snapshot::default() };
+        entry.save(&claim(&[]), Version::of(&present, Millis::ZERO), true, 1);
+        change(&mut entry, &["x"], 2);
+        roster.observed.insert("/a".to_owned(), "a".to_owned());
+        entry = entry.following(&roster).unwrap();
+        let revert = |entry: &Entry| entry.whole_reverts(Since::Declared, Some(0)).next().unwrap();
+        assert_eq!((revert(&entry).base(), revert(&entry).versions["x"]), (Some(1), 1));
+        entry.finish(&revert(&entry));
+        assert_eq!(revert(&entry).versions, BTreeMap::new());
     }
 
     #[test]

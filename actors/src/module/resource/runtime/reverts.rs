@@ -167,6 +167,10 @@ impl Core {
             });
             saved.clear();
         }
+        // A tombstone is absent, but only a saved state may remove the thing.
+        if revert.ends {
+            instance.is_present = now.exists;
+        }
         for (key, number) in &revert.versions {
             let (mut data, mut version) = load(*number)?;
             saved.extend(data.remove_entry(key));
