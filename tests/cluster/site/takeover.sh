@@ -470,6 +470,8 @@ late_undos() {
   on n1 groupadd --users ops team
   have keys "users: {ops: {groups: [], authorizedKeys: [$(key new)], exclusiveKeys: true}}"
   have keys ''
+  # An agent that misses this Cfg sees only that the keys are unset.
+  soon not eval 'kraken get nodes n1 -o json | jq -e ".. | .dsc?.users.ops // empty"'
   have keys 'users: {ops: {shell: /bin/bash}}'
   logs_in new
   on n1 groupdel team
