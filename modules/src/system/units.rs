@@ -123,7 +123,8 @@ impl Units {
             socket.map(|it| format!("{it} starts it for each connection; declare that unit too"))
         } else {
             let lags = exists && found == declared && record.lag(&inputs).is_some();
-            unit.crash_loop().or_else(|| lags.then(|| "it was started with older files".to_owned()))
+            unit.crash_loop(record.crashes())
+                .or_else(|| lags.then(|| "it was started with older files".to_owned()))
         };
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
@@ -171,7 +172,7 @@ impl Units {
         mut record: Record,
         inputs: Inputs,
     ) -> Result {
-        let command = match (record.lag(&inputs), unit.crash_loop()) {
+        let command = match (record.lag(&inputs), unit.crash_loop(record.crashes())) {
             _ if unit.is_stopped() => "start",
             (Some(how), _) => command(how),
             // Another start would only reset the count of restarts.
@@ -180,6 +181,8 @@ impl Units {
             (None, None) => "start",
         };
         record.has_crashed = false;
+        let has_new_files = record.lag(&inputs).is_some();
+        self.records.count_start(&mut record, unit, has_new_files);
         record.pending = Some((unit.get("InvocationID").to_owned(), inputs.digests.clone()));
         self.records.write(desired, Some(&record))?;
         start(command, unit, name(desired)).await?;
@@ -231,7 +234,13 @@ impl Resource for Units {
 
     /// Starts a unit again with the files that are there.
     async fn recover(&self, desired: &Instance) -> Result {
-        start("start", &show_one(name(desired)).await?, name(desired)).await?;
+        let unit = show_one(name(desired)).await?;
+        if let Some(mut record) = self.records.find(desired) {
+            self.records.count_start(&mut record, &unit, false);
+            // A full disk must not keep it down.
+            drop(self.records.write(desired, Some(&record)));
+        }
+        start("start", &unit, name(desired)).await?;
         check_stays_up(desired).await
     }
 

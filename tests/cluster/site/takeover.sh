@@ -196,6 +196,9 @@ daemons() {
   want daemons 'units: {crashing: {}}'
   soon says 'systemd restarted it' kraken why n1
   not kraken wait n1 --timeout 7s
+  want daemons 'units: {dying: {}}'
+  soon says 'Kraken restarted it' kraken why n1
+  not kraken wait n1 --timeout 7s
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
 }
@@ -258,6 +261,7 @@ behaviour() {
   set_up_by_hand
   printf '[Service]\nUser=ops\nWorkingDirectory=/data\nExecStart=sleep infinity\n' >n1/etc/systemd/system/busy.service
   printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\nRestart=always\n' >n1/etc/systemd/system/crashing.service
+  printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\n' >n1/etc/systemd/system/dying.service
   printf '[Service]\nExecStartPre=sleep 8\nExecStart=sleep infinity\n' >n1/etc/systemd/system/slow.service
   printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' '# Default-Start: 2 3 4 5' '### END INIT INFO' | install /dev/stdin n1/etc/init.d/sysv
   access

@@ -7,7 +7,7 @@ use kraken_actors::module::resource::{Instance, Refresh, Result};
 use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
-use super::systemd::{Unit, drop_ins};
+use super::systemd::{STEADY_SECONDS, Unit, drop_ins, uptime};
 use crate::{
     node::file,
     runtime::spec_reader::referenced_files,
@@ -16,6 +16,10 @@ use crate::{
 
 /// The entry of the drop-ins among the digests. No file has this name.
 pub(super) const DROP_INS: &str = "/dropIns";
+
+/// How often a unit may stop without a failure in quick succession, as when somebody stops it,
+/// before that counts as crashing.
+const CLEAN_STOPS_MAX: i64 = 2;
 
 type Digests = BTreeMap<String, String>;
 
@@ -41,6 +45,9 @@ pub(super) struct Record {
     pub(super) pending: Option<(String, Digests)>,
     /// The id of the boot in which it last ran as it should.
     ran_in_boot: String,
+    /// How often it has stopped in quick succession, and when it was last found so.
+    stops: i64,
+    stopped_at: i64,
 }
 
 fn digest_of_drop_ins(desired: &Instance) -> String {
@@ -56,6 +63,11 @@ impl Record {
             if now.reloadable.contains(name) { Refresh::Reload } else { Refresh::Restart }
         });
         lags.chain(self.has_crashed.then_some(Refresh::Restart)).max()
+    }
+
+    /// How often this module has restarted it after a crash.
+    pub(super) fn crashes(&self) -> i64 {
+        (self.stops - CLEAN_STOPS_MAX).max(0)
     }
 
     pub(super) fn is_of(&self, identity: &str) -> bool {
@@ -95,6 +107,18 @@ impl Records {
     /// Whether a unit has run since the machine booted.
     pub(super) fn has_run(&self, record: &Record) -> bool {
         !self.boot.is_empty() && record.ran_in_boot == self.boot
+    }
+
+    /// Counts a start that is about to be made. New files begin the count anew.
+    pub(super) fn count_start(&self, record: &mut Record, unit: &Unit, has_new_files: bool) {
+        if has_new_files || !unit.is_stopped() || !self.has_run(record) {
+            record.stops = 0;
+            return;
+        }
+        let is_recent = uptime() - record.stopped_at < 2 * STEADY_SECONDS[1];
+        let least = if unit.get("ActiveState") == "failed" { CLEAN_STOPS_MAX } else { 0 };
+        record.stops = if is_recent { record.stops } else { 0 }.max(least) + 1;
+        record.stopped_at = uptime();
     }
 
     fn path(&self, key: &str) -> PathBuf {

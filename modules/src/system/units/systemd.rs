@@ -16,7 +16,7 @@ const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
-const STEADY_SECONDS: [i64; 2] = [10, 60];
+pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
 /// The properties of a unit, as `systemctl show` prints them.
 pub(super) struct Unit(String);
@@ -46,15 +46,17 @@ impl Unit {
         self.get("UnitFileState") == "masked-runtime"
     }
 
-    /// Says so if systemd has restarted it, and it has not run steadily since.
-    pub(super) fn crash_loop(&self) -> Option<String> {
+    /// Says so if it has been restarted after an exit, and has not run steadily since. `own` counts
+    /// such restarts by this module.
+    pub(super) fn crash_loop(&self, own: i64) -> Option<String> {
         let number = |property| self.get(property).parse::<i64>().ok();
-        let restarts = number("NRestarts").filter(|it| *it > 0 && !self.is_stopped())?;
-        let seconds = clock_gettime(ClockId::Monotonic).tv_sec
-            - number("ActiveEnterTimestampMonotonic")? / 1_000_000;
+        let restarts = Some(number("NRestarts").unwrap_or_default() + own)
+            .filter(|it| *it > 0 && !self.is_stopped())?;
+        let seconds = uptime() - number("ActiveEnterTimestampMonotonic")? / 1_000_000;
+        let who = if own > 0 { "Kraken" } else { "systemd" };
         let needed = STEADY_SECONDS[usize::from(restarts > 1)];
         (seconds < needed)
-            .then(|| format!("it exited and systemd restarted it, less than {needed} s ago"))
+            .then(|| format!("it exited and {who} restarted it, less than {needed} s ago"))
     }
 
     /// A listening socket that would start it again, unless `is_declared` says so of its name.
@@ -140,6 +142,11 @@ impl Unit {
     }
 }
 
+/// The seconds since the machine booted.
+pub(super) fn uptime() -> i64 {
+    clock_gettime(ClockId::Monotonic).tv_sec
+}
+
 /// The declared drop-ins, by name.
 pub(super) fn drop_ins(desired: &Instance) -> BTreeMap<String, String> {
     let all = desired.settings.iter();
@@ -165,7 +172,7 @@ pub(super) async fn systemctl(command: &str, name: &str) -> Result {
 
 /// Starts, restarts or reloads a unit.
 pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
-    if unit.get("ActiveState") == "failed" || command == "restart" && unit.crash_loop().is_some() {
+    if unit.get("ActiveState") == "failed" || command == "restart" && unit.crash_loop(0).is_some() {
         // The start limit would refuse a corrected unit.
         systemctl("reset-failed", name).await?;
     }
