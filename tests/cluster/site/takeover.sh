@@ -114,6 +114,11 @@ access() {
   soon not logs_in new 22 robot
   not grep late n1/etc/passwd
 
+  have access "users: {ops: {authorizedKeys: [$(key old)], exclusiveKeys: true}}"
+  want access 'users: {ops: {exclusiveKeys: true}}'
+  soon not logs_in old
+  soon says 'exclusiveKeys needs authorizedKeys' kraken why n1
+
   have access "users: {ops: {authorizedKeys: [$(key old)]}}"
   on n1 systemctl start busy
   want access 'users: {ops: {state: ABSENT}}'

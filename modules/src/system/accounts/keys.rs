@@ -36,8 +36,8 @@ struct Found {
 fn key_list(user: &Instance) -> KeyList {
     let lines = user.list(KEYS).map(|all| all.into_iter().map(str::to_owned).collect());
     KeyList {
-        is_exclusive: lines.is_some()
-            && user.flag(EXCLUSIVE) == Some(true)
+        is_exclusive: user.flag(EXCLUSIVE) == Some(true)
+            && exclusion_fault(user).is_none()
             && !resource::is_leaving(&user.node.cfg, user.prefix()),
         lines: lines.unwrap_or_default(),
     }
@@ -83,19 +83,14 @@ fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
     replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
 }
 
-/// Refuses settings that would remove all working keys by mistake.
-pub(super) fn check(user: &Instance) -> Result {
-    if user.flag(EXCLUSIVE) != Some(true) || !user.is_present {
-        return Ok(());
-    }
-    let lines =
-        user.list(KEYS).ok_or("exclusiveKeys needs authorizedKeys; write [] to remove all keys")?;
-    match lines.iter().find(|it| key_list(user).is_exclusive && !key_line::is_whole(it)) {
-        Some(line) => {
-            Err(format!("the key {line:?} is incomplete; copy all of its .pub file").into())
-        }
-        None => Ok(()),
-    }
+/// Why `exclusiveKeys` is not applied, if it would remove all working keys by mistake.
+pub(super) fn exclusion_fault(user: &Instance) -> Option<String> {
+    user.flag(EXCLUSIVE).filter(|it| *it)?;
+    let Some(lines) = user.list(KEYS) else {
+        return Some("exclusiveKeys needs authorizedKeys; write [] to remove all keys".to_owned());
+    };
+    let line = lines.iter().find(|it| !key_line::is_whole(it))?;
+    Some(format!("the key {line:?} is incomplete; copy all of its .pub file"))
 }
 
 impl Keys {

@@ -201,6 +201,7 @@ impl Users {
         let is_shut_out = has_expired && (self.locks.is_locked(&user.name) || has_keys);
         let mut actual = Actual::present(found.0)
             .urgent(is_urgent)
+            .drift(keys::exclusion_fault(user))
             .drift(shell.or(has_keys.then_some(&row[6])).and_then(missing_shell))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
         match self.keys.observe(user, users, &mut actual).await {
@@ -314,7 +315,6 @@ impl Resource for Users {
     type Settings = Values;
 
     fn check(&self, user: &Instance) -> Result {
-        keys::check(user)?;
         validate(user)
     }
 
