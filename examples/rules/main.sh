@@ -6,6 +6,8 @@ source "$(dirname "$0")/kraken_module.sh"
 observe() {
   local file=$DATA/$IDENTITY text mode
   [[ -e $file ]] || { absent && return; }
+  # Other bytes could not be restored.
+  iconv -c -f UTF-8 -t UTF-8 "$file" | tr -d '\0' | cmp -s - "$file" || fail "it is not UTF-8 text"
   text=$(jq --raw-input --slurp . <"$file")
   mode=$(stat -c %04a "$file")
   present

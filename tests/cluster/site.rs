@@ -76,6 +76,11 @@ async fn the_bash_scaffold_passes_the_conformance_suite() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_type_in_bash_starts_daemons_and_keeps_large_or_binary_originals() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "bash_type").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_python_scaffold_passes_the_conformance_suite_and_a_greedy_type_does_not() -> Result<()>
 {
     on_a_fleet(Shape::of(1, 0), "scaffold_conforms python").await?;

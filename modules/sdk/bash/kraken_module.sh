@@ -23,7 +23,7 @@ declare -A CONFIG CFG DSC TO SETTINGS SAVED
 # jq is slow to start, so it encodes only strings that need escapes.
 see() {
   if [[ -z ${3:-} && $1$2 != *[\"\\[:cntrl:]]* ]]; then printf '{"%s":"%s"}\n' "$1" "$2"; else
-    jq -cn --arg path "$1" "--arg${3:-}" value "$2" '{($path): $value}'
+    printf %s "$2" | jq -cRs --arg path "$1" --arg how "${3:-}" '{($path): (if $how == "" then . else fromjson end)}'
   fi >&"$_result"
 }
 
@@ -51,13 +51,21 @@ _load() {
 }
 
 # Runs a function of the module. What it says by `see` or `fail` is then in $_said.
+# Its status ends that, because a daemon that it starts keeps the pipe open.
 _call() {
-  _said=$(
+  local line
+  _said='' _code=1
+  while IFS= read -r line; do
+    [[ $line = '{'* ]] || { _code=$line && break; }
+    _said+=${_said:+$'\n'}$line
+  done < <(
     exec {_result}>&1 >&2
-    set -e
-    "$1"
+    (
+      set -e
+      "$1"
+    )
+    echo "$?" >&"$_result"
   )
-  _code=$?
 }
 
 _discover() {

@@ -290,6 +290,21 @@ scaffold_conforms() {
   kraken module test rules
 }
 
+bash_type() {
+  local rules=n1/data/modules/rules
+  kraken module new rules --resource --lang bash
+  sed -i 's/^apply() {/&\n  sleep 200 \&>\/dev\/null \&/' rules/main.sh
+  kraken module add rules
+  converged n1
+  yes | head -c 200000 >$rules/large || true
+  printf 'caf\xe9\n' | tee latin >$rules/latin
+  undone kraken set n1 rules/large/text='a "b" \c'
+  [[ $(wc -c <$rules/large) = 200000 ]]
+  kraken set n1 rules/latin/text=ours
+  soon says 'not UTF-8' kraken why n1
+  cmp latin $rules/latin
+}
+
 greedy_type() {
   kraken module new greedy --resource --lang python
   sed -i 's/if "text" in settings or .*/if True:/' greedy/main.py
