@@ -143,7 +143,7 @@ impl Units {
             config_file::text(&note)?.strip_prefix(&cause).is_some_and(|it| it != invocation);
         if !(is_done && unit.is_active()) {
             config_file::write(&note, Some(cause + invocation))?;
-            start(command, unit, name(desired)).await?;
+            desired.unless_outdated(start(command, unit, name(desired))).await?;
         }
         check_stays_up(desired).await?;
         Ok(config_file::write(note, None::<&str>)?)
@@ -185,7 +185,7 @@ impl Units {
         self.records.count_start(&mut record, unit, has_new_files);
         record.pending = Some((unit.get("InvocationID").to_owned(), inputs.digests.clone()));
         self.records.write(desired, Some(&record))?;
-        start(command, unit, name(desired)).await?;
+        desired.unless_outdated(start(command, unit, name(desired))).await?;
         (record.pending, record.taken) = (None, inputs.digests);
         self.records.write(desired, Some(&record))?;
         let result = check_stays_up(desired).await;
@@ -240,7 +240,7 @@ impl Resource for Units {
             // A full disk must not keep it down.
             drop(self.records.write(desired, Some(&record)));
         }
-        start("start", &unit, name(desired)).await?;
+        desired.unless_outdated(start("start", &unit, name(desired))).await?;
         check_stays_up(desired).await
     }
 

@@ -549,12 +549,23 @@ former_resources() {
   says 7000 on n1 id theirs
 }
 
+hanging_start() {
+  local before
+  printf '[Service]\nType=notify\nTimeoutStartSec=infinity\nExecStart=sleep infinity\n' >n1/etc/systemd/system/hung.service
+  before=$(revision)
+  want hung 'units: {hung: {}}'
+  soon says activating on n1 systemctl show hung --property ActiveState
+  undo_to "$before"
+  says inactive on n1 systemctl show hung --property ActiveState
+}
+
 difficult_undos() {
   set_up_by_hand
   lost_ledger
   full_data_disk
   late_undos
   former_resources
+  hanging_start
 }
 
 unusual_server() {

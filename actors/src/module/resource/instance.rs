@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use kraken_engine::model::{resource, value::Value};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
+use tokio_util::sync::CancellationToken;
 
 use super::{Refresh, ResourceType, Values};
 use crate::module::ObjectView;
@@ -32,6 +33,7 @@ pub struct Instance<S = Values> {
     pub node: Arc<ObjectView>,
     pub(super) values: Values,
     pub(super) prefix: String,
+    pub(super) outdated: CancellationToken,
 }
 
 impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
@@ -51,6 +53,7 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
             node: node.clone(),
             values: Values::new(),
             prefix,
+            outdated: CancellationToken::new(),
         };
         empty.with(values)
     }
@@ -88,6 +91,7 @@ impl Instance {
             node: it.node,
             values: it.values,
             prefix: it.prefix,
+            outdated: it.outdated,
         };
         empty.with(it.settings)
     }
@@ -122,6 +126,15 @@ impl<S> Instance<S> {
     /// A declared setting that is a list of strings.
     pub fn list(&self, key: &str) -> Option<Vec<&str>> {
         Some(self.value(key)?.texts().collect())
+    }
+
+    /// Awaits work that is safe to abandon, unless a write changes the instance meanwhile.
+    pub async fn unless_outdated(
+        &self,
+        work: impl Future<Output = super::Result>,
+    ) -> super::Result {
+        let result = self.outdated.run_until_cancelled(work).await;
+        result.unwrap_or_else(|| Err("its desired state has changed".into()))
     }
 
     /// Whether a template of it names a secret.

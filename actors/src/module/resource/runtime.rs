@@ -74,7 +74,7 @@ struct Core {
     latest: Latest,
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
-    busy: RefCell<BTreeSet<String>>,
+    busy: RefCell<BTreeMap<String, Instance>>,
     /// The digests of the tombstones and marked instances that have been dealt with, by key.
     reverted: RefCell<BTreeMap<String, Value>>,
     /// The originals from before urgent work that the ledger has yet to take, by identity. Only
@@ -172,7 +172,11 @@ impl Core {
         loop {
             let (instance, is_recovery) = self.admit(request).await?;
             let (prefix, known) = (instance.prefix.clone(), instance.refreshes.clone());
+            let outdated = instance.outdated.clone();
             let result = batcher.submit((instance, is_recovery)).await;
+            if result.is_err() && outdated.is_cancelled() {
+                return Err(MutateError::Cancelled);
+            }
             let is_current =
                 || self.refreshes.due(&prefix).iter().all(|(how, id)| known.get(how) == Some(id));
             if is_recovery || !self.of.refresh || is_current() {
@@ -193,7 +197,7 @@ impl Core {
             return Err(MutateError::permanent(format!("module {top} has no mutation {mutation}")));
         }
         // The work of a cancelled attempt may still be running.
-        while self.busy.borrow().contains(name) {
+        while self.busy.borrow().contains_key(name) {
             tokio::time::sleep(GATHER).await;
         }
         let instance = self.instance(node, name, &self.roster(node)).await?;
@@ -289,7 +293,13 @@ impl Core {
 
     async fn poll(&self, node: &Arc<ObjectView>) {
         let (look, roster) = (self.reporter.look(), self.roster(node));
-        let is_idle = |name: &str| !self.busy.borrow().contains(name);
+        for instance in self.busy.borrow().values().filter(|_| self.latest.is_current(node)) {
+            let key = vec![instance.name.as_str().into()];
+            if digest_of(&node.cfg, &self.inputs, &key) != self.digest(instance) {
+                instance.outdated.cancel();
+            }
+        }
+        let is_idle = |name: &str| !self.busy.borrow().contains_key(name);
         let (mut all, mut values) = (Vec::new(), withdrawn(node, &format!("/{}", self.of.name)));
         for name in names(node, &self.of.name).into_iter().filter(|it| is_idle(it)) {
             match self.instance(node, name, &roster).await {

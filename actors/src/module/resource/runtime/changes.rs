@@ -33,7 +33,7 @@ impl Core {
     pub(super) async fn change(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
         let Some(node) = requests.last().map(|it| &it.0.node) else { return Vec::new() };
         let (roster, all) = (self.roster(node), || requests.iter().map(|it| &it.0));
-        self.busy.borrow_mut().extend(all().map(|it| it.name.clone()));
+        self.busy.borrow_mut().extend(all().map(|it| (it.name.clone(), it.clone())));
         let whole = || requests.iter().filter(|it| !it.1).map(|it| &it.0);
         let marked = whole().filter(|it| is_leaving(it) || self.awaits_revert(it));
         let mut errors = self.revert_all(marked.collect(), &roster).await;
