@@ -347,7 +347,7 @@ key_files() {
 }
 
 unit_links() {
-  local before
+  local before port
   printf '[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' >n1/opt/linked.service
   on n1 sh -ec 'systemctl enable --now ssh /opt/linked.service; systemctl add-wants graphical.target ssh'
   inventory >original
@@ -365,6 +365,12 @@ unit_links() {
   have links 'units: {ssh: {state: STOP}, ssh.socket: {state: STOP}}'
   not on n1 ssh-keyscan 127.0.0.1
   have links 'units: {ssh: {}}'
+  printf '[Service]\nExecStart=sleep infinity\n' >n1/etc/systemd/system/port.service
+  for port in 7001 7002; do
+    have links "files: {port: {path: /etc/systemd/system/port.socket, content: \"[Socket]\\nListenStream=$port\"}},
+      units: {port.socket: {restartOn: [files/port]}, port: {after: [units/port.socket]}}"
+    says ":$port" on n1 ss -ltn
+  done
   on n1 systemctl mask --runtime fstrim.timer
   have links 'units: {fstrim.timer: {state: STOP, masked: true}}'
   [[ -L n1/etc/systemd/system/fstrim.timer ]]

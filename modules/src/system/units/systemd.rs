@@ -14,7 +14,7 @@ use crate::{
 /// How long systemd may take for one job.
 const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
-    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy";
+    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,Type";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -65,7 +65,7 @@ impl Unit {
         is_declared: impl Fn(&str) -> bool,
     ) -> Result<Option<String>> {
         let mut sockets: Vec<&str> = self.get("TriggeredBy").split(' ').collect();
-        sockets.retain(|it| it.rsplit('.').next() == Some("socket") && !is_declared(it));
+        sockets.retain(|it| is_of_type(it, "socket") && !is_declared(it));
         if sockets.is_empty() || self.is_masked() {
             return Ok(None);
         }
@@ -176,7 +176,22 @@ pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
         // The start limit would refuse a corrected unit.
         systemctl("reset-failed", name).await?;
     }
+    // systemd starts no socket whose service is running.
+    let service = unit.get("Triggers");
+    if command == "restart"
+        && is_of_type(unit.get("Id"), "socket")
+        && !service.is_empty()
+        && show_one(service).await?.is_active()
+    {
+        systemctl("stop", service).await?;
+        let restarted = systemctl(command, name).await;
+        return restarted.and(systemctl("start", service).await);
+    }
     systemctl(command, name).await
+}
+
+fn is_of_type(name: &str, ending: &str) -> bool {
+    name.rsplit('.').next() == Some(ending)
 }
 
 /// Writes the drop-ins of a unit, and has systemd read what has changed.
