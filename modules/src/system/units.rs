@@ -58,10 +58,15 @@ async fn check_stays_up(desired: &Instance) -> Result {
     if is_up { Ok(()) } else { with_hint("it did not stay up", desired) }
 }
 
+/// Whether a unit differs from `STOP`. A timer's job may run to its end.
+async fn needs_stop(unit: &Unit) -> Result<bool> {
+    Ok(!unit.is_stopped() && !unit.is_timed_job().await?)
+}
+
 /// Stops a unit that is to be stopped, and then writes its drop-ins. It is stopped with those that
 /// it was started with.
 async fn stop_and_load(desired: &Instance) -> Result<Unit> {
-    if !desired.is_present && !show_one(name(desired)).await?.is_stopped() {
+    if !desired.is_present && needs_stop(&show_one(name(desired)).await?).await? {
         systemctl("stop", name(desired)).await?;
     }
     load(name(desired), &drop_ins(desired)).await
@@ -97,7 +102,7 @@ impl Units {
     }
 
     async fn compare(&self, desired: &Instance, unit: &Unit) -> Result<Actual> {
-        let exists = if desired.is_present { unit.is_active() } else { !unit.is_stopped() };
+        let exists = if desired.is_present { unit.is_active() } else { needs_stop(unit).await? };
         let inputs = self.records.inputs(desired);
         let record = self.records.follow(desired, unit, &inputs)?;
         let enabled = match desired.flag("enabled") {

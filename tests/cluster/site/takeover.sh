@@ -371,6 +371,10 @@ unit_links() {
       units: {port.socket: {restartOn: [files/port]}, port: {after: [units/port.socket]}}"
     says ":$port" on n1 ss -ltn
   done
+  printf '[Service]\nType=oneshot\nExecStart=sh -c "sleep 12; touch /finished"\n' >n1/etc/systemd/system/job.service
+  printf '[Timer]\nOnActiveSec=1\nAccuracySec=1\n' >n1/etc/systemd/system/job.timer
+  have links 'units: {job.timer: {}, job: {state: STOP}}'
+  soon test -e n1/finished
   on n1 systemctl mask --runtime fstrim.timer
   have links 'units: {fstrim.timer: {state: STOP, masked: true}}'
   [[ -L n1/etc/systemd/system/fstrim.timer ]]

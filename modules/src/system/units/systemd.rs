@@ -59,6 +59,14 @@ impl Unit {
             .then(|| format!("it exited and {who} restarted it, less than {needed} s ago"))
     }
 
+    /// Whether it is a `oneshot` job that is at work, and has a running timer.
+    pub(super) async fn is_timed_job(&self) -> Result<bool> {
+        let mut timers: Vec<&str> = self.get("TriggeredBy").split(' ').collect();
+        timers.retain(|it| is_of_type(it, "timer"));
+        let is_at_work = (self.get("Type"), self.get("ActiveState")) == ("oneshot", "activating");
+        Ok(is_at_work && !timers.is_empty() && show(&timers).await?.iter().any(Self::is_active))
+    }
+
     /// A listening socket that would start it again, unless `is_declared` says so of its name.
     pub(super) async fn open_socket(
         &self,
