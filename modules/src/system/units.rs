@@ -58,6 +58,13 @@ async fn check_stays_up(desired: &Instance) -> Result {
     if is_up { Ok(()) } else { with_hint("it did not stay up", desired) }
 }
 
+fn lacks_section(drop_in: &str) -> bool {
+    let mut lines = drop_in.lines().map(|it| it.trim_start_matches([' ', '\t', '\u{feff}']));
+    lines
+        .find(|it| !it.is_empty() && !it.starts_with(['#', ';']))
+        .is_some_and(|it| !it.starts_with('['))
+}
+
 /// Whether a unit differs from `STOP`. A timer's job may run to its end.
 async fn needs_stop(unit: &Unit) -> Result<bool> {
     Ok(!unit.is_stopped() && !unit.is_timed_job().await?)
@@ -119,6 +126,10 @@ impl Units {
             (!matches!(state, "active" | "inactive")).then(|| format!("it is {state} ({detail})"))
         } else if let Some(name) = found.keys().find(|it| !declared.contains_key(*it)) {
             Some(format!("it has the drop-in kraken-{name}.conf"))
+        } else if let Some((name, _)) = declared.iter().find(|it| lacks_section(it.1)) {
+            Some(format!(
+                "systemd ignores the drop-in {name}; begin it with a section such as [Service]"
+            ))
         } else if unit.has_runtime_mask() && desired.flag("masked") == Some(true) {
             Some("it is masked only until the next boot".to_owned())
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {

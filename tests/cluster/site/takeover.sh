@@ -375,6 +375,9 @@ unit_links() {
   printf '[Timer]\nOnActiveSec=1\nAccuracySec=1\n' >n1/etc/systemd/system/job.timer
   have links 'units: {job.timer: {}, job: {state: STOP}}'
   soon test -e n1/finished
+  want links 'units: {job: {state: STOP, dropIns: {nice: Nice=5}}}'
+  soon says 'ignores the drop-in nice' kraken why n1
+  have links 'units: {job: {state: STOP}}'
   on n1 systemctl mask --runtime fstrim.timer
   have links 'units: {fstrim.timer: {state: STOP, masked: true}}'
   [[ -L n1/etc/systemd/system/fstrim.timer ]]
