@@ -153,6 +153,12 @@ async fn unmount(path: &str) -> Result {
     {
         return Err(format!("{path} is never unmounted").into());
     }
+    if fstab::find(&table()?, path).is_some_and(|it| it.options.split(',').any(|it| it == "rbind"))
+    {
+        // Otherwise the mounts below its source would go too.
+        tool::run(&["mount", "--make-rslave", "--", path]).await?;
+        return Ok(tool::run(&["umount", "--recursive", "--", path]).await?);
+    }
     Ok(tool::run(&["umount", "--", path]).await?)
 }
 

@@ -223,6 +223,9 @@ file_systems() {
   on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
   have disks "mounts: {hand: {path: /hand, $tmpfs}}"
   grep '/hand.*size=3072k' n1/etc/fstab
+  have disks 'mounts: {copy: {path: /copy, device: /m, options: rbind}}'
+  have disks 'mounts: {copy: {path: /copy, state: ABSENT}}'
+  on n1 mountpoint /m/inner
   ln -s hand n1/linked
   have disks "mounts: {hand: {path: /linked, $tmpfs, options: size=5m}}"
   [[ $(grep '/hand\|/linked' n1/etc/fstab) = 'tmpfs /hand tmpfs size=5m'* ]]
