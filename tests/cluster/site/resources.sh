@@ -294,6 +294,8 @@ bash_type() {
   local rules=n1/data/modules/rules
   kraken module new rules --resource --lang bash
   sed -i 's/^apply() {/&\n  sleep 200 \&>\/dev\/null \&/' rules/main.sh
+  sed -i 's/^serve$/refresh() { test ! -e "$DATA\/broken"; }\n&/' rules/main.sh
+  sed -i 's/^resource:/&\n  refresh: true/' rules/module.yaml
   kraken module add rules
   converged n1
   yes | head -c 200000 >$rules/large || true
@@ -303,6 +305,12 @@ bash_type() {
   kraken set n1 rules/latin/text=ours
   soon says 'not UTF-8' kraken why n1
   cmp latin $rules/latin
+
+  kraken set n1 rules/latin- rules/large/{text=a,notifyReload='["rules/daemon"]'} rules/daemon/text=a
+  converged n1
+  touch $rules/broken
+  kraken set n1 rules/large/text=b
+  soon exits 5 'rules/daemon: it needs a reload' kraken drift --exit-code
 }
 
 greedy_type() {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_engine::model::resource::inspection::{Comparison, Inspected, Inspection};
+use kraken_engine::model::resource::{
+    self,
+    inspection::{Comparison, Inspected, Inspection},
+};
 
 use super::{Core, is_leaving, is_undone, reverts::Target};
 use crate::module::{
@@ -57,6 +60,10 @@ impl Core {
         let mut changing = Vec::new();
         for (instance, seen) in all.iter().zip(self.observe(&all).await) {
             let mut result = self.compare(instance, &seen);
+            if !is_plan && result.is_equal() && resource::is_enforced(&node.cfg, &instance.prefix) {
+                let due = instance.refreshes.last_key_value();
+                result.differences.extend(due.map(|it| format!("it needs a {}", it.0.as_str())));
+            }
             if !is_leaving(instance) && !is_undone(instance) && !result.differences.is_empty() {
                 changing.push(Instance { is_enforced: true, ..instance.clone() });
             }
