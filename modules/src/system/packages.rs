@@ -120,7 +120,15 @@ async fn simulate(command: &[&str], packages: &[&Instance], limit: Duration) -> 
         packages.last().map(|it| declared::undone(it)).unwrap_or_default()
     };
     Declared::beside(packages).check_apt(&plan, is_removal, &may_go)?;
-    Ok(plan)
+    let is_planned = |package: &str| {
+        let mut lines = plan.lines().filter_map(|it| it.strip_prefix("Conf ")?.split(' ').next());
+        lines.any(|it| bare(it) == bare(package))
+    };
+    let mut asked = packages.iter().filter(|it| it.is_present && command.contains(&name(it)));
+    match asked.find(|it| !is_planned(name(it))) {
+        Some(it) => Err(format!("{} is a virtual package; declare its provider", name(it)).into()),
+        None => Ok(plan),
+    }
 }
 
 /// Runs apt if its plan agrees with all declarations.

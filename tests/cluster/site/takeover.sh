@@ -247,6 +247,7 @@ transactions() {
     'probe-app: {}, probe-typo: {}'
   on n1 apt-get -qqy install probe-mailer-a probe-client probe-app
   plans 'this fails: it is needed by probe-app' 'probe-lib: {state: ABSENT}'
+  plans 'this fails: ssh-server is a virtual package' 'ssh-server: {}'
   on n1 apt-mark hold probe-lib
   plans 'this fails: *Held packages' 'probe-lib: {version: "1.0"}'
   on n1 apt-mark unhold probe-lib
