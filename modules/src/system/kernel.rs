@@ -145,6 +145,13 @@ impl Resource for Sysctl {
         all.iter().map(|it| set(it, &files)).collect()
     }
 
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        let is_unknown =
+            |it: &&Instance| it.is_present && !Path::new(&live_path(name(it))).exists();
+        let remark = "the kernel has no such parameter yet";
+        differing.iter().filter(is_unknown).map(|it| (it.name.clone(), remark.to_owned())).collect()
+    }
+
     /// Unlike `ABSENT`, this gives the running kernel its earlier value too.
     async fn restore(&self, parameter: &Instance, _: &Saved) -> Result {
         // A parameter goes away with its interface or its kernel module.

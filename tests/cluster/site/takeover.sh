@@ -278,6 +278,7 @@ behaviour() {
   removed_users
   daemons
   file_systems
+  says 'no such parameter' kraken set n1 sysctl/typo/{name=net.ipv4.ip_forwrd,value=1} --plan
   want kernel 'sysctl: {net.ipv4.ip_default_ttl: {value: "70"}, ttl: {name: net/ipv4/ip_default_ttl, value: "71"}}'
   soon says 'sysctl/ttl and sysctl/net.ipv4.ip_default_ttl both manage' kraken why n1
   have kernel ''
