@@ -295,7 +295,8 @@ fn identity_keys(of: &ResourceType) -> impl Iterator<Item = &str> {
 }
 
 /// What a rollback has to know of resources after they have left: their tombstones, whose marks
-/// list the settings that they had, and `state` if they were absent. All resources of `cfg` must have a state.
+/// list the settings that they had, and `state` if they were absent. All resources of `cfg` must
+/// have a state.
 pub fn outlines(schema: &Schema, cfg: &State) -> State {
     let empty = &State::new();
     let transition = Transition {

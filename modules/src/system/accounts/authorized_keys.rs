@@ -12,6 +12,8 @@ use super::{
 };
 use crate::{runtime::location::Location, system::config_file};
 
+/// How many changes of location are noted for one user.
+const MOVES_NOTED_MAX: usize = 256;
 /// The permissions with which sshd ignores a file.
 pub(super) const UNSAFE: u32 = 0o022;
 
@@ -123,8 +125,6 @@ pub(super) type Unwritten = Reserve<BTreeSet<u64>>;
 impl Taken<'_> {
     /// With this many lines, every line counts as taken.
     const FULL: usize = 4096;
-    /// How many changes of location are noted.
-    const MOVES: usize = 256;
 
     /// Also repeats a write that has failed.
     pub(super) fn read(&self) -> Result<BTreeSet<u64>> {
@@ -167,11 +167,10 @@ impl Taken<'_> {
     async fn note_move(&self, home: &Home, files: &KeyFiles) -> Result {
         let mut all = self.moves()?;
         if all.last().is_none_or(|it| it.found.location() != files.location()) {
-            if all.len() >= Self::MOVES {
-                let count = Self::MOVES;
+            if all.len() >= MOVES_NOTED_MAX {
                 return Err(format!(
                     "its keys are written, but an undo will not restore them: the key file has \
-                     moved more than {count} times"
+                     moved more than {MOVES_NOTED_MAX} times"
                 )
                 .into());
             }

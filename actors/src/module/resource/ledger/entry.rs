@@ -18,7 +18,8 @@ const REMOVED: &str = "kraken.removed";
 const RECENT_VERSIONS_MAX: usize = 4;
 /// For how many locations of one identity originals are kept: the first and the latest ones.
 const LOCATIONS_MAX: usize = 8;
-/// For how many ended takeovers of a thing or a setting originals are kept: the first and the latest ones.
+/// For how many ended takeovers of a thing or a setting originals are kept: the first and the
+/// latest ones.
 const TAKEOVERS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
