@@ -105,6 +105,8 @@ pub const LEVEL: u32 = 4;
 pub const SAFETY_LEVEL: u32 = 4;
 /// The feature level of declared resource types, observe mode, and restoring after an undo.
 pub const RESOURCE_LEVEL: u32 = 4;
+/// The feature level from which rollouts keep their changes apart, and remember failures.
+pub const ROLLOUT_LEVEL: u32 = 4;
 /// The feature level of profiles, templates, operating system modules and staged rollouts.
 pub const SITE_LEVEL: u32 = 3;
 /// The feature level of the first release, and of whatever names none.
@@ -330,7 +332,7 @@ impl Store {
                 self.follow_policies(&applied.changes, proposal.at);
                 let is_advance = matches!(proposal.command, Command::Advance(_));
                 if !is_advance {
-                    self.hold_changes(&mut applied.changes);
+                    self.hold_changes(&mut applied.changes, proposal.command.undo());
                 }
                 if is_advance
                     || applied

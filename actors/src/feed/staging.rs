@@ -1,14 +1,16 @@
-//! Advances staged rollouts while this member leads.
+//! Advances staged rollouts while this member leads, and records their transitions as events.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use kraken_engine::{
-    decide::staging::{is_pending, next_step},
+    decide::staging::{Facts, RolloutState, Survey, decide, is_pending},
     fleet::Fleet,
     model::{
         command::{Command, Proposal, engine_at},
-        id::Revision,
+        event::{EventKind, Happening},
+        id::{Revision, Term, Uid},
         security::By,
+        time::Millis,
     },
     store::Store,
 };
@@ -24,35 +26,94 @@ use crate::{
 
 /// The time between two decisions.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// After a longer gap between two decisions, in milliseconds, bakes begin again. The process was
+/// stopped, or the clock was set.
+const GAP_MS_MAX: u64 = 15_000;
+
+/// One unbroken time of leading.
+struct Watch {
+    term: Term,
+    since: Millis,
+    last: Millis,
+    /// The revision at which nothing was pending.
+    idle_at: Option<Revision>,
+    /// For each rollout that is not done: its revision, and the text of its last event.
+    reported: BTreeMap<Uid, (Revision, String)>,
+}
 
 pub(super) async fn run(options: FeedOptions) {
-    // The revision at which nothing was pending.
-    let mut idle_at = None;
+    let mut watch: Option<Watch> = None;
     loop {
-        let began = Instant::now();
+        let (began, now) = (Instant::now(), options.clock.wall());
         let leadership = *options.quorum.leadership().borrow();
+        watch.take_if(|it| it.term != leadership.term);
         if leadership.is_me && leadership.is_ready {
-            step(&options, &mut idle_at).await;
+            let (term, reported) = (leadership.term, BTreeMap::new());
+            let watch =
+                watch.get_or_insert(Watch { term, since: now, last: now, idle_at: None, reported });
+            step(&options, watch).await;
         }
         // A large fleet with nodes that stay held must not keep a core busy.
         sleep((began.elapsed() * 10).clamp(INTERVAL, INTERVAL * 10)).await;
     }
 }
 
-async fn step(options: &FeedOptions, idle_at: &mut Option<Revision>) -> Option<()> {
+/// The event of a rollout whose state differs from the reported one.
+fn transition(
+    reported: &mut BTreeMap<Uid, (Revision, String)>,
+    survey: &Survey<'_>,
+) -> Option<Happening> {
+    let (uid, (text, error)) = (survey.policy.uid, survey.summary());
+    let is_news = if survey.state() == RolloutState::Done {
+        reported.remove(&uid).is_some()
+    } else {
+        let now = (survey.revision, text.clone());
+        reported.insert(uid, now.clone()) != Some(now)
+    };
+    is_news.then(|| Happening {
+        kind: EventKind::Rollout,
+        uid: Some(uid),
+        revision: Some(survey.revision),
+        attempt: None,
+        text: error.map_or_else(|| text.clone(), |why| format!("{text}: {why}")),
+    })
+}
+
+async fn step(options: &FeedOptions, watch: &mut Watch) -> Option<()> {
     let FeedOptions { quorum, state, clock, node, .. } = options;
     let pending = |store: &Store| {
-        if *idle_at != Some(store.revision()) && is_pending(store) {
+        if watch.idle_at != Some(store.revision()) && is_pending(store) {
             return Some(store.clone());
         }
-        *idle_at = Some(store.revision());
-        None
+        // The end of a rollout has yet to be reported.
+        let is_new = watch.idle_at.replace(store.revision()) != Some(store.revision());
+        (is_new && !watch.reported.is_empty()).then(|| store.clone())
     };
     let store = read(&**quorum, Consistency::Stale, pending).await.ok()??;
     let (seen, at) = (state.read(Fleet::all_dsc).await.ok()?, clock.wall());
-    let advance = task::spawn_blocking(move || next_step(&store, &seen, at)).await.ok()??;
+    if at.since_ms(std::mem::replace(&mut watch.last, at)) > GAP_MS_MAX {
+        watch.since = at;
+    }
+    let (watched_since, mut reported) = (watch.since.min(at), watch.reported.clone());
+    let work = move || {
+        let (facts, mut events) =
+            (Facts { store: &store, seen: &seen, now: at, watched_since }, Vec::new());
+        let mut policies = Vec::new();
+        let advance = decide(facts, |it| {
+            policies.push(it.policy.uid);
+            events.extend(transition(&mut reported, it));
+        });
+        reported.retain(|uid, _| policies.contains(uid));
+        (advance, events, reported)
+    };
+    let (advance, events, reported) = task::spawn_blocking(work).await.ok()?;
+    watch.reported = reported;
+    for event in events {
+        tracing::info!("{}", event.text);
+        state.record(event).await;
+    }
     let (author, by) = (engine_at(node), Some(By::engine(node)));
-    let command = Command::Advance(Box::new(advance));
+    let command = Command::Advance(Box::new(advance?));
     // What is not committed is decided again.
     quorum
         .propose(Proposal { request: None, author, at, command, by })

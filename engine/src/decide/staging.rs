@@ -3,260 +3,112 @@
 //! | a held node | is released |
 //! |---|---|
 //! | that no policy selects any more | at once |
-//! | that got an earlier change of the rollout and has not converged | at once |
 //! | that is frozen, or disconnected without a desired power state | later |
-//! | any other | when the stage, `maxInFlight`, `maxFailed` and `windows` of its policies allow |
+//! | that waits for a reverted change | after `resume` or a new version |
+//! | that is failing on a change under way, or on an earlier version of it | at once |
+//! | that waits only for an undo | when `maxInFlight` allows |
+//! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+mod standing;
+mod survey;
+mod trial;
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+pub use self::{
+    survey::{RolloutState, Survey},
+    trial::Facts,
 };
-
 use crate::{
     model::{
-        dsc::Dsc,
-        id::{Revision, Uid},
+        id::Uid,
         inherit,
-        link::{LINK_PATH, up_link},
         mutation::Lane,
         object::Object,
         share::Share,
-        staging::{Advance, RolloutProgress},
+        staging::{Advance, Step},
         status::{PhaseName, Status},
-        time::Millis,
     },
     store::{
         Store,
-        policy::{Cover, Policy, Stage, Then},
-        staging::Rollout,
+        policy::{Cover, Policy},
     },
 };
-
-type Observations = BTreeMap<Uid, Arc<Dsc>>;
-
-/// The state of a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RolloutState {
-    /// Nodes are being changed.
-    Running,
-    /// A stage has passed, and its time has not.
-    Baking,
-    /// It waits for `resume`.
-    Paused,
-    /// It waits for a window.
-    Scheduled,
-    /// Too many nodes have failed.
-    Stopped,
-    /// All connected nodes have the change.
-    Done,
-}
-
-/// The nodes of one policy's rollout.
-#[derive(Debug)]
-pub struct Survey<'a> {
-    /// The policy.
-    pub policy: &'a Policy,
-    rollout: Rollout,
-    total: u32,
-    /// Nodes that were released since the latest change, and how many of those have converged.
-    begun: usize,
-    proven: usize,
-    /// Released and converged.
-    pub updated: Vec<&'a Object>,
-    /// Released, and neither converged nor failed.
-    pub in_flight: Vec<&'a Object>,
-    /// Released and failing, each with its error.
-    pub failed: Vec<(&'a Object, String)>,
-    /// Held.
-    pub waiting: Vec<&'a Object>,
-    /// Held, and frozen or disconnected.
-    pub skipped: Vec<&'a Object>,
-}
-
-fn is_connected(seen: &Observations, node: &Object) -> bool {
-    // The only member of a quorum has no link.
-    seen.get(&node.uid).is_some_and(|dsc| {
-        up_link(dsc).is_some()
-            || dsc.get(LINK_PATH).is_none() && Status::of_lane(dsc, Lane::Itself).is_some()
-    })
-}
-
-fn status_of(store: &Store, seen: &Observations, node: &Arc<Object>) -> Option<Status> {
-    let dsc = seen.get(&node.uid)?;
-    // Only a machine that is off is judged by its Cfg.
-    if up_link(dsc).is_some() {
-        Status::of(dsc)
-    } else {
-        Status::of_enforced(&store.enforced(node), dsc)
-    }
-}
-
-fn is_failing(status: &Status) -> bool {
-    status.attempts > 0 || matches!(status.phase, PhaseName::Stuck | PhaseName::Quarantined)
-}
-
-impl<'a> Survey<'a> {
-    /// Sorts the nodes of a rollout by how far they are.
-    pub fn of(store: &'a Store, seen: &Observations, policy: &'a Policy) -> Self {
-        let rollout = store.staging().rollouts.get(&policy.uid).cloned().unwrap_or_default();
-        let (updated, in_flight, failed, waiting, skipped) = <_>::default();
-        let total = store.rules().total(policy.uid);
-        let mut survey = Self {
-            policy,
-            rollout: rollout.clone(),
-            total,
-            begun: 0,
-            proven: 0,
-            updated,
-            in_flight,
-            failed,
-            waiting,
-            skipped,
-        };
-        for (uid, revision) in &rollout.released {
-            let Some(node) = store.object(*uid).filter(|it| it.frozen.is_none() && !it.deleting)
-            else {
-                continue;
-            };
-            let is_latest = usize::from(*revision > rollout.revision);
-            survey.begun += is_latest;
-            match status_of(store, seen, node).filter(|it| it.revision >= *revision) {
-                Some(status) if status.phase == PhaseName::Converged => {
-                    survey.proven += is_latest;
-                    survey.updated.push(node);
-                }
-                Some(status) if is_failing(&status) => {
-                    survey
-                        .failed
-                        .push((node, status.last_error.or(status.reason).unwrap_or_default()));
-                }
-                _ => survey.in_flight.push(node),
-            }
-        }
-        if rollout.progress.is_done {
-            survey
-                .updated
-                .extend(rollout.exposed.iter().filter_map(|it| store.object(*it)).map(Arc::as_ref));
-        }
-        for (uid, held) in &store.staging().held {
-            let Some(node) =
-                store.object(*uid).filter(|it| policy.covers(held) || policy.covers(it))
-            else {
-                continue;
-            };
-            let is_reachable =
-                is_connected(seen, node) || store.effective(node).cfg.get("/physState").is_some();
-            let can_start = is_reachable && node.frozen.is_none() && !node.deleting;
-            if can_start { &mut survey.waiting } else { &mut survey.skipped }.push(node);
-        }
-        survey
-    }
-
-    /// The revision of the latest change.
-    pub fn revision(&self) -> Revision {
-        self.rollout.revision
-    }
-
-    fn stages(&self) -> &[Stage] {
-        self.policy.limits.staged.as_deref().unwrap_or_default()
-    }
-
-    /// The current stage, if its nodes have all been released.
-    fn full_stage(&self) -> Option<&Stage> {
-        let stage = self.stages().get(self.rollout.progress.stage)?;
-        (self.begun >= stage.most.at_least(self.total).max(1) as usize).then_some(stage)
-    }
-
-    /// Why the rollout does not release nodes, if it does not.
-    pub fn state(&self, now: Millis) -> RolloutState {
-        let (limits, progress) = (&self.policy.limits, self.rollout.progress);
-        let tolerated = limits.max_failed.map_or(0, |share| share.at_most(self.total)) as usize;
-        let all_canaries_failed =
-            self.full_stage().is_some() && self.proven == 0 && self.in_flight.is_empty();
-        if self.failed.len() > tolerated || all_canaries_failed {
-            RolloutState::Stopped
-        } else if self.rollout.is_paused {
-            RolloutState::Paused
-        } else if self.waiting.is_empty() {
-            if self.in_flight.is_empty() { RolloutState::Done } else { RolloutState::Running }
-        } else if progress.awaits_resume {
-            RolloutState::Paused
-        } else if now < progress.bakes_until {
-            RolloutState::Baking
-        } else if limits.windows.is_empty() || limits.windows.iter().any(|it| it.is_open(now)) {
-            RolloutState::Running
-        } else {
-            RolloutState::Scheduled
-        }
-    }
-
-    /// The state to show. A rollout is done only once that is committed: until then, another change
-    /// would join it and be undone with it.
-    pub fn committed_state(&self, now: Millis) -> RolloutState {
-        match self.state(now) {
-            RolloutState::Done if self.next_progress(now).is_some() => RolloutState::Running,
-            state => state,
-        }
-    }
-
-    fn next_progress(&self, now: Millis) -> Option<RolloutProgress> {
-        let mut next = self.rollout.progress;
-        match (self.state(now), self.full_stage()) {
-            (RolloutState::Done, _) if self.revision() > Revision::default() => next.is_done = true,
-            (RolloutState::Running, Some(stage)) if self.in_flight.is_empty() => {
-                next.stage += 1;
-                match stage.then {
-                    Then::Bake(time) => next.bakes_until = now.after(time),
-                    Then::Pause => next.awaits_resume = true,
-                }
-            }
-            _ => {}
-        }
-        (next != self.rollout.progress).then_some(next)
-    }
-}
 
 /// Counts the releases of one decision against a policy.
 struct Budget<'a> {
     survey: Survey<'a>,
     is_running: bool,
-    /// Nodes in flight, by the values of the labels in `per`.
-    in_flight: BTreeMap<Vec<String>, u32>,
+    /// Whether an undo may go on.
+    is_undoing: bool,
+    /// Nodes in flight, by the version of the policy and the values of the labels in its `per`.
+    in_flight: BTreeMap<(usize, Vec<String>), u32>,
 }
 
 impl<'a> Budget<'a> {
-    fn new(survey: Survey<'a>, now: Millis) -> Self {
-        let mut in_flight = BTreeMap::new();
-        for node in &survey.in_flight {
-            *in_flight.entry(survey.policy.class_of(node)).or_default() += 1;
-        }
-        Self { is_running: survey.state(now) == RolloutState::Running, survey, in_flight }
+    fn new(survey: Survey<'a>) -> Self {
+        let (store, nodes) = (survey.facts.store, survey.in_flight.clone());
+        let mut budget = Self {
+            is_running: !survey.stops(|_| true) && !survey.is_paused && survey.is_window_open(),
+            is_undoing: !survey.stops(|it| it.change.is_undo()),
+            survey,
+            in_flight: BTreeMap::new(),
+        };
+        nodes.iter().filter_map(|it| store.object(*it)).for_each(|it| budget.count(it));
+        budget
     }
 
-    fn admits(&self, store: &Store, node: &Object) -> bool {
-        let policy = self.survey.policy;
-        let has_room = |most: Share| {
-            let class = policy.class_of(node);
-            let used = self.in_flight.get(&class).copied().unwrap_or_default();
-            used < most.at_most(store.rules().of_class(&Cover { policy: policy.uid, class }).max(1))
+    fn count(&mut self, node: &Object) {
+        for (version, policy) in self.survey.policy.versions.iter().enumerate() {
+            *self.in_flight.entry((version, policy.class_of(node))).or_default() += 1;
+        }
+    }
+
+    fn has_room(&self, node: &Object) -> bool {
+        let has_room = |(version, policy): (usize, &Policy)| {
+            let (rules, class) = (self.survey.facts.store.rules(), policy.class_of(node));
+            let used = self.in_flight.get(&(version, class.clone())).copied().unwrap_or_default();
+            let total = match class.as_slice() {
+                [] => self.survey.total,
+                _ => rules.of_class(&Cover { policy: policy.uid, class }),
+            };
+            policy.limits.max_in_flight.is_none_or(|most: Share| used < most.at_most(total.max(1)))
         };
-        self.is_running
-            && self.survey.full_stage().is_none()
-            && policy.limits.max_in_flight.is_none_or(has_room)
+        self.survey.in_flight.contains(&node.uid)
+            || self.survey.policy.versions.iter().enumerate().all(has_room)
+    }
+
+    fn admits(&self, node: &Object) -> bool {
+        let changes = || self.survey.changes_of(node.uid);
+        changes().next().is_none()
+            || (self.is_running || self.is_undoing && changes().all(|it| it.change.is_undo()))
+                && changes().all(|it| it.admits(&self.survey.facts))
+                && self.has_room(node)
+    }
+
+    /// Whether a node has a change under way, or an earlier version of one.
+    fn has_exposed(&self, node: Uid) -> bool {
+        let mut changes = self.survey.changes.iter().map(|it| &it.change);
+        changes.any(|it| {
+            it.exposed.contains_key(&node)
+                || it.trials.contains_key(&node)
+                || it.is_undo() && it.waiting.contains(&node)
+        })
     }
 
     fn spend(&mut self, node: &Object) {
-        self.survey.begun += 1;
-        *self.in_flight.entry(self.survey.policy.class_of(node)).or_default() += 1;
+        for standing in &mut self.survey.changes {
+            standing.begun += usize::from(standing.change.waiting.contains(&node.uid));
+        }
+        if !self.survey.in_flight.contains(&node.uid) {
+            self.count(node);
+        }
     }
 }
 
 /// Whether [`next_step`] can have a result before the next write.
 pub fn is_pending(store: &Store) -> bool {
-    let staging = store.staging();
-    !staging.held.is_empty()
-        || staging.rollouts.values().any(|it| !it.progress.is_done)
-        || store.has_profiles() && cleaning(store).next().is_some()
+    store.staging().is_under_way() || store.has_profiles() && cleaning(store).next().is_some()
 }
 
 /// The nodes that are removing or restoring resources.
@@ -268,54 +120,73 @@ fn cleaning(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
     store.objects().filter(move |it| has_work(it) && !is_held(it))
 }
 
-/// What the leader is to write next. `now` is the time of day.
-pub fn next_step(store: &Store, seen: &Observations, now: Millis) -> Option<Advance> {
-    let surveys: Vec<_> = store.staging_policies().map(|it| Survey::of(store, seen, it)).collect();
-    let progress: Vec<_> =
-        surveys.iter().filter_map(|it| Some((it.policy.uid, it.next_progress(now)?))).collect();
-    let is_clean = |node: &&Arc<Object>| {
-        let status = seen.get(&node.uid).and_then(|dsc| Status::of_lane(dsc, Lane::Itself));
-        status.is_some_and(|it| it.is_converged_at(node.revision))
-    };
-    let cleaned: Vec<_> =
-        cleaning(store).filter(is_clean).map(|it| (it.uid, it.revision)).collect();
-    let release = releases(store, seen, surveys, now);
-    let is_empty = release.is_empty() && cleaned.is_empty() && progress.is_empty();
-    (!is_empty).then_some(Advance {
-        sequence: store.staging().sequence,
-        release,
-        cleaned,
-        progress,
-    })
+/// What the leader is to write next.
+pub fn next_step(facts: Facts<'_>) -> Option<Advance> {
+    decide(facts, |_| {})
 }
 
-fn releases(store: &Store, seen: &Observations, surveys: Vec<Survey<'_>>, now: Millis) -> Vec<Uid> {
-    let waiting: BTreeSet<Uid> =
-        surveys.iter().flat_map(|it| &it.waiting).map(|it| it.uid).collect();
-    let mut budgets: BTreeMap<_, _> =
-        surveys.into_iter().map(|it| (it.policy.uid, Budget::new(it, now))).collect();
-    let mut held = Vec::new();
-    for (uid, previous) in &store.staging().held {
-        let Some(node) = store.object(*uid) else { continue };
-        let policies = store.policies_of(previous, node);
-        let is_urgent = policies.is_empty()
-            || policies.iter().any(|it| budgets[&it.uid].survey.rollout.exposed.contains(uid))
-                && status_of(store, seen, node).is_some_and(|it| it.phase != PhaseName::Converged);
-        held.push((is_urgent, is_connected(seen, node), node, policies));
+/// The same, and shows each rollout to `observe` first.
+pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Advance> {
+    let (store, governors) = (facts.store, facts.store.governors());
+    let surveys: Vec<_> = governors.iter().map(|it| Survey::of(facts, it)).collect();
+    surveys.iter().for_each(observe);
+    let is_clean = |node: &&Arc<Object>| {
+        let status = facts.seen.get(&node.uid).and_then(|dsc| Status::of_lane(dsc, Lane::Itself));
+        status.is_some_and(|it| it.is_converged_at(node.revision))
+    };
+    let mut advance = Advance {
+        sequence: store.staging().sequence,
+        cleaned: cleaning(store).filter(is_clean).map(|it| (it.uid, it.revision)).collect(),
+        steps: surveys.iter().flat_map(Survey::steps).collect(),
+        ..Advance::default()
+    };
+    if !store.staging().is_migrated {
+        let is_news = |it: &Step| {
+            let survey = surveys.iter().find(|survey| survey.policy.uid == it.policy);
+            let changes = survey.map_or(&[][..], |it| &it.changes);
+            it.change == 0
+                && changes[0].change.progress != it.progress
+                && (!it.progress.is_done || survey.is_some_and(|it| it.in_flight.is_empty()))
+        };
+        let steps = std::mem::take(&mut advance.steps).into_iter().filter(is_news);
+        advance.progress = steps.map(|it| (it.policy, it.progress)).collect();
     }
-    // A machine that is off proves nothing, so connected ones go first.
-    held.sort_by_key(|&(is_urgent, is_connected, node, _)| {
-        (!is_urgent, !is_connected, &node.key.name)
-    });
-    let mut released = Vec::new();
-    for (is_urgent, _, node, policies) in held {
-        if is_urgent
-            || waiting.contains(&node.uid)
-                && policies.iter().all(|it| budgets[&it.uid].admits(store, node))
-        {
+    // A step that ends or reverts a change is applied alone, as it changes what nodes wait for.
+    if !advance.steps.iter().any(|it| it.reverts || it.progress.is_done) {
+        advance.release = releases(&facts, surveys);
+    }
+    (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
+}
+
+fn releases(facts: &Facts<'_>, surveys: Vec<Survey<'_>>) -> Vec<Uid> {
+    let mut budgets: Vec<Budget<'_>> = surveys.into_iter().map(Budget::new).collect();
+    let (mut held, mut released) = (Vec::new(), Vec::new());
+    for node in facts.store.staging().held.keys().filter_map(|it| facts.store.object(*it)) {
+        let covers =
+            |it: &Survey<'_>| it.waiting.contains(&node.uid) || it.skipped.contains(&node.uid);
+        let policies: Vec<usize> =
+            (0..budgets.len()).filter(|it| covers(&budgets[*it].survey)).collect();
+        let changes = || policies.iter().flat_map(|it| budgets[*it].survey.changes_of(node.uid));
+        if changes().next().is_none() {
             released.push(node.uid);
-            for policy in policies {
-                budgets.entry(policy.uid).and_modify(|budget| budget.spend(node));
+        } else if let Some(is_connected) = facts.reach(node)
+            && changes().all(|it| it.change.reverted.is_empty())
+        {
+            let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid));
+            let status = is_exposed.then(|| facts.status(node)).flatten();
+            let is_urgent = status.as_ref().is_some_and(trial::is_failing);
+            let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
+            // A machine that is off proves nothing, and one with more changes proves more.
+            let rank = (is_urgent, is_connected, is_troubled, is_exposed, changes().count());
+            held.push((Reverse(rank), node, policies));
+        }
+    }
+    held.sort_by_key(|(rank, node, _)| (*rank, &node.key.name));
+    for (Reverse((is_urgent, ..)), node, policies) in held {
+        if is_urgent || policies.iter().all(|it| budgets[*it].admits(node)) {
+            released.push(node.uid);
+            for index in policies {
+                budgets[index].spend(node);
             }
         }
     }

@@ -1,9 +1,12 @@
 //! What is proposed to the quorum, and what apply answers. Every write of Cfg is one of these.
 
+mod intent;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::intent::{CLOCKS_APART_MS_MAX, Intent};
 use super::workload::Steer;
 use crate::model::{
     id::{AttemptId, ClusterId, Name, Revision, Term, Uid},
@@ -190,6 +193,18 @@ pub struct Txn {
     pub note: Option<String>,
 }
 
+impl Command {
+    /// The last operation of a rollback or an undo, which marks it as that.
+    pub fn undo(&self) -> Option<&Op> {
+        let txn = match self {
+            Self::Txn(txn) => txn,
+            Self::Packed(packed) => &packed.txn,
+            _ => return None,
+        };
+        txn.ops.last().filter(|it| matches!(it, Op::Undo { .. }))
+    }
+}
+
 /// Something that must hold of one object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Precondition {
@@ -288,6 +303,9 @@ pub enum Op {
         /// The resources whose enforcement has begun and ended since then.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         former: Vec<Former>,
+        /// For the undo of a rollout: its policy, and the revision of its first write.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rollout: Option<(Uid, Revision)>,
     },
 }
 
@@ -314,32 +332,6 @@ pub enum Target {
         /// Which of it.
         selector: Selector,
     },
-}
-
-/// A committed decision to disrupt one object.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Intent {
-    /// The object to be disrupted.
-    pub uid: Uid,
-    /// `module/Name`.
-    pub mutation: String,
-    /// The attempt that will carry it out.
-    pub attempt: AttemptId,
-    /// The node that will carry it out.
-    pub host: Name,
-    /// When it has certainly ended, in milliseconds since the Unix epoch by the leader's clock.
-    pub ends_by: Millis,
-}
-
-/// How far the clocks of two members may be apart, in milliseconds: a leader that closes the
-/// intents of another waits this long past their end.
-pub const CLOCKS_APART_MS_MAX: u64 = 10_000;
-
-impl Intent {
-    /// Whether its attempt has certainly ended, by the clock of any member.
-    pub fn is_over(&self, now: Millis) -> bool {
-        self.ends_by.after_ms(CLOCKS_APART_MS_MAX) < now
-    }
 }
 
 /// What apply answers to a proposal.

@@ -16,8 +16,55 @@ pub struct Advance {
     pub release: Vec<Uid>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
-    /// The new progress of rollouts, by policy.
+    /// Below feature level 4: the new progress of rollouts, by policy.
     pub progress: Vec<(Uid, RolloutProgress)>,
+    /// From feature level 4: what has become of each change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
+}
+
+/// What has become of one change under one policy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// The policy.
+    pub policy: Uid,
+    /// The index of the change in the policy's rollout.
+    pub change: usize,
+    /// Its new progress. A change that is done is dropped.
+    pub progress: RolloutProgress,
+    /// The verdicts that have changed, by node.
+    pub verdicts: Vec<(Uid, Verdict)>,
+    /// Whether its nodes return to their previous state.
+    pub reverts: bool,
+}
+
+/// What the leader has found of a node that has a change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Verdict {
+    /// While a bake runs: how long the node has been healthy.
+    pub steady: Option<Steady>,
+    /// How often it has stopped being healthy during that bake, without a failed step.
+    pub interruptions: u8,
+    /// Since when it is disconnected without a reason.
+    pub lost_since: Option<Millis>,
+    /// Under a deadline: since when it has not converged.
+    pub pending_since: Option<Millis>,
+    /// Why it has failed. That stands until it has been healthy for a whole bake.
+    pub failure: Option<String>,
+}
+
+/// An unbroken time in which a node is connected and converged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Steady {
+    /// When the leader first saw that.
+    pub since: Millis,
+    /// When the node last converged, by its own clock. It reveals a crash between two decisions.
+    pub converged_at: Millis,
+    /// The number of the node's session.
+    pub session: u64,
+    /// The revision that its status is about.
+    pub revision: Revision,
 }
 
 /// How far a rollout is.
@@ -25,7 +72,7 @@ pub struct Advance {
 pub struct RolloutProgress {
     /// How many canary stages have passed.
     pub stage: usize,
-    /// No node starts before this time.
+    /// No node starts before this time. Only a leader of feature level 3 sets it.
     pub bakes_until: Millis,
     /// Whether the last stage has ended with `pause`.
     pub awaits_resume: bool,

@@ -74,12 +74,7 @@ pub struct Undone {
 impl Undone {
     /// `None` for any other write.
     pub fn of(command: &Command) -> Option<Self> {
-        let txn = match command {
-            Command::Txn(txn) => txn,
-            Command::Packed(packed) => &packed.txn,
-            _ => return None,
-        };
-        let Op::Undo { to, former } = txn.ops.last()? else { return None };
+        let Op::Undo { to, former, .. } = command.undo()? else { return None };
         Some(Self {
             to: *to,
             profiles: former.iter().filter_map(|it| it.profile.clone()).collect(),

@@ -102,6 +102,10 @@ pub struct Limits {
     pub canary: Vec<Stage>,
     /// With `scope: all`: the canary stages, which then apply to changes of Cfg and not to steps.
     pub staged: Option<Vec<Stage>>,
+    /// With `scope: all`: how long a node may take to converge on a change.
+    pub deadline: Option<Duration>,
+    /// With `scope: all`: whether the nodes of a failed change return to their previous state.
+    pub reverts: bool,
     /// When disruptive steps may begin; always, where there is none.
     pub windows: Vec<Window>,
     /// How many may lose their link together before it counts as the network's fault.
@@ -206,6 +210,12 @@ impl Limits {
             return Err(("/scope", "all is only for nodes; unset scope or kind".to_owned()));
         }
         let cycle = text("/cycleUnreachable").map(cycle).transpose();
+        let deadline = text("/deadline").map(deadline).transpose();
+        if let Some(path) = ["/deadline", "/onFailure"].into_iter().find(|it| text(it).is_some())
+            && staged.is_none()
+        {
+            return Err((path, "it needs scope: all".to_owned()));
+        }
         Ok(Self {
             kind: kind.map_err(|error| ("/kind", error.to_string()))?,
             selector: selector.map_err(|error| ("/selector", error.to_string()))?,
@@ -218,6 +228,8 @@ impl Limits {
             min_healthy: share("/minHealthy")?,
             canary,
             staged,
+            deadline: deadline.map_err(|why| ("/deadline", why))?,
+            reverts: text("/onFailure") == Some("revert"),
             windows: windows.map_err(|why| ("/windows", why))?.unwrap_or_default(),
             max_lost: share("/maxLost")?,
             cycle_unreachable: cycle.map_err(|why| ("/cycleUnreachable", why))?,
@@ -266,6 +278,11 @@ fn stage(text: &str) -> Option<Stage> {
     };
     let none = matches!(most, Share::Count(0) | Share::Percent(0));
     (words.next().is_none() && !none).then_some(Stage { most, then })
+}
+
+fn deadline(text: &str) -> Result<Duration, String> {
+    let read = span(text).filter(|it| !it.is_zero());
+    read.ok_or_else(|| format!("{text:?} is not a valid time: write it as 10m"))
 }
 
 fn cycle(text: &str) -> Result<Duration, String> {

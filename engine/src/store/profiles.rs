@@ -21,7 +21,8 @@ pub(super) use self::profile::Profile;
 use super::part::Part;
 use crate::{
     model::{
-        id::Name,
+        command::Op,
+        id::{Name, Revision},
         inherit::{self, PROFILE_KIND},
         object::{Labels, Object},
         resource,
@@ -34,12 +35,12 @@ use crate::{
 };
 
 /// The current and the former profile versions of a node, and its departures.
-type Layers = [Option<Value>; 3];
+pub(super) type Layers = [Option<Value>; 3];
 
 const LAYER_PATHS: [&str; 3] = [inherit::PROFILES, inherit::FORMER, inherit::DEPARTURES];
 const NO_LAYERS: Layers = [None, None, None];
 
-fn layers_of(cfg: &State) -> Layers {
+pub(super) fn layers_of(cfg: &State) -> Layers {
     LAYER_PATHS.map(|path| cfg.get(path).cloned())
 }
 
@@ -56,6 +57,10 @@ pub(super) struct Profiles {
 impl Profiles {
     pub(super) fn is_empty(&self) -> bool {
         self.versions.is_empty()
+    }
+
+    pub(super) fn version(&self, id: &str) -> Option<&Profile> {
+        self.versions.get(id).map(Arc::as_ref)
     }
 
     pub(super) fn listed(&self, list: Option<&Value>) -> Vec<&Profile> {
@@ -179,6 +184,24 @@ impl Store {
         paths.map(|path| (path.to_string(), origin(path.as_str()))).collect()
     }
 
+    /// `cfg` with the departures that take a node there from the Cfg of `enforced`.
+    pub(super) fn with_departures(
+        &mut self,
+        index: Revision,
+        enforced: &Object,
+        cfg: &State,
+        is_undo: bool,
+    ) -> State {
+        let (catalog, mut cfg) = (self.catalog.clone(), cfg.clone());
+        let Some(schema) = catalog.node_schema() else { return cfg };
+        cfg.put(inherit::DEPARTURES, None);
+        let undo = is_undo.then(|| Op::Undo { to: None, former: Vec::new(), rollout: None });
+        let mut departures = departures::Departures::new(schema, index, undo.as_slice());
+        let id = departures.after(&mut self.profiles, Some(enforced), enforced, &cfg);
+        cfg.put(inherit::DEPARTURES, id.ok().flatten());
+        cfg
+    }
+
     /// Whether there are profiles, or nodes that still refer to deleted ones.
     pub fn has_profiles(&self) -> bool {
         !self.profiles.is_empty()
@@ -189,10 +212,11 @@ impl Store {
         if self.profiles.is_empty() {
             return;
         }
-        let nodes = self.objects.values().chain(self.staging.held.values());
+        let nodes = self.objects.values().chain(self.staging.earlier_nodes());
         let used: BTreeSet<Layers> = nodes.map(|node| layers_of(&node.cfg)).collect();
         let mut ids: BTreeSet<&str> =
             used.iter().flatten().flatten().flat_map(Value::texts).collect();
+        ids.extend(self.staging.proven_profiles());
         ids.extend(self.profiles.current.values().map(String::as_str));
         let mut kept = Profiles::clone(&self.profiles);
         kept.versions.retain(|id, _| ids.contains(id.as_str()));

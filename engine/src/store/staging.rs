@@ -1,25 +1,34 @@
 //! Staged rollouts: a policy with `scope: all` holds changed nodes on their previous Cfg until the
 //! leader releases them. Agents are only ever sent what they are to enforce.
+//!
+//! A write consists of distinct changes, each with its own nodes and progress. A node
+//! is released only when all of its changes allow that.
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+mod advance;
+mod change;
+mod difference;
+mod governor;
+mod hold;
+mod level3;
+mod record;
+mod undo;
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Applied, Change,
-    access::forbidden,
-    history::{Past, Unrestorable, rollback},
-};
+pub(crate) use self::change::{StagedChange, Trial};
+use self::undo::Edits;
+pub use self::{governor::Governor, undo::Unundoable};
+use super::{Applied, access::forbidden};
 use crate::{
     model::{
-        command::{Refusal, Txn},
+        command::Refusal,
         id::{Name, Revision, Uid},
-        inherit,
         object::{Object, ObjectRef},
-        schema::Schema,
         security::Verb,
-        staging::{Advance, RolloutProgress},
+        staging::RolloutProgress,
     },
     store::{Store, policy::Policy},
 };
@@ -31,29 +40,80 @@ pub(crate) struct Staging {
     pub(crate) sequence: u64,
     /// The held nodes, with the labels and own Cfg that are still enforced.
     pub(crate) held: OrdMap<Uid, Arc<Object>>,
-    /// The latest rollout of each policy.
+    /// By policy.
     pub(crate) rollouts: BTreeMap<Uid, Rollout>,
+    /// Whether the rollouts have the form of feature level 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_migrated: bool,
 }
 
-/// One rollout. Changes that are written before it is done become part of it.
+/// What is under way under one policy.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Rollout {
     /// The revision of its latest change.
     pub(crate) revision: Revision,
-    /// The profiles and nodes that were written, as they were before.
+    /// Level 3: the profiles and nodes that were written, as they were before.
     before: OrdMap<ObjectRef, Option<Arc<Object>>>,
-    /// The nodes that have the change, and the revision at which they got it.
-    pub(crate) released: OrdMap<Uid, Revision>,
-    /// The nodes that got an earlier change of it, or all of it.
+    /// Level 3: the nodes that have the change, and the revision at which they got it.
+    released: OrdMap<Uid, Revision>,
+    /// The nodes that got the changes which are done. At level 3, also an earlier change.
     pub(crate) exposed: OrdSet<Uid>,
-    pub(crate) progress: RolloutProgress,
+    /// Level 3: how far it is.
+    progress: RolloutProgress,
     /// Whether an operator has paused it.
     pub(crate) is_paused: bool,
+    /// The changes that are not done, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    changes: Vec<StagedChange>,
+    /// What an undo takes back, by [write](StagedChange::write): for those changes, and for the
+    /// latest write that is done.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    edits: BTreeMap<Revision, Edits>,
+    /// The errors of the nodes that had failed when their change was done, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tolerated: BTreeMap<Name, String>,
+    /// The policy as it was before a write changed it together with something else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    guard: Option<Arc<Object>>,
 }
 
 impl Staging {
     pub(super) fn is_unused(&self) -> bool {
         self.sequence == 0
+    }
+
+    fn changes(&self) -> impl Iterator<Item = &StagedChange> {
+        self.rollouts.values().flat_map(|it| &it.changes)
+    }
+
+    /// Whether a node is held, or a change is not done.
+    pub(crate) fn is_under_way(&self) -> bool {
+        !self.held.is_empty()
+            || self.changes().next().is_some()
+            || !self.is_migrated && self.rollouts.values().any(|it| !it.progress.is_done)
+    }
+
+    /// The earlier versions of nodes that are enforced, or may be enforced again.
+    pub(super) fn earlier_nodes(&self) -> impl Iterator<Item = &Arc<Object>> {
+        self.held.values().chain(self.changes().flat_map(StagedChange::previous_nodes))
+    }
+
+    /// The earlier versions of profiles that a joining node gets.
+    pub(super) fn proven_profiles(&self) -> impl Iterator<Item = &str> {
+        self.changes().flat_map(|it| it.proven.values().flatten()).map(String::as_str)
+    }
+
+    /// Drops what only changes that are done needed. `is_live` says whether a policy still exists.
+    fn tidy(&mut self, is_live: impl Fn(Uid) -> bool) {
+        self.rollouts.retain(|policy, rollout| {
+            let Rollout { changes, edits, guard, .. } = rollout;
+            changes.retain(|it| !it.is_empty());
+            let is_open = |write: &Revision| changes.iter().any(|it| it.write == *write);
+            let latest = edits.keys().rfind(|it| !is_open(it)).copied();
+            edits.retain(|write, _| is_open(write) || Some(*write) == latest);
+            guard.take_if(|_| changes.is_empty());
+            guard.is_some() || is_live(*policy)
+        });
     }
 }
 
@@ -67,174 +127,18 @@ impl Store {
         self.rules.policies().filter(|policy| policy.limits.staged.is_some())
     }
 
-    /// Those that select a node by its previous or its new labels.
-    pub(crate) fn policies_of(&self, previous: &Object, node: &Object) -> Vec<&Policy> {
-        self.staging_policies().filter(|it| it.covers(previous) || it.covers(node)).collect()
+    fn tidy_rollouts(&mut self) {
+        let rules = self.rules.clone();
+        self.staging.tidy(|uid| rules.policy(uid).is_some_and(|it| it.limits.staged.is_some()));
     }
 
-    /// Holds the nodes whose effective Cfg a write has changed, and starts their rollouts.
-    pub(super) fn hold_changes(&mut self, changes: &mut [Change]) {
-        if self.staging.is_unused() && self.staging_policies().next().is_none() {
-            return;
-        }
-        let mut started: BTreeMap<Uid, Vec<Uid>> = BTreeMap::new();
-        for change in changes.iter_mut() {
-            let uid = change.object().uid;
-            let is_known =
-                self.staging.held.contains_key(&uid) || self.staging.rollouts.contains_key(&uid);
-            match change {
-                Change::Put { object, before: Some(before) } if object.key.is_node() => {
-                    for policy in self.hold(before, object) {
-                        started.entry(policy).or_default().push(uid);
-                    }
-                }
-                Change::Put { object, before: Some(before) } if is_known => {
-                    let resume = object.cfg.get("/resume");
-                    if resume.is_some() && resume != before.cfg.get("/resume") {
-                        self.set_paused(uid, false);
-                    }
-                }
-                Change::Removed(_) if is_known => {
-                    self.staging.held.remove(&uid);
-                    self.staging.rollouts.remove(&uid);
-                }
-                Change::Put { .. } | Change::Removed(_) => {}
-            }
-            if is_known {
-                self.staging.sequence += 1;
-            }
-        }
-        for (policy, nodes) in started {
-            self.start_rollout(policy, &nodes, changes);
-        }
-    }
-
-    /// Holds a changed node, or ends its hold. Returns the policies for which it has a new change.
-    fn hold(&mut self, before: &Arc<Object>, node: &mut Arc<Object>) -> Vec<Uid> {
-        let held = self.staging.held.get(&node.uid);
-        let policies = self.policies_of(held.unwrap_or(before), node);
-        if held.is_none() && policies.is_empty()
-            || (&before.cfg, &before.labels) == (&node.cfg, &node.labels)
-        {
-            return Vec::new();
-        }
-        let previous = self.with_decisions(held.unwrap_or(before), node);
-        let wanted = self.effective(node);
-        let differs =
-            |other: &Arc<Object>| !self.effective(other).own_values().eq(wanted.own_values());
-        let is_held = !policies.is_empty() && differs(&previous);
-        let is_new =
-            if held.is_some() { differs(&self.with_decisions(before, node)) } else { is_held };
-        let names: Vec<&str> = policies.iter().map(|it| it.name.as_str()).collect();
-        if self.catalog.node_schema().is_some_and(Schema::inherits) {
-            Arc::make_mut(node).cfg.put(inherit::HELD_BY, is_held.then(|| names.join(", ").into()));
-        }
-        let started = policies.iter().filter(|_| is_new).map(|it| it.uid).collect();
-        self.objects.insert(node.uid, node.clone());
-        if is_held {
-            self.staging.held.insert(node.uid, previous);
-        } else {
-            self.staging.held.remove(&node.uid);
-        }
-        started
-    }
-
-    /// An earlier version of a node with what is never held: the present decisions of modules, and
-    /// a switch to observe mode.
-    fn with_decisions(&self, earlier: &Arc<Object>, node: &Object) -> Arc<Object> {
-        let (mut updated, schema) = (earlier.clone(), self.catalog.node_schema());
-        for (path, _) in earlier.own_values().chain(node.own_values()) {
-            let value = node.cfg.get(path.as_str());
-            if value != earlier.cfg.get(path.as_str())
-                && schema.is_some_and(|it| it.is_decision(path))
-            {
-                Arc::make_mut(&mut updated).cfg.put(path.as_str(), value.cloned());
-            }
-        }
-        if schema.is_some_and(|it| it.is_observing(&node.cfg) && !it.is_observing(&earlier.cfg)) {
-            Arc::make_mut(&mut updated).cfg.put(inherit::MODE, Some(inherit::OBSERVE.into()));
-        }
-        updated
-    }
-
-    /// `nodes` is sorted.
-    fn start_rollout(&mut self, policy: Uid, nodes: &[Uid], changes: &[Change]) {
-        let mut rollout = self.staging.rollouts.remove(&policy).unwrap_or_default();
-        let is_restored =
-            |(key, then): (&ObjectRef, &Option<Arc<Object>>)| match (self.find(key), then) {
-                (Some(now), Some(then)) => now.has_same_own_values(then),
-                (now, then) => now.is_none() && then.is_none(),
-            };
-        if !rollout.before.is_empty() && rollout.before.iter().all(is_restored) {
-            // A rollback: there is nothing left to undo, and no reason to stay paused.
-            rollout.before.clear();
-            rollout.is_paused = false;
-        } else {
-            if rollout.progress.is_done {
-                rollout = Rollout { is_paused: rollout.is_paused, ..Rollout::default() };
-            }
-            for (object, before) in changes.iter().map(|it| (it.object(), it.before())) {
-                if self.catalog.is_profile(&object.key.kind)
-                    || nodes.binary_search(&object.uid).is_ok()
-                        && before.is_some_and(|it| !it.has_same_own_values(object))
-                {
-                    rollout.before.entry(object.key.clone()).or_insert_with(|| before.cloned());
-                }
-            }
-        }
-        for node in nodes {
-            rollout.exposed.extend(rollout.released.remove(node).map(|_| *node));
-        }
-        (rollout.revision, rollout.progress) = (self.revision, RolloutProgress::default());
-        self.staging.rollouts.insert(policy, rollout);
-        self.staging.sequence += 1;
-    }
-
-    pub(super) fn advance(&mut self, index: Revision, advance: &Advance) -> Applied {
-        if advance.sequence != self.staging.sequence {
-            return self.applied(self.revision, Vec::new());
-        }
-        self.staging.sequence += 1;
-        for (policy, progress) in &advance.progress {
-            let rollout = self.staging.rollouts.entry(*policy).or_default();
-            rollout.progress = *progress;
-            if progress.is_done {
-                rollout.exposed.extend(mem::take(&mut rollout.released).keys().copied());
-            }
-        }
-        let without = |node: &Object, paths: &[&str]| {
-            let cfg = node.cfg.filtered(|it| !paths.contains(&it.as_str()));
-            Some(Object { revision: index, generation: node.generation + 1, ..node.with_cfg(cfg) })
-        };
-        let mut touched = BTreeMap::new();
-        for (uid, revision) in &advance.cleaned {
-            let node = self.objects.get(uid).filter(|node| node.revision == *revision);
-            touched.extend(
-                node.map(|node| (*uid, without(node, &[inherit::FORMER, inherit::DEPARTURES]))),
-            );
-        }
-        for uid in &advance.release {
-            let Some((held, node)) = self.staging.held.remove(uid).zip(self.objects.get(uid))
-            else {
-                continue;
-            };
-            touched.insert(*uid, without(node, &[inherit::HELD_BY]));
-            for policy in self.policies_of(&held, node).iter().map(|it| it.uid).collect::<Vec<_>>()
-            {
-                let rollout = self.staging.rollouts.entry(policy).or_default();
-                rollout.released.insert(*uid, index);
-                rollout.progress.is_done = false;
-            }
-        }
-        let changes = self.lay(touched);
-        self.applied(if changes.is_empty() { self.revision } else { index }, changes)
-    }
-
-    /// The policy of a name, which must have `scope: all`.
+    /// The policy of a name, which must have `scope: all`. A deleted one counts while its rollout
+    /// is under way.
     pub fn staging_policy(&self, name: &Name) -> Result<&Arc<Object>, Refusal> {
-        let policy = self.staging_policies().find(|policy| policy.name == *name);
+        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_ref());
+        let live = self.staging_policies().filter_map(|it| self.object(it.uid));
         let missing = || Refusal::NoSuchThing(format!("policy {name} with scope all"));
-        policy.and_then(|policy| self.object(policy.uid)).ok_or_else(missing)
+        guards.chain(live).find(|it| it.key.name == *name).ok_or_else(missing)
     }
 
     pub(super) fn pause(&mut self, name: &Name, is_paused: bool) -> Result<Applied, Refusal> {
@@ -247,19 +151,18 @@ impl Store {
         Ok(self.applied(self.revision, Vec::new()))
     }
 
+    /// Resuming a rollout that no operator has paused also ends its failures.
     fn set_paused(&mut self, policy: Uid, is_paused: bool) {
         self.staging.sequence += 1;
         let rollout = self.staging.rollouts.entry(policy).or_default();
-        rollout.is_paused = is_paused;
+        let was_paused = std::mem::replace(&mut rollout.is_paused, is_paused);
         rollout.progress.awaits_resume &= is_paused;
-    }
-
-    /// The transaction that takes back the latest rollout of a policy. Deleted nodes stay deleted.
-    pub fn undo_rollout(&self, policy: Uid) -> Result<Txn, Unrestorable> {
-        let before =
-            self.staging.rollouts.get(&policy).into_iter().flat_map(|it| it.before.clone());
-        let is_restored =
-            |it: &Object| self.shows(it) && (!it.key.is_node() || self.find(&it.key).is_some());
-        rollback(&Past::of(before.collect()), self, Vec::new(), is_restored)
+        let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
+        for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
+            change.progress.awaits_resume = false;
+            if !was_paused && !awaits {
+                change.forget_failures();
+            }
+        }
     }
 }

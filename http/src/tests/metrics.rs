@@ -3,7 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use kraken_engine::model::{command::Command, security::By};
+use kraken_engine::{
+    model::{
+        command::{Command, Op, Outcome, Txn},
+        id::Name,
+        object::ObjectRef,
+        security::By,
+        state::State,
+    },
+    store::{LEVEL, policy},
+};
 
 use super::kit::fleet;
 use crate::testing::proposal;
@@ -48,7 +57,13 @@ fn given(answer: &str) -> Metrics {
 async fn the_page_tells_of_each_metric_that_is_given_and_of_no_other() {
     let (fixture, client) = fleet().await;
     let registrar = &fixture.api.registrar;
-    fixture.quorum.apply(&proposal(Command::Raise { level: 2 }));
+    fixture.quorum.apply(&proposal(Command::Raise { level: LEVEL }));
+    fixture.quorum.apply(&proposal(Command::Declare { manifests: vec![policy::manifest()] }));
+    let (object, mut cfg) = (ObjectRef::of_fleet("policy", Name::constant("all")), State::new());
+    cfg.put("/scope", Some("all".into()));
+    let ops = vec![Op::Put { object, labels: None, owner: None, cfg }];
+    let outcome = fixture.quorum.apply(&proposal(Command::Txn(Txn { ops, ..Txn::default() })));
+    assert!(matches!(outcome, Outcome::Applied { .. }), "{outcome:?}");
     registrar.enable(&By::engine(&fixture.api.node)).await.unwrap();
     tokio::spawn(registrar.clone().keep());
     registrar.tls().keyrings().wait_for(|keyring| keyring.is_certified()).await.unwrap();

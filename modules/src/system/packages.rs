@@ -246,7 +246,7 @@ impl Packages {
 
     async fn try_install(&self, packages: &[&Instance]) -> Result {
         if let Some(words) = self.words(packages).await? {
-            install_words(&Vec::from_iter(words.iter().map(String::as_str)), packages).await?;
+            install_words(&words.iter().map(String::as_str).collect::<Vec<_>>(), packages).await?;
         }
         let automatic = automatic()?;
         let marked: Vec<&str> =

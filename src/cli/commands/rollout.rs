@@ -142,5 +142,13 @@ fn describe(rollout: &RolloutView) -> String {
             .into_iter()
             .map(|(error, nodes)| ("failed", format!("{}: {error}", nodeset::fold(nodes)))),
     );
+    if rollout.state == "Stopped" {
+        let policy = &rollout.policy;
+        let next = format!(
+            "apply a correction, or run `kraken rollout undo {policy}`; `kraken rollout resume \
+             {policy}` goes on regardless"
+        );
+        rows.push(("next", next));
+    }
     named(rows)
 }

@@ -218,7 +218,7 @@ impl Interim {
             }
         }
         for (node, [then, now]) in &nodes {
-            let versions = Vec::from_iter(self.between(&node.key));
+            let versions: Vec<&Enforced> = self.between(&node.key).collect();
             found.add(None, [node.uid].into_iter(), &versions, [then, now]);
         }
         // What those have yet to restore is cancelled.

@@ -65,7 +65,7 @@ pub fn rollback(
     }
     let to = Some(past.at).filter(|it| it.get() > 0);
     if (count > 0 || !former.is_empty()) && store.level >= RESOURCE_LEVEL {
-        txn.ops.push(Op::Undo { to, former });
+        txn.ops.push(Op::Undo { to, former, rollout: None });
     }
     Ok(txn)
 }

@@ -40,7 +40,7 @@ type Key = ([(Layers, bool); 3], Vec<usize>);
 impl<'a> Departures<'a> {
     pub(super) fn new(schema: &'a Schema, revision: Revision, ops: &'a [Op]) -> Self {
         let (is_undo, back_to, former) = match ops.last() {
-            Some(Op::Undo { to, former }) => (true, *to, former.as_slice()),
+            Some(Op::Undo { to, former, .. }) => (true, *to, former.as_slice()),
             _ => (false, None, &[][..]),
         };
         let mut had = BTreeMap::<_, Vec<_>>::new();

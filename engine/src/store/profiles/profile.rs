@@ -114,7 +114,7 @@ impl Profile {
         })
     }
 
-    pub(super) fn selects(&self, labels: &Labels) -> bool {
+    pub(in crate::store) fn selects(&self, labels: &Labels) -> bool {
         self.selector.as_ref().is_none_or(|selector| selector.matches(labels))
     }
 

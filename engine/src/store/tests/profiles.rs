@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::kit::{Fleet, name, node, state};
 use crate::{
-    decide::staging::next_step,
+    decide::staging::{Facts, next_step},
     model::{
         command::{Command, Op, Txn},
         dsc::{Dsc, Observed, Stamp},
@@ -114,7 +114,12 @@ fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
     loop {
         reload(fleet);
         let seen = fleet.store.of_kind("node").zip(reports.chars()).filter_map(report).collect();
-        let Some(step) = next_step(&fleet.store, &seen, Millis::new(hour * 3_600_000)) else {
+        let Some(step) = next_step(Facts {
+            store: &fleet.store,
+            seen: &seen,
+            now: Millis::new(hour * 3_600_000),
+            watched_since: Millis::ZERO,
+        }) else {
             return enforced(fleet);
         };
         fleet.try_command(Command::Advance(Box::new(step))).unwrap();
@@ -164,7 +169,10 @@ fn a_correction_reaches_the_failed_node_alone_and_at_once() {
     let undo = fleet.store.undo_rollout(fleet.store.staging_policy(&name("all")).unwrap().uid);
     fleet.try_command(Command::Txn(undo.unwrap())).unwrap();
     assert_eq!(roll(&mut fleet, "fccc", 5), "0000");
+    assert_eq!(fleet.store.staging().held.len(), 1, "the unrelated write waits for its window");
+    assert_eq!(roll(&mut fleet, "cccc", 24), "0000");
     assert!(fleet.store.staging().held.is_empty());
+    assert_eq!(fleet.cfg("n3").text("/files/other/content"), Some("x"));
 }
 
 #[test]

@@ -130,6 +130,21 @@ impl Time {
         Ok(self.records.each(seen)?)
     }
 
+    /// How objects were at a revision, and what the wanted ones have enforced since.
+    pub(super) fn interim(
+        &self,
+        at: Revision,
+        wanted: impl Fn(&Object) -> bool,
+    ) -> Result<(Past, history::Interim), Problem> {
+        let (mut past, mut interim) = (Past::at(at), history::Interim::default());
+        self.each(|record| {
+            past.see(&record);
+            interim.see(&record, at, &self.store, &wanted);
+            ControlFlow::Continue(())
+        })?;
+        Ok((past, interim))
+    }
+
     /// How objects were at a revision, which may not lie before the one that was asked for.
     pub(super) fn past(&self, at: Revision) -> Result<Past, Problem> {
         let mut past = Past::at(at);
@@ -368,12 +383,7 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             Targets::Selector(selector) => selector.matches(&object.labels),
             Targets::Names(names) => object.key.is_node() && names.contains(&object.key.name),
         };
-        let (mut past, mut interim) = (Past::at(to), history::Interim::default());
-        time.each(|record| {
-            past.see(&record);
-            interim.see(&record, to, &time.store, wanted);
-            ControlFlow::Continue(())
-        })?;
+        let (past, interim) = time.interim(to, wanted)?;
         let (former, kept) = interim.former(&past, &time.store, wanted);
         let warnings = warnings::of_interim(&kept, interim.has_overshot());
         let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, warnings));

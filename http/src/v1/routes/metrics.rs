@@ -1,18 +1,28 @@
 //! Metrics in Prometheus's text form. What is a state and not a count is read when it is asked for.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use kraken_actors::state::{StateHandle, Stopped};
+use kraken_actors::{
+    quorum::Consistency,
+    state::{StateHandle, Stopped},
+};
 use kraken_engine::{
+    decide::staging::RolloutState,
     fleet::Fleet,
     model::{
         dsc::Dsc,
         id::{Name, Uid},
+        inherit,
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
         program::module_at,
         status::{PhaseName, Status},
+        time::Millis,
     },
+    store::Store,
 };
 use prometheus::{Gauge, GaugeVec, Opts, Registry, TextEncoder};
 use warp::reply::Response;
@@ -25,11 +35,13 @@ use crate::{
         call::Call,
         metrics::{self, register},
     },
-    wire::reply::typed,
+    wire::{offload::offload, reply::typed},
 };
 
 /// Stands for the phase of an object of which no decider has spoken.
 const NO_PHASE: &str = "None";
+/// How far a node of a rollout may be.
+const PROGRESS: [&str; 5] = ["updated", "inFlight", "waiting", "skipped", "failed"];
 /// Objects that are counted at a time.
 const PAGE: usize = 4_096;
 /// The media type of the answer.
@@ -44,7 +56,12 @@ pub(super) fn routes(handlers: &mut Handlers) {
 async fn render(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let api = &call.shared.api;
-    let fleet = Counts::all(&api.state).await?;
+    let mut fleet = Counts::all(&api.state).await?;
+    let staged = |store: &Store| (!store.governors().is_empty()).then(|| store.clone());
+    if let Ok(Some(store)) = call.read(Consistency::Stale, staged).await {
+        let (seen, now) = (api.state.read(Fleet::all_dsc).await?, api.clock.wall());
+        fleet = offload(move || fleet.with_rollouts(&store, &seen, now)).await?;
+    }
     let text = gauges(api, &fleet).and_then(|gauges| {
         let mut families = metrics::counted();
         families.extend(gauges.gather());
@@ -89,6 +106,19 @@ fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
         let count = fleet.phases.get(phase).copied().unwrap_or_default();
         phases.with_label_values(&[phase]).set(float(count));
     }
+    let states = Opts::new("kraken_rollout_state", "1 for the state that a rollout is in");
+    let states = register(&all, GaugeVec::new(states, &["policy", "state"])?)?;
+    let nodes = Opts::new("kraken_rollout_nodes", "Nodes of a rollout by how far they are");
+    let nodes = register(&all, GaugeVec::new(nodes, &["policy", "progress"])?)?;
+    for (policy, current, counts) in &fleet.rollouts {
+        for state in RolloutState::ALL {
+            let labels = [policy.as_str(), &format!("{state:?}")];
+            states.with_label_values(&labels).set(f64::from(u8::from(state == *current)));
+        }
+        for (progress, count) in PROGRESS.into_iter().zip(counts) {
+            nodes.with_label_values(&[policy.as_str(), progress]).set(float(*count as u64));
+        }
+    }
     Ok(all)
 }
 
@@ -103,6 +133,8 @@ struct Counts {
     objects: u64,
     attached: u64,
     phases: BTreeMap<&'static str, u64>,
+    /// Each policy with the state of its rollout, and its nodes by [`PROGRESS`].
+    rollouts: Vec<(Name, RolloutState, [usize; 5])>,
     last: Option<Uid>,
     /// The metrics of modules, as lines. They are written out at once, as there may be many.
     of_modules: String,
@@ -120,6 +152,22 @@ impl Counts {
                 return Ok(counts);
             }
         }
+    }
+
+    /// Adds the rollouts. A node that has converged on its previous state is waiting.
+    fn with_rollouts(mut self, store: &Store, seen: &BTreeMap<Uid, Arc<Dsc>>, now: Millis) -> Self {
+        self.rollouts = super::rollouts::surveys(store, seen, now, |it| {
+            let [a, b, c, d] =
+                [&it.updated, &it.in_flight, &it.waiting, &it.skipped].map(BTreeSet::len);
+            (it.policy.name.clone(), it.state(), [a, b, c, d, it.failed.len()])
+        });
+        let held = store.of_kind(NODE_KIND).filter(|it| it.cfg.get(inherit::HELD_BY).is_some());
+        let phases = held.filter_map(|it| Status::phase_of(seen.get(&it.uid)?));
+        let count = phases.filter(|it| *it == PhaseName::Converged).count() as u64;
+        let converged = self.phases.entry(PhaseName::Converged.as_str()).or_default();
+        *converged = converged.saturating_sub(count);
+        *self.phases.entry(PhaseName::Waiting.as_str()).or_default() += count;
+        self
     }
 
     fn and_page(mut self, fleet: &Fleet) -> Self {

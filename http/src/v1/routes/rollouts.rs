@@ -1,25 +1,32 @@
 //! Shows and steers staged rollouts.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::Survey,
+    decide::staging::{Facts, Survey},
     fleet::Fleet,
     model::{
-        command::{Command, OPS_MAX, Txn},
-        id::Name,
-        nodeset,
-        object::Object,
+        command::{Command, Former, OPS_MAX, Op, Txn},
+        dsc::Dsc,
+        id::{Name, Revision, Uid},
+        object::{Object, ObjectRef},
         time::Millis,
     },
-    store::Store,
+    store::{
+        Store,
+        staging::{Governor, Unundoable},
+    },
 };
 use kraken_types::view::{List, site::RolloutView};
 use warp::{http::StatusCode, reply::Response};
 
 use super::{
     Handlers,
+    history::Time,
     write::{WriteOptions, written},
 };
 use crate::{
@@ -44,29 +51,35 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
     let (seen, now) =
         (call.shared.api.state.read(Fleet::all_dsc).await?, call.shared.api.clock.wall());
     let list = move || {
-        let policies = store.staging_policies().filter(|it| !store.hides(it.uid));
-        let items: Vec<_> = policies.map(|it| view(&Survey::of(&store, &seen, it), now)).collect();
+        let items = surveys(&store, &seen, now, view);
         let list = List { revision: store.revision().get(), items, r#continue: None };
         Ok(with_revision(json(&list)?, store.revision()))
     };
     offload(list).await?
 }
 
-fn view(survey: &Survey<'_>, now: Millis) -> RolloutView {
-    let fold = |nodes: &[&Object]| nodeset::fold(nodes.iter().map(|it| it.key.name.as_str()));
+/// Reads the rollout of each policy that the caller may see.
+pub(super) fn surveys<T>(
+    store: &Store,
+    seen: &BTreeMap<Uid, Arc<Dsc>>,
+    now: Millis,
+    read: impl Fn(&Survey<'_>) -> T,
+) -> Vec<T> {
+    let facts = Facts { store, seen, now, watched_since: Millis::ZERO };
+    let is_shown = |it: &&Governor| store.staging_policy(&it.name).is_ok_and(|it| store.shows(it));
+    store.governors().iter().filter(is_shown).map(|it| read(&Survey::of(facts, it))).collect()
+}
+
+fn view(survey: &Survey<'_>) -> RolloutView {
     RolloutView {
         policy: survey.policy.name.to_string(),
-        state: format!("{:?}", survey.committed_state(now)),
-        revision: survey.revision().get(),
-        updated: fold(&survey.updated),
-        in_flight: fold(&survey.in_flight),
-        waiting: fold(&survey.waiting),
-        skipped: fold(&survey.skipped),
-        failed: survey
-            .failed
-            .iter()
-            .map(|(node, why)| (node.key.name.to_string(), why.clone()))
-            .collect(),
+        state: format!("{:?}", survey.state()),
+        revision: survey.revision.get(),
+        updated: survey.fold(&survey.updated),
+        in_flight: survey.fold(&survey.in_flight),
+        waiting: survey.fold(&survey.waiting),
+        skipped: survey.fold(&survey.skipped),
+        failed: survey.failed.iter().map(|(node, why)| (node.to_string(), why.clone())).collect(),
     }
 }
 
@@ -88,8 +101,36 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let txn = call.read(Consistency::Linearizable, |store| store.undo_rollout(policy.uid)).await?;
-    let txn =
-        txn.map_err(|_| Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 })?;
+    let mut txn = txn.map_err(|error| match error {
+        Unundoable::TooMany(_) => {
+            Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 }
+        }
+        Unundoable::Conflict { .. } => {
+            Problem::InUse { text: error.to_string(), faults: Vec::new(), more: 0 }
+        }
+    })?;
+    let written = txn.preconditions.iter().map(|it| it.object.clone()).collect();
+    if let Some(Op::Undo { to: Some(to), former, .. }) = txn.ops.last_mut() {
+        *former = dropped_since(&call, *to, written).await?;
+    }
     let note = options.note().is_none().then(|| format!("undoes the rollout of {}", policy.key));
     options.write(&call, Txn { note, ..txn }, StatusCode::OK).await
+}
+
+/// The resources that these objects have declared and dropped again since a revision. Beyond the
+/// history there are none, which must not prevent an undo.
+async fn dropped_since(
+    call: &Call,
+    to: Revision,
+    written: BTreeSet<ObjectRef>,
+) -> Result<Vec<Former>, Problem> {
+    let Ok(time) = Time::since(to, Consistency::Linearizable, call).await else {
+        return Ok(Vec::new());
+    };
+    let find = move |time: Time| {
+        let wanted = |it: &Object| written.contains(&it.key);
+        let (past, interim) = time.interim(to, wanted)?;
+        Ok(interim.former(&past, &time.store, wanted).0)
+    };
+    time.offload(find).await?
 }

@@ -93,7 +93,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     steer("rollouts.resume", "/v1/rollouts/{name}/resume", "Continues a paused rollout."),
     Operation {
         takes: &[DRY_RUN, EXPECT, NOTE, AUTHOR, REQUEST_ID],
-        fails: &[ANY, ASKED, SENT, WRITTEN, NAMED],
+        fails: &[ANY, ASKED, SENT, WRITTEN, NAMED, &["in_use"]],
         ..write(
             "rollouts.undo",
             (Verb::Post, Path("/v1/rollouts/{name}/undo")),

@@ -1,0 +1,142 @@
+//! How far one change is.
+
+use std::collections::BTreeMap;
+
+use super::trial::{Facts, Health};
+use crate::{
+    model::{
+        id::{Name, Uid},
+        staging::{RolloutProgress, Verdict},
+        time::whole_ms,
+    },
+    store::{
+        policy::{Stage, Then},
+        staging::{Governor, StagedChange},
+    },
+};
+
+/// A change, with its nodes as they are now.
+#[derive(Debug)]
+pub(super) struct Standing {
+    pub(super) change: StagedChange,
+    /// The stage that it has yet to pass, and how many nodes that allows.
+    stage: Option<(Then, usize)>,
+    /// The verdicts that differ from the committed ones.
+    pub(super) verdicts: Vec<(Uid, Verdict)>,
+    pub(super) healthy: Vec<Uid>,
+    pub(super) in_flight: Vec<Uid>,
+    pub(super) failed: BTreeMap<Name, String>,
+    /// Whether a healthy node has not been so for the whole bake.
+    pub(super) is_baking: bool,
+    /// Whether it waits for a node that can get it.
+    pub(super) has_waiting: bool,
+    /// Whether nodes that are frozen or disconnected will get it, or it may be reverted.
+    needs_proof: bool,
+    /// How many nodes have it, with those that the present decision releases.
+    pub(super) begun: usize,
+}
+
+impl Standing {
+    /// `reachable` says of each held node of the policy whether it can get a change.
+    pub(super) fn of(
+        facts: &Facts<'_>,
+        change: &StagedChange,
+        (policy, total): (&Governor, u32),
+        reachable: &BTreeMap<Uid, bool>,
+    ) -> Self {
+        let stages = if change.is_staged() { policy.stages(total) } else { Vec::new() };
+        let stage = stages.get(change.progress.stage);
+        let bake = |it: &Stage| if let Then::Bake(time) = it.then { Some(time) } else { None };
+        let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
+        let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
+        let waiting = || change.waiting.iter().filter_map(|it| reachable.get(it));
+        let (verdicts, healthy, in_flight) = <_>::default();
+        let mut this = Self {
+            change: change.clone(),
+            stage: stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize)),
+            verdicts,
+            healthy,
+            in_flight,
+            failed: change
+                .reverted
+                .iter()
+                .map(|(node, why)| (node.clone(), format!("reverted: {why}")))
+                .collect(),
+            is_baking: facts.now < change.progress.bakes_until,
+            has_waiting: waiting().any(|it| *it),
+            needs_proof: waiting().any(|it| !*it) || policy.reverts(),
+            begun: change.trials.len(),
+        };
+        for (uid, trial) in &change.trials {
+            let health = facts.health(*uid, trial);
+            let verdict = facts.judge(&trial.verdict, &health, (bake, is_due), policy.deadline());
+            match (&verdict.failure, health) {
+                (Some(why), _) => drop(this.failed.insert(trial.name.clone(), why.clone())),
+                (None, Health::Converged(now)) => {
+                    // Level 3 commits no verdicts, so the node's own clock has to do.
+                    let since = verdict.steady.filter(|_| facts.store.staging().is_migrated);
+                    let since = since.map_or(now.converged_at, |it| it.since);
+                    this.is_baking |= is_due && facts.watched_ms(since) < whole_ms(bake);
+                    this.healthy.push(*uid);
+                }
+                // After the last stage, a frozen node holds up nothing.
+                (None, Health::Unknown) if stage.is_none() || !this.has_waiting => {}
+                (None, _) => this.in_flight.push(*uid),
+            }
+            this.verdicts.extend((verdict != trial.verdict).then_some((*uid, verdict)));
+        }
+        let returned = change.returned.iter().filter_map(|it| facts.store.object(*it));
+        for node in returned.filter(|it| facts.reach(it).is_none()) {
+            this.begun += 1;
+            let why = || "it may still have the change, as it is frozen or disconnected".to_owned();
+            this.failed.entry(node.key.name.clone()).or_insert_with(why);
+        }
+        this.is_baking &= this.has_waiting || this.needs_proof;
+        this
+    }
+
+    fn is_full(&self) -> bool {
+        self.stage.is_some_and(|it| self.begun >= it.1)
+    }
+
+    /// Whether it has failed, however many failures the policy tolerates.
+    pub(super) fn has_failed(&self) -> bool {
+        !self.change.reverted.is_empty()
+            || self.is_full()
+                && self.healthy.is_empty()
+                && self.in_flight.is_empty()
+                && !self.failed.is_empty()
+    }
+
+    /// Whether one more node may get it.
+    pub(super) fn admits(&self, facts: &Facts<'_>) -> bool {
+        let progress = self.change.progress;
+        !self.is_full()
+            && !progress.awaits_resume
+            && facts.now >= progress.bakes_until
+            && self.change.reverted.is_empty()
+    }
+
+    /// Its progress, if the rollout is neither stopped nor paused.
+    pub(super) fn next_progress(&self) -> RolloutProgress {
+        let mut next = self.change.progress;
+        let has_skipped = self.needs_proof && !self.change.waiting.is_empty();
+        if !self.in_flight.is_empty() || self.is_baking && (self.is_full() || !self.has_waiting) {
+            return next;
+        }
+        match self.stage {
+            _ if next.awaits_resume => next.is_done = !self.has_waiting && !has_skipped,
+            Some((then, _)) if self.has_waiting || self.needs_proof => {
+                if !self.healthy.is_empty() && (self.is_full() || !self.has_waiting) {
+                    next.stage += 1;
+                    next.awaits_resume = then == Then::Pause && !self.change.waiting.is_empty();
+                } else {
+                    next.is_done = self.change.waiting.is_empty();
+                }
+            }
+            // What only waits for skipped nodes is as done as it can be.
+            _ => next.is_done = !self.has_waiting && (self.change.is_staged() || self.begun > 0),
+        }
+        next
+    }
+}

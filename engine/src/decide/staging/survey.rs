@@ -1,0 +1,201 @@
+//! How far the rollout of one policy is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{standing::Standing, trial::Facts};
+use crate::{
+    model::{
+        id::{Name, Revision, Uid},
+        nodeset,
+        staging::Step,
+    },
+    store::staging::Governor,
+};
+
+/// The state of a rollout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RolloutState {
+    /// Nodes are being changed.
+    Running,
+    /// The nodes of a stage are healthy, but not yet for long enough.
+    Baking,
+    /// It waits for `resume`.
+    Paused,
+    /// It waits for a window.
+    Scheduled,
+    /// Too many nodes have failed, or a change was reverted.
+    Stopped,
+    /// All connected nodes have the change.
+    Done,
+}
+
+impl RolloutState {
+    /// All states.
+    pub const ALL: [Self; 6] =
+        [Self::Running, Self::Baking, Self::Paused, Self::Scheduled, Self::Stopped, Self::Done];
+}
+
+/// The nodes of one policy's rollout.
+pub struct Survey<'a> {
+    pub(super) facts: Facts<'a>,
+    /// The policy.
+    pub policy: &'a Governor,
+    pub(super) total: u32,
+    pub(super) changes: Vec<Standing>,
+    pub(super) is_paused: bool,
+    /// The revision of the latest change.
+    pub revision: Revision,
+    /// Released and converged.
+    pub updated: BTreeSet<Uid>,
+    /// Released, and neither converged nor failed.
+    pub in_flight: BTreeSet<Uid>,
+    /// The error of each node that has failed. It may have been deleted since.
+    pub failed: BTreeMap<Name, String>,
+    /// Held.
+    pub waiting: BTreeSet<Uid>,
+    /// Held, and frozen or disconnected.
+    pub skipped: BTreeSet<Uid>,
+}
+
+impl<'a> Survey<'a> {
+    /// Sorts the nodes of a rollout by how far they are.
+    pub fn of(facts: Facts<'a>, policy: &'a Governor) -> Self {
+        let (store, total) = (facts.store, policy.total(facts.store));
+        let held = store.staging().held.iter().filter_map(|(uid, held)| {
+            let node = store.object(*uid).filter(|it| policy.covers(held) || policy.covers(it))?;
+            Some((*uid, facts.reach(node).is_some()))
+        });
+        let reachable: BTreeMap<Uid, bool> = held.collect();
+        let changes = store.changes_under(policy);
+        let changes: Vec<Standing> = changes
+            .iter()
+            .map(|it| Standing::of(&facts, it, (policy, total), &reachable))
+            .collect();
+        let rollout = store.staging().rollouts.get(&policy.uid);
+        let mut failed = rollout.map(|it| it.tolerated.clone()).unwrap_or_default();
+        failed.extend(changes.iter().flat_map(|it| it.failed.clone()));
+        let has_failed =
+            |uid: &Uid| store.object(*uid).is_none_or(|it| failed.contains_key(&it.key.name));
+        let mut in_flight: BTreeSet<Uid> =
+            changes.iter().flat_map(|it| &it.in_flight).copied().collect();
+        in_flight.retain(|it| !has_failed(it));
+        let done = rollout.into_iter().flat_map(|it| &it.exposed);
+        let updated = changes.iter().flat_map(|it| &it.healthy).chain(done).copied();
+        let updated = updated
+            .filter(|it| !has_failed(it) && !in_flight.contains(it) && !reachable.contains_key(it));
+        let [waiting, skipped] = [true, false].map(|can_start| {
+            reachable.iter().filter(|it| *it.1 == can_start).map(|it| *it.0).collect()
+        });
+        Self {
+            facts,
+            policy,
+            total,
+            is_paused: rollout.is_some_and(|it| it.is_paused),
+            revision: rollout.map(|it| it.revision).unwrap_or_default(),
+            updated: updated.collect(),
+            changes,
+            in_flight,
+            failed,
+            waiting,
+            skipped,
+        }
+    }
+
+    /// The names of nodes, as a node set.
+    pub fn fold(&self, nodes: &BTreeSet<Uid>) -> String {
+        let nodes = nodes.iter().filter_map(|it| self.facts.store.object(*it));
+        nodeset::fold(nodes.map(|it| it.key.name.as_str()))
+    }
+
+    /// Whether the nodes of a failed change have returned to their previous state.
+    fn is_reverted(&self) -> bool {
+        self.changes.iter().any(|it| !it.change.reverted.is_empty())
+    }
+
+    /// Whether too many nodes have failed among those of some changes.
+    pub(super) fn stops(&self, counts: impl Fn(&Standing) -> bool) -> bool {
+        let limits = self.policy.versions.iter().map(|it| it.limits.max_failed);
+        let tolerated = limits.map(|it| it.map_or(0, |share| share.at_most(self.total))).min();
+        let changes = || self.changes.iter().filter(|it| counts(it));
+        let failed: BTreeSet<&Name> = changes().flat_map(|it| it.failed.keys()).collect();
+        failed.len() > tolerated.unwrap_or_default() as usize || changes().any(Standing::has_failed)
+    }
+
+    pub(super) fn is_window_open(&self) -> bool {
+        let mut lists = self.policy.versions.iter().map(|it| &it.limits.windows);
+        lists.all(|all| all.is_empty() || all.iter().any(|it| it.is_open(self.facts.now)))
+    }
+
+    /// The changes that a node waits for.
+    pub(super) fn changes_of(&self, node: Uid) -> impl Iterator<Item = &Standing> {
+        self.changes.iter().filter(move |it| it.change.waiting.contains(&node))
+    }
+
+    /// Why the rollout does not release nodes, if it does not. It is done only once that is
+    /// committed.
+    pub fn state(&self) -> RolloutState {
+        let is_admitted = |node: &Uid| self.changes_of(*node).all(|it| it.admits(&self.facts));
+        let is_moving = |it: &Standing| it.next_progress() != it.change.progress;
+        let is_undone = |node: &Uid| self.changes_of(*node).all(|it| it.change.is_undo());
+        if self.stops(|_| true) {
+            RolloutState::Stopped
+        } else if self.is_paused {
+            RolloutState::Paused
+        } else if self.waiting.iter().any(is_admitted) {
+            let is_open = self.is_window_open() || self.waiting.iter().any(is_undone);
+            if is_open { RolloutState::Running } else { RolloutState::Scheduled }
+        } else if self.changes.iter().any(|it| {
+            is_moving(it) || !it.in_flight.is_empty() && !it.change.progress.awaits_resume
+        }) {
+            RolloutState::Running
+        } else if self.changes.iter().any(|it| it.is_baking) {
+            RolloutState::Baking
+        } else if self.waiting.is_empty() {
+            RolloutState::Done
+        } else {
+            RolloutState::Paused
+        }
+    }
+
+    /// The text of an event about its state, and the error that explains it.
+    pub fn summary(&self) -> (String, Option<String>) {
+        let (name, state) = (&self.policy.name, self.state());
+        let mut text = format!("the rollout of policy {name} is {state:?}");
+        if !self.failed.is_empty() {
+            let nodes = nodeset::fold(self.failed.keys().map(Name::as_str));
+            let verb =
+                if self.is_reverted() { "was reverted after it failed" } else { "has failed" };
+            text = format!("{text}; the change {verb} on {nodes}");
+        }
+        (text, self.failed.values().next().map(|it| it.trim_start_matches("reverted: ").to_owned()))
+    }
+
+    /// What is to be committed about its changes.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let is_stopped = self.stops(|_| true);
+        // The verdicts that name it are committed first.
+        let blamed = self.changes.iter().enumerate().filter_map(|(index, it)| {
+            let can_revert =
+                it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
+            (it.change.is_staged() && can_revert)
+                .then_some((it.change.blamed_since()?, usize::MAX - index))
+        });
+        let reverted =
+            blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());
+        let step = |(index, it): (usize, &Standing)| {
+            let is_free =
+                !is_stopped && !self.is_paused || it.change.is_undo() && it.failed.is_empty();
+            let progress = if is_free { it.next_progress() } else { it.change.progress };
+            let reverts =
+                reverted.is_some_and(|it| it.1 == usize::MAX - index) && !it.failed.is_empty();
+            (reverts || progress != it.change.progress || !it.verdicts.is_empty()).then(|| Step {
+                policy: self.policy.uid,
+                change: index,
+                progress,
+                verdicts: it.verdicts.clone(),
+                reverts,
+            })
+        };
+        self.changes.iter().enumerate().filter_map(step).collect()
+    }
+}

@@ -1,0 +1,200 @@
+//! Judges a node that has a change.
+//!
+//! | the node is | it has failed |
+//! |---|---|
+//! | failing a step, stuck or quarantined | at once |
+//! | disconnected, and not being powered or rebooted | after [`LOST_MS`] |
+//! | not converged, and not waiting for jobs or a policy | after the policy's `deadline` |
+//! | converged again after it was not, during a bake | the second time |
+//!
+//! A failure stands until the node has been connected and converged for a whole bake.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use crate::{
+    model::{
+        batch,
+        dsc::Dsc,
+        id::Uid,
+        link::{LINK_PATH, up_link},
+        mutation::Lane,
+        object::Object,
+        reason::ReasonCode,
+        staging::{Steady, Verdict},
+        status::{PhaseName, Status},
+        time::{Millis, whole_ms},
+    },
+    store::{Store, staging::Trial},
+};
+
+/// How long a node may be disconnected before it has failed, in milliseconds. An agent restarts, or
+/// finds another member, in less.
+const LOST_MS: u64 = 30_000;
+/// How often a bake may begin again because its node has left the converged state.
+const INTERRUPTIONS_MAX: u8 = 1;
+
+/// What a decision reads.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// Cfg.
+    pub store: &'a Store,
+    /// Dsc.
+    pub seen: &'a BTreeMap<Uid, Arc<Dsc>>,
+    /// The time of day.
+    pub now: Millis,
+    /// Since when the leader has been watching without a break. No earlier time counts.
+    pub watched_since: Millis,
+}
+
+/// How a node is right now.
+pub(super) enum Health {
+    Converged(Steady),
+    Failing(String),
+    Lost,
+    /// It is at work.
+    Pending(Option<String>),
+    /// It waits for something that is not its fault.
+    Excused,
+    /// It is frozen or being deleted, or its failure is final.
+    Unknown,
+}
+
+impl Facts<'_> {
+    fn is_connected(&self, node: &Object) -> bool {
+        // The only member of a quorum has no link.
+        self.seen.get(&node.uid).is_some_and(|dsc| {
+            up_link(dsc).is_some()
+                || dsc.get(LINK_PATH).is_none() && Status::of_lane(dsc, Lane::Itself).is_some()
+        })
+    }
+
+    /// Whether a held node can get a change: `Some(true)` if it is connected, `Some(false)` if its
+    /// power is managed.
+    pub(super) fn reach(&self, node: &Arc<Object>) -> Option<bool> {
+        let is_connected = self.is_connected(node);
+        let is_reachable =
+            is_connected || self.store.effective(node).cfg.get("/physState").is_some();
+        (is_reachable && node.frozen.is_none() && !node.deleting).then_some(is_connected)
+    }
+
+    pub(super) fn status(&self, node: &Arc<Object>) -> Option<Status> {
+        let dsc = self.seen.get(&node.uid)?;
+        // Only a machine that is off is judged by its Cfg.
+        if up_link(dsc).is_some() {
+            Status::of(dsc)
+        } else {
+            Status::of_enforced(&self.store.enforced(node), dsc)
+        }
+    }
+
+    pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {
+        let node = self.store.object(uid).filter(|it| it.frozen.is_none() && !it.deleting);
+        let Some(node) = node.filter(|_| !trial.is_final) else { return Health::Unknown };
+        let (dsc, status) = (self.seen.get(&uid), self.status(node));
+        let is_restarting = || {
+            dsc.is_some_and(|it| Status::starting(it).is_some())
+                || self.store.intents().values().any(|it| it.uid == uid)
+        };
+        match status.filter(|it| it.revision >= trial.revision) {
+            Some(it) if it.phase == PhaseName::Converged => {
+                let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
+                Health::Converged(Steady {
+                    since: self.now,
+                    converged_at: own.map_or(it.since, |it| it.since),
+                    session: dsc.and_then(|it| up_link(it)).map_or(0, |it| it.stamp.ms),
+                    revision: it.revision,
+                })
+            }
+            Some(it) if is_failing(&it) => {
+                Health::Failing(it.last_error.or(it.reason).unwrap_or_default())
+            }
+            _ if !self.is_connected(node) && !is_restarting() => Health::Lost,
+            Some(it)
+                if matches!(it.reason_code, Some(ReasonCode::Held | ReasonCode::Scheduled))
+                    || dsc.is_some_and(|it| it.value(batch::BUSY) == Some(&true.into()))
+                        && it.phase == PhaseName::Waiting =>
+            {
+                Health::Excused
+            }
+            status => Health::Pending(status.and_then(|it| it.step.or(it.reason))),
+        }
+    }
+
+    /// How long ago something began, as far as the leader has watched it.
+    pub(super) fn watched_ms(&self, since: Millis) -> u64 {
+        self.now.since_ms(since.max(self.watched_since))
+    }
+
+    /// The next verdict of a node. `bake` is how long it must be healthy to prove the change or to
+    /// recover, and `is_baking` says whether the former is due.
+    pub(super) fn judge(
+        &self,
+        old: &Verdict,
+        health: &Health,
+        (bake, is_baking): (Duration, bool),
+        deadline: Option<Duration>,
+    ) -> Verdict {
+        let Verdict { interruptions, failure, .. } = old.clone();
+        let mut next = Verdict { interruptions, failure, ..Verdict::default() };
+        let is_broken = match health {
+            Health::Converged(now) => {
+                let same = old
+                    .steady
+                    .filter(|it| (it.converged_at, it.session) == (now.converged_at, now.session));
+                let steady = same.unwrap_or(*now);
+                next.steady = Some(steady);
+                if self.watched_ms(steady.since) >= whole_ms(bake) {
+                    (next.failure, next.interruptions) = (None, 0);
+                }
+                // Another write or another session is no fault of the change.
+                same.is_none()
+                    && old
+                        .steady
+                        .is_some_and(|it| (it.session, it.revision) == (now.session, now.revision))
+            }
+            Health::Failing(why) => {
+                next.failure = Some(why.clone());
+                false
+            }
+            Health::Lost => {
+                let since = *next.lost_since.insert(old.lost_since.unwrap_or(self.now));
+                if self.watched_ms(since) >= LOST_MS {
+                    next.failure = Some("it disconnected after the change".to_owned());
+                }
+                false
+            }
+            Health::Pending(step) => {
+                next.pending_since = deadline.map(|_| old.pending_since.unwrap_or(self.now));
+                if next
+                    .pending_since
+                    .zip(deadline)
+                    .is_some_and(|it| self.watched_ms(it.0) >= whole_ms(it.1))
+                {
+                    let step = step.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+                    next.failure
+                        .get_or_insert(format!("it has not converged by the deadline{step}"));
+                }
+                // The next convergence shows whether it was interrupted.
+                next.steady = old.steady;
+                false
+            }
+            Health::Excused => false,
+            Health::Unknown => return Verdict { steady: None, ..old.clone() },
+        };
+        if is_broken && is_baking && !bake.is_zero() {
+            next.interruptions = old.interruptions.saturating_add(1).min(INTERRUPTIONS_MAX + 1);
+            if next.interruptions > INTERRUPTIONS_MAX {
+                let why = "it did not stay converged during the bake; see `kraken events`";
+                next.failure.get_or_insert_with(|| why.to_owned());
+            }
+        }
+        if bake.is_zero() || !is_baking && next.failure.is_none() {
+            next.steady = None;
+        }
+        next
+    }
+}
+
+pub(super) fn is_failing(status: &Status) -> bool {
+    status.attempts > 0 || matches!(status.phase, PhaseName::Stuck | PhaseName::Quarantined)
+}

@@ -1,0 +1,186 @@
+//! Applies the leader's decisions about rollouts.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use super::{
+    Governor, Rollout, StagedChange, Trial,
+    change::{Kind, Loss},
+};
+use crate::{
+    model::{
+        id::{Revision, Uid},
+        inherit,
+        object::Object,
+        staging::{Advance, Step},
+        state::State,
+    },
+    store::{Applied, Store},
+};
+
+type Touched = BTreeMap<Uid, Option<Object>>;
+
+fn rewritten(node: &Object, index: Revision, cfg: State) -> Object {
+    Object { revision: index, generation: node.generation + 1, ..node.with_cfg(cfg) }
+}
+
+impl Rollout {
+    /// Ends a change. Its nodes that are still held get it later, without stages.
+    fn finish(&mut self, index: usize) {
+        let done = mem::take(&mut self.changes[index]);
+        for (uid, Trial { name, verdict, .. }) in done.trials {
+            match verdict.failure {
+                Some(why) => drop(self.tolerated.insert(name, why)),
+                None => drop(self.exposed.insert(uid)),
+            }
+        }
+        let kind = if done.kind == Kind::Undo { Kind::Undo } else { Kind::Proven };
+        let is_rest = |it: &StagedChange| it.kind == kind && it.trials.is_empty() && !it.is_empty();
+        let place = self.changes.iter().position(is_rest).unwrap_or(index);
+        let rest = &mut self.changes[place];
+        (rest.write, rest.kind) = (rest.write.max(done.write), kind);
+        rest.waiting.extend(done.waiting);
+        Arc::make_mut(&mut rest.units).extend(done.units.iter().cloned());
+    }
+
+    /// Starts the trials of a node, for each change that it waits for.
+    fn release(&mut self, index: Revision, held: &Arc<Object>, reverts: bool) {
+        let uid = held.uid;
+        let mut trials = self.changes.iter().filter_map(|it| it.trials.get(&uid));
+        let had_failed = trials.any(|it| it.verdict.failure.is_some());
+        self.tolerated.remove(&held.key.name);
+        for change in &mut self.changes {
+            match change.trials.get(&uid).and_then(|it| it.loss) {
+                Some(Loss::Hidden) => change.withdraw(uid),
+                Some(Loss::Corrected) => drop(change.trials.remove(&uid)),
+                None => {}
+            }
+        }
+        for change in self.changes.iter_mut().filter(|it| it.waiting.contains(&uid)) {
+            let previous = change.exposed.get(&uid).cloned().flatten();
+            let previous = reverts.then(|| previous.unwrap_or_else(|| held.clone()));
+            change.stop_waiting(uid);
+            change.returned.remove(&uid);
+            let trial = Trial { had_failed, previous, ..Trial::new(index, held.key.name.clone()) };
+            // A failure that cannot recover stands.
+            if !change.trials.get(&uid).is_some_and(|it| it.is_final) {
+                change.trials.insert(uid, trial);
+            }
+        }
+    }
+}
+
+impl Store {
+    pub(in crate::store) fn advance(&mut self, index: Revision, advance: &Advance) -> Applied {
+        if advance.sequence != self.staging.sequence {
+            return self.applied(self.revision, Vec::new());
+        }
+        self.staging.sequence += 1;
+        self.progress_level_3(advance);
+        let (governors, mut touched) = (self.governors(), Touched::new());
+        let without = |node: &Object, paths: &[&str]| {
+            Some(rewritten(node, index, node.cfg.filtered(|it| !paths.contains(&it.as_str()))))
+        };
+        for (uid, revision) in &advance.cleaned {
+            let node = self.objects.get(uid).filter(|node| node.revision == *revision);
+            touched.extend(
+                node.map(|node| (*uid, without(node, &[inherit::FORMER, inherit::DEPARTURES]))),
+            );
+        }
+        for step in &advance.steps {
+            self.step(step);
+        }
+        for uid in &advance.release {
+            let held = self.staging.held.remove(uid);
+            let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
+            touched.insert(*uid, without(&node, &[inherit::HELD_BY]));
+            self.release_node(index, (&held, &node), &governors);
+        }
+        for step in advance.steps.iter().filter(|it| it.reverts) {
+            self.revert(index, step, &governors, &mut touched);
+        }
+        if self.staging.is_migrated {
+            self.tidy_rollouts();
+        }
+        let changes = self.lay(touched);
+        self.applied(if changes.is_empty() { self.revision } else { index }, changes)
+    }
+
+    fn step(&mut self, step: &Step) {
+        let Some(rollout) = self.staging.rollouts.get_mut(&step.policy) else { return };
+        let Some(change) = rollout.changes.get_mut(step.change) else { return };
+        change.progress = step.progress;
+        for (uid, verdict) in &step.verdicts {
+            if let Some(trial) = change.trials.get_mut(uid) {
+                trial.verdict = verdict.clone();
+            }
+        }
+        if step.progress.is_done {
+            rollout.finish(step.change);
+        }
+    }
+
+    fn release_node(
+        &mut self,
+        index: Revision,
+        (held, node): (&Arc<Object>, &Object),
+        governors: &[Governor],
+    ) {
+        for policy in governors {
+            let covers = policy.covers(held) || policy.covers(node);
+            if !self.staging.is_migrated {
+                if covers {
+                    self.release_level_3(index, policy.uid, node.uid);
+                }
+            } else if let Some(rollout) = self.staging.rollouts.get_mut(&policy.uid) {
+                for change in rollout.changes.iter_mut().filter(|_| !covers) {
+                    change.stop_waiting(node.uid);
+                }
+                rollout.release(index, held, policy.reverts());
+            }
+        }
+    }
+
+    /// Holds the nodes of a failed change on their previous state again. Cfg keeps the change.
+    fn revert(
+        &mut self,
+        index: Revision,
+        step: &Step,
+        governors: &[Governor],
+        touched: &mut Touched,
+    ) {
+        let Some(policy) = governors.iter().find(|it| it.uid == step.policy) else { return };
+        let rollout = self.staging.rollouts.get_mut(&step.policy);
+        let Some(change) = rollout.and_then(|it| it.changes.get_mut(step.change)) else { return };
+        let failures = change
+            .trials
+            .values()
+            .filter_map(|it| Some((it.name.clone(), it.verdict.failure.clone()?)));
+        (change.reverted, change.progress) = (failures.collect(), <_>::default());
+        let tried = change.trials.iter().filter(|it| !it.1.is_final);
+        let tried = tried.map(|(uid, it)| (*uid, it.previous.clone()));
+        let exposed = change.exposed.iter().map(|(uid, it)| (*uid, it.clone()));
+        for (uid, previous) in tried.chain(exposed).collect::<Vec<_>>() {
+            let Some((previous, node)) = previous.zip(self.objects.get(&uid).cloned()) else {
+                continue;
+            };
+            // It also loses the other changes that it has got since.
+            let is_later = |it: &Trial| it.revision > previous.revision && !it.is_final;
+            for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
+                if change.trials.get(&uid).is_some_and(is_later) {
+                    change.trials.remove(&uid);
+                    change.waiting.insert(uid);
+                    change.returned.insert(uid);
+                }
+                change.exposed.remove(&uid);
+            }
+            let enforced = self.staging.held.get(&uid).unwrap_or(&node).clone();
+            let previous = self.with_decisions(&previous, &node);
+            let held =
+                previous.with_cfg(self.with_departures(index, &enforced, &previous.cfg, true));
+            let mut cfg = self.with_departures(index, &previous, &node.cfg, false);
+            cfg.put(inherit::HELD_BY, Some(policy.name.as_str().into()));
+            self.staging.held.insert(uid, Arc::new(held));
+            touched.insert(uid, Some(rewritten(&node, index, cfg)));
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! One distinct change: values that a write gives to the same nodes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use crate::model::{
+    id::{Name, Revision, Uid},
+    object::Object,
+    path::Path,
+    staging::{RolloutProgress, Verdict},
+};
+
+/// A path of a node's effective Cfg; the profile that sets it, or `None` for the node itself; and
+/// whether it gets a value, or loses it.
+pub(super) type Unit = (Path, Option<Name>, bool);
+
+/// How much a change has to prove.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    /// It passes the stages of its policy.
+    #[default]
+    Candidate,
+    /// The same for all changes of a write together, if none of them has all of its nodes.
+    Whole,
+    /// It has passed them, but some nodes were frozen or disconnected.
+    Proven,
+    /// It returns nodes to an earlier state, whatever stages, pauses and windows say.
+    Undo,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct StagedChange {
+    /// The revision of its write. A correction has that of the write which it corrects.
+    pub(crate) write: Revision,
+    pub(crate) kind: Kind,
+    pub(super) units: Arc<BTreeSet<Unit>>,
+    /// For each profile that it changes: the version from before, if there was one.
+    pub(super) proven: BTreeMap<Name, Option<String>>,
+    /// The held nodes that have yet to get it.
+    pub(crate) waiting: OrdSet<Uid>,
+    /// The nodes that have it.
+    pub(crate) trials: OrdMap<Uid, Trial>,
+    /// The waiting nodes that run a version which it replaces, each with its
+    /// [`previous`](Trial::previous) state.
+    pub(crate) exposed: OrdMap<Uid, Option<Arc<Object>>>,
+    pub(crate) progress: RolloutProgress,
+    /// The errors for which its nodes have returned to their previous state, by node.
+    pub(crate) reverted: BTreeMap<Name, String>,
+    /// The nodes that a revert has taken it from. One that is disconnected may still have it.
+    pub(crate) returned: OrdSet<Uid>,
+}
+
+/// A node that has a change.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Trial {
+    /// The revision at which it was released.
+    pub(crate) revision: Revision,
+    pub(crate) name: Name,
+    pub(crate) verdict: Verdict,
+    /// Whether it has failed and no longer has the change, so that it cannot recover.
+    pub(crate) is_final: bool,
+    /// Whether it had already failed on another change.
+    pub(crate) had_failed: bool,
+    /// Whether it loses the change when it is next released.
+    pub(super) loss: Option<Loss>,
+    /// With `onFailure: revert`: what it enforced before.
+    pub(crate) previous: Option<Arc<Object>>,
+}
+
+/// Why a node will no longer have a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Loss {
+    /// A value of its own is corrected.
+    Corrected,
+    /// Its labels or other values take away what other nodes are to get.
+    Hidden,
+}
+
+/// The older of two versions of a profile. `None` is the time before it existed.
+pub(super) fn older<'a>(one: Option<&'a str>, other: Option<&'a str>) -> Option<&'a str> {
+    std::cmp::min_by_key(one, other, |id| (*id)?.rsplit('@').next()?.parse::<u64>().ok())
+}
+
+impl Trial {
+    pub(super) fn new(revision: Revision, name: Name) -> Self {
+        let (verdict, is_final, had_failed, loss, previous) = <_>::default();
+        Self { revision, name, verdict, is_final, had_failed, loss, previous }
+    }
+}
+
+impl StagedChange {
+    /// Whether it passes the stages of its policy.
+    pub(crate) fn is_staged(&self) -> bool {
+        matches!(self.kind, Kind::Candidate | Kind::Whole)
+    }
+
+    pub(crate) fn is_undo(&self) -> bool {
+        self.kind == Kind::Undo
+    }
+
+    /// Whether no node has it or waits for it. A profile's failure stands for nodes that join.
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+            && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
+    }
+
+    /// The revision at which the latest of the nodes that it may have broken got it.
+    pub(crate) fn blamed_since(&self) -> Option<Revision> {
+        let failed = self.trials.values().filter(|it| it.verdict.failure.is_some());
+        failed.filter(|it| !it.had_failed).map(|it| it.revision).max()
+    }
+
+    pub(super) fn previous_nodes(&self) -> impl Iterator<Item = &Arc<Object>> {
+        let tried = self.trials.values().map(|it| &it.previous);
+        tried.chain(self.exposed.values()).flatten()
+    }
+
+    pub(super) fn has_path(&self, path: &Path) -> bool {
+        self.units.range((path.clone(), None, false)..).next().is_some_and(|it| it.0 == *path)
+    }
+
+    pub(super) fn stop_waiting(&mut self, node: Uid) {
+        self.waiting.remove(&node);
+        self.exposed.remove(&node);
+    }
+
+    /// A node that has lost the change proves nothing any more, but its failure stands.
+    pub(super) fn withdraw(&mut self, node: Uid) {
+        match self.trials.get_mut(&node) {
+            Some(trial) if trial.verdict.failure.is_some() => trial.is_final = true,
+            Some(trial) if trial.verdict.lost_since.is_some() => {
+                trial.verdict.failure = Some("it disconnected after the change".to_owned());
+                trial.is_final = true;
+            }
+            _ => drop(self.trials.remove(&node)),
+        }
+    }
+
+    /// Takes the proven versions of its profiles from another change, where those are older.
+    pub(super) fn inherit_proven(&mut self, earlier: &Self) {
+        for (profile, version) in &mut self.proven {
+            if let Some(other) = earlier.proven.get(profile) {
+                *version = older(version.as_deref(), other.as_deref()).map(str::to_owned);
+            }
+        }
+    }
+
+    /// Goes on without the nodes that have failed. Those that were reverted get it again.
+    pub(super) fn forget_failures(&mut self) {
+        let healthy = self.trials.iter().filter(|it| it.1.verdict.failure.is_none());
+        self.trials = healthy.map(|(uid, it)| (*uid, it.clone())).collect();
+        (self.reverted, self.returned) = <_>::default();
+    }
+
+    /// Takes in the nodes of another change, which are then proven anew.
+    pub(super) fn absorb(&mut self, other: Self) {
+        Arc::make_mut(&mut self.units).extend(other.units.iter().cloned());
+        self.waiting.extend(other.waiting);
+        self.reverted.extend(other.reverted);
+        for (profile, version) in other.proven {
+            self.proven.entry(profile).or_insert(version);
+        }
+        self.trials.extend(other.trials);
+        for node in self.trials.keys().copied().collect::<Vec<_>>() {
+            self.withdraw(node);
+        }
+        (self.kind, self.progress) = <_>::default();
+    }
+}

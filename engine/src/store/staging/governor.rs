@@ -1,0 +1,82 @@
+//! The limits that govern a rollout: those of its policy, and those that the policy had before a
+//! write changed or deleted it together with something else.
+
+use std::time::Duration;
+
+use crate::{
+    model::{
+        id::{Name, Uid},
+        manifest::NODE_KIND,
+        object::Object,
+    },
+    store::{
+        Store,
+        policy::{Policy, Stage},
+    },
+};
+
+/// One or two versions of a policy. A rollout obeys each of them.
+#[derive(Debug)]
+pub struct Governor {
+    /// The policy.
+    pub uid: Uid,
+    /// Its name.
+    pub name: Name,
+    pub(crate) versions: Vec<Policy>,
+}
+
+impl Governor {
+    pub(crate) fn covers(&self, node: &Object) -> bool {
+        self.versions.iter().any(|it| it.covers(node))
+    }
+
+    pub(crate) fn reverts(&self) -> bool {
+        self.versions.iter().any(|it| it.limits.reverts)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.versions.iter().filter_map(|it| it.limits.deadline).min()
+    }
+
+    /// How many nodes it selects.
+    pub(crate) fn total(&self, store: &Store) -> u32 {
+        if self.versions.len() == 1 && store.rules.policy(self.uid) == self.versions.first() {
+            return store.rules.total(self.uid);
+        }
+        let count = store.of_kind(NODE_KIND).filter(|it| self.covers(it)).count();
+        count.try_into().unwrap_or(u32::MAX)
+    }
+
+    /// The stages of all versions, smallest first.
+    pub(crate) fn stages(&self, total: u32) -> Vec<Stage> {
+        let mut lists = self.versions.iter().filter_map(|it| it.limits.staged.as_ref());
+        let mut all = lists.next().cloned().unwrap_or_default();
+        for stage in lists.flatten() {
+            if !all.contains(stage) {
+                let size = stage.most.at_least(total);
+                let place = all.iter().position(|it| it.most.at_least(total) > size);
+                all.insert(place.unwrap_or(all.len()), *stage);
+            }
+        }
+        all
+    }
+}
+
+impl Store {
+    /// The policies with `scope: all`, and the deleted ones whose rollout is under way.
+    pub fn governors(&self) -> Vec<Governor> {
+        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_deref());
+        let mut all: Vec<Governor> = Vec::new();
+        for policy in self.staging_policies().cloned().chain(guards.flat_map(Policy::read)) {
+            match all.iter_mut().find(|it| it.uid == policy.uid) {
+                Some(known) => known.versions.push(policy),
+                None => all.push(Governor {
+                    uid: policy.uid,
+                    name: policy.name.clone(),
+                    versions: vec![policy],
+                }),
+            }
+        }
+        all
+    }
+}

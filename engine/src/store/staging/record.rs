@@ -1,0 +1,375 @@
+//! Sorts what a write does to held nodes into distinct changes, and says what becomes of the
+//! earlier ones.
+//!
+//! | the write | an earlier change |
+//! |---|---|
+//! | gives all of its nodes a new version of a resource | loses that, and ends with its last one |
+//! | takes it from a waiting node | no longer waits for that node |
+//! | takes it from a node that has it | loses that proof, but keeps a failure |
+//! | gives it to one more node | waits for that node too |
+//! | does anything else | stays as it is |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
+
+use super::{
+    Rollout, StagedChange,
+    change::{Kind, Loss, Unit},
+    difference::{Difference, distinct, is_context, paths, resource_of},
+    hold::Moved,
+    undo::{self, Edit, Edits},
+};
+use crate::{
+    model::{
+        command::Op,
+        id::{Name, Revision, Uid},
+        inherit, resource,
+    },
+    store::{Change, Store},
+};
+
+/// Most changes that one policy keeps apart. Beyond that, the oldest two become one.
+const CHANGES_MAX: usize = 256;
+
+/// Records one write.
+pub(super) struct Recorder<'a> {
+    store: &'a mut Store,
+    changes: &'a [Change],
+    /// The policy and the write that it undoes.
+    undone: Option<(Uid, Revision)>,
+    /// The profiles that it writes.
+    profiles: BTreeMap<&'a Name, Edit>,
+}
+
+/// The nodes of one policy that a write changes.
+type Nodes<'a> = BTreeMap<Uid, (&'a Moved, &'a Rc<Difference>)>;
+
+impl<'a> Recorder<'a> {
+    pub(super) fn new(store: &'a mut Store, changes: &'a [Change], undo: Option<&Op>) -> Self {
+        let written = changes.iter().filter(|it| store.catalog.is_profile(&it.object().key.kind));
+        let profiles = written.map(|it| (&it.object().key.name, Edit::of(it))).collect();
+        let undone = if let Some(Op::Undo { rollout, .. }) = undo { *rollout } else { None };
+        Self { store, changes, undone, profiles }
+    }
+
+    /// `joined` has the new nodes that are held on proven profiles.
+    pub(super) fn record(self, moved: &[Moved], joined: &[Moved]) {
+        let differences = self.store.differences(moved);
+        let mut by_policy: BTreeMap<Uid, Nodes<'_>> =
+            self.undone.iter().map(|it| (it.0, Nodes::new())).collect();
+        for node in moved.iter().zip(&differences) {
+            for policy in &node.0.policies {
+                by_policy.entry(*policy).or_default().insert(node.0.after.uid, node);
+            }
+        }
+        for (policy, nodes) in by_policy {
+            let mut rollout = self.store.staging.rollouts.remove(&policy).unwrap_or_default();
+            self.add(policy, &mut rollout, &nodes);
+            self.store.staging.rollouts.insert(policy, rollout);
+            self.store.staging.sequence += 1;
+        }
+        for Moved { before, after, policies, .. } in joined {
+            let units = self.store.units(before, after);
+            let staging = &mut *self.store.staging;
+            staging.sequence += 1;
+            let rollouts = staging.rollouts.iter_mut().filter(|it| policies.contains(it.0));
+            for change in rollouts.flat_map(|it| &mut it.1.changes) {
+                if units.iter().flat_map(|it| &it.1).any(|it| change.proven.contains_key(it)) {
+                    change.waiting.insert(after.uid);
+                }
+            }
+        }
+    }
+
+    fn add(&self, policy: Uid, rollout: &mut Rollout, nodes: &Nodes<'_>) {
+        if rollout.changes.iter().all(|it| it.trials.is_empty() && !it.is_staged()) {
+            (rollout.exposed, rollout.tolerated) = <_>::default();
+        }
+        let undone = self.undone.filter(|it| it.0 == policy).map(|it| it.1);
+        let mut ended: Vec<_> =
+            rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
+        rollout.changes.extend(ended.iter().filter_map(|it| self.remainder(it)));
+        let alike = self.follow(rollout, nodes);
+        let (mut new, mut writes) = (distinct(&alike), BTreeSet::from_iter(undone));
+        for change in &mut new {
+            change.proven = self.proven(change, nodes);
+        }
+        let touched: BTreeSet<&Unit> = nodes.values().flat_map(|it| &it.1.touched).collect();
+        rollout.changes.retain_mut(|old| {
+            let had_units = !old.units.is_empty();
+            let is_corrected = self.correct(old, &touched, nodes);
+            writes.extend(is_corrected.then_some(old.write));
+            for change in new.iter_mut().filter(|_| is_corrected) {
+                inherit_from(change, old);
+            }
+            let ends = old.units.is_empty() && had_units;
+            ended.extend(ends.then(|| old.clone()));
+            !ends
+        });
+        self.mark_losses(&mut rollout.changes, nodes);
+        // A later version of a profile has all that an earlier one has.
+        for old in &ended {
+            rollout.changes.iter_mut().for_each(|it| it.inherit_proven(old));
+        }
+        // A correction is undone together with what it corrects.
+        let (revision, mut edits) = (self.store.revision, Edits::new());
+        let write = writes.first().copied().unwrap_or(revision);
+        for earlier in writes.iter().filter_map(|it| rollout.edits.remove(it)) {
+            undo::append(&mut edits, earlier);
+        }
+        undo::append(&mut edits, self.edits(policy, &touched, nodes));
+        let is_undo = undone.is_some() || !writes.is_empty() && edits.values().all(Edit::is_empty);
+        for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
+            change.write = write;
+        }
+        rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
+        for change in new {
+            rollout.changes.push(if is_undo && !self.uncovers(&change, &ended) {
+                StagedChange { write, kind: Kind::Undo, proven: BTreeMap::new(), ..change }
+            } else {
+                StagedChange { write, ..change }
+            });
+        }
+        while rollout.changes.len() > CHANGES_MAX {
+            let second = rollout.changes.remove(1);
+            rollout.changes[0].absorb(second);
+        }
+        rollout.edits.insert(write, if is_undo { Edits::new() } else { edits });
+        rollout.revision = revision;
+    }
+
+    /// What is left of an undone change, if other writes give its paths to the same nodes. Its
+    /// failures then stand.
+    fn remainder(&self, undone: &StagedChange) -> Option<StagedChange> {
+        let (store, mut units) = (&*self.store, BTreeSet::new());
+        let mut still_waits = |uid: &&Uid| {
+            let both = store.staging.held.get(*uid).zip(store.object(**uid));
+            let mut pending = both.map(|(old, new)| store.units(old, new)).unwrap_or_default();
+            pending.retain(|it| undone.has_path(&it.0) && !is_context(&it.0));
+            units.extend(pending.iter().cloned());
+            !pending.is_empty()
+                && !undone.exposed.contains_key(*uid)
+                && !undone.returned.contains(*uid)
+        };
+        let waiting: imbl::OrdSet<Uid> =
+            undone.waiting.iter().filter(&mut still_waits).copied().collect();
+        (undone.is_staged() && !waiting.is_empty()).then(|| StagedChange {
+            waiting,
+            units: Arc::new(units),
+            ..undone.clone()
+        })
+    }
+
+    /// Whether an undo uncovers other values on a node that never had what it takes back.
+    fn uncovers(&self, change: &StagedChange, ended: &[StagedChange]) -> bool {
+        let never_had = |node: &Uid| {
+            let has_had =
+                |it: &StagedChange| it.exposed.contains_key(node) || it.returned.contains(node);
+            ended.iter().any(|it| it.waiting.contains(node) && !has_had(it))
+        };
+        let node =
+            change.waiting.iter().find(|it| never_had(it)).and_then(|it| self.store.object(*it));
+        node.map(|it| self.store.effective(it)).is_some_and(|node| {
+            let is_mark = |path: &str| {
+                resource::split(path).is_some_and(|(prefix, key)| {
+                    key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
+                })
+            };
+            !change.units.iter().all(|it| is_mark(it.0.as_str()))
+        })
+    }
+
+    /// Whether a node gets a value of its own that another node of a change has.
+    fn repeats(&self, change: &StagedChange, node: Uid, path: &str) -> bool {
+        let value = |uid: &Uid| self.store.object(*uid)?.cfg.get(path);
+        let mut others = change.trials.keys().chain(&change.waiting).filter(|it| **it != node);
+        others.next().is_some_and(|it| value(it).is_some() && value(it) == value(&node))
+    }
+
+    /// Updates for which nodes the earlier changes wait. Returns the nodes by what is new for them.
+    fn follow(
+        &self,
+        rollout: &mut Rollout,
+        nodes: &Nodes<'_>,
+    ) -> BTreeMap<BTreeSet<Unit>, Vec<Uid>> {
+        let mut groups: Vec<(&Rc<Difference>, Vec<Uid>)> = Vec::new();
+        let mut places = BTreeMap::new();
+        for (uid, (_, difference)) in nodes {
+            let place = *places.entry(Rc::as_ptr(difference)).or_insert(groups.len());
+            groups.extend((place == groups.len()).then(|| (*difference, Vec::new())));
+            groups[place].1.push(*uid);
+        }
+        let mut alike = BTreeMap::<_, Vec<Uid>>::new();
+        for (difference, uids) in groups {
+            let (touched, mut new) = (paths(&difference.touched), difference.pending.clone());
+            for change in &mut rollout.changes {
+                let is_gained = |unit: &&Unit| match unit.1 {
+                    _ if is_context(&unit.0) || !touched.contains(&unit.0) => false,
+                    Some(_) => !self.replaces(unit),
+                    None => {
+                        !rewrites_all(change, nodes)
+                            && self.repeats(change, uids[0], unit.0.as_str())
+                    }
+                };
+                let shared: Vec<Unit> =
+                    change.units.intersection(&difference.pending).cloned().collect();
+                let gained: Vec<&Unit> = shared.iter().filter(is_gained).collect();
+                // One that has the change already is losing it.
+                let is_tried = uids.iter().any(|it| change.trials.contains_key(it));
+                if change.is_staged() && !gained.is_empty() && !is_tried {
+                    change.waiting.extend(uids.iter().copied());
+                    new.retain(|it| !gained.contains(&it));
+                } else if shared.is_empty() {
+                    for uid in &uids {
+                        change.stop_waiting(*uid);
+                    }
+                }
+                // Whatever no change covers is new, even if this write has not touched it.
+                if uids.iter().all(|it| change.waiting.contains(it)) {
+                    new.retain(|it| touched.contains(&it.0) || !change.units.contains(it));
+                }
+            }
+            if !new.is_empty() {
+                alike.entry(new).or_default().extend(uids);
+            }
+        }
+        alike
+    }
+
+    /// Whether the write gives the profile of a unit a new version of its resource.
+    fn replaces(&self, (path, source, _): &Unit) -> bool {
+        let prefix = format!("/node{}", resource_of(path));
+        source.as_ref().and_then(|it| self.profiles.get(it)).is_some_and(|edit| {
+            let [old, new] = [&edit.before, &edit.after].map(|it| it.as_ref().map(|it| &it.cfg));
+            old.map(|it| (it.section(&prefix), it.get(inherit::MODE)))
+                != new.map(|it| (it.section(&prefix), it.get(inherit::MODE)))
+        })
+    }
+
+    /// Takes from an earlier change the resources that the write replaces. Returns whether it does.
+    fn correct(
+        &self,
+        old: &mut StagedChange,
+        touched: &BTreeSet<&Unit>,
+        nodes: &Nodes<'_>,
+    ) -> bool {
+        let has_all = rewrites_all(old, nodes);
+        let rewritten: BTreeSet<_> = touched.iter().map(|it| (resource_of(&it.0), &it.1)).collect();
+        let is_replaced = |unit: &Unit| {
+            self.replaces(unit)
+                || has_all
+                    && !is_context(&unit.0)
+                    && rewritten.contains(&(resource_of(&unit.0), &unit.1))
+                    && (unit.1.is_none() || old.waiting.is_empty())
+        };
+        // Any new version of its profile is a reason to try a reverted change again.
+        let is_retried = !old.reverted.is_empty()
+            && old.units.iter().flat_map(|it| &it.1).any(|it| self.profiles.contains_key(it));
+        let rest: BTreeSet<Unit> =
+            old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
+        let is_corrected = rest.len() < old.units.len() || is_retried;
+        if is_corrected {
+            old.units = Arc::new(rest);
+            old.reverted.clear();
+        }
+        // New inputs of a template are a change of their own, but correct nothing.
+        let is_stale = |it: &Unit| has_all && is_context(&it.0) && touched.contains(it);
+        if old.units.iter().any(is_stale) {
+            Arc::make_mut(&mut old.units).retain(|it| !is_stale(it));
+        }
+        is_corrected && old.is_staged()
+    }
+
+    /// Marks the nodes from which the write takes an earlier change. If one loses only some of its
+    /// resources, those become a change of their own, which needs another canary.
+    fn mark_losses(&self, changes: &mut Vec<StagedChange>, nodes: &Nodes<'_>) {
+        for (uid, (Moved { before, .. }, difference)) in nodes {
+            let is_tried =
+                |it: &StagedChange| it.kind == Kind::Candidate && it.trials.contains_key(uid);
+            let indexes = (0..changes.len()).filter(|it| is_tried(&changes[*it]));
+            for index in indexes.collect::<Vec<_>>() {
+                let old = &mut changes[index];
+                let lost = difference
+                    .touched
+                    .iter()
+                    .map(|it| &it.0)
+                    .filter(|it| old.has_path(it) && !is_context(it));
+                let lost: BTreeSet<&str> = lost.map(resource_of).collect();
+                if lost.is_empty() {
+                    continue;
+                }
+                let (gone, rest): (BTreeSet<Unit>, BTreeSet<Unit>) =
+                    old.units.iter().cloned().partition(|it| lost.contains(resource_of(&it.0)));
+                let other = (!rest.is_empty())
+                    .then(|| StagedChange { units: Arc::new(rest), ..old.clone() });
+                // A value that only this node had says nothing about the others.
+                let is_shared = |(path, source, _): &Unit| {
+                    let mut others = old.waiting.iter().filter_map(|it| self.store.object(*it));
+                    source.is_some()
+                        || others
+                            .any(|it| it.cfg.get(path.as_str()) == before.cfg.get(path.as_str()))
+                };
+                let touched = paths(&difference.touched);
+                let is_hidden = gone.iter().filter(|it| touched.contains(&it.0)).any(is_shared);
+                old.units = Arc::new(gone);
+                // If it returns to what it enforces, it keeps the change.
+                let loses = difference.pending.iter().any(|it| old.has_path(&it.0));
+                if let Some(trial) = old.trials.get_mut(uid) {
+                    trial.loss =
+                        loses.then_some(if is_hidden { Loss::Hidden } else { Loss::Corrected });
+                }
+                changes.extend(other);
+            }
+        }
+    }
+
+    /// The versions that the written profiles of a change had before.
+    fn proven(&self, change: &StagedChange, nodes: &Nodes<'_>) -> BTreeMap<Name, Option<String>> {
+        let sources: BTreeSet<&Name> = change.units.iter().flat_map(|it| &it.1).collect();
+        let version = |name: &Name| {
+            let mut ids = nodes.values().flat_map(|it| it.0.before.cfg.texts(inherit::PROFILES));
+            ids.find(|it| it.split('@').next() == Some(name.as_str())).map(str::to_owned)
+        };
+        let written = sources.into_iter().filter(|it| self.profiles.contains_key(it));
+        written.map(|it| (it.clone(), version(it))).collect()
+    }
+
+    /// The objects by which the write changes the nodes of a policy, and that policy.
+    fn edits(&self, policy: Uid, touched: &BTreeSet<&Unit>, nodes: &Nodes<'_>) -> Edits {
+        let sources: BTreeSet<&Name> = touched.iter().flat_map(|it| &it.1).collect();
+        let is_inherited = |name: &Name| {
+            let versions = nodes.values().flat_map(|it| [&it.0.before, &it.0.after]);
+            let mut ids = versions.flat_map(|it| it.cfg.texts(inherit::PROFILES));
+            sources.contains(name) || ids.any(|it| it.split('@').next() == Some(name.as_str()))
+        };
+        let is_part = |change: &&Change| {
+            let object = change.object();
+            nodes.contains_key(&object.uid)
+                || object.uid == policy && change.before().is_some()
+                || self.store.catalog.is_profile(&object.key.kind) && is_inherited(&object.key.name)
+        };
+        let edits =
+            self.changes.iter().filter(is_part).map(|it| (it.object().key.clone(), Edit::of(it)));
+        edits.filter(|it| !it.1.is_empty()).collect()
+    }
+}
+
+/// A correction goes first to the nodes that have the earlier version, and reverts to before that.
+fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
+    let tried = old.trials.iter().map(|(uid, it)| (*uid, it.previous.clone()));
+    for (uid, previous) in tried.chain(old.exposed.clone()) {
+        if new.waiting.contains(&uid) {
+            new.exposed.entry(uid).or_insert(previous);
+        }
+    }
+    new.inherit_proven(old);
+}
+
+/// Whether a write changes all nodes of an earlier change.
+fn rewrites_all(change: &StagedChange, nodes: &Nodes<'_>) -> bool {
+    let tried = change.trials.iter().filter(|it| !it.1.is_final).map(|it| it.0);
+    change.waiting.iter().chain(tried).all(|it| nodes.contains_key(it))
+}

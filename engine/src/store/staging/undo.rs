@@ -1,0 +1,151 @@
+//! Takes back what a rollout has written, path by path, and keeps what others have written since.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::{Rollout, StagedChange};
+use crate::{
+    model::{
+        command::{Op, Txn},
+        id::{Revision, Uid},
+        inherit,
+        object::{Object, ObjectRef},
+    },
+    store::{
+        Change, Store,
+        history::{Past, Unrestorable, rollback},
+    },
+};
+
+/// An object before and after one or more writes; `None` where it does not exist.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Edit {
+    pub(super) before: Version,
+    pub(super) after: Version,
+}
+
+type Version = Option<Arc<Object>>;
+
+pub(super) type Edits = OrdMap<ObjectRef, Edit>;
+
+/// Why a rollout cannot be undone.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unundoable {
+    /// It has written too many objects.
+    #[error(transparent)]
+    TooMany(#[from] Unrestorable),
+    /// A later write has changed the same thing.
+    #[error("nothing was undone, because a later write has changed {what}{object}")]
+    Conflict {
+        /// The object.
+        object: ObjectRef,
+        /// A path or a label, with ` of `; empty for the whole object.
+        what: String,
+    },
+}
+
+impl Edit {
+    pub(super) fn of(change: &Change) -> Self {
+        let after = Some(change.object()).filter(|it| !it.deleting);
+        let after = after.filter(|_| matches!(change, Change::Put { .. })).cloned();
+        Self { before: change.before().cloned(), after }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        is_same(self.before.as_ref(), self.after.as_ref())
+    }
+}
+
+fn is_same(one: Option<&Arc<Object>>, other: Option<&Arc<Object>>) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => one.has_same_own_values(other),
+        _ => one.is_none() && other.is_none(),
+    }
+}
+
+/// Does to `onto` what leads from `from` to `to`. Also returns the first thing that `onto` has
+/// changed in another way.
+fn carry(from: &Version, to: &Version, onto: &Version) -> (Version, Option<String>) {
+    let [was, is] = [from, to].map(|it| is_same(it.as_ref(), onto.as_ref()));
+    let (Some(from), Some(to), Some(onto)) = (from, to, onto) else {
+        let stays = is_same(from.as_ref(), to.as_ref());
+        return (if stays { onto } else { to }.clone(), (!stays && !was && !is).then(String::new));
+    };
+    let (mut next, mut conflict) = (Object::clone(onto), None);
+    let paths =
+        from.cfg.iter().chain(to.cfg.iter()).map(|it| it.0).filter(|it| !inherit::is_recorded(it));
+    let mut paths = Vec::from_iter(paths.collect::<BTreeSet<_>>());
+    // Removals come first, as a value may take the place of a subtree.
+    paths.sort_by_key(|it| to.cfg.get(it.as_str()).is_some());
+    for path in paths.iter().map(|it| it.as_str()) {
+        let [old, new, now] = [from, to, onto].map(|it| it.cfg.get(path));
+        if old != new && now != new {
+            conflict = conflict.or_else(|| (now != old).then(|| format!("{path} of ")));
+            next.cfg.put(path, new.cloned());
+        }
+    }
+    for label in from.labels.keys().chain(to.labels.keys()) {
+        let [old, new, now] = [from, to, onto].map(|it| it.labels.get(label));
+        if old != new && now != new {
+            conflict = conflict.or_else(|| (now != old).then(|| format!("the label {label} of ")));
+            next.labels.remove(label);
+            next.labels.extend(new.map(|it| (label.clone(), it.clone())));
+        }
+    }
+    (Some(Arc::new(next)), conflict)
+}
+
+/// Adds later edits to earlier ones. What was written between the two is part of neither.
+pub(super) fn append(all: &mut Edits, later: Edits) {
+    for (key, mut edit) in later {
+        if let Some(earlier) = all.get(&key) {
+            let between = carry(&earlier.before, &earlier.after, &edit.before).0;
+            edit = Edit {
+                after: carry(&edit.before, &edit.after, &between).0,
+                before: carry(&earlier.after, &earlier.before, &edit.before).0,
+            };
+        }
+        all.insert(key, edit);
+    }
+}
+
+impl Rollout {
+    /// The write to undo: the one that has failed, or else is paused, or else the latest.
+    fn undone_write(&self) -> Option<Revision> {
+        let rank = |it: &&StagedChange| {
+            (!it.reverted.is_empty(), it.blamed_since(), it.progress.awaits_resume, it.write)
+        };
+        let open = self.changes.iter().filter(|it| it.is_staged()).max_by_key(rank);
+        open.map(|it| it.write).or(self.edits.keys().next_back().copied())
+    }
+}
+
+impl Store {
+    /// The transaction that takes back the latest rollout of a policy. Deleted nodes stay deleted.
+    pub fn undo_rollout(&self, policy: Uid) -> Result<Txn, Unundoable> {
+        let rollout = self.staging.rollouts.get(&policy).cloned().unwrap_or_default();
+        let write = rollout.undone_write();
+        let edits = write.and_then(|it| rollout.edits.get(&it).cloned());
+        let edits = edits.unwrap_or_else(|| self.edits_level_3(&rollout));
+        let mut targets = Vec::new();
+        for (key, Edit { before, after }) in &edits {
+            let now = self.find(key).cloned();
+            if now.is_none() && key.is_node() || now.as_ref().is_some_and(|it| !self.shows(it)) {
+                continue;
+            }
+            match carry(after, before, &now) {
+                (_, Some(what)) => return Err(Unundoable::Conflict { object: key.clone(), what }),
+                (target, None) => targets.push((key.clone(), target)),
+            }
+        }
+        let past = Past::of(targets.into_iter().collect());
+        let mut txn = rollback(&past, self, Vec::new(), |it| self.shows(it))?;
+        if let Some(Op::Undo { to, rollout, .. }) = txn.ops.last_mut() {
+            *to = write.map(|it| Revision::new(it.get().saturating_sub(1)));
+            *rollout = write.map(|it| (policy, it));
+        }
+        Ok(txn)
+    }
+}
