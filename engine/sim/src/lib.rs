@@ -8,6 +8,8 @@ pub mod groups;
 #[cfg(any(test, feature = "worlds"))]
 pub mod invariants;
 #[cfg(any(test, feature = "worlds"))]
+pub mod rollouts;
+#[cfg(any(test, feature = "worlds"))]
 mod world;
 
 #[cfg(any(test, feature = "worlds"))]

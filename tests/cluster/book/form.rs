@@ -50,9 +50,10 @@ const MANUAL: &str = "packaging/manual";
 const SLURM: &str = "tests/cluster/slurm/example.sh";
 const RACK: &str = "tests/cluster/book/rack.rs";
 /// Why no test types a block that has a line which begins like this.
-const NOT_RUN: [(&str, &str); 21] = [
+const NOT_RUN: [(&str, &str); 22] = [
     ("benches/images/", "it needs nginx and wrk, or a quarter of an hour"),
     (".ci/run", "it runs this test"),
+    ("KRAKEN_ROLLOUT_SEEDS", "it takes minutes; the tests run 300 seeds"),
     ("PROPTEST_CASES", "it takes a quarter of an hour; the tests run 256 cases"),
     ("apt-get", "it changes the machine"),
     ("benches/site/run.py", "tests/cluster/bench.rs runs it in small"),

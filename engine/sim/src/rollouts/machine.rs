@@ -1,0 +1,132 @@
+//! A machine with its agent. A version is a number and a word that says how it behaves.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kraken_engine::{
+    model::{
+        dsc::{Dsc, Observed, Stamp},
+        id::{Name, Revision},
+        link::LINK_PATH,
+        mutation::Lane,
+        object::Object,
+        path::Path,
+        status::{PhaseName, Status},
+    },
+    store::Store,
+};
+
+use super::millis;
+
+/// After how many seconds a member notices that a link is lost.
+pub(super) const NOTICE: u64 = 4;
+/// After how many seconds a late or a cutting version does its harm.
+const LATE: u64 = 11;
+
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct Machine {
+    /// The versions that it runs.
+    pub(super) running: BTreeSet<String>,
+    /// Since when it runs them.
+    started: u64,
+    /// Whether it is harmed by them right now.
+    pub(super) is_harmed: bool,
+    /// Since when it is cut off, by a version or by the network.
+    pub(super) cut_since: Option<u64>,
+    /// Until when the network is down for it.
+    pub(super) down_until: u64,
+    /// Whether somebody works at its console, which gives it a link whatever it runs.
+    pub(super) has_console: bool,
+    /// Whether there is a Cfg for it that it has not got.
+    pub(super) is_behind: bool,
+    session: u64,
+    revision: Revision,
+    is_frozen: bool,
+    /// Its phase, and since when it has that.
+    phase: Option<(PhaseName, u64)>,
+    /// What the leader has of it.
+    pub(super) reported: Arc<Dsc>,
+    last: Option<(Status, bool, u64)>,
+}
+
+impl Machine {
+    pub(super) fn runs(&self, behaviour: &str) -> bool {
+        self.running.iter().any(|it| it.ends_with(behaviour))
+    }
+
+    /// Whether it runs a version that does harm sooner or later.
+    pub(super) fn is_bad(&self) -> bool {
+        self.running.iter().any(|it| !it.ends_with("good"))
+    }
+
+    pub(super) fn reports_failure(&self) -> bool {
+        self.last.as_ref().is_some_and(|it| it.0.attempts > 0 && it.0.revision == self.revision)
+    }
+
+    /// One second. `parent` is `None` while there is no leader.
+    pub(super) fn work(&mut self, now: u64, parent: Option<(&Store, &Arc<Object>)>) {
+        let is_cut = self.runs("cuts") && now >= self.started + LATE && !self.has_console;
+        if is_cut || now < self.down_until {
+            self.cut_since.get_or_insert(now);
+        } else if self.cut_since.take().is_some() {
+            self.session += 1;
+        }
+        if let Some((store, node)) =
+            parent.filter(|it| self.cut_since.is_none() && it.1.revision != self.revision)
+        {
+            let enforced = store.enforced(node);
+            let versions = enforced.cfg.iter().filter(|it| it.0.as_str().ends_with("/version"));
+            let running = versions.map(|it| it.1.to_string()).collect();
+            (self.revision, self.is_frozen) = (node.revision, node.frozen.is_some());
+            if !self.is_frozen && running != self.running {
+                (self.running, self.started) = (running, now);
+            }
+        }
+        self.is_behind = parent.map_or(self.is_behind, |it| it.1.revision != self.revision);
+        let crashes =
+            self.runs("crashes") && now > self.started && (now - self.started).is_multiple_of(LATE);
+        self.is_harmed = is_cut || crashes || self.runs("fails");
+        let phase = match () {
+            () if self.is_frozen => PhaseName::Frozen,
+            () if now == self.started => PhaseName::InFlight,
+            () if self.runs("fails") => PhaseName::BackingOff,
+            () => PhaseName::Converged,
+        };
+        // It recovers from a crash before the leader looks.
+        let since = self.phase.filter(|it| it.0 == phase && !crashes).map_or(now, |it| it.1);
+        self.phase = Some((phase, since));
+        if parent.is_some() {
+            self.report(phase, since, now);
+        }
+    }
+
+    fn report(&mut self, phase: PhaseName, since: u64, now: u64) {
+        let is_failing = phase == PhaseName::BackingOff;
+        let (step, reason, reason_code, waits_for, next_retry) = <_>::default();
+        let status = Status {
+            phase,
+            revision: self.revision,
+            since: millis(since),
+            attempts: is_failing.into(),
+            last_error: is_failing.then(|| "it fails".to_owned()),
+            step,
+            reason,
+            reason_code,
+            waits_for,
+            next_retry,
+        };
+        let said = self.last.as_ref().filter(|_| self.cut_since.is_some()).map(|it| it.0.clone());
+        let is_up = self.cut_since.is_none_or(|it| now < it + NOTICE);
+        let next = (said.unwrap_or(status), is_up, self.session);
+        if self.last.as_ref() == Some(&next) {
+            return;
+        }
+        let link = (Path::constant(LINK_PATH), Some(if is_up { "UP" } else { "DOWN" }.into()));
+        let mut dsc = Dsc::new();
+        for (path, value) in next.0.to_values(Lane::Itself).into_iter().chain([link]) {
+            let stamp = Stamp { ms: self.session + 1, counter: 0, writer: Name::constant("m1") };
+            dsc.merge(path, Observed { value, stamp, seen_at: millis(now) });
+        }
+        (self.reported, self.last) = (Arc::new(dsc), Some(next));
+    }
+}

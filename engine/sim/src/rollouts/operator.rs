@@ -1,0 +1,288 @@
+//! What an operator and the network do, and what must hold after an undo and at the end.
+
+use std::collections::BTreeSet;
+
+use kraken_engine::{
+    decide::staging::is_pending,
+    model::{
+        command::{Command, Op, Target, Targets},
+        id::{Name, Uid},
+        inherit::PROFILE_KIND,
+        manifest::NODE_KIND,
+        object::{Labels, ObjectRef},
+        path::Path,
+        state::State,
+    },
+    store::policy::POLICY_KIND,
+};
+
+use super::{BAKE, NODES, World};
+use crate::chance::Chance;
+
+const BEHAVIOURS: [&str; 6] = ["good", "good", "good", "fails", "crashes", "cuts"];
+/// Each with its selector. All have the things `a` and `b`, but `base`, which has `c` and `d`.
+const PROFILES: [(&str, &str); 3] = [("web", "role=web"), ("db", "role=db"), ("base", "role")];
+const ROLES: [&str; 3] = ["web", "db", "typo"];
+
+/// A new version: its profile, one of the two things there, and its behaviour.
+type Edit = (usize, bool, &'static str);
+
+/// Nodes are chosen by a number, modulo their count.
+#[derive(Debug, Clone)]
+pub(super) enum Step {
+    Wait(u64),
+    Edit(Vec<Edit>),
+    /// The same write also deletes the policy. The next one brings it back.
+    Prune(Edit),
+    /// The same write also takes the stages out of the policy. The next one brings them back.
+    Loosen(Edit),
+    RenamePolicy,
+    /// A value of the node's own, which hides that of a profile or not.
+    Set(usize, bool),
+    Unset(usize),
+    Label(usize, &'static str),
+    Join(&'static str),
+    Delete(usize),
+    Freeze(usize),
+    Thaw,
+    Resume,
+    Undo,
+    Unplug(usize, u64),
+    /// There is no leader for so long, and the next one starts from a snapshot.
+    LoseLeader(u64),
+}
+
+impl Step {
+    pub(super) fn draw(chance: &mut Chance) -> Self {
+        let number = |chance: &mut Chance, below: u64| {
+            usize::try_from(chance.between(1, below) - 1).unwrap_or_default()
+        };
+        let edit = |chance: &mut Chance| {
+            (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 6)])
+        };
+        let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
+        match chance.between(0, 25) {
+            0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
+            7..=11 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
+            12 => Self::Prune(edit(chance)),
+            13 => Self::Loosen(edit(chance)),
+            14 => Self::RenamePolicy,
+            15 => Self::Set(node, chance.percent(50)),
+            16 => Self::Label(node, role),
+            17 => Self::Join(role),
+            18 => Self::Delete(node),
+            19 => Self::Freeze(node),
+            20 => Self::Thaw,
+            21 => Self::Resume,
+            22 => Self::Undo,
+            23 => Self::Unplug(node, chance.between(1, 2 * BAKE)),
+            24 => Self::Unset(node),
+            _ => Self::LoseLeader(chance.between(1, 2 * BAKE)),
+        }
+    }
+}
+
+fn key(kind: &'static str, name: &str) -> ObjectRef {
+    ObjectRef::of_fleet(kind, Name::constant(name))
+}
+
+fn state(values: &[(&str, &str)]) -> State {
+    let mut state = State::new();
+    for (path, value) in values {
+        state.put(path, Some((*value).into()));
+    }
+    state
+}
+
+fn merge(object: ObjectRef, values: &[(&str, &str)]) -> Op {
+    Op::Merge { target: Target::One(object), set: state(values), unset: Vec::new() }
+}
+
+fn role(name: &str) -> Labels {
+    [(Name::constant("role"), name.to_owned())].into()
+}
+
+impl World {
+    fn new_node(&self, number: u64, name: &str) -> Op {
+        let object = key(NODE_KIND, &format!("n{}", self.index * 10 + number));
+        Op::Put { object, labels: Some(role(name)), owner: None, cfg: State::new() }
+    }
+
+    fn new_policy(&self) -> Op {
+        let canary = format!("1 {BAKE}s{}", if self.rules.pauses { ", 1 pause" } else { "" });
+        let on_failure = if self.rules.reverts { "revert" } else { "stop" };
+        let cfg = state(&[("/scope", "all"), ("/canary", &canary), ("/onFailure", on_failure)]);
+        Op::Put {
+            object: key(POLICY_KIND, &format!("p{}", self.index)),
+            labels: None,
+            owner: None,
+            cfg,
+        }
+    }
+
+    fn policy(&self) -> ObjectRef {
+        let live = self.store.of_kind(POLICY_KIND).next();
+        live.map_or_else(|| key(POLICY_KIND, "none"), |it| it.key.clone())
+    }
+
+    fn edit(&mut self, (profile, is_first, behaviour): Edit) -> Op {
+        let thing = [["b", "a"], ["d", "c"]][profile / 2][usize::from(is_first)];
+        let (path, version) =
+            (format!("/node/things/{thing}/version"), self.judge.version(behaviour));
+        merge(key(PROFILE_KIND, PROFILES[profile].0), &[(&path, &version)])
+    }
+
+    fn all_good(&mut self) -> Vec<Op> {
+        (0..2 * PROFILES.len()).map(|it| self.edit((it / 2, it % 2 == 0, "good"))).collect()
+    }
+
+    pub(super) fn set_up(&mut self) -> Result<(), String> {
+        let profile = |(name, selector)| Op::Put {
+            object: key(PROFILE_KIND, name),
+            labels: None,
+            owner: None,
+            cfg: state(&[("/selector", selector)]),
+        };
+        let mut ops = Vec::from(PROFILES.map(profile));
+        ops.extend(self.all_good());
+        ops.extend((0..NODES).map(|it| self.new_node(it as u64, ROLES[it % 2])));
+        self.write(ops)?;
+        self.judge.exempt_all();
+        self.write(vec![self.new_policy()])?;
+        self.pass(2)
+    }
+
+    fn node(&self, number: usize) -> Option<(Uid, ObjectRef)> {
+        let all: Vec<_> = self.store.of_kind(NODE_KIND).filter(|it| !it.deleting).collect();
+        all.get(number % all.len().max(1)).map(|it| (it.uid, it.key.clone()))
+    }
+
+    fn resume(&mut self) -> Result<(), String> {
+        self.judge.resume();
+        let mut all = self.store.governors().into_iter();
+        all.try_for_each(|it| self.apply(Command::Pause { policy: it.name, is_paused: false }))
+    }
+
+    pub(super) fn take(&mut self, step: &Step) -> Result<(), String> {
+        if !is_pending(&self.store) {
+            self.judge.exempt_all();
+        }
+        let delete = |object| Op::Delete { object, force: true };
+        match *step {
+            Step::Wait(seconds) => self.pass(seconds),
+            Step::Edit(ref edits) => {
+                let ops = edits.iter().map(|it| self.edit(*it)).collect();
+                self.write(ops)
+            }
+            Step::Prune(edit) => {
+                let ops = vec![self.edit(edit), delete(self.policy())];
+                self.write(ops)?;
+                self.write(vec![self.new_policy()])
+            }
+            Step::Loosen(edit) => {
+                let (object, unset) = (self.policy(), vec![Path::constant("/canary")]);
+                let cfg = self.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
+                let loosen =
+                    Op::Merge { target: Target::One(object.clone()), set: State::new(), unset };
+                let ops = vec![self.edit(edit), loosen];
+                self.write(ops)?;
+                self.pass(3)?;
+                self.write(vec![Op::Put { object, labels: None, owner: None, cfg }])
+            }
+            Step::RenamePolicy => self.write(vec![delete(self.policy()), self.new_policy()]),
+            Step::Join(name) => self.write(vec![self.new_node(0, name)]),
+            Step::Thaw => self.apply(Command::Thaw { targets: Targets::All }),
+            Step::Resume => self.resume(),
+            Step::Undo => self.undo(),
+            Step::LoseLeader(seconds) => {
+                let bytes = rmp_serde::to_vec_named(&self.store).map_err(|it| it.to_string())?;
+                self.store = rmp_serde::from_slice(&bytes).map_err(|it| it.to_string())?;
+                self.watched_since = self.now + seconds;
+                self.pass(seconds)
+            }
+            Step::Set(node, _)
+            | Step::Unset(node)
+            | Step::Label(node, _)
+            | Step::Delete(node)
+            | Step::Freeze(node)
+            | Step::Unplug(node, _) => self.node(node).map_or(Ok(()), |it| self.take_on(it, step)),
+        }
+    }
+
+    fn take_on(&mut self, (uid, object): (Uid, ObjectRef), step: &Step) -> Result<(), String> {
+        match *step {
+            Step::Set(_, hides) => {
+                let path = if hides { "/things/a/version" } else { "/things/own/version" };
+                let version = self.judge.version("good");
+                self.write(vec![merge(object, &[(path, &version)])])
+            }
+            Step::Label(_, name) => self.write(vec![Op::Label {
+                target: Target::One(object),
+                set: role(name),
+                unset: Vec::new(),
+            }]),
+            Step::Unset(_) => {
+                let (target, unset) = (Target::One(object), vec![Path::constant("/things")]);
+                self.write(vec![Op::Merge { target, set: State::new(), unset }])
+            }
+            Step::Delete(_) => self.write(vec![Op::Delete { object, force: true }]),
+            Step::Unplug(_, seconds) => {
+                self.machines.entry(uid).or_default().down_until = self.now + seconds;
+                Ok(())
+            }
+            _ => self.apply(Command::Freeze { targets: Targets::Names(vec![object.name]) }),
+        }
+    }
+
+    /// The versions in Cfg, each after its number.
+    fn declared(&self) -> BTreeSet<(u64, String)> {
+        let values = self.store.objects().flat_map(|it| it.cfg.iter());
+        let versions =
+            values.filter(|it| it.0.as_str().ends_with("/version")).map(|it| it.1.to_string());
+        versions.filter_map(|it| Some((it.split(' ').next()?.parse().ok()?, it))).collect()
+    }
+
+    /// An undo brings back no version that is newer than one which it takes away.
+    fn undo(&mut self) -> Result<(), String> {
+        let (before, live) = (self.declared(), self.policy());
+        let policy = self.store.governors().pop().filter(|it| it.name == live.name);
+        let Some(Ok(txn)) = policy.map(|it| self.store.undo_rollout(it.uid)) else { return Ok(()) };
+        // It may delete or restore the policy, whose own versions this does not follow.
+        if txn.preconditions.iter().any(|it| it.object.kind.as_str() == POLICY_KIND) {
+            return Ok(());
+        }
+        self.apply(Command::Txn(txn))?;
+        let after = self.declared();
+        let (gone, back) = (before.difference(&after).max(), after.difference(&before).max());
+        if gone.is_some() && back > gone {
+            return Err(format!("exact undo: it has replaced {gone:?} by {back:?}"));
+        }
+        Ok(())
+    }
+
+    /// When the faults end, a good version of everything reaches all machines.
+    pub(super) fn settle(&mut self) -> Result<(), String> {
+        self.apply(Command::Thaw { targets: Targets::All })?;
+        for machine in self.machines.values_mut() {
+            machine.down_until = 0;
+        }
+        self.pass(3 * BAKE)?;
+        let ops = self.all_good();
+        self.write(ops)?;
+        self.machines.values_mut().for_each(|it| it.has_console = true);
+        for _ in 0..40 {
+            self.pass(BAKE + 5)?;
+            if !is_pending(&self.store) {
+                break;
+            }
+            self.resume()?;
+        }
+        match self.machines.values().find(|it| it.is_bad()) {
+            _ if is_pending(&self.store) => {
+                Err("progress: a good version does not finish".to_owned())
+            }
+            Some(it) => Err(format!("progress: a machine still runs {:?}", it.running)),
+            None => Ok(()),
+        }
+    }
+}
