@@ -165,6 +165,32 @@ async fn a_held_node_keeps_its_previous_state_over_restarts() -> Result<()> {
     cluster.pass()
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_crashes_or_misses_its_deadline_is_reverted() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "reverts").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_keeps_later_writes_and_a_prune_keeps_its_guard() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "exact_undo").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_change_reaches_no_other_node_by_an_undo_or_a_new_policy() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "second_sources").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_canary_that_is_lost_with_the_leader_stops_its_rollout() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 3)).await?;
+    scenario(&cluster, "canary_bakes").await?;
+    cluster.kill9("m1")?;
+    cluster.kill9("n1")?;
+    cluster.start_node("m1")?;
+    scenario(&cluster, "lost_canary_stops").await?;
+    cluster.pass()
+}
+
 /// Runs a scenario of `machines.sh` in namespaces of its own.
 async fn on_machines(name: &str) -> Result<()> {
     let debian = Path::new(ROOT).join("target/site/debian");

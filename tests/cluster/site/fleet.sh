@@ -495,4 +495,5 @@ upgraded_agent() {
 }
 
 source "$(dirname "$0")/resources.sh"
+source "$(dirname "$0")/rollouts.sh"
 "$@"

@@ -1,0 +1,132 @@
+# shellcheck shell=bash
+# Scenarios of fleet.sh: changes that stop, and go back.
+
+# staged LIMITS
+staged() {
+  kraken label 'n[1-3]' role=app
+  app good 'exec sleep 300'
+  converged 'n[1-3]'
+  kraken apply -f - <<<"{kind: policy, name: app, cfg: {selector: role=app, scope: all, $1}}"
+}
+
+# app CONTENT SCRIPT [FILES]
+app() { profile app role=app "files: {conf: {content: $1}, ${3:-}}, services: {app: {command: sh, args: [-c, '$2']}}"; }
+others_hold() { holds n2 conf "$1" && holds n3 conf "$1"; }
+
+reverts() {
+  staged 'canary: 1 20s, onFailure: revert, deadline: 10m'
+  echo mine | tee n{1,2,3}/"$FILES"/old
+  app bad 'sleep 3; exit 1' 'old: {content: ours}, new: {content: ours}'
+  soon says 'Stopped*n1: reverted' kraken rollout status
+  soon holds n1 conf good
+  soon holds n1 old mine
+  soon test ! -e "n1/$FILES/new"
+  others_hold good
+  says 'policy app is Stopped; the change was reverted after it failed on n1' kraken events --type rollout
+  says 'kraken_rollout_state{policy="app",state="Stopped"} 1' kraken_metrics
+  says 'nothing to change' app bad 'sleep 3; exit 1' 'old: {content: ours}, new: {content: ours}'
+
+  kraken set policy/app canary='1 2s'
+  app better 'exec sleep 301' 'old: {content: ours}'
+  kraken rollout status --wait
+  others_hold better
+  holds n1 old ours
+
+  kraken set policy/app deadline=3s
+  kraken set profile/app node/execs/slow/apply='["sleep", "20"]'
+  soon says 'reverted: it has not converged by the deadline' kraken rollout status
+  kraken rollout undo
+  converged 'n[1-3]'
+}
+
+kraken_metrics() { curl -fsS "$URL/metrics"; }
+
+exact_undo() {
+  staged 'canary: 1 pause'
+  echo mine >"n1/$FILES/old"
+  app bad /no/such/program 'old: {content: ours}'
+  soon says Stopped kraken rollout status
+  soon holds n1 old ours
+  app bad /no/such/program
+  kraken set n3 files/note/{state=PRESENT,content=later}
+  kraken set profile/app node/vars/note=later
+  kraken freeze n1
+  kraken thaw n1
+  others_hold good
+  kraken rollout undo
+  soon holds n1 conf good
+  soon holds n1 old mine
+  soon says Paused kraken rollout status
+  kraken rollout resume
+  converged 'n[1-3]'
+  holds n3 note later
+  says later kraken get profile app -o yaml
+
+  # The same write deletes the policy.
+  kraken label policy/app kraken.set=site
+  echo '{kind: profile, name: extra, cfg: {priority: 1, selector: role=app, node: {files: {conf: {content: typo}}}}}' >site.yaml
+  kraken apply -f site.yaml --set-name site --prune --yes
+  fails Paused kraken rollout status --wait
+  others_hold good
+  kraken label profile/extra owner=ann
+  exits 4 'nothing was undone*has changed profile extra' kraken rollout undo
+  kraken label profile/extra owner-
+  kraken rollout undo
+  converged 'n[1-3]'
+  holds n1 conf good
+  kraken get policy app
+}
+
+# A failed change has a second way to the other nodes.
+second_sources() {
+  local node
+  staged 'canary: 1 2s'
+  stays_stopped() { soon says Stopped kraken rollout status && sleep 4 && others_hold good; }
+  for node in n1 n2 n3; do kraken set $node files/conf/content=bad services/app/command=/no/such; done
+  stays_stopped
+  kraken rollout undo
+  soon holds n1 conf good
+  stays_stopped
+  kraken set 'n[2-3]' files- services-
+  converged 'n[1-3]'
+  kraken rollout status --wait
+
+  kraken set 'n[1-3]' files/conf/content=bad services/app/command=/no/such
+  soon says Stopped kraken rollout status
+  kraken set profile/app node/{files/conf/content=bad,services/app/command=/no/such}
+  kraken rollout undo
+  stays_stopped
+  kraken apply -f - <<<'{kind: policy, name: two, cfg: {selector: role=app, scope: all, canary: 1 2s}}'
+  kraken delete -k policy app
+  stays_stopped
+  app good 'exec sleep 300'
+  converged 'n[1-3]'
+  kraken rollout status --wait
+
+  # The first node by name does not read the variable.
+  kraken label 'n[2-3]' reads=yes
+  kraken set profile/app node/vars/word=old
+  profile reader reads=yes 'files: {word: {template: "{{ vars.word }}"}}'
+  converged 'n[1-3]'
+  kraken set policy/two canary='1 pause'
+  kraken set profile/app node/vars/word=new
+  fails Paused kraken rollout status --wait
+  holds n2 word new
+  holds n3 word old
+}
+
+canary_bakes() {
+  staged 'canary: 1 25s'
+  app new 'exec sleep 300'
+  soon says Baking kraken rollout status
+}
+
+lost_canary_stops() {
+  soon says 'Stopped*n1: it disconnected after the change' kraken rollout status
+  others_hold good
+  kraken delete n1 --force
+  says 'Stopped*n1: it disconnected' kraken rollout status
+  kraken rollout undo
+  kraken rollout status --wait
+  others_hold good
+}
