@@ -88,7 +88,7 @@ impl Store {
             return Cow::Borrowed(rollout.map_or(&[], |it| &it.changes));
         }
         let rollout = rollout.cloned().unwrap_or_default();
-        let progress = RolloutProgress { is_done: false, ..rollout.progress };
+        let progress = rollout.progress;
         let mut latest = StagedChange { write: rollout.revision, progress, ..<_>::default() };
         let mut earlier = StagedChange { kind: Kind::Proven, ..latest.clone() };
         earlier.progress = RolloutProgress::default();
@@ -133,14 +133,15 @@ impl Store {
                 let (stages, progress) = (policy.stages(policy.total(self)), &mut change.progress);
                 let last = progress.stage.checked_sub(1).and_then(|it| stages.get(it));
                 progress.stage -= usize::from(last.is_some_and(|it| it.then != Then::Pause));
-                progress.bakes_until = Millis::ZERO;
+                (progress.bakes_until, progress.is_done) = (Millis::ZERO, false);
             }
             let edits = [(old.revision, self.edits_level_3(&old))].into();
             let Rollout { revision, exposed, is_paused, .. } = old;
             let new = Rollout { revision, exposed, is_paused, changes, edits, ..<_>::default() };
-            rollouts.extend((!self.staging.is_unused()).then_some((policy.uid, new)));
+            rollouts.insert(policy.uid, new);
         }
-        self.staging.sequence += u64::from(!self.staging.is_unused());
+        // Snapshots leave out a staging that is unused, and would lose the flag.
+        self.staging.sequence += 1;
         (self.staging.rollouts, self.staging.is_migrated) = (rollouts, true);
     }
 }

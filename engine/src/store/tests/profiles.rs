@@ -37,11 +37,15 @@ fn profile(content: &str) -> Op {
 }
 
 fn fleet(nodes: usize) -> Fleet {
+    fleet_at(LEVEL, nodes)
+}
+
+fn fleet_at(level: u32, nodes: usize) -> Fleet {
     let mut fleet = Fleet::new();
     let files = resource::extension("files").path(PathSpec::input("/files/*/content", Type::Text));
     let manifests =
         vec![inherit::manifest(), policy::manifest(), Manifest::new("file").extension(files)];
-    fleet.try_command(Command::Raise { level: LEVEL }).unwrap();
+    fleet.try_command(Command::Raise { level }).unwrap();
     fleet.try_command(Command::Declare { manifests }).unwrap();
     fleet.apply_txn((1..=nodes).map(|n| put("node", &format!("n{n}"), &[])).collect());
     fleet
@@ -183,4 +187,40 @@ fn a_decision_from_before_a_write_releases_nothing() {
     fleet.apply_txn(vec![profile("2")]);
     fleet.try_command(Command::Advance(Box::new(stale))).unwrap();
     assert_eq!(enforced(&fleet), "0000");
+}
+
+#[test]
+fn a_rollout_from_level_3_goes_on_and_releases_nobody_early() {
+    for (canary, reports, expected) in [
+        ("1 pause", "cccc", "1000"),
+        ("1", "fccc", "1000"),
+        ("1 1h", "cccc", "1000"),
+        ("1", "ccc-", "1110"),
+    ] {
+        let mut fleet = fleet_at(3, 4);
+        fleet.apply_txn(vec![profile("0")]);
+        let policy = put("policy", "all", &[("/scope", "all"), ("/canary", canary)]);
+        fleet.apply_txn(vec![policy, profile("1")]);
+        assert_eq!(roll(&mut fleet, reports, 0), expected, "{canary}");
+        fleet.try_command(Command::Raise { level: LEVEL }).unwrap();
+        assert_eq!(roll(&mut fleet, reports, 2), expected, "{canary}");
+        fleet.try_command(Command::Pause { policy: name("all"), is_paused: false }).unwrap();
+        assert_eq!(roll(&mut fleet, "cccc", 4), "1111", "{canary}");
+    }
+}
+
+#[test]
+fn a_member_that_starts_from_a_snapshot_counts_decisions_as_the_others_do() {
+    let sequence = |reloads: bool| {
+        let mut fleet = fleet(1);
+        fleet.apply_txn(vec![put("policy", "all", &[("/scope", "all")])]);
+        if reloads {
+            reload(&mut fleet);
+        }
+        let step = Advance { sequence: fleet.store.staging().sequence, ..Advance::default() };
+        fleet.try_command(Command::Advance(Box::new(step))).unwrap();
+        fleet.apply_txn(vec![profile("0")]);
+        fleet.store.staging().sequence
+    };
+    assert_eq!(sequence(true), sequence(false));
 }
