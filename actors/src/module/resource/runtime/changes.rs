@@ -175,9 +175,11 @@ impl Core {
     }
 
     /// Records an instance that is already as declared. Without that, repairing it later would
-    /// count as creating it.
+    /// count as creating it. An absent one is not recorded, as another module may have removed it
+    /// only for a moment.
     pub(super) async fn adopt(&self, instance: &Instance, seen: &Observation) {
         if instance.is_enforced
+            && (instance.is_present || self.of.process)
             && !self.ledger.covers(&self.claim(instance))
             && self.compare(instance, seen).is_equal()
             && let Err(why) = self.save(instance, seen).await
