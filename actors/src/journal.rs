@@ -5,7 +5,7 @@
 //! what was remembered and nothing else: that is said, and tried again.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, ErrorKind, Write as _},
     path::PathBuf,
@@ -18,15 +18,18 @@ use kraken_engine::{
         Fleet,
         journal::{self, Remembered},
     },
-    model::{dsc::Dsc, id::Uid},
+    model::{boot::BOOT_ID, dsc::Dsc, id::Uid, value::Value},
 };
 use kraken_os::atomic_file;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::{dirty::Dirty, state::StateHandle, task};
 
 /// How often what has changed is written.
 const EVERY: Duration = Duration::from_secs(5);
+/// How long changes are collected before they are checked for a new boot.
+const BOOTS_EVERY: Duration = Duration::from_millis(100);
 /// Bytes that may be appended however little the whole takes.
 const APPENDED_MIN: u64 = 1 << 20;
 /// The file, and what one becomes that cannot be read.
@@ -64,9 +67,10 @@ pub(crate) async fn start(folder: PathBuf, state: StateHandle, stop: Cancellatio
 }
 
 async fn keep(mut book: Book, changed: Dirty<Uid>, state: StateHandle) {
+    let mut boots = Boots::default();
     loop {
-        tokio::time::sleep(EVERY).await;
-        let uids = changed.take();
+        let uids;
+        (uids, boots) = gather(&changed, &state, boots).await;
         if uids.is_empty() && book.file.is_some() {
             continue;
         }
@@ -86,6 +90,46 @@ async fn keep(mut book: Book, changed: Dirty<Uid>, state: StateHandle) {
         });
         let Ok(written) = written.await else { return };
         book = written;
+    }
+}
+
+/// Collects the objects that change until the next write is due. A new boot makes it due at once:
+/// a node without a known boot counts as one that runs no jobs, and may be switched off.
+async fn gather(
+    changed: &Dirty<Uid>,
+    state: &StateHandle,
+    mut boots: Boots,
+) -> (BTreeSet<Uid>, Boots) {
+    let (due, mut all) = (Instant::now() + EVERY, BTreeSet::new());
+    while Instant::now() < due && timeout_at(due, changed.marked()).await.is_ok() {
+        tokio::time::sleep(BOOTS_EVERY).await;
+        let uids = changed.take();
+        all.extend(&uids);
+        let check = move |fleet: &Fleet| (boots.update(fleet, &uids), boots);
+        let has_new_boot;
+        (has_new_boot, boots) = state.read(check).await.unwrap_or_default();
+        if has_new_boot {
+            break;
+        }
+    }
+    (all, boots)
+}
+
+/// The last known boot id of each node.
+#[derive(Default)]
+struct Boots(BTreeMap<Uid, Value>);
+
+impl Boots {
+    /// Records the boots of these objects, and returns whether any is new.
+    fn update(&mut self, fleet: &Fleet, uids: &BTreeSet<Uid>) -> bool {
+        let mut is_new = false;
+        for uid in uids {
+            match fleet.all_seen().get(uid).and_then(|dsc| dsc.value(BOOT_ID)) {
+                Some(boot) => is_new |= self.0.insert(*uid, boot.clone()).as_ref() != Some(boot),
+                None => drop(self.0.remove(uid)),
+            }
+        }
+        is_new
     }
 }
 
