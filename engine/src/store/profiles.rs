@@ -21,7 +21,6 @@ pub(super) use self::profile::Profile;
 use super::part::Part;
 use crate::{
     model::{
-        command::Op,
         id::{Name, Revision},
         inherit::{self, PROFILE_KIND},
         object::{Labels, Object},
@@ -195,8 +194,7 @@ impl Store {
         let (catalog, mut cfg) = (self.catalog.clone(), cfg.clone());
         let Some(schema) = catalog.node_schema() else { return cfg };
         cfg.put(inherit::DEPARTURES, None);
-        let undo = is_undo.then(|| Op::Undo { to: None, former: Vec::new(), rollout: None });
-        let mut departures = departures::Departures::new(schema, index, undo.as_slice());
+        let mut departures = departures::Departures::new(schema, index, &[]).undoing(is_undo);
         let id = departures.after(&mut self.profiles, Some(enforced), enforced, &cfg);
         cfg.put(inherit::DEPARTURES, id.ok().flatten());
         cfg

@@ -52,6 +52,11 @@ impl<'a> Departures<'a> {
         Self { schema, revision, is_undo, back_to, former, had, known: BTreeMap::new() }
     }
 
+    /// Says whether resources that leave get their originals back.
+    pub(super) fn undoing(self, is_undo: bool) -> Self {
+        Self { is_undo, ..self }
+    }
+
     /// The nodes on which a rollback restores resources that have left earlier.
     pub(super) fn nodes_with_former(&self) -> impl Iterator<Item = Uid> {
         self.had.keys().copied()
