@@ -7,6 +7,7 @@
 pub(crate) mod applications;
 mod groups;
 mod network;
+mod originals;
 mod policies;
 mod power;
 mod profiles;

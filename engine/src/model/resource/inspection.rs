@@ -47,6 +47,9 @@ pub struct Comparison {
     /// What the change would not achieve, such as a start that fails.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The warning that an undo cannot restore it, as the node may have lost its original.
+    #[serde(default)]
+    pub missing_original: Option<String>,
     /// Why it cannot be compared.
     pub error: Option<String>,
 }

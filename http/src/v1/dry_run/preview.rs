@@ -168,7 +168,8 @@ fn describe(cfg: &State, answer: Answer) -> Vec<String> {
         if prefix.starts_with("/services/") && found.warnings.is_empty() && found.state.is_none() {
             continue;
         }
-        let remarks = [found.differences, found.warnings].concat();
+        let remarks =
+            [found.differences, Vec::from_iter(found.missing_original), found.warnings].concat();
         let text = match found.error {
             Some(why) => format!("unknown: {why}"),
             None if remarks.is_empty() => "nothing to change".to_owned(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
+    fleet::Fleet,
     model::{
         command::{Command, Op, Target},
         id::{Revision, Uid},
@@ -19,10 +20,11 @@ use kraken_engine::{
 };
 use tokio::time::timeout;
 
-use super::{Edit, Scope, Write, of_write};
+use super::{Edit, Scope, Write, of_write, originals};
 use crate::{
     problem::Problem,
     request::call::{Call, Done},
+    v1::comparisons::Asker,
     wire::offload::offload,
 };
 
@@ -78,7 +80,15 @@ async fn propose_and_compare(
         Some(store) if store.revision() >= done.revision => Some(store),
         _ => read(Consistency::Linearizable).await,
     };
-    let warnings = offload(move || Some(of_write(&scope, &before?, &after?))).await;
+    let seen =
+        if scope.is_undo { call.shared.api.state.read(Fleet::all_dsc).await.ok() } else { None };
+    let asker = Asker::of(call);
+    let collect = move || {
+        let (before, after) = (before?, after?);
+        let lost = seen.map(|seen| originals::missing(asker, (&before, &after), &seen));
+        Some([of_write(&scope, &before, &after), lost.unwrap_or_default()].concat())
+    };
+    let warnings = offload(collect).await;
     let unchecked = "the write succeeded, but this member could not check it for warnings; see \
                      `kraken history` and `kraken why`";
     Ok((done, warnings.ok().flatten().unwrap_or_else(|| vec![unchecked.to_owned()])))

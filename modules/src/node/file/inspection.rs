@@ -127,7 +127,7 @@ impl Keeper {
     fn compare(&self, target: &Target) -> Result<Comparison, Error> {
         let mut result =
             if target.is_released { Comparison::default() } else { self.compare_declared(target)? };
-        result.warnings.extend(self.folder.missing_original(target));
+        result.missing_original = self.folder.missing_original(target);
         for revert in self.folder.reverts(target) {
             let Some(it) = self.folder.restoration(&target.name, &revert)? else {
                 result.warnings.push(unreachable(&revert));

@@ -75,7 +75,7 @@ impl Core {
             {
                 result = Comparison::failed(why);
             }
-            result.warnings.extend(self.missing_original(instance));
+            result.missing_original = self.missing_original(instance);
             results.insert(instance.prefix.clone(), result);
         }
         if is_plan && !changing.is_empty() {
