@@ -1,29 +1,31 @@
 //! The module `units`: systemd units, and their restart after a change of their files.
 
+mod health;
 mod links;
 mod record;
 mod systemd;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use futures_util::future::join_all;
 use kraken_actors::module::{
     Resource,
     resource::{
         Actual, Instance, Refresh, ResourceType, Result, Saved, Setting, Values, roster::names,
     },
 };
-use kraken_engine::model::{manifest::Type, resource};
-use tokio::time::sleep;
+use kraken_engine::model::{
+    manifest::Type,
+    resource::{self, PROCESSES_MAX},
+};
 
 use self::{
+    health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check},
     links::Links,
     record::{Inputs, Record, Records},
     systemd::{Unit, drop_ins, load, show, show_one, start, systemctl},
 };
 use super::{config_file, name, observe_alone, validate, values};
-
-/// How long a unit must stay up. Starting one of `Type=simple` succeeds even if it exits at once.
-const PROBATION: Duration = Duration::from_secs(1);
 
 pub(super) struct Units {
     records: Records,
@@ -48,14 +50,6 @@ fn is_declared(beside: &Instance, unit: &str) -> bool {
         cfg.text(&format!("{prefix}name")).unwrap_or(key) == unit
             && resource::is_enforced(cfg, &prefix)
     })
-}
-
-async fn check_stays_up(desired: &Instance) -> Result {
-    let started = show_one(name(desired)).await?;
-    sleep(PROBATION).await;
-    let later = show_one(name(desired)).await?;
-    let is_up = later.is_active() && later.get("InvocationID") == started.get("InvocationID");
-    if is_up { Ok(()) } else { with_hint("it did not stay up", desired) }
 }
 
 fn lacks_section(drop_in: &str) -> bool {
@@ -88,6 +82,11 @@ impl Units {
     pub(super) fn declaration() -> ResourceType {
         let name = Setting::text("The unit; the resource's name by default.");
         let flag = |doc| Setting::new(Type::Bool, doc);
+        let check = Setting::new(Type::Texts, "A command that succeeds while the unit works.");
+        let min_uptime = Setting::new(
+            Type::Int { min: 1_000, max: 60_000 },
+            "How long it must stay up after a start or a reload; 1000 by default.",
+        );
         ResourceType::new("units")
             .process()
             .refresh()
@@ -101,6 +100,8 @@ impl Units {
                 "dropIns/*",
                 Setting::text("The content of a drop-in. A change restarts the unit."),
             )
+            .setting(CHECK, check.parameter())
+            .setting(MIN_UPTIME, min_uptime.parameter())
     }
 
     /// See [`Records::note_boot`].
@@ -145,6 +146,12 @@ impl Units {
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
+        if desired.is_present && exists && actual.drift.is_empty() {
+            actual.drift.extend(failed_check(desired).await);
+        }
+        if !desired.is_present && unit.get("LoadState") == "not-found" {
+            actual = actual.remark("no such unit is installed; check its name");
+        }
         actual.was_created = !record.ran_before;
         Ok(actual)
     }
@@ -207,7 +214,8 @@ impl Units {
         let result = check_stays_up(desired).await;
         // With `Restart=always` it may look active, but it has not accepted its files.
         record.has_crashed = result.is_err();
-        self.records.write(desired, Some(&record)).and(result)
+        self.records.write(desired, Some(&record)).and(result)?;
+        desired.unless_outdated(await_check(desired)).await
     }
 }
 
@@ -225,8 +233,9 @@ impl Resource for Units {
     async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
         let (units, mut seen) =
             (show(&all.iter().map(name).collect::<Vec<_>>()).await?, Vec::new());
-        for (desired, unit) in all.iter().zip(&units) {
-            seen.push(self.compare(desired, unit).await);
+        for (desired, units) in all.chunks(PROCESSES_MAX).zip(units.chunks(PROCESSES_MAX)) {
+            let compared = desired.iter().zip(units).map(|it| self.compare(it.0, it.1));
+            seen.extend(join_all(compared).await);
         }
         Ok(seen)
     }

@@ -75,6 +75,7 @@ pub(super) fn compare<S>(of: &ResourceType, desired: &Instance<S>, actual: &Actu
         }
     }
     result.differences.extend(actual.drift.iter().cloned());
+    result.warnings.clone_from(&actual.remarks);
     result.refreshes = !result.differences.is_empty();
     result
 }

@@ -153,6 +153,8 @@ pub struct Actual<S = Values> {
     pub settings: Option<S>,
     /// The differences that no setting shows.
     pub drift: Vec<String>,
+    /// See [`remark`](Self::remark).
+    pub remarks: Vec<String>,
     /// See [`urgent`](Self::urgent).
     pub is_urgent: bool,
     /// Whether the module's own records say that it created the instance. It counts only while the
@@ -167,6 +169,7 @@ impl<S> Actual<S> {
             exists: false,
             settings: None,
             drift: Vec::new(),
+            remarks: Vec::new(),
             is_urgent: false,
             was_created: false,
         }
@@ -188,6 +191,12 @@ impl<S> Actual<S> {
         self
     }
 
+    /// Adds a hint for plans that is no difference, such as a name that may be a typo.
+    pub fn remark(mut self, text: &str) -> Self {
+        self.remarks.push(text.to_owned());
+        self
+    }
+
     /// Says whether it has work that must not wait for other resources, such as revoking access.
     pub fn urgent(self, is_urgent: bool) -> Self {
         Self { is_urgent, ..self }
@@ -196,11 +205,11 @@ impl<S> Actual<S> {
 
 impl<S: Serialize> Actual<S> {
     pub(super) fn untyped(self) -> Result<Actual, String> {
-        let Self { exists, settings, drift, is_urgent, was_created } = self;
+        let Self { exists, settings, drift, remarks, is_urgent, was_created } = self;
         let read = serde_json::to_value(settings).and_then(serde_json::from_value);
         let all: Option<BTreeMap<String, Option<Value>>> =
             read.map_err(|error| format!("its actual settings are invalid: {error}"))?;
         let set = all.into_iter().flatten().filter_map(|(key, value)| Some((key, value?)));
-        Ok(Actual { exists, settings: Some(set.collect()), drift, is_urgent, was_created })
+        Ok(Actual { exists, settings: Some(set.collect()), drift, remarks, is_urgent, was_created })
     }
 }

@@ -1,0 +1,57 @@
+//! Finds out whether a unit that systemd calls active really works.
+
+use std::time::Duration;
+
+use kraken_actors::module::resource::{Instance, Result};
+use tokio::time::{Instant, sleep};
+
+use super::{systemd::show_one, with_hint};
+use crate::{runtime::tool, system::name};
+
+/// The setting that says how long a unit must stay up after a start.
+pub(super) const MIN_UPTIME: &str = "minUptimeMs";
+/// The setting with the command that tests a running unit.
+pub(super) const CHECK: &str = "check";
+
+/// The default and the least of [`MIN_UPTIME`]. Starting a unit of `Type=simple` succeeds even if
+/// it exits at once.
+const PROBATION: Duration = Duration::from_secs(1);
+/// How long one run of a check may take.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long after a start or a reload a check may keep failing.
+const CHECK_GRACE: Duration = Duration::from_secs(20);
+
+/// Why the check of a unit fails, if it has one that does.
+pub(super) async fn failed_check(desired: &Instance) -> Option<String> {
+    let command = desired.list(CHECK).filter(|it| !it.is_empty())?;
+    Some(format!("its check fails: {}", tool::run_within(&command, CHECK_TIMEOUT).await.err()?))
+}
+
+/// Waits until a unit that was just started or reloaded has stayed up for long enough.
+pub(super) async fn check_stays_up(desired: &Instance) -> Result {
+    let declared = desired.value(MIN_UPTIME).and_then(|it| u64::try_from(it.as_int()?).ok());
+    let until = Instant::now() + Duration::from_millis(declared.unwrap_or_default());
+    let started = show_one(name(desired)).await?;
+    loop {
+        sleep(PROBATION).await;
+        let later = show_one(name(desired)).await?;
+        if !later.is_active() || later.get("InvocationID") != started.get("InvocationID") {
+            return with_hint("it did not stay up", desired);
+        }
+        if Instant::now() >= until {
+            return Ok(());
+        }
+    }
+}
+
+/// Gives a unit that was just started or reloaded some time to pass its check.
+pub(super) async fn await_check(desired: &Instance) -> Result {
+    let until = Instant::now() + CHECK_GRACE;
+    while let Some(why) = failed_check(desired).await {
+        if Instant::now() >= until {
+            return with_hint(&why, desired);
+        }
+        sleep(PROBATION).await;
+    }
+    Ok(())
+}
