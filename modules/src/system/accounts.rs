@@ -6,6 +6,7 @@ mod home;
 pub(super) mod key_line;
 mod key_list;
 mod keys;
+mod obstacles;
 mod shadow;
 mod sshd;
 mod users;

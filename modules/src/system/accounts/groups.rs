@@ -1,5 +1,7 @@
 //! The module `userGroups`.
 
+use std::collections::BTreeMap;
+
 use kraken_actors::module::{
     Resource,
     resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
@@ -7,7 +9,7 @@ use kraken_actors::module::{
 use kraken_engine::model::{manifest::Type, resource::PROCESSES_MAX, value::Value};
 use nix::unistd::{Group, User};
 
-use super::{ID, check_not_root, free_ranges, look_up, remote, run, table};
+use super::{ID, check_not_root, free_ranges, look_up, obstacles, remote, run, table};
 use crate::{
     runtime::tool,
     system::{observe_alone, validate, values},
@@ -72,6 +74,10 @@ impl Resource for UserGroups {
             }
             _ => Ok(()),
         }
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        obstacles::of_groups(differing).unwrap_or_default()
     }
 
     /// Keeps the password, the administrators and the members of a group that is to be removed.

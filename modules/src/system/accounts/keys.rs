@@ -171,12 +171,8 @@ impl Keys {
         actual
             .drift
             .extend(keys.lines.iter().filter_map(|it| key_line::check(it).err()).chain(obstacle));
-        let is_locked = |rows: Table| rows.get(&user.name).is_some_and(|it| it[1].starts_with('!'));
-        if home.sshd.checks_lock && shadow::rows().is_ok_and(is_locked) {
-            actual
-                .drift
-                .push("its password is locked, so sshd without UsePAM refuses its keys".to_owned());
-        }
+        let row = shadow::rows().ok().and_then(|mut it| it.remove(&user.name));
+        actual.drift.extend(row.and_then(|it| shadow::key_obstacle(&it, home.sshd.checks_lock)));
         Ok(())
     }
 

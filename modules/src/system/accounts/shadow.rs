@@ -18,10 +18,28 @@ pub(super) fn rows() -> Result<Table> {
     table("/etc/shadow", 9)
 }
 
+/// The days since 1970, as `/etc/shadow` counts them.
+fn today() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400
+}
+
+/// Why the state of a password keeps sshd from accepting keys. Without PAM, sshd refuses a locked
+/// one; PAM demands a new one for an expired one, which ends every session that has no terminal.
+pub(super) fn key_obstacle(row: &[String], is_without_pam: bool) -> Option<String> {
+    let [changed, valid] = [2, 4].map(|column| row[column].parse::<u64>().ok());
+    let is_too_old = changed.zip(valid).is_some_and(|it| it.0.saturating_add(it.1) < today());
+    let why = if is_without_pam {
+        row[1].starts_with('!').then_some("is locked, so sshd without UsePAM refuses its keys")
+    } else {
+        (changed == Some(0) || is_too_old)
+            .then_some("has expired, so its keys cannot run commands; see `chage --list`")
+    };
+    why.map(|it| format!("its password {it}"))
+}
+
 /// Whether an account has expired. That stops all logins, also those with a key.
 pub(super) fn has_expired(row: &[String]) -> bool {
-    let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
-    row[EXPIRY].parse().is_ok_and(|day| (1..=today).contains(&day))
+    row[EXPIRY].parse().is_ok_and(|day| (1..=today()).contains(&day))
 }
 
 fn days(field: &str) -> String {

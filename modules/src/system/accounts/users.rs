@@ -1,7 +1,7 @@
 //! The module `users`. Each change that takes access away is made first, and whatever else fails.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -21,7 +21,7 @@ use nix::unistd::{Group, User};
 use super::{
     Argument, ID, Table, check_not_root, free_ranges,
     keys::{self, EXCLUSIVE, KEYS, Keys},
-    look_up, remote, run,
+    look_up, obstacles, remote, run,
     shadow::{self, Locks},
     table,
 };
@@ -362,6 +362,10 @@ impl Resource for Users {
         let revoked = self.recover(user).await;
         self.change(user).await?;
         revoked.and(self.keys.write(user, false).await)
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        obstacles::of_users(differing).await.unwrap_or_default()
     }
 
     async fn save(&self, user: &Instance) -> Result<Saved> {

@@ -1,0 +1,67 @@
+//! Predicts, for plans, why the shadow tools would refuse an account.
+
+use std::collections::BTreeMap;
+
+use kraken_actors::module::resource::{Instance, Result};
+use kraken_engine::model::resource;
+use nix::unistd::Group;
+
+use super::{Table, look_up, table};
+
+/// Whether the node is to have a resource, or is to be without it.
+fn declares(beside: &Instance, prefix: &str) -> Option<bool> {
+    let cfg = &beside.node.cfg;
+    resource::is_enforced(cfg, prefix)
+        .then(|| cfg.text(&format!("{prefix}state")) != Some("ABSENT"))
+}
+
+/// Says so if another local account has the declared id, and keeps it.
+fn taken_id(account: &Instance, (top, key): (&str, &str), all: &Table) -> Option<String> {
+    let id = account.value(key)?.to_string();
+    let gives_it_up = |name: &str| {
+        let prefix = format!("/{top}/{name}/");
+        let declared = account.node.cfg.get(&[&prefix, key].concat());
+        declares(account, &prefix)
+            .is_some_and(|stays| !stays || declared.is_some_and(|it| it.to_string() != id))
+    };
+    // A user may be a second name of an account, with the same id and home.
+    let is_alias = |row: &[String]| row.get(5).is_some_and(|it| account.text("home") == Some(it));
+    let mut others = all.values().filter(|it| it[2] == id && !is_alias(it) && !gives_it_up(&it[0]));
+    let other = others.next().filter(|_| all.get(&account.name).is_none_or(|it| it[2] != id))?;
+    Some(format!("it would fail, because {} has the {key} {id}", other[0]))
+}
+
+/// Says so if a user names a group that neither exists nor is declared.
+async fn missing_group(user: &Instance, groups: &Table) -> Option<String> {
+    for group in user.text("group").into_iter().chain(user.list("groups").unwrap_or_default()) {
+        // A new user brings the group of its name.
+        let is_coming = declares(user, &format!("/userGroups/{group}/")) == Some(true)
+            || group != user.name && declares(user, &format!("/users/{group}/")) == Some(true);
+        if !is_coming
+            && !groups.contains_key(group)
+            && group.parse::<u32>().is_err()
+            && matches!(look_up(group, Group::from_name).await, Ok(None))
+        {
+            return Some(format!("it fails until the group {group} exists"));
+        }
+    }
+    None
+}
+
+/// The obstacles of users, by name.
+pub(super) async fn of_users(all: &[Instance]) -> Result<BTreeMap<String, String>> {
+    let (users, groups) = (table("/etc/passwd", 7)?, table("/etc/group", 4)?);
+    let mut found = BTreeMap::new();
+    for user in all.iter().filter(|it| it.is_present) {
+        let why = taken_id(user, ("users", "uid"), &users).or(missing_group(user, &groups).await);
+        found.extend(why.map(|it| (user.name.clone(), it)));
+    }
+    Ok(found)
+}
+
+/// The obstacles of groups, by name.
+pub(super) fn of_groups(all: &[Instance]) -> Result<BTreeMap<String, String>> {
+    let groups = table("/etc/group", 4)?;
+    let of = |it: &Instance| Some((it.name.clone(), taken_id(it, ("userGroups", "gid"), &groups)?));
+    Ok(all.iter().filter(|it| it.is_present).filter_map(of).collect())
+}
