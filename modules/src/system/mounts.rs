@@ -93,12 +93,11 @@ async fn mounted(path: &str) -> Result<Option<Mount>> {
 
 /// The declared path, or where it leads if only that is in the table.
 async fn mount_point(point: &Instance) -> Result<String> {
-    let path = point.required("path")?;
-    if fstab::find(&table()?, path).is_some() {
+    let (path, table) = (point.required("path")?, table()?);
+    if fstab::find(&table, path).is_some() {
         return Ok(path.to_owned());
     }
     let real = mounted(path).await?.map(|it| it.point.display().to_string());
-    let table = table()?;
     Ok(real.filter(|it| fstab::find(&table, it).is_some()).unwrap_or_else(|| path.to_owned()))
 }
 
@@ -117,6 +116,19 @@ async fn consequence(point: &Instance, path: &str, mount: Option<&Mount>) -> Opt
 
 fn is_tag(device: &str) -> bool {
     ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="].iter().any(|it| device.starts_with(it))
+}
+
+/// Says so if the device of a mount is a path or a tag that the node does not have.
+async fn missing_device(point: &Instance) -> Option<(String, String)> {
+    let device = point.text("device").filter(|_| point.is_present)?;
+    let is_missing = if is_tag(device) {
+        tool::query(&["findfs", device]).await.is_err()
+    } else {
+        // A share of CIFS begins with two slashes.
+        let is_path = device.starts_with('/') && !device.starts_with("//");
+        is_path && !probe(device, Path::exists).await.ok()?
+    };
+    is_missing.then(|| (point.name.clone(), format!("it fails until {device} exists")))
 }
 
 /// Whether a block device or an image file is what is mounted. Blocks.
@@ -367,6 +379,10 @@ impl Resource for MountPoints {
             config_file::write(FSTAB, Some(fstab::with(&table, path, wanted.as_ref())))?;
         }
         Ok(())
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        join_all(differing.iter().map(missing_device)).await.into_iter().flatten().collect()
     }
 
     async fn save(&self, point: &Instance) -> Result<Saved> {

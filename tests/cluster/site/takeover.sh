@@ -109,6 +109,14 @@ access() {
   logs_in new 22 robot
   chmod 666 n1/home/ops/.ssh/authorized_keys
   soon logs_in old
+  on n1 chage --lastday 0 ops
+  not logs_in old
+  soon says 'password has expired' kraken why n1
+  on n1 chage --lastday 100 --maxdays -1 ops
+  converged n1
+  logs_in old
+  says 'root has the gid 0*group admn exists*ops has the uid 1000' \
+    kraken set n1 userGroups/second/gid=0 'users/new/groups=[admn]' users/other/uid=1000 --plan
   want access 'execs: {never: {apply: ["false"]}}, users: {ops: {authorizedKeys: [], comment: late, after: [execs/never]}, robot: {}}'
   soon not logs_in old
   soon not logs_in new 22 robot
@@ -204,6 +212,16 @@ daemons() {
   want daemons 'units: {dying: {}}'
   soon says 'Kraken restarted it' kraken why n1
   not kraken wait n1 --timeout 7s
+  want daemons 'units: {late: {minUptimeMs: 20000}}'
+  not kraken wait n1 --timeout 7s
+  soon says 'did not stay up' kraken why n1
+  says 'no such unit is installed; check its name' kraken set n1 units/sshh/state=STOP --plan
+
+  # nginx accepts the reload, and only then finds that the port is taken.
+  local site='path: /etc/nginx/conf.d/late.conf, notifyReload: [units/nginx]'
+  want daemons "files: {late: {$site, content: 'server { listen 22; }'}},
+    units: {nginx: {check: [sh, -c, '! tail -1 /var/log/nginx/error.log | grep bind']}}"
+  soon says 'its check fails*bind' kraken why n1
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
 }
@@ -230,6 +248,13 @@ file_systems() {
   have disks "mounts: {hand: {path: /linked, $tmpfs, options: size=5m}}"
   [[ $(grep '/hand\|/linked' n1/etc/fstab) = 'tmpfs /hand tmpfs size=5m'* ]]
   says 'unmounting destroys the files in /data*no such unit' kraken set n1 mounts/data/{path=/data,state=ABSENT} units/shh/state=RUN --plan
+  says 'fails until /dev/typo exists*fails until LABEL=typo exists' \
+    kraken set n1 mounts/a/{path=/a,device=/dev/typo} mounts/b/{path=/b,device=LABEL=typo} --plan
+  local before
+  before=$(revision)
+  have disks "mounts: {hand: {path: /linked, $tmpfs, options: 'size=5m,nr_inodes=50'}}"
+  undo_to "$before"
+  [[ $(on n1 findmnt -no OPTIONS /hand) != *nr_inodes=50* ]]
   want disks 'mounts: {data: {path: /data, device: LABEL=typo}}'
   soon says 'and not LABEL=typo' kraken why n1
   not grep typo n1/etc/fstab
@@ -271,6 +296,7 @@ behaviour() {
   printf '[Service]\nUser=ops\nWorkingDirectory=/data\nExecStart=sleep infinity\n' >n1/etc/systemd/system/busy.service
   printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\nRestart=always\n' >n1/etc/systemd/system/crashing.service
   printf '[Service]\nExecStart=sh -c "sleep 3; exit 1"\n' >n1/etc/systemd/system/dying.service
+  cp n1/etc/systemd/system/{dying,late}.service
   printf '[Service]\nExecStartPre=sleep 8\nExecStart=sleep infinity\n' >n1/etc/systemd/system/slow.service
   printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' '# Default-Start: 2 3 4 5' '### END INIT INFO' | install /dev/stdin n1/etc/init.d/sysv
   access
@@ -529,7 +555,8 @@ lost_ledger() {
     [[ $(kraken rollback "$before" --all --plan) != *'no saved original'* ]]
     on n1 sh -ec "systemctl stop kraken-agent; cd /var/lib/kraken/agent; rm -r $lost; systemctl start kraken-agent"
     soon says '/lost has no saved original*ops has no saved original' kraken rollback "$before" --all --plan
-    undo_to "$before"
+    says 'n1: /lost has no saved original*n1: ops has no saved original' kraken rollback "$before" --all
+    converged n1
     says ours cat n1/lost
     for name in /lost ops; do says "$name has no saved original" kraken events n1 --limit 30; done
   done

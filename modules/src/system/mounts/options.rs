@@ -1,6 +1,6 @@
 //! Compares mount options with those that the kernel reports, and finds those of a remount.
 
-use crate::runtime::mounts::table::Mount;
+use crate::{runtime::mounts::table::Mount, system::config_file};
 
 /// The options that the kernel reports, each with its opposite.
 const FLAGS: [(&str, &str); 8] = [
@@ -15,8 +15,23 @@ const FLAGS: [(&str, &str); 8] = [
 ];
 /// The file systems that are read-only only if something is wrong, or if that was asked for.
 const WRITABLE: [&str; 8] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "tmpfs", "vfat", "f2fs"];
-/// The options of tmpfs that a remount can take back, with their defaults.
-const TMPFS_DEFAULTS: [&str; 1] = ["size=50%"];
+
+/// The default of an option of tmpfs that a remount can take back.
+fn tmpfs_default(name: &str) -> Option<String> {
+    let value = match name {
+        "size" | "nr_blocks" => return Some("size=50%".to_owned()),
+        "huge" => "never".to_owned(),
+        "mpol" => "default".to_owned(),
+        "nr_inodes" => {
+            // One for every second page of 4 KiB.
+            let memory = config_file::text("/proc/meminfo").ok()?;
+            let total = memory.strip_prefix("MemTotal:")?.split_whitespace().next()?;
+            (total.parse::<u64>().ok()? / 8).to_string()
+        }
+        _ => return None,
+    };
+    Some(format!("{name}={value}"))
+}
 
 pub(super) fn has(options: &str, option: &str) -> bool {
     options.split(',').any(|it| it == option)
@@ -97,17 +112,19 @@ pub(super) fn missing<'a>(mount: &Mount, options: &'a str) -> Option<&'a str> {
 
 /// The options of a remount from `old` to `new`. An error names one that only a new mount drops.
 pub(super) fn remount(mount: &Mount, old: &str, new: &str) -> Result<String, String> {
-    let mut all = vec!["remount"];
+    let mut all = vec!["remount".to_owned()];
     let had = |flag| {
         has(old, flag)
             || FLAGS[1..4].iter().any(|it| it.0 == flag)
                 && has(&mount.options, flag)
                 && !is_bind(new)
     };
-    all.extend(FLAGS.into_iter().filter(|it| had(it.0) && !has(new, it.0)).map(|it| it.1));
+    all.extend(
+        FLAGS.into_iter().filter(|it| had(it.0) && !has(new, it.0)).map(|it| it.1.to_owned()),
+    );
     let is_in = |options: &str, option| options.split(',').any(|it| key(it) == key(option));
     for dropped in old.split(',').filter(|it| !is_in(new, it) && is_in(&mount.fs_options, it)) {
-        match TMPFS_DEFAULTS.iter().find(|it| mount.fs_type == "tmpfs" && key(it) == key(dropped)) {
+        match tmpfs_default(key(dropped)).filter(|_| mount.fs_type == "tmpfs") {
             Some(default) => all.push(default),
             None if FLAGS.iter().any(|it| [it.0, it.1].contains(&dropped)) => {}
             None => return Err(dropped.to_owned()),
