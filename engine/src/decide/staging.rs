@@ -96,13 +96,56 @@ impl<'a> Budget<'a> {
         })
     }
 
+    /// The steps of the rollout. The healthy nodes of a reverted change return as `maxInFlight`
+    /// allows, and the others at once.
+    fn steps(&mut self) -> Vec<Step> {
+        let (mut steps, facts) = (self.survey.steps(), self.survey.facts);
+        for index in 0..self.survey.changes.len() {
+            let (change, step) = (
+                self.survey.changes[index].change.clone(),
+                steps.iter().position(|it| it.change == index),
+            );
+            if change.reverted.is_empty() && step.is_none_or(|it| !steps[it].reverts) {
+                continue;
+            }
+            let mut returns = Vec::new();
+            for node in change.revertible().filter_map(|it| facts.store.object(it.0)) {
+                if self.survey.failed.contains_key(&node.key.name) || facts.reach(node).is_none() {
+                    returns.push(node.uid);
+                } else if self.has_room(node) {
+                    returns.push(node.uid);
+                    self.take_place(node);
+                }
+            }
+            returns.sort();
+            returns.dedup();
+            match step {
+                Some(step) => steps[step].returns = returns,
+                None if returns.is_empty() => {}
+                None => steps.push(Step {
+                    policy: self.survey.policy.uid,
+                    change: index,
+                    progress: change.progress,
+                    verdicts: Vec::new(),
+                    reverts: false,
+                    returns,
+                }),
+            }
+        }
+        steps
+    }
+
+    fn take_place(&mut self, node: &Object) {
+        if !self.survey.in_flight.contains(&node.uid) {
+            self.count(node);
+        }
+    }
+
     fn spend(&mut self, node: &Object) {
         for standing in &mut self.survey.changes {
             standing.begun += usize::from(standing.change.waiting.contains(&node.uid));
         }
-        if !self.survey.in_flight.contains(&node.uid) {
-            self.count(node);
-        }
+        self.take_place(node);
     }
 }
 
@@ -128,8 +171,9 @@ pub fn next_step(facts: Facts<'_>) -> Option<Advance> {
 /// The same, and shows each rollout to `observe` first.
 pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Advance> {
     let (store, governors) = (facts.store, facts.store.governors());
-    let surveys: Vec<_> = governors.iter().map(|it| Survey::of(facts, it)).collect();
-    surveys.iter().for_each(observe);
+    let mut budgets: Vec<_> =
+        governors.iter().map(|it| Budget::new(Survey::of(facts, it))).collect();
+    budgets.iter().map(|it| &it.survey).for_each(observe);
     let is_clean = |node: &&Arc<Object>| {
         let status = facts.seen.get(&node.uid).and_then(|dsc| Status::of_lane(dsc, Lane::Itself));
         status.is_some_and(|it| it.is_converged_at(node.revision))
@@ -137,12 +181,13 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     let mut advance = Advance {
         sequence: store.staging().sequence,
         cleaned: cleaning(store).filter(is_clean).map(|it| (it.uid, it.revision)).collect(),
-        steps: surveys.iter().flat_map(Survey::steps).collect(),
+        steps: budgets.iter_mut().flat_map(Budget::steps).collect(),
         ..Advance::default()
     };
     if !store.staging().is_migrated {
         let is_news = |it: &Step| {
-            let survey = surveys.iter().find(|survey| survey.policy.uid == it.policy);
+            let survey =
+                budgets.iter().map(|it| &it.survey).find(|survey| survey.policy.uid == it.policy);
             let changes = survey.map_or(&[][..], |it| &it.changes);
             it.change == 0
                 && changes[0].change.progress != it.progress
@@ -151,15 +196,13 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
         let steps = std::mem::take(&mut advance.steps).into_iter().filter(is_news);
         advance.progress = steps.map(|it| (it.policy, it.progress)).collect();
     }
-    // A step that ends or reverts a change is applied alone, as it changes what nodes wait for.
-    if !advance.steps.iter().any(|it| it.reverts || it.progress.is_done) {
-        advance.release = releases(&facts, surveys);
+    if !advance.steps.iter().any(Step::is_final) {
+        advance.release = releases(&facts, budgets);
     }
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
 }
 
-fn releases(facts: &Facts<'_>, surveys: Vec<Survey<'_>>) -> Vec<Uid> {
-    let mut budgets: Vec<Budget<'_>> = surveys.into_iter().map(Budget::new).collect();
+fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
     let (mut held, mut released) = (Vec::new(), Vec::new());
     for node in facts.store.staging().held.keys().filter_map(|it| facts.store.object(*it)) {
         let covers =

@@ -34,8 +34,17 @@ pub struct Step {
     pub progress: RolloutProgress,
     /// The verdicts that have changed, by node.
     pub verdicts: Vec<(Uid, Verdict)>,
-    /// Whether its nodes return to their previous state.
+    /// Whether it has failed for good, so that its nodes are to return to their previous state.
     pub reverts: bool,
+    /// The nodes that return now.
+    pub returns: Vec<Uid>,
+}
+
+impl Step {
+    /// Whether it changes what nodes wait for, so that none can be released by the same decision.
+    pub(crate) fn is_final(&self) -> bool {
+        self.reverts || self.progress.is_done || !self.returns.is_empty()
+    }
 }
 
 /// What the leader has found of a node that has a change.

@@ -85,14 +85,24 @@ impl Standing {
             }
             this.verdicts.extend((verdict != trial.verdict).then_some((*uid, verdict)));
         }
-        let returned = change.returned.iter().filter_map(|it| facts.store.object(*it));
-        for node in returned.filter(|it| facts.reach(it).is_none()) {
-            this.begun += 1;
-            let why = || "it may still have the change, as it is frozen or disconnected".to_owned();
-            this.failed.entry(node.key.name.clone()).or_insert_with(why);
-        }
+        this.count_returned(facts);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
+    }
+
+    /// Counts the nodes that a revert has taken it from, while they may still have it.
+    fn count_returned(&mut self, facts: &Facts<'_>) {
+        for node in self.change.returned.iter().filter_map(|it| facts.store.object(*it)) {
+            let has_arrived =
+                || facts.status(node).is_some_and(|it| it.is_converged_at(node.revision));
+            if facts.reach(node).is_none() {
+                self.begun += 1;
+                let why = "it may still have the change, as it is frozen or disconnected";
+                self.failed.entry(node.key.name.clone()).or_insert_with(|| why.to_owned());
+            } else if !self.change.reverted.is_empty() && !has_arrived() {
+                self.in_flight.push(node.uid);
+            }
+        }
     }
 
     fn is_full(&self) -> bool {

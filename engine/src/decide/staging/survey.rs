@@ -194,6 +194,7 @@ impl<'a> Survey<'a> {
                 progress,
                 verdicts: it.verdicts.clone(),
                 reverts,
+                returns: Vec::new(),
             })
         };
         self.changes.iter().enumerate().filter_map(step).collect()

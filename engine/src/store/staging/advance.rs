@@ -95,7 +95,7 @@ impl Store {
             touched.insert(*uid, without(&node, &[inherit::HELD_BY]));
             self.release_node(index, (&held, &node), &governors);
         }
-        for step in advance.steps.iter().filter(|it| it.reverts) {
+        for step in advance.steps.iter().filter(|it| it.reverts || !it.returns.is_empty()) {
             self.revert(index, step, &governors, &mut touched);
         }
         if self.staging.is_migrated {
@@ -140,7 +140,7 @@ impl Store {
         }
     }
 
-    /// Holds the nodes of a failed change on their previous state again. Cfg keeps the change.
+    /// Holds nodes of a failed change on their previous state again. Cfg keeps the change.
     fn revert(
         &mut self,
         index: Revision,
@@ -151,18 +151,15 @@ impl Store {
         let Some(policy) = governors.iter().find(|it| it.uid == step.policy) else { return };
         let rollout = self.staging.rollouts.get_mut(&step.policy);
         let Some(change) = rollout.and_then(|it| it.changes.get_mut(step.change)) else { return };
-        let failures = change
-            .trials
-            .values()
-            .filter_map(|it| Some((it.name.clone(), it.verdict.failure.clone()?)));
-        (change.reverted, change.progress) = (failures.collect(), <_>::default());
-        let tried = change.trials.iter().filter(|it| !it.1.is_final);
-        let tried = tried.map(|(uid, it)| (*uid, it.previous.clone()));
-        let exposed = change.exposed.iter().map(|(uid, it)| (*uid, it.clone()));
-        for (uid, previous) in tried.chain(exposed).collect::<Vec<_>>() {
-            let Some((previous, node)) = previous.zip(self.objects.get(&uid).cloned()) else {
-                continue;
-            };
+        if step.reverts {
+            let trials = change.trials.values();
+            let failures =
+                trials.filter_map(|it| Some((it.name.clone(), it.verdict.failure.clone()?)));
+            (change.reverted, change.progress) = (failures.collect(), <_>::default());
+        }
+        let returning = change.revertible().filter(|it| step.returns.binary_search(&it.0).is_ok());
+        for (uid, previous) in returning.map(|it| (it.0, it.1.clone())).collect::<Vec<_>>() {
+            let Some(node) = self.objects.get(&uid).cloned() else { continue };
             // It also loses the other changes that it has got since.
             let is_later = |it: &Trial| it.revision > previous.revision && !it.is_final;
             for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {

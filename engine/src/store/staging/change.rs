@@ -115,6 +115,12 @@ impl StagedChange {
         failed.filter(|it| !it.had_failed).map(|it| it.revision).max()
     }
 
+    /// The nodes that have it or a version that it replaces, each with the state to return to.
+    pub(crate) fn revertible(&self) -> impl Iterator<Item = (Uid, &Arc<Object>)> {
+        let tried = self.trials.iter().filter(|it| !it.1.is_final).map(|it| (it.0, &it.1.previous));
+        tried.chain(&self.exposed).filter_map(|(uid, previous)| Some((*uid, previous.as_ref()?)))
+    }
+
     pub(super) fn previous_nodes(&self) -> impl Iterator<Item = &Arc<Object>> {
         let tried = self.trials.values().map(|it| &it.previous);
         tried.chain(self.exposed.values()).flatten()
