@@ -332,7 +332,7 @@ impl Store {
                 self.follow_policies(&applied.changes, proposal.at);
                 let is_advance = matches!(proposal.command, Command::Advance(_));
                 if !is_advance {
-                    self.hold_changes(&mut applied.changes, proposal.command.undo());
+                    self.hold_changes(&mut applied.changes, &staging::Write::of(proposal));
                 }
                 if is_advance
                     || applied
@@ -391,6 +391,7 @@ impl Store {
             Command::Packed(packed) => self.transact(index, proposal, &packed.unpack()),
             Command::Advance(advance) => Ok(self.advance(index, advance)),
             Command::Pause { policy, is_paused } => self.pause(policy, *is_paused),
+            Command::RetryRollout { policy } => self.retry_rollout(index, policy),
             Command::Declare { manifests } => self.declare(index, manifests),
             Command::Freeze { targets } => {
                 let changes = self.freeze(index, proposal, targets)?;

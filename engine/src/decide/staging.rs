@@ -4,7 +4,7 @@
 //! |---|---|
 //! | that no policy selects any more | at once |
 //! | that is frozen, or disconnected without a desired power state | later |
-//! | that waits for a reverted change | after `resume` or a new version |
+//! | that waits for a reverted change | after `retry` or a new version |
 //! | that is failing on a change under way, or on an earlier version of it | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |

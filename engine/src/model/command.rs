@@ -162,6 +162,11 @@ pub enum Command {
         /// False resumes it.
         is_paused: bool,
     },
+    /// Tries the failed changes of a policy's rollout again. From feature level 4.
+    RetryRollout {
+        /// The policy.
+        policy: Name,
+    },
 }
 
 impl From<Declarations> for Command {
@@ -198,14 +203,18 @@ pub struct Txn {
 }
 
 impl Command {
+    /// Its transaction, if it is one. Large values may be left out.
+    pub fn txn(&self) -> Option<&Txn> {
+        match self {
+            Self::Txn(txn) => Some(txn),
+            Self::Packed(packed) => Some(&packed.txn),
+            _ => None,
+        }
+    }
+
     /// The last operation of a rollback or an undo, which marks it as that.
     pub fn undo(&self) -> Option<&Op> {
-        let txn = match self {
-            Self::Txn(txn) => txn,
-            Self::Packed(packed) => &packed.txn,
-            _ => return None,
-        };
-        txn.ops.last().filter(|it| matches!(it, Op::Undo { .. }))
+        self.txn()?.ops.last().filter(|it| matches!(it, Op::Undo { .. }))
     }
 }
 

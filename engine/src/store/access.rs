@@ -131,7 +131,7 @@ impl Store {
         match command {
             Command::Txn(txn) if !txn.ops.iter().any(is_of_engine) => Ok(()),
             Command::Packed(packed) if !packed.txn.ops.iter().any(is_of_engine) => Ok(()),
-            Command::Secure(_) | Command::Pause { .. } => Ok(()),
+            Command::Secure(_) | Command::Pause { .. } | Command::RetryRollout { .. } => Ok(()),
             Command::Freeze { targets } | Command::Thaw { targets } => {
                 self.permit_targets(view, Verb::Freeze, targets)
             }

@@ -8,10 +8,14 @@ mod advance;
 mod change;
 mod difference;
 mod governor;
+mod history;
 mod hold;
 mod level3;
+mod obstacle;
 mod record;
+mod steer;
 mod undo;
+mod write;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,15 +23,18 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::change::{StagedChange, Trial};
-use self::undo::Edits;
-pub use self::{governor::Governor, undo::Unundoable};
-use super::{Applied, access::forbidden};
+pub(super) use self::write::Write;
+pub use self::{
+    governor::Governor,
+    history::{Ending, RECORDS_MAX, Record},
+    undo::Unundoable,
+};
+use self::{history::History, undo::Edits};
 use crate::{
     model::{
         command::Refusal,
         id::{Name, Revision, Uid},
         object::{Object, ObjectRef},
-        security::Verb,
         staging::RolloutProgress,
     },
     store::{Store, policy::Policy},
@@ -75,6 +82,8 @@ pub(crate) struct Rollout {
     /// The policy as it was before a write changed it together with something else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     guard: Option<Arc<Object>>,
+    #[serde(default, skip_serializing_if = "History::is_empty")]
+    history: History,
 }
 
 impl Staging {
@@ -106,9 +115,10 @@ impl Staging {
     /// Drops what only changes that are done needed. `is_live` says whether a policy still exists.
     fn tidy(&mut self, is_live: impl Fn(Uid) -> bool) {
         self.rollouts.retain(|policy, rollout| {
-            let Rollout { changes, edits, guard, .. } = rollout;
+            let Rollout { changes, edits, guard, history, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| changes.iter().any(|it| it.write == *write);
+            history.end_others(is_open);
             let latest = edits.keys().rfind(|it| !is_open(it)).copied();
             edits.retain(|write, _| is_open(write) || Some(*write) == latest);
             guard.take_if(|_| changes.is_empty());
@@ -127,6 +137,11 @@ impl Store {
         self.rules.policies().filter(|policy| policy.limits.staged.is_some())
     }
 
+    /// The latest writes that a policy has rolled out, newest first.
+    pub fn rollout_history(&self, policy: Uid) -> impl Iterator<Item = &Record> {
+        self.staging.rollouts.get(&policy).into_iter().flat_map(|it| it.history.0.iter().rev())
+    }
+
     fn tidy_rollouts(&mut self) {
         let rules = self.rules.clone();
         self.staging.tidy(|uid| rules.policy(uid).is_some_and(|it| it.limits.staged.is_some()));
@@ -139,30 +154,5 @@ impl Store {
         let live = self.staging_policies().filter_map(|it| self.object(it.uid));
         let missing = || Refusal::NoSuchThing(format!("policy {name} with scope all"));
         guards.chain(live).find(|it| it.key.name == *name).ok_or_else(missing)
-    }
-
-    pub(super) fn pause(&mut self, name: &Name, is_paused: bool) -> Result<Applied, Refusal> {
-        let policy = self.staging_policy(name)?;
-        if let Some(view) = &self.view {
-            let grant = view.on(Verb::Update, (&policy.key, &policy.labels), Some("/resume"));
-            grant.ok_or_else(|| forbidden(view, &format!("pause or resume {}", policy.key)))?;
-        }
-        self.set_paused(policy.uid, is_paused);
-        Ok(self.applied(self.revision, Vec::new()))
-    }
-
-    /// Resuming a rollout that no operator has paused also ends its failures.
-    fn set_paused(&mut self, policy: Uid, is_paused: bool) {
-        self.staging.sequence += 1;
-        let rollout = self.staging.rollouts.entry(policy).or_default();
-        let was_paused = std::mem::replace(&mut rollout.is_paused, is_paused);
-        rollout.progress.awaits_resume &= is_paused;
-        let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
-        for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
-            change.progress.awaits_resume = false;
-            if !was_paused && !awaits {
-                change.forget_failures();
-            }
-        }
     }
 }

@@ -1,23 +1,32 @@
 //! `kraken rollout`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use hyper::Method;
 use kraken_client::{Call, Client};
 use kraken_engine::model::{id::Name, nodeset};
-use kraken_types::view::{List, plan::DryRun, site::RolloutView};
+use kraken_types::view::{
+    List,
+    plan::DryRun,
+    site::{RolloutRecordView, RolloutView},
+};
 use tokio::time::sleep;
 
 use crate::{
     cli::selection::name_of,
     exit::{Exit, Failure},
     terminal::{
+        age,
         console::Console,
         output::{Format, Output, json, lines, named, yaml},
+        table,
     },
 };
 
-/// Show, pause, resume and undo staged rollouts
+/// Show, pause, resume, retry and undo staged rollouts
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -41,6 +50,15 @@ enum Action {
     Pause(Target),
     /// Resume a paused rollout
     Resume(Target),
+    /// Try a failed or reverted change again
+    Retry(Target),
+    /// List the latest rollouts of a policy, and what has become of each
+    History {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Restore the profiles and nodes that the latest rollout changed
     Undo {
         #[command(flatten)]
@@ -58,27 +76,40 @@ struct Target {
     policy: Option<Name>,
 }
 
+impl Target {
+    /// The policy that is named, or else the only one.
+    async fn policy(&self, client: &Client) -> Result<String, Failure> {
+        let all = rollouts(self.policy.as_ref(), client).await?;
+        let [RolloutView { policy, .. }] = &all[..] else {
+            let names: Vec<&str> = all.iter().map(|it| it.policy.as_str()).collect();
+            return Err(Failure::usage(format!("name one of the policies {}", names.join(", "))));
+        };
+        Ok(policy.clone())
+    }
+}
+
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let (target, action) = match self.action {
             Action::Status { policy, wait, output } => {
                 return status(policy.as_ref(), wait, output, client, console).await;
             }
+            Action::History { target, output } => {
+                return history(&target.policy(client).await?, output, client, console).await;
+            }
+            Action::Retry(target) => (target, "retry"),
             Action::Pause(target) => (target, "pause"),
             Action::Resume(target) => (target, "resume"),
             Action::Undo { target, plan } => {
                 (target, if plan { "undo?dryRun=plan" } else { "undo" })
             }
         };
-        let all = rollouts(target.policy.as_ref(), client).await?;
-        let [RolloutView { policy, .. }] = &all[..] else {
-            let names: Vec<&str> = all.iter().map(|it| it.policy.as_str()).collect();
-            return Err(Failure::usage(format!("name one of the policies {}", names.join(", "))));
-        };
+        let policy = target.policy(client).await?;
         let response =
             client.send(Call::new(Method::POST, format!("/v1/rollouts/{policy}/{action}"))).await?;
         console.print(match action {
             "pause" | "resume" => format!("the rollout of policy {policy} is {action}d"),
+            "retry" => format!("the failed changes of policy {policy} are tried again"),
             "undo" => super::set::report(&response.json()?),
             _ => super::plan::told(&response.json::<DryRun>()?),
         })
@@ -94,6 +125,43 @@ async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutV
             .hint("see kraken get policy"));
     }
     Ok(all)
+}
+
+async fn history(
+    policy: &str,
+    output: Output,
+    client: &Client,
+    console: &Console,
+) -> Result<(), Failure> {
+    let answer = client.raw_get(&format!("/v1/rollouts/{policy}/history")).await?;
+    let all = answer.json::<List<RolloutRecordView>>()?.items;
+    let mut rows =
+        table::table(["REVISION", "AGE", "AUTHOR", "NODES", "RESULT", "CHANGES", "NOTE"]);
+    for it in &all {
+        let more = (it.more_paths > 0).then(|| format!("{} more", it.more_paths));
+        let changes = it.paths.iter().cloned().chain(more).collect::<Vec<_>>().join(", ");
+        let note = it.note.iter().chain(&it.failure).cloned().collect::<Vec<_>>().join("; ");
+        let (revision, age) = (it.revision.to_string(), age::since(&it.at, SystemTime::now()));
+        let cells = [
+            revision,
+            age,
+            it.author.clone(),
+            it.nodes.to_string(),
+            it.result.clone(),
+            changes,
+            note,
+        ];
+        rows.row(cells.map(table::text));
+    }
+    console.print(match output.output {
+        Format::Json => json(&all)?,
+        Format::Yaml => yaml(&all)?,
+        Format::Name => lines(all.iter().map(|it| it.revision.to_string())),
+        Format::Table | Format::Wide if all.is_empty() => {
+            format!("policy {policy} has rolled out nothing yet")
+        }
+        Format::Table | Format::Wide => rows.render(console.look_of(output.output)),
+    })
 }
 
 async fn status(
@@ -145,10 +213,12 @@ fn describe(rollout: &RolloutView) -> String {
     if rollout.state == "Stopped" {
         let policy = &rollout.policy;
         let next = format!(
-            "apply a correction, or run `kraken rollout undo {policy}`; `kraken rollout resume \
-             {policy}` goes on regardless"
+            "apply a correction, or run `kraken rollout undo {policy}` or `kraken rollout retry \
+             {policy}`"
         );
         rows.push(("next", next));
+    } else {
+        rows.extend(rollout.reason.clone().map(|it| ("reason", it)));
     }
     named(rows)
 }

@@ -46,6 +46,7 @@ pub(super) enum Step {
     Freeze(usize),
     Thaw,
     Resume,
+    Retry,
     Undo,
     Unplug(usize, u64),
     /// There is no leader for so long, and the next one starts from a snapshot.
@@ -61,7 +62,7 @@ impl Step {
             (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 6)])
         };
         let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
-        match chance.between(0, 25) {
+        match chance.between(0, 26) {
             0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
             7..=11 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
             12 => Self::Prune(edit(chance)),
@@ -77,6 +78,7 @@ impl Step {
             22 => Self::Undo,
             23 => Self::Unplug(node, chance.between(1, 2 * BAKE)),
             24 => Self::Unset(node),
+            25 => Self::Retry,
             _ => Self::LoseLeader(chance.between(1, 2 * BAKE)),
         }
     }
@@ -163,6 +165,12 @@ impl World {
         all.try_for_each(|it| self.apply(Command::Pause { policy: it.name, is_paused: false }))
     }
 
+    fn retry(&mut self) -> Result<(), String> {
+        self.judge.resume();
+        let mut all = self.store.governors().into_iter();
+        all.try_for_each(|it| self.apply(Command::RetryRollout { policy: it.name }))
+    }
+
     pub(super) fn take(&mut self, step: &Step) -> Result<(), String> {
         if !is_pending(&self.store) {
             self.judge.exempt_all();
@@ -193,6 +201,7 @@ impl World {
             Step::Join(name) => self.write(vec![self.new_node(0, name)]),
             Step::Thaw => self.apply(Command::Thaw { targets: Targets::All }),
             Step::Resume => self.resume(),
+            Step::Retry => self.retry(),
             Step::Undo => self.undo(),
             Step::LoseLeader(seconds) => {
                 let bytes = rmp_serde::to_vec_named(&self.store).map_err(|it| it.to_string())?;
@@ -275,6 +284,7 @@ impl World {
             if !is_pending(&self.store) {
                 break;
             }
+            self.retry()?;
             self.resume()?;
         }
         match self.machines.values().find(|it| it.is_bad()) {

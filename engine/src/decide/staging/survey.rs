@@ -157,6 +157,12 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Why it is stopped or paused, if it is.
+    pub fn obstacle(&self) -> Option<String> {
+        let waits = matches!(self.state(), RolloutState::Stopped | RolloutState::Paused);
+        self.facts.store.rollout_obstacle(self.policy.uid, |_| waits)
+    }
+
     /// The text of an event about its state, and the error that explains it.
     pub fn summary(&self) -> (String, Option<String>) {
         let (name, state) = (&self.policy.name, self.state());

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use super::{
-    Governor, Rollout, StagedChange, Trial,
+    Ending, Governor, Rollout, StagedChange, Trial,
     change::{Kind, Loss},
 };
 use crate::{
@@ -27,6 +27,11 @@ impl Rollout {
     /// Ends a change. Its nodes that are still held get it later, without stages.
     fn finish(&mut self, index: usize) {
         let done = mem::take(&mut self.changes[index]);
+        let is_open =
+            |it: &StagedChange| it.write == done.write && it.is_staged() && !it.is_empty();
+        if !self.changes.iter().any(is_open) {
+            self.history.end(done.write, Ending::Done);
+        }
         for (uid, Trial { name, verdict, .. }) in done.trials {
             match verdict.failure {
                 Some(why) => drop(self.tolerated.insert(name, why)),
@@ -112,6 +117,9 @@ impl Store {
         for (uid, verdict) in &step.verdicts {
             if let Some(trial) = change.trials.get_mut(uid) {
                 trial.verdict = verdict.clone();
+                if let Some(why) = &verdict.failure {
+                    rollout.history.note_failure(change.write, || format!("{}: {why}", trial.name));
+                }
             }
         }
         if step.progress.is_done {
@@ -149,9 +157,10 @@ impl Store {
         touched: &mut Touched,
     ) {
         let Some(policy) = governors.iter().find(|it| it.uid == step.policy) else { return };
-        let rollout = self.staging.rollouts.get_mut(&step.policy);
-        let Some(change) = rollout.and_then(|it| it.changes.get_mut(step.change)) else { return };
+        let Some(rollout) = self.staging.rollouts.get_mut(&step.policy) else { return };
+        let Some(change) = rollout.changes.get_mut(step.change) else { return };
         if step.reverts {
+            rollout.history.end(change.write, Ending::Reverted);
             let trials = change.trials.values();
             let failures =
                 trials.filter_map(|it| Some((it.name.clone(), it.verdict.failure.clone()?)));

@@ -156,11 +156,28 @@ impl StagedChange {
         }
     }
 
-    /// Goes on without the nodes that have failed. Those that were reverted get it again.
+    /// Goes on without the nodes that have failed.
     pub(super) fn forget_failures(&mut self) {
         let healthy = self.trials.iter().filter(|it| it.1.verdict.failure.is_none());
         self.trials = healthy.map(|(uid, it)| (*uid, it.clone())).collect();
-        (self.reverted, self.returned) = <_>::default();
+        self.returned.clear();
+    }
+
+    /// Judges the failed nodes anew from a revision on, and returns them. Other canaries take the
+    /// place of those that no longer have it.
+    pub(super) fn retry(&mut self, revision: Revision) -> Vec<Uid> {
+        let failed =
+            self.trials.iter().filter(|it| it.1.verdict.failure.is_some() && !it.1.is_final);
+        let failed: Vec<Uid> = failed.map(|it| *it.0).collect();
+        for node in &failed {
+            if let Some(trial) = self.trials.get_mut(node) {
+                (trial.revision, trial.verdict, trial.had_failed) =
+                    (revision, <_>::default(), false);
+            }
+        }
+        self.forget_failures();
+        self.reverted.clear();
+        failed
     }
 
     /// Takes in the nodes of another change, which are then proven anew.

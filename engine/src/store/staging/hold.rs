@@ -5,10 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{Governor, change::older, record::Recorder};
+use super::{Governor, Write, change::older, record::Recorder};
 use crate::{
     model::{
-        command::Op,
         id::{Revision, Uid},
         inherit,
         object::Object,
@@ -42,7 +41,7 @@ fn alters_guard(change: &Change) -> bool {
 
 impl Store {
     /// Holds the nodes whose effective Cfg a write has changed, and starts their rollouts.
-    pub(in crate::store) fn hold_changes(&mut self, changes: &mut [Change], undo: Option<&Op>) {
+    pub(in crate::store) fn hold_changes(&mut self, changes: &mut [Change], write: &Write<'_>) {
         let is_idle = self.staging.is_unused() && self.staging_policies().next().is_none();
         let is_current = self.level >= ROLLOUT_LEVEL;
         if is_idle && !(is_current && changes.iter().any(alters_guard)) {
@@ -83,7 +82,7 @@ impl Store {
             }
         }
         if is_current {
-            Recorder::new(self, changes, undo).record(&moved, &joined);
+            Recorder::new(self, changes, write).record(&moved, &joined);
             self.hand_over(&governors);
             self.tidy_rollouts();
         } else {

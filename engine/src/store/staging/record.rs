@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    Rollout, StagedChange,
+    Ending, Rollout, StagedChange, Write,
     change::{Kind, Loss, Unit},
     difference::{Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
@@ -24,7 +24,6 @@ use super::{
 };
 use crate::{
     model::{
-        command::Op,
         id::{Name, Revision, Uid},
         inherit, resource,
     },
@@ -38,8 +37,7 @@ const CHANGES_MAX: usize = 256;
 pub(super) struct Recorder<'a> {
     store: &'a mut Store,
     changes: &'a [Change],
-    /// The policy and the write that it undoes.
-    undone: Option<(Uid, Revision)>,
+    write: &'a Write<'a>,
     /// The profiles that it writes.
     profiles: BTreeMap<&'a Name, Edit>,
 }
@@ -48,18 +46,17 @@ pub(super) struct Recorder<'a> {
 type Nodes<'a> = BTreeMap<Uid, (&'a Moved, &'a Rc<Difference>)>;
 
 impl<'a> Recorder<'a> {
-    pub(super) fn new(store: &'a mut Store, changes: &'a [Change], undo: Option<&Op>) -> Self {
+    pub(super) fn new(store: &'a mut Store, changes: &'a [Change], write: &'a Write<'a>) -> Self {
         let written = changes.iter().filter(|it| store.catalog.is_profile(&it.object().key.kind));
         let profiles = written.map(|it| (&it.object().key.name, Edit::of(it))).collect();
-        let undone = if let Some(Op::Undo { rollout, .. }) = undo { *rollout } else { None };
-        Self { store, changes, undone, profiles }
+        Self { store, changes, write, profiles }
     }
 
     /// `joined` has the new nodes that are held on proven profiles.
     pub(super) fn record(self, moved: &[Moved], joined: &[Moved]) {
         let differences = self.store.differences(moved);
         let mut by_policy: BTreeMap<Uid, Nodes<'_>> =
-            self.undone.iter().map(|it| (it.0, Nodes::new())).collect();
+            self.write.undone.iter().map(|it| (it.0, Nodes::new())).collect();
         for node in moved.iter().zip(&differences) {
             for policy in &node.0.policies {
                 by_policy.entry(*policy).or_default().insert(node.0.after.uid, node);
@@ -88,7 +85,7 @@ impl<'a> Recorder<'a> {
         if rollout.changes.iter().all(|it| it.trials.is_empty() && !it.is_staged()) {
             (rollout.exposed, rollout.tolerated) = <_>::default();
         }
-        let undone = self.undone.filter(|it| it.0 == policy).map(|it| it.1);
+        let undone = self.write.undone.filter(|it| it.0 == policy).map(|it| it.1);
         let mut ended: Vec<_> =
             rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
         rollout.changes.extend(ended.iter().filter_map(|it| self.remainder(it)));
@@ -114,25 +111,42 @@ impl<'a> Recorder<'a> {
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.inherit_proven(old));
         }
+        let edits = self.edits(policy, &touched, nodes);
+        self.start(rollout, new, (&writes, undone.is_some()), (edits, &ended));
+    }
+
+    /// Adds the new changes. `writes` are those that they correct or undo, and `ended` has the
+    /// changes of which nothing is left.
+    fn start(
+        &self,
+        rollout: &mut Rollout,
+        mut new: Vec<StagedChange>,
+        (writes, is_undo): (&BTreeSet<Revision>, bool),
+        (own, ended): (Edits, &[StagedChange]),
+    ) {
         // A correction is undone together with what it corrects.
         let (revision, mut edits) = (self.store.revision, Edits::new());
         let write = writes.first().copied().unwrap_or(revision);
         for earlier in writes.iter().filter_map(|it| rollout.edits.remove(it)) {
             undo::append(&mut edits, earlier);
         }
-        undo::append(&mut edits, self.edits(policy, &touched, nodes));
-        let is_undo = undone.is_some() || !writes.is_empty() && edits.values().all(Edit::is_empty);
+        undo::append(&mut edits, own);
+        let is_undo = is_undo || !writes.is_empty() && edits.values().all(Edit::is_empty);
+        for earlier in writes {
+            rollout.history.end(*earlier, if is_undo { Ending::Undone } else { Ending::Replaced });
+        }
         for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
             change.write = write;
         }
         rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
-        for change in new {
-            rollout.changes.push(if is_undo && !self.uncovers(&change, &ended) {
-                StagedChange { write, kind: Kind::Undo, proven: BTreeMap::new(), ..change }
-            } else {
-                StagedChange { write, ..change }
-            });
+        for change in &mut new {
+            change.write = write;
+            if is_undo && !self.uncovers(change, ended) {
+                (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
+            }
         }
+        rollout.history.add(revision, self.write.proposal, &new);
+        rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {
             let second = rollout.changes.remove(1);
             rollout.changes[0].absorb(second);

@@ -17,11 +17,14 @@ use kraken_engine::{
         time::Millis,
     },
     store::{
-        Store,
-        staging::{Governor, Unundoable},
+        ROLLOUT_LEVEL, Store,
+        staging::{Governor, Record, Unundoable},
     },
 };
-use kraken_types::view::{List, site::RolloutView};
+use kraken_types::view::{
+    List,
+    site::{RolloutRecordView, RolloutView},
+};
 use warp::{http::StatusCode, reply::Response};
 
 use super::{
@@ -42,6 +45,8 @@ pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("rollouts.list", list);
     handlers.write("rollouts.pause", |call, _| pause(call, true));
     handlers.write("rollouts.resume", |call, _| pause(call, false));
+    handlers.read("rollouts.history", history);
+    handlers.write("rollouts.retry", |call, _| retry(call));
     handlers.write("rollouts.undo", |call, _| undo(call));
 }
 
@@ -80,6 +85,7 @@ fn view(survey: &Survey<'_>) -> RolloutView {
         waiting: survey.fold(&survey.waiting),
         skipped: survey.fold(&survey.skipped),
         failed: survey.failed.iter().map(|(node, why)| (node.to_string(), why.clone())).collect(),
+        reason: survey.obstacle(),
     }
 }
 
@@ -92,8 +98,50 @@ async fn policy(call: &Call) -> Result<Arc<Object>, Problem> {
 
 async fn pause(mut call: Call, is_paused: bool) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
+    let policy = policy(&call).await?;
+    let done = call.propose(Command::Pause { policy: policy.key.name.clone(), is_paused }).await?;
+    let left = |store: &Store| store.rollout_obstacle(policy.uid, |_| !is_paused);
+    let left = call.read(Consistency::Linearizable, left).await.ok().flatten();
+    written((done, Vec::from_iter(left)), StatusCode::OK)
+}
+
+async fn retry(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?.key.name.clone();
-    written((call.propose(Command::Pause { policy, is_paused }).await?, Vec::new()), StatusCode::OK)
+    check_level(&call, "retrying a rollout").await?;
+    written((call.propose(Command::RetryRollout { policy }).await?, Vec::new()), StatusCode::OK)
+}
+
+/// Refuses what members of an earlier release could not apply.
+pub(super) async fn check_level(call: &Call, what: &str) -> Result<(), Problem> {
+    if call.read(Consistency::Linearizable, Store::level).await? >= ROLLOUT_LEVEL {
+        return Ok(());
+    }
+    let text = format!("{what} needs feature level {ROLLOUT_LEVEL}; upgrade all members first");
+    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
+}
+
+async fn history(mut call: Call) -> Result<Response, Problem> {
+    std::mem::take(&mut call.query).done()?;
+    let policy = policy(&call).await?;
+    let list = |store: &Store| {
+        let view = |it: &Record| RolloutRecordView {
+            revision: it.revision.get(),
+            at: kraken_types::time::format(it.at),
+            author: it.author.clone(),
+            // It may speak of objects that the caller cannot see.
+            note: it.note.clone().filter(|_| store.shows_all()),
+            paths: it.paths.clone(),
+            more_paths: it.more_paths,
+            nodes: it.nodes,
+            result: format!("{:?}", it.ending),
+            failure: it.failure.clone(),
+        };
+        let items = store.rollout_history(policy.uid).map(view).collect();
+        List { revision: store.revision().get(), items, r#continue: None }
+    };
+    let list = call.read(Consistency::Linearizable, list).await?;
+    Ok(with_revision(json(&list)?, Revision::new(list.revision)))
 }
 
 async fn undo(mut call: Call) -> Result<Response, Problem> {

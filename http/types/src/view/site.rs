@@ -31,6 +31,36 @@ pub struct RolloutView {
     pub skipped: String,
     /// The error of each node on which the change fails.
     pub failed: BTreeMap<String, String>,
+    /// Why it waits for an operator, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// One write that a policy has rolled out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "RolloutRecord")]
+pub struct RolloutRecordView {
+    /// The revision of the write.
+    pub revision: u64,
+    /// When it was written, in RFC 3339.
+    pub at: String,
+    /// Who wrote it.
+    pub author: String,
+    /// Its note.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+    /// The first resources and paths that it changes.
+    pub paths: Vec<String>,
+    /// How many more there are.
+    pub more_paths: usize,
+    /// How many nodes it changes.
+    pub nodes: usize,
+    /// Open, Done, Reverted, Undone or Replaced.
+    pub result: String,
+    /// The first failure, with its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// The content of a file, or a part of a log.

@@ -5,7 +5,9 @@ use kraken_types::{
     view::{
         List,
         machines::{SerialData, SerialOpen},
-        site::{ContentView, DriftView, RolloutView, RunBody, RunLine, SavedView},
+        site::{
+            ContentView, DriftView, RolloutRecordView, RolloutView, RunBody, RunLine, SavedView,
+        },
         write::Written,
     },
 };
@@ -88,6 +90,19 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "The latest rollout of each policy with scope all.",
             &[found(&[content(JSON, of::<List<RolloutView>>)])],
         )
+    },
+    Operation {
+        fails: &[ANY, ASKED, NAMED],
+        ..read(
+            "rollouts.history",
+            Path("/v1/rollouts/{name}/history"),
+            "The latest writes that a policy has rolled out, newest first.",
+            &[found(&[content(JSON, of::<List<RolloutRecordView>>)])],
+        )
+    },
+    Operation {
+        fails: &[ANY, ASKED, SENT, NAMED, &["in_use"]],
+        ..steer("rollouts.retry", "/v1/rollouts/{name}/retry", "Tries failed changes again.")
     },
     steer("rollouts.pause", "/v1/rollouts/{name}/pause", "Starts no further node of a policy."),
     steer("rollouts.resume", "/v1/rollouts/{name}/resume", "Continues a paused rollout."),

@@ -1,0 +1,127 @@
+//! The latest writes that a policy has rolled out, and what has become of each.
+
+use std::collections::BTreeSet;
+
+use imbl::Vector;
+use serde::{Deserialize, Serialize};
+
+use super::{StagedChange, difference::resource_of};
+use crate::{
+    model::{command::Proposal, id::Revision, time::Millis},
+    store::history::caller,
+};
+
+/// Most records of one policy.
+pub const RECORDS_MAX: usize = 50;
+/// Most resources and paths that one record names.
+const PATHS_MAX: usize = 8;
+
+/// What has become of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    /// It is under way.
+    Open,
+    /// All connected nodes have got it.
+    Done,
+    /// It has failed, and its nodes have returned to their previous state.
+    Reverted,
+    /// An undo has taken it back.
+    Undone,
+    /// A later write has replaced it, or taken it from its nodes.
+    Replaced,
+}
+
+/// One write that a policy has rolled out.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Record {
+    /// Its revision, which numbers the rollout.
+    pub revision: Revision,
+    /// See [`StagedChange::write`].
+    write: Revision,
+    /// When it was written.
+    pub at: Millis,
+    /// Who wrote it.
+    pub author: String,
+    /// Its note.
+    pub note: Option<String>,
+    /// The first resources and paths that it changes.
+    pub paths: Vec<String>,
+    /// How many more there are.
+    pub more_paths: usize,
+    /// How many nodes it changes.
+    pub nodes: usize,
+    /// What has become of it.
+    pub ending: Ending,
+    /// The first failure, with its node.
+    pub failure: Option<String>,
+}
+
+/// Oldest first.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct History(pub(super) Vector<Record>);
+
+impl History {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records the new changes of a write, if it has any.
+    pub(super) fn add(
+        &mut self,
+        revision: Revision,
+        proposal: &Proposal,
+        changes: &[StagedChange],
+    ) {
+        let Some(write) = changes.first().map(|it| it.write) else { return };
+        let units = changes.iter().flat_map(|it| it.units.iter());
+        let paths: BTreeSet<&str> = units.map(|it| resource_of(&it.0).trim_matches('/')).collect();
+        self.0.push_back(Record {
+            revision,
+            write,
+            at: proposal.at,
+            author: caller(proposal.by.as_ref().map(|it| &*it.subject), &proposal.author),
+            note: proposal.command.txn().and_then(|it| it.note.clone()),
+            paths: paths.iter().take(PATHS_MAX).map(|it| (*it).to_owned()).collect(),
+            more_paths: paths.len().saturating_sub(PATHS_MAX),
+            nodes: changes.iter().flat_map(|it| &it.waiting).collect::<BTreeSet<_>>().len(),
+            ending: Ending::Open,
+            failure: None,
+        });
+        if self.0.len() > RECORDS_MAX {
+            self.0.pop_front();
+        }
+    }
+
+    /// The record of a write, or of its latest correction.
+    fn latest(&mut self, write: Revision) -> Option<&mut Record> {
+        self.0.iter_mut().rev().find(|it| it.write == write)
+    }
+
+    /// Ends a write. One that has ended stays so, unless it is undone.
+    pub(super) fn end(&mut self, write: Revision, ending: Ending) {
+        let ends = |it: &&mut Record| it.ending == Ending::Open || ending == Ending::Undone;
+        if let Some(record) = self.latest(write).filter(ends) {
+            record.ending = ending;
+        }
+    }
+
+    pub(super) fn note_failure(&mut self, write: Revision, failure: impl FnOnce() -> String) {
+        if let Some(record) = self.latest(write) {
+            record.failure.get_or_insert_with(failure);
+        }
+    }
+
+    pub(super) fn reopen(&mut self, write: Revision) {
+        if let Some(record) = self.latest(write).filter(|it| it.ending == Ending::Reverted) {
+            record.ending = Ending::Open;
+        }
+    }
+
+    /// Ends the writes of which nothing is left to roll out.
+    pub(super) fn end_others(&mut self, is_open: impl Fn(&Revision) -> bool) {
+        let is_gone = |it: &&Record| it.ending == Ending::Open && !is_open(&it.write);
+        for revision in self.0.iter().filter(is_gone).map(|it| it.write).collect::<Vec<_>>() {
+            self.end(revision, Ending::Replaced);
+        }
+    }
+}

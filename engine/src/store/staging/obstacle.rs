@@ -1,0 +1,41 @@
+//! Why a rollout waits for an operator, as far as the store knows it.
+
+use super::StagedChange;
+use crate::{
+    model::{
+        id::{Name, Uid},
+        nodeset,
+    },
+    store::Store,
+};
+
+impl StagedChange {
+    fn obstacle(&self) -> Option<String> {
+        let failed = self.trials.values().filter(|it| it.verdict.failure.is_some());
+        let failed = nodeset::fold(failed.map(|it| it.name.as_str()));
+        let what = if !self.reverted.is_empty() {
+            let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
+            format!("was reverted after it failed on {nodes}; correct, undo or retry it")
+        } else if self.progress.awaits_resume {
+            "has reached a pause; resume or undo it".to_owned()
+        } else if !failed.is_empty() {
+            format!("has failed on {failed}; correct, undo or retry it")
+        } else {
+            return None;
+        };
+        Some(format!("the change of revision {} {what}", self.write))
+    }
+}
+
+impl Store {
+    /// Why the nodes of a policy wait for an operator, if they do. `is_meant` chooses among them.
+    pub fn rollout_obstacle(&self, policy: Uid, is_meant: impl Fn(Uid) -> bool) -> Option<String> {
+        let rollout = self.staging.rollouts.get(&policy)?;
+        let awaited =
+            || rollout.changes.iter().filter(|it| it.waiting.iter().any(|it| is_meant(*it)));
+        awaited().next()?;
+        let paused =
+            || rollout.is_paused.then(|| "an operator has paused it; resume it".to_owned());
+        awaited().find_map(StagedChange::obstacle).or_else(paused)
+    }
+}

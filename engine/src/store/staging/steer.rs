@@ -1,0 +1,72 @@
+//! What an operator does to a rollout without a write: pause, resume and retry.
+
+use crate::{
+    model::{
+        command::{Refusal, Targets},
+        id::{Name, Revision, Uid},
+        object::Object,
+        security::{Verb, View},
+    },
+    store::{Applied, Store, access::forbidden},
+};
+
+/// Refuses a caller who may not resume the rollout of a policy.
+pub(super) fn permit_resume(view: &View, policy: &Object, what: &str) -> Result<(), Refusal> {
+    let grant = view.on(Verb::Update, (&policy.key, &policy.labels), Some("/resume"));
+    grant.map(drop).ok_or_else(|| forbidden(view, &format!("{what} {}", policy.key)))
+}
+
+impl Store {
+    /// The policy of a name, if the caller may steer its rollout.
+    fn steered(&self, name: &Name, what: &str) -> Result<Uid, Refusal> {
+        let policy = self.staging_policy(name)?;
+        self.view.iter().try_for_each(|view| permit_resume(view, policy, what))?;
+        Ok(policy.uid)
+    }
+
+    pub(in crate::store) fn pause(
+        &mut self,
+        name: &Name,
+        is_paused: bool,
+    ) -> Result<Applied, Refusal> {
+        self.set_paused(self.steered(name, "pause or resume")?, is_paused);
+        Ok(self.applied(self.revision, Vec::new()))
+    }
+
+    /// Resuming a rollout that is not paused ends its failures, except those that were reverted.
+    pub(super) fn set_paused(&mut self, policy: Uid, is_paused: bool) {
+        self.staging.sequence += 1;
+        let rollout = self.staging.rollouts.entry(policy).or_default();
+        let was_paused = std::mem::replace(&mut rollout.is_paused, is_paused);
+        rollout.progress.awaits_resume &= is_paused;
+        let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
+        for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
+            change.progress.awaits_resume = false;
+            if !was_paused && !awaits && change.reverted.is_empty() {
+                change.forget_failures();
+            }
+        }
+    }
+
+    /// Has failed nodes try their changes again, and starts reverted changes at the first stage.
+    pub(in crate::store) fn retry_rollout(
+        &mut self,
+        index: Revision,
+        name: &Name,
+    ) -> Result<Applied, Refusal> {
+        let (policy, mut failed) = (self.steered(name, "retry the rollout of")?, Vec::new());
+        self.staging.sequence += 1;
+        if let Some(rollout) = self.staging.rollouts.get_mut(&policy) {
+            for change in &mut rollout.changes {
+                rollout.history.reopen(change.write);
+                failed.extend(change.retry(index));
+            }
+        }
+        let names =
+            failed.iter().filter_map(|it| self.objects.get(it)).map(|it| it.key.name.clone());
+        let names = Vec::from_iter(names);
+        let changes =
+            if names.is_empty() { Vec::new() } else { self.retry(index, &Targets::Names(names))? };
+        Ok(self.applied(if changes.is_empty() { self.revision } else { index }, changes))
+    }
+}
