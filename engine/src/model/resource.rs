@@ -14,7 +14,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub(crate) use self::identity::conflicts;
+pub(crate) use self::identity::{conflicts, removed};
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},

@@ -60,6 +60,9 @@ pub const RATE_MAX: u32 = 10_000;
 /// The word in `per` that counts each module apart.
 const PER_MODULE: &str = "module";
 
+/// The paths that need `scope: all`.
+const STAGED_PATHS: [&str; 3] = ["/deadline", "/onFailure", "/maxRemoved"];
+
 /// One policy, as its Cfg says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
@@ -106,6 +109,8 @@ pub struct Limits {
     pub deadline: Option<Duration>,
     /// With `scope: all`: whether the nodes of a failed change return to their previous state.
     pub reverts: bool,
+    /// With `scope: all`: from how many nodes one write may take resources without a resume.
+    pub max_removed: Option<Share>,
     /// When disruptive steps may begin; always, where there is none.
     pub windows: Vec<Window>,
     /// How many may lose their link together before it counts as the network's fault.
@@ -211,7 +216,7 @@ impl Limits {
         }
         let cycle = text("/cycleUnreachable").map(cycle).transpose();
         let deadline = text("/deadline").map(deadline).transpose();
-        if let Some(path) = ["/deadline", "/onFailure"].into_iter().find(|it| text(it).is_some())
+        if let Some(path) = STAGED_PATHS.into_iter().find(|it| object.cfg.get(it).is_some())
             && staged.is_none()
         {
             return Err((path, "it needs scope: all".to_owned()));
@@ -230,6 +235,7 @@ impl Limits {
             staged,
             deadline: deadline.map_err(|why| ("/deadline", why))?,
             reverts: text("/onFailure") == Some("revert"),
+            max_removed: share("/maxRemoved")?,
             windows: windows.map_err(|why| ("/windows", why))?.unwrap_or_default(),
             max_lost: share("/maxLost")?,
             cycle_unreachable: cycle.map_err(|why| ("/cycleUnreachable", why))?,

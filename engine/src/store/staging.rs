@@ -13,6 +13,7 @@ mod hold;
 mod level3;
 mod obstacle;
 mod record;
+mod removals;
 mod steer;
 mod undo;
 mod write;

@@ -15,6 +15,7 @@ mod quorum;
 mod removals;
 mod report;
 mod request;
+mod rollouts;
 mod scope;
 mod selectors;
 mod settings;
@@ -65,6 +66,8 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     profiles::restored_late,
     profiles::suspended,
     profiles::only_observed,
+    rollouts::held,
+    rollouts::released,
 ];
 
 /// A warning about one object.
@@ -172,7 +175,11 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
     };
     let effective = store.effective_cfg(object).map(|cfg| object.with_cfg(cfg));
     let object = effective.as_ref().unwrap_or(object);
-    let standing = [removals::unsupervised(object, dsc), policies::unprotected(store, object)];
+    let standing = [
+        removals::unsupervised(object, dsc),
+        policies::unprotected(store, object),
+        rollouts::waiting(store, object),
+    ];
     found
         .flat_map(lines)
         .chain(standing.into_iter().flatten())

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{FILE_CONTENTS, ResourceType, is_leaving, prefixes};
+use super::{FILE_CONTENTS, ResourceType, is_enforced, is_leaving, prefixes};
 use crate::model::{schema::Schema, state::State};
 
 /// The prefixes of resources, by the name of their type and their identity.
@@ -20,6 +20,17 @@ pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'
         }
     }
     all
+}
+
+/// The prefixes of the enforced resources whose thing no resource manages any more.
+pub(crate) fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSet<String> {
+    let kept = identities(schema, after);
+    let gone = identities(schema, before).into_iter().filter(|it| !kept.contains_key(&it.0));
+    let is_there = |it: &&str| {
+        is_enforced(before, it)
+            && schema.resource_type(it).is_some_and(|of| !of.is_absent(before, it))
+    };
+    gone.flat_map(|it| it.1).filter(is_there).map(str::to_owned).collect()
 }
 
 /// The first setting that two instances give different values.

@@ -44,17 +44,33 @@ pub fn manifest() -> Manifest {
     let doc = "Limits how many objects are disrupted, how fast and when.";
     let scope = PathSpec::input("/scope", Type::enum_of(["disruptive", "all"]))
         .doc("Whether it limits disruptive steps (the default) or all changes of nodes.");
-    let deadline = PathSpec::input("/deadline", Type::Text)
-        .doc("With scope all: how long a node may take to converge on a change, such as 10m.");
-    let on_failure = PathSpec::input("/onFailure", Type::enum_of(["stop", "revert"]))
-        .doc("With scope all: whether a failed change stays on its nodes (stop, the default).");
     Manifest::new(ENGINE_MODULE)
         .doc(doc)
         .extension(extension)
         .extension(Extension::new(SITE_EXTENSION).kind(POLICY_KIND).path(scope))
-        .extension(
-            Extension::new(RESOURCE_EXTENSION).kind(POLICY_KIND).path(deadline).path(on_failure),
-        )
+        .extension(staged())
+}
+
+/// The paths that need `scope: all`.
+fn staged() -> Extension {
+    let path = |path, of, doc| PathSpec::input(path, of).doc(&format!("With scope all: {doc}"));
+    Extension::new(RESOURCE_EXTENSION)
+        .kind(POLICY_KIND)
+        .path(path(
+            "/deadline",
+            Type::Text,
+            "how long a node may take to converge on a change, such as 10m.",
+        ))
+        .path(path(
+            "/onFailure",
+            Type::enum_of(["stop", "revert"]),
+            "whether a failed change stays on its nodes (stop, the default).",
+        ))
+        .path(path(
+            "/maxRemoved",
+            Type::Share,
+            "from how many nodes a write may take resources without a resume.",
+        ))
 }
 
 fn position() -> [(&'static str, Type, &'static str); 7] {

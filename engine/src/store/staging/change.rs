@@ -53,6 +53,8 @@ pub(crate) struct StagedChange {
     pub(crate) reverted: BTreeMap<Name, String>,
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
+    /// While `maxRemoved` holds it: from how many nodes its write takes resources.
+    pub(super) removes: usize,
 }
 
 /// A node that has a change.
@@ -192,6 +194,8 @@ impl StagedChange {
         for node in self.trials.keys().copied().collect::<Vec<_>>() {
             self.withdraw(node);
         }
+        self.removes = self.removes.max(other.removes);
         (self.kind, self.progress) = <_>::default();
+        self.progress.awaits_resume = self.removes > 0;
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Difference {
     pub(super) touched: BTreeSet<Unit>,
     /// Where the node now differs from what it enforces.
     pub(super) pending: BTreeSet<Unit>,
+    /// The resources that it enforces and is to lose. Only known if a policy has `maxRemoved`.
+    pub(super) removed: BTreeSet<String>,
 }
 
 pub(super) fn paths(units: &BTreeSet<Unit>) -> BTreeSet<&Path> {
@@ -74,12 +76,24 @@ impl Store {
     }
 
     /// Nodes that have no values of their own and the same profiles share the result.
-    pub(super) fn differences(&self, moved: &[Moved]) -> Vec<Rc<Difference>> {
+    pub(super) fn differences(
+        &self,
+        moved: &[Moved],
+        counts_removals: bool,
+    ) -> Vec<Rc<Difference>> {
         let mut known = BTreeMap::new();
         let of_node = |Moved { previous, before, after, .. }: &Moved| {
             let find = || {
                 let [touched, pending] = [before, previous].map(|it| self.units(it, after));
-                Rc::new(Difference { touched, pending })
+                let removed =
+                    self.catalog.node_schema().filter(|_| counts_removals).map(|schema| {
+                        resource::removed(
+                            schema,
+                            &self.effective(previous).cfg,
+                            &self.effective(after).cfg,
+                        )
+                    });
+                Rc::new(Difference { touched, pending, removed: removed.unwrap_or_default() })
             };
             let inherits = |path: &Path| {
                 self.catalog

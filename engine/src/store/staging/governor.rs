@@ -26,7 +26,8 @@ pub struct Governor {
 }
 
 impl Governor {
-    pub(crate) fn covers(&self, node: &Object) -> bool {
+    /// Whether it selects a node.
+    pub fn covers(&self, node: &Object) -> bool {
         self.versions.iter().any(|it| it.covers(node))
     }
 
@@ -36,6 +37,12 @@ impl Governor {
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.versions.iter().filter_map(|it| it.limits.deadline).min()
+    }
+
+    /// From how many nodes one write may take resources without a resume.
+    pub(super) fn max_removed(&self, store: &Store) -> Option<usize> {
+        let limits = self.versions.iter().filter_map(|it| it.limits.max_removed);
+        limits.map(|it| it.at_most(self.total(store)) as usize).min()
     }
 
     /// How many nodes it selects.

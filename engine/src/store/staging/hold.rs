@@ -82,7 +82,7 @@ impl Store {
             }
         }
         if is_current {
-            Recorder::new(self, changes, write).record(&moved, &joined);
+            Recorder::new(self, changes, write).record(&moved, &joined, &governors);
             self.hand_over(&governors);
             self.tidy_rollouts();
         } else {

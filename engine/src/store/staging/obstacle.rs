@@ -16,6 +16,9 @@ impl StagedChange {
         let what = if !self.reverted.is_empty() {
             let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
             format!("was reverted after it failed on {nodes}; correct, undo or retry it")
+        } else if self.removes > 0 {
+            let count = self.removes;
+            format!("takes resources from {count} nodes, more than maxRemoved; resume or undo it")
         } else if self.progress.awaits_resume {
             "has reached a pause; resume or undo it".to_owned()
         } else if !failed.is_empty() {

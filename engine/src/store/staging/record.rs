@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    Ending, Rollout, StagedChange, Write,
+    Ending, Governor, Rollout, StagedChange, Write,
     change::{Kind, Loss, Unit},
     difference::{Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
@@ -43,7 +43,7 @@ pub(super) struct Recorder<'a> {
 }
 
 /// The nodes of one policy that a write changes.
-type Nodes<'a> = BTreeMap<Uid, (&'a Moved, &'a Rc<Difference>)>;
+pub(super) type Nodes<'a> = BTreeMap<Uid, (&'a Moved, &'a Rc<Difference>)>;
 
 impl<'a> Recorder<'a> {
     pub(super) fn new(store: &'a mut Store, changes: &'a [Change], write: &'a Write<'a>) -> Self {
@@ -53,8 +53,11 @@ impl<'a> Recorder<'a> {
     }
 
     /// `joined` has the new nodes that are held on proven profiles.
-    pub(super) fn record(self, moved: &[Moved], joined: &[Moved]) {
-        let differences = self.store.differences(moved);
+    pub(super) fn record(self, moved: &[Moved], joined: &[Moved], governors: &[Governor]) {
+        let limit = |it: &Governor| Some((it.uid, it.max_removed(self.store)?));
+        let max_removed: BTreeMap<Uid, usize> =
+            governors.iter().filter(|_| !moved.is_empty()).filter_map(limit).collect();
+        let differences = self.store.differences(moved, !max_removed.is_empty());
         let mut by_policy: BTreeMap<Uid, Nodes<'_>> =
             self.write.undone.iter().map(|it| (it.0, Nodes::new())).collect();
         for node in moved.iter().zip(&differences) {
@@ -64,7 +67,10 @@ impl<'a> Recorder<'a> {
         }
         for (policy, nodes) in by_policy {
             let mut rollout = self.store.staging.rollouts.remove(&policy).unwrap_or_default();
-            self.add(policy, &mut rollout, &nodes);
+            let write = self.add(policy, &mut rollout, &nodes);
+            if let Some(limit) = max_removed.get(&policy) {
+                rollout.hold_removals(&nodes, write, *limit);
+            }
             self.store.staging.rollouts.insert(policy, rollout);
             self.store.staging.sequence += 1;
         }
@@ -81,7 +87,8 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    fn add(&self, policy: Uid, rollout: &mut Rollout, nodes: &Nodes<'_>) {
+    /// Returns the [write](StagedChange::write) of the new changes.
+    fn add(&self, policy: Uid, rollout: &mut Rollout, nodes: &Nodes<'_>) -> Revision {
         if rollout.changes.iter().all(|it| it.trials.is_empty() && !it.is_staged()) {
             (rollout.exposed, rollout.tolerated) = <_>::default();
         }
@@ -112,7 +119,7 @@ impl<'a> Recorder<'a> {
             rollout.changes.iter_mut().for_each(|it| it.inherit_proven(old));
         }
         let edits = self.edits(policy, &touched, nodes);
-        self.start(rollout, new, (&writes, undone.is_some()), (edits, &ended));
+        self.start(rollout, new, (&writes, undone.is_some()), (edits, &ended))
     }
 
     /// Adds the new changes. `writes` are those that they correct or undo, and `ended` has the
@@ -123,7 +130,7 @@ impl<'a> Recorder<'a> {
         mut new: Vec<StagedChange>,
         (writes, is_undo): (&BTreeSet<Revision>, bool),
         (own, ended): (Edits, &[StagedChange]),
-    ) {
+    ) -> Revision {
         // A correction is undone together with what it corrects.
         let (revision, mut edits) = (self.store.revision, Edits::new());
         let write = writes.first().copied().unwrap_or(revision);
@@ -153,6 +160,7 @@ impl<'a> Recorder<'a> {
         }
         rollout.edits.insert(write, if is_undo { Edits::new() } else { edits });
         rollout.revision = revision;
+        write
     }
 
     /// What is left of an undone change, if other writes give its paths to the same nodes. Its

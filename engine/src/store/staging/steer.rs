@@ -41,7 +41,7 @@ impl Store {
         rollout.progress.awaits_resume &= is_paused;
         let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
         for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
-            change.progress.awaits_resume = false;
+            (change.progress.awaits_resume, change.removes) = (false, 0);
             if !was_paused && !awaits && change.reverted.is_empty() {
                 change.forget_failures();
             }

@@ -105,7 +105,7 @@ fn preview(store: &Store, command: &Command, scope: &Scope) -> Option<Vec<String
     let before: Option<&Object> = store.find(key).map(AsRef::as_ref);
     let paths = set.len() + unset.map_or(0, Vec::len) + before.map_or(0, |it| it.cfg.len());
     if paths > PREVIEW_PATHS_MAX
-        || key.is_node() && store.has_profiles()
+        || key.is_node() && (store.has_profiles() || store.staging_policies().next().is_some())
         || concerns_others(&key.kind)
         || store.workload_kind(key).is_some()
     {

@@ -1,0 +1,61 @@
+//! Warnings about writes that a rollout holds, or that release its nodes.
+
+use kraken_engine::{
+    model::{id::Uid, inherit, manifest::NODE_KIND, nodeset, object::Object},
+    store::Store,
+};
+
+use super::{Report, Write};
+
+fn is_held(node: &Object) -> bool {
+    node.cfg.get(inherit::HELD_BY).is_some()
+}
+
+/// Reports a write whose nodes do not get it until an operator acts.
+pub(super) fn held(write: &Write<'_>, report: &mut Report) {
+    let is_changed = |uid: Uid| {
+        let [old, new] = [write.before, write.after].map(|it| it.object(uid));
+        old.zip(new).is_some_and(|it| it.0.revision != it.1.revision)
+    };
+    for policy in write.after.governors() {
+        if let Some(why) = write.after.rollout_obstacle(policy.uid, is_changed) {
+            report.general(format!("policy {} holds back this write: {why}", policy.name));
+        }
+    }
+}
+
+/// Reports a write that ends the guard of nodes which wait for a failed or paused change.
+pub(super) fn released(write: &Write<'_>, report: &mut Report) {
+    let governors = write.after.governors();
+    let is_freed = |node: &Object| is_held(node) && !governors.iter().any(|it| it.covers(node));
+    for policy in write.before.governors() {
+        let was_held =
+            |uid: Uid| write.before.object(uid).is_some_and(|it| is_held(it) && policy.covers(it));
+        let is_meant =
+            |uid: Uid| write.after.object(uid).is_some_and(|it| is_freed(it)) && was_held(uid);
+        let is_changed =
+            write.edits.iter().any(|it| it.before.is_some_and(|it| it.uid == policy.uid));
+        let nodes =
+            write.after.of_kind(NODE_KIND).take_while(|_| is_changed).filter(|it| is_meant(it.uid));
+        let nodes = nodeset::fold(nodes.map(|it| it.key.name.as_str()));
+        if !nodes.is_empty() {
+            let obstacle = write.before.rollout_obstacle(policy.uid, is_meant);
+            let although =
+                obstacle.and_then(|it| Some(format!(", although {}", it.split_once(';')?.0)));
+            report.general(format!(
+                "{nodes} get at once what policy {} has held back{}",
+                policy.name,
+                although.unwrap_or_default()
+            ));
+        }
+    }
+}
+
+/// For `why`: what a held node waits for.
+pub(super) fn waiting(store: &Store, node: &Object) -> Option<String> {
+    let governors = is_held(node).then(|| store.governors())?;
+    governors.iter().find_map(|policy| {
+        let why = store.rollout_obstacle(policy.uid, |it| it == node.uid)?;
+        Some(format!("the rollout of policy {} waits: {why}", policy.name))
+    })
+}
