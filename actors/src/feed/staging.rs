@@ -1,5 +1,7 @@
 //! Advances staged rollouts while this member leads, and records their transitions as events.
 
+mod checks;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use kraken_engine::{
@@ -19,6 +21,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::checks::Checks;
 use crate::{
     feed::FeedOptions,
     quorum::{Consistency, read},
@@ -39,6 +42,7 @@ struct Watch {
     idle_at: Option<Revision>,
     /// For each rollout that is not done: its revision, and the text of its last event.
     reported: BTreeMap<Uid, (Revision, String)>,
+    checks: Checks,
 }
 
 pub(super) async fn run(options: FeedOptions) {
@@ -48,9 +52,10 @@ pub(super) async fn run(options: FeedOptions) {
         let leadership = *options.quorum.leadership().borrow();
         watch.take_if(|it| it.term != leadership.term);
         if leadership.is_me && leadership.is_ready {
-            let (term, reported) = (leadership.term, BTreeMap::new());
-            let watch =
-                watch.get_or_insert(Watch { term, since: now, last: now, idle_at: None, reported });
+            let watch = watch.get_or_insert_with(|| {
+                let (term, (reported, checks)) = (leadership.term, <_>::default());
+                Watch { term, since: now, last: now, idle_at: None, reported, checks }
+            });
             step(&options, watch).await;
         }
         // A large fleet with nodes that stay held must not keep a core busy.
@@ -95,19 +100,21 @@ async fn step(options: &FeedOptions, watch: &mut Watch) -> Option<()> {
         watch.since = at;
     }
     let (watched_since, mut reported) = (watch.since.min(at), watch.reported.clone());
+    let checks = watch.checks.results();
     let work = move || {
-        let (facts, mut events) =
-            (Facts { store: &store, seen: &seen, now: at, watched_since }, Vec::new());
-        let mut policies = Vec::new();
+        let facts = Facts { store: &store, seen: &seen, checks: &checks, now: at, watched_since };
+        let (mut policies, mut events, mut due) = (Vec::new(), Vec::new(), Vec::new());
         let advance = decide(facts, |it| {
+            due.extend(it.checks().cloned());
             policies.push(it.policy.uid);
             events.extend(transition(&mut reported, it));
         });
         reported.retain(|uid, _| policies.contains(uid));
-        (advance, events, reported)
+        (advance, events, reported, due)
     };
-    let (advance, events, reported) = task::spawn_blocking(work).await.ok()?;
+    let (advance, events, reported, due) = task::spawn_blocking(work).await.ok()?;
     watch.reported = reported;
+    watch.checks.run(&options.shell, due);
     for event in events {
         tracing::info!("{}", event.text);
         state.record(event).await;

@@ -148,9 +148,13 @@ impl World {
                 self.machines.iter().map(|(uid, it)| (*uid, Arc::clone(&it.reported))).collect();
             for _ in (0..3).filter(|_| is_led) {
                 let (now, watched_since) = (millis(self.now), millis(self.watched_since));
-                let Some(step) =
-                    next_step(Facts { store: &self.store, seen: &seen, now, watched_since })
-                else {
+                let Some(step) = next_step(Facts {
+                    store: &self.store,
+                    seen: &seen,
+                    checks: &BTreeMap::new(),
+                    now,
+                    watched_since,
+                }) else {
                     break;
                 };
                 self.apply(Command::Advance(Box::new(step)))?;

@@ -9,6 +9,7 @@
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
+mod check;
 mod standing;
 mod survey;
 mod trial;
@@ -16,6 +17,7 @@ mod trial;
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 pub use self::{
+    check::{Checked, DueCheck},
     survey::{RolloutState, Survey},
     trial::Facts,
 };

@@ -59,6 +59,8 @@ pub struct Verdict {
     pub lost_since: Option<Millis>,
     /// Under a deadline: since when it has not converged.
     pub pending_since: Option<Millis>,
+    /// The latest result of the policy's check.
+    pub check: Option<Result<(), String>>,
     /// Why it has failed. That stands until it has been healthy for a whole bake.
     pub failure: Option<String>,
 }

@@ -4,6 +4,7 @@
 //! not exist, and refuses what they may not do. Apply and dry runs use the same one.
 
 mod changes;
+mod checks;
 mod paths;
 mod profiles;
 mod shell;

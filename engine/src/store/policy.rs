@@ -60,8 +60,10 @@ pub const RATE_MAX: u32 = 10_000;
 /// The word in `per` that counts each module apart.
 const PER_MODULE: &str = "module";
 
+/// The path of the command that a policy runs on its nodes.
+pub(crate) const CHECK_PATH: &str = "/check";
 /// The paths that need `scope: all`.
-const STAGED_PATHS: [&str; 3] = ["/deadline", "/onFailure", "/maxRemoved"];
+const STAGED_PATHS: [&str; 4] = ["/deadline", "/onFailure", "/maxRemoved", CHECK_PATH];
 
 /// One policy, as its Cfg says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +113,8 @@ pub struct Limits {
     pub reverts: bool,
     /// With `scope: all`: from how many nodes one write may take resources without a resume.
     pub max_removed: Option<Share>,
+    /// With `scope: all`: the command that tests a node which has a change; empty if there is none.
+    pub check: Vec<String>,
     /// When disruptive steps may begin; always, where there is none.
     pub windows: Vec<Window>,
     /// How many may lose their link together before it counts as the network's fault.
@@ -236,6 +240,7 @@ impl Limits {
             deadline: deadline.map_err(|why| ("/deadline", why))?,
             reverts: text("/onFailure") == Some("revert"),
             max_removed: share("/maxRemoved")?,
+            check: object.cfg.texts(CHECK_PATH).map(str::to_owned).collect(),
             windows: windows.map_err(|why| ("/windows", why))?.unwrap_or_default(),
             max_lost: share("/maxLost")?,
             cycle_unreachable: cycle.map_err(|why| ("/cycleUnreachable", why))?,

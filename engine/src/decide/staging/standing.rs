@@ -1,17 +1,20 @@
 //! How far one change is.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use super::trial::{Facts, Health};
+use super::{
+    check::{self, DueCheck},
+    trial::{Facts, Health},
+};
 use crate::{
     model::{
         id::{Name, Uid},
-        staging::{RolloutProgress, Verdict},
+        staging::{RolloutProgress, Steady, Verdict},
         time::whole_ms,
     },
     store::{
         policy::{Stage, Then},
-        staging::{Governor, StagedChange},
+        staging::{Governor, StagedChange, Trial},
     },
 };
 
@@ -23,6 +26,7 @@ pub(super) struct Standing {
     stage: Option<(Then, usize)>,
     /// The verdicts that differ from the committed ones.
     pub(super) verdicts: Vec<(Uid, Verdict)>,
+    pub(super) checks: Vec<DueCheck>,
     pub(super) healthy: Vec<Uid>,
     pub(super) in_flight: Vec<Uid>,
     pub(super) failed: BTreeMap<Name, String>,
@@ -50,11 +54,12 @@ impl Standing {
         let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
         let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
         let waiting = || change.waiting.iter().filter_map(|it| reachable.get(it));
-        let (verdicts, healthy, in_flight) = <_>::default();
+        let (verdicts, checks, healthy, in_flight) = <_>::default();
         let mut this = Self {
             change: change.clone(),
             stage: stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize)),
             verdicts,
+            checks,
             healthy,
             in_flight,
             failed: change
@@ -68,26 +73,51 @@ impl Standing {
             begun: change.trials.len(),
         };
         for (uid, trial) in &change.trials {
-            let health = facts.health(*uid, trial);
-            let verdict = facts.judge(&trial.verdict, &health, (bake, is_due), policy.deadline());
-            match (&verdict.failure, health) {
-                (Some(why), _) => drop(this.failed.insert(trial.name.clone(), why.clone())),
-                (None, Health::Converged(now)) => {
-                    // Level 3 commits no verdicts, so the node's own clock has to do.
-                    let since = verdict.steady.filter(|_| facts.store.staging().is_migrated);
-                    let since = since.map_or(now.converged_at, |it| it.since);
-                    this.is_baking |= is_due && facts.watched_ms(since) < whole_ms(bake);
-                    this.healthy.push(*uid);
-                }
-                // After the last stage, a frozen node holds up nothing.
-                (None, Health::Unknown) if stage.is_none() || !this.has_waiting => {}
-                (None, _) => this.in_flight.push(*uid),
-            }
-            this.verdicts.extend((verdict != trial.verdict).then_some((*uid, verdict)));
+            this.judge(facts, (*uid, trial), policy, (bake, is_due));
         }
         this.count_returned(facts);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
+    }
+
+    /// Judges a node that has the change. `is_due` says whether its stage bakes.
+    fn judge(
+        &mut self,
+        facts: &Facts<'_>,
+        (uid, trial): (Uid, &Trial),
+        policy: &Governor,
+        (bake, is_due): (Duration, bool),
+    ) {
+        let (mut health, mut check) = (facts.health(uid, trial), None);
+        let commands = policy.checks();
+        if !commands.is_empty() && self.change.is_staged() {
+            let (old, key) = (&trial.verdict, (policy.uid, uid));
+            let is_first = old.check.is_none();
+            if let Health::Converged(Steady { revision, .. }) = health
+                && (is_first || is_due || old.failure.is_some())
+            {
+                let commands = commands.into_iter().map(Vec::from).collect();
+                let (node, interval) = (trial.name.clone(), check::interval(bake));
+                self.checks.push(DueCheck { key, node, revision, commands, interval, is_first });
+            }
+            (health, check) = facts.with_check(key, health, old);
+        }
+        let verdict = facts.judge(&trial.verdict, &health, (bake, is_due), policy.deadline());
+        let verdict = Verdict { check, ..verdict };
+        match (&verdict.failure, health) {
+            (Some(why), _) => drop(self.failed.insert(trial.name.clone(), why.clone())),
+            (None, Health::Converged(now)) => {
+                // Level 3 commits no verdicts, so the node's own clock has to do.
+                let since = verdict.steady.filter(|_| facts.store.staging().is_migrated);
+                let since = since.map_or(now.converged_at, |it| it.since);
+                self.is_baking |= is_due && facts.watched_ms(since) < whole_ms(bake);
+                self.healthy.push(uid);
+            }
+            // After the last stage, a frozen node holds up nothing.
+            (None, Health::Unknown) if self.stage.is_none() || !self.has_waiting => {}
+            (None, _) => self.in_flight.push(uid),
+        }
+        self.verdicts.extend((verdict != trial.verdict).then_some((uid, verdict)));
     }
 
     /// Counts the nodes that a revert has taken it from, while they may still have it.

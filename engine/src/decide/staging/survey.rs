@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{standing::Standing, trial::Facts};
+use super::{DueCheck, standing::Standing, trial::Facts};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -155,6 +155,11 @@ impl<'a> Survey<'a> {
         } else {
             RolloutState::Paused
         }
+    }
+
+    /// The checks that are due. A node may have several changes, and so be listed more than once.
+    pub fn checks(&self) -> impl Iterator<Item = &DueCheck> {
+        self.changes.iter().flat_map(|it| &it.checks)
     }
 
     /// Why it is stopped or paused, if it is.

@@ -5,12 +5,14 @@
 //! | failing a step, stuck or quarantined | at once |
 //! | disconnected, and not being powered or rebooted | after [`LOST_MS`] |
 //! | not converged, and not waiting for jobs or a policy | after the policy's `deadline` |
+//! | converged, and fails the policy's `check` | at once |
 //! | converged again after it was not, during a bake | the second time |
 //!
 //! A failure stands until the node has been connected and converged for a whole bake.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use super::Checked;
 use crate::{
     model::{
         batch,
@@ -40,6 +42,8 @@ pub struct Facts<'a> {
     pub store: &'a Store,
     /// Dsc.
     pub seen: &'a BTreeMap<Uid, Arc<Dsc>>,
+    /// The latest results of checks, by policy and node. Only the leader has any.
+    pub checks: &'a BTreeMap<(Uid, Uid), Checked>,
     /// The time of day.
     pub now: Millis,
     /// Since when the leader has been watching without a break. No earlier time counts.

@@ -67,6 +67,7 @@ impl Store {
             });
             judged.map_err(|what| forbidden(view, &what))?;
         }
+        self.permit_checks(view, touched)?;
         self.permit_template_inputs(view, touched)
     }
 

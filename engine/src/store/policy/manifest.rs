@@ -71,6 +71,14 @@ fn staged() -> Extension {
             Type::Share,
             "from how many nodes a write may take resources without a resume.",
         ))
+        .path(
+            path(
+                super::CHECK_PATH,
+                Type::Texts,
+                "a command that must succeed on each node that has a change.",
+            )
+            .code(),
+        )
 }
 
 fn position() -> [(&'static str, Type, &'static str); 7] {

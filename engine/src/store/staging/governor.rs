@@ -1,7 +1,7 @@
 //! The limits that govern a rollout: those of its policy, and those that the policy had before a
 //! write changed or deleted it together with something else.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
     model::{
@@ -37,6 +37,11 @@ impl Governor {
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.versions.iter().filter_map(|it| it.limits.deadline).min()
+    }
+
+    /// The commands that test a node which has a change.
+    pub(crate) fn checks(&self) -> BTreeSet<&[String]> {
+        self.versions.iter().map(|it| &*it.limits.check).filter(|it| !it.is_empty()).collect()
     }
 
     /// From how many nodes one write may take resources without a resume.

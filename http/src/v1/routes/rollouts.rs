@@ -70,7 +70,7 @@ pub(super) fn surveys<T>(
     now: Millis,
     read: impl Fn(&Survey<'_>) -> T,
 ) -> Vec<T> {
-    let facts = Facts { store, seen, now, watched_since: Millis::ZERO };
+    let facts = Facts { store, seen, checks: &BTreeMap::new(), now, watched_since: Millis::ZERO };
     let is_shown = |it: &&Governor| store.staging_policy(&it.name).is_ok_and(|it| store.shows(it));
     store.governors().iter().filter(is_shown).map(|it| read(&Survey::of(facts, it))).collect()
 }
