@@ -10,6 +10,7 @@
 
 mod calls;
 mod cfg_cache;
+mod confirmer;
 mod driver;
 pub mod input;
 pub mod line;

@@ -6,6 +6,7 @@ pub mod attempt;
 pub mod batch;
 pub mod boot;
 pub mod command;
+pub mod confirmation;
 pub(crate) mod dense;
 pub mod dsc;
 pub mod elf;

@@ -6,11 +6,13 @@
 
 use std::{fs, io::ErrorKind, path::PathBuf};
 
-use kraken_engine::fleet::sync::cached::CachedCfg;
+use kraken_engine::fleet::sync::{cached::CachedCfg, fallback::Fallback};
 use kraken_os::atomic_file;
 
 /// The file.
 const NAME: &str = "cfg";
+/// The file of the previous Cfg.
+const FALLBACK: &str = "fallback";
 
 /// A folder for the file.
 #[derive(Debug, Clone)]
@@ -54,6 +56,27 @@ impl CfgCache {
             tracing::warn!(%error, %path, "cannot cache Cfg: after a restart the node has none \
                 until it attaches");
             self.remove();
+        }
+    }
+
+    /// The previous Cfg of a node that has an unproven change.
+    pub(super) fn load_fallback(&self) -> Fallback {
+        let bytes = fs::read(self.folder.join(FALLBACK)).ok();
+        bytes.and_then(|it| Fallback::decode(&it)).unwrap_or_default()
+    }
+
+    /// Replaces or removes that. Waits for the disk.
+    pub(super) fn keep_fallback(&self, bytes: Option<&[u8]>) {
+        let path = self.folder.join(FALLBACK);
+        let result = match bytes {
+            Some(bytes) => fs::create_dir_all(&self.folder)
+                .and_then(|()| atomic_file::rewrite(&path, bytes).map(drop)),
+            None => fs::remove_file(&path),
+        };
+        if let Err(error) = result
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!(%error, path = %path.display(), "cannot store the previous Cfg");
         }
     }
 

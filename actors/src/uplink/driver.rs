@@ -1,7 +1,7 @@
 //! What a node does with its line: tells its parent what is seen and what happens here, and tells
 //! the node what came.
 
-use std::{sync::Arc, time::Duration};
+use std::{rc::Rc, sync::Arc, time::Duration};
 
 use kraken_engine::{
     fleet::{
@@ -26,6 +26,7 @@ use tokio::{
 
 use super::{
     UplinkHandle, UplinkOptions,
+    confirmer::Confirmer,
     input::Input,
     line::{Destination, Line, Owner, Traffic},
 };
@@ -54,6 +55,7 @@ pub(super) async fn spawn(
     let stop = options.stop.clone();
     let flush_at = Instant::now();
     let mut driver = Driver {
+        confirmer: Confirmer::start(&options, kept.as_ref()),
         own,
         dirty,
         arrivals,
@@ -81,6 +83,7 @@ pub(super) async fn spawn(
 
 struct Driver {
     own: UplinkHandle,
+    confirmer: Option<Rc<Confirmer>>,
     dirty: Dirty<(Uid, Path)>,
     arrivals: watch::Receiver<u64>,
     up: mpsc::Receiver<Up>,
@@ -137,6 +140,7 @@ impl Owner for Driver {
     }
 
     async fn take(&mut self, effects: Vec<Effect>) -> Result<Vec<Effect>, Stopped> {
+        self.note(&effects).await;
         self.keep(&effects).await?;
         let mut more = Vec::new();
         for action in self.hear(effects).await? {
@@ -199,6 +203,12 @@ impl Driver {
         }
     }
 
+    async fn note(&self, effects: &[Effect]) {
+        if let Some(confirmer) = &self.confirmer {
+            confirmer.receive(effects).await;
+        }
+    }
+
     /// Keeps what the child holds now, before it is taken and acknowledged.
     async fn keep(&mut self, effects: &[Effect]) -> Result<(), Stopped> {
         let Some(keep) = self.options.keep.clone() else { return Ok(()) };
@@ -231,8 +241,10 @@ impl Driver {
         let CachedCfg { cluster, revision, objects, .. } = kept;
         tracing::info!(%revision, "no parent answers: continuing with the cached Cfg");
         self.options.spans.belongs_to(cluster);
+        let effects = vec![Effect::SetCfg(objects)];
+        self.note(&effects).await;
         // Fails only when the node stops.
-        self.hear(vec![Effect::SetCfg(objects)]).await.ok();
+        self.hear(effects).await.ok();
     }
 
     /// Takes what goes up, answers as many at once as wait.
@@ -277,12 +289,18 @@ impl Driver {
 
     /// Has the node take what came.
     async fn hear(&mut self, effects: Vec<Effect>) -> Result<Vec<Action>, Stopped> {
-        let by = self.uplink();
-        let heard = self.options.state.change(move |node, clock| {
-            let actions = node.hear(&by, effects, clock);
-            (actions, node.standing())
-        });
-        let (actions, standing) = heard.await?;
+        let (by, is_cfg) =
+            (self.uplink(), effects.iter().any(|it| matches!(it, Effect::SetCfg(_))));
+        let (actions, standing) =
+            if let Some(confirmer) = self.confirmer.as_ref().filter(|_| is_cfg) {
+                confirmer.hear(effects).await?
+            } else {
+                let hear = self
+                    .options
+                    .state
+                    .change(move |node, clock| (node.hear(&by, effects, clock), node.standing()));
+                hear.await?
+            };
         if let Some((above, standing)) = self.options.above.as_mut().zip(standing) {
             above.stands(standing);
         }

@@ -23,8 +23,9 @@ pub use self::{
 };
 use crate::{
     model::{
-        id::Uid,
+        id::{Revision, Uid},
         inherit,
+        manifest::NODE_KIND,
         mutation::Lane,
         object::Object,
         share::Share,
@@ -34,6 +35,7 @@ use crate::{
     store::{
         Store,
         policy::{Cover, Policy},
+        staging::Governor,
     },
 };
 
@@ -153,7 +155,24 @@ impl<'a> Budget<'a> {
 
 /// Whether [`next_step`] can have a result before the next write.
 pub fn is_pending(store: &Store) -> bool {
-    store.staging().is_under_way() || store.has_profiles() && cleaning(store).next().is_some()
+    store.staging().is_under_way()
+        || store.has_profiles() && cleaning(store).next().is_some()
+        || confirming(store).next().is_some()
+}
+
+/// The nodes that return to their previous Cfg if they cannot connect.
+fn confirming(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
+    let nodes = store.of_kind(NODE_KIND).take_while(|_| !store.staging().is_unused());
+    nodes.filter(|it| it.cfg.get(inherit::CONFIRM).is_some())
+}
+
+/// Those of them whose changes are proven, and that have no reason to return.
+fn confirmed(facts: Facts<'_>, governors: &[Governor]) -> Vec<(Uid, Revision)> {
+    let is_confirmed = |node: &&Arc<Object>| {
+        facts.store.confirm_within_ms(node.uid, governors).is_none()
+            && facts.status(node).is_some_and(|it| it.is_converged_at(node.revision))
+    };
+    confirming(facts.store).filter(is_confirmed).map(|it| (it.uid, it.revision)).collect()
 }
 
 /// The nodes that are removing or restoring resources.
@@ -184,6 +203,7 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
         sequence: store.staging().sequence,
         cleaned: cleaning(store).filter(is_clean).map(|it| (it.uid, it.revision)).collect(),
         steps: budgets.iter_mut().flat_map(Budget::steps).collect(),
+        confirmed: confirmed(facts, &governors),
         ..Advance::default()
     };
     if !store.staging().is_migrated {

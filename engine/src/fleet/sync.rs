@@ -13,6 +13,7 @@ pub mod cached;
 pub mod child;
 pub mod delta;
 mod digest;
+pub mod fallback;
 pub mod frame;
 pub mod lost;
 pub mod namesake;

@@ -28,6 +28,8 @@ pub const OBSERVE: &str = "observe";
 pub const CONFLICT: &str = "/effective/conflict";
 /// The policies that keep the node on its previous desired state.
 pub const HELD_BY: &str = "/effective/heldBy";
+/// The release that the node has to confirm; see [`confirmation`](super::confirmation).
+pub const CONFIRM: &str = "/effective/confirm";
 /// The resources that are withheld from an agent of an earlier release. No agent can reach this
 /// value, so it reports the remedy.
 pub const UPGRADE: &str = "/effective/needsUpgrade";
@@ -36,7 +38,7 @@ pub const REGISTRATION_NOTE: &str = "registered when it first attached";
 
 /// Whether the store maintains a path.
 pub fn is_recorded(path: &Path) -> bool {
-    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY].contains(&path.as_str())
+    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY, CONFIRM].contains(&path.as_str())
 }
 
 /// The path of a node that a path of a profile sets.
@@ -76,6 +78,11 @@ pub fn manifest() -> Manifest {
             DEPARTURES,
             Type::Texts,
             "What it has yet to remove or restore.",
+        )))
+        .extension(newer(recorded(
+            CONFIRM,
+            Type::Text,
+            "The unproven release that it has, and its time to confirm it.",
         )))
         .extension(newer(mode.clone()).kind(PROFILE_KIND))
         .extension(newer(mode.code()))

@@ -21,6 +21,9 @@ pub struct Advance {
     /// From feature level 4: what has become of each change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
+    /// From feature level 4: nodes that no longer have to confirm their Cfg, as of a revision.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed: Vec<(Uid, Revision)>,
 }
 
 /// What has become of one change under one policy.

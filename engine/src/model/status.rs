@@ -282,7 +282,7 @@ impl Status {
         if let Some(off) = Self::off(&object.cfg, dsc) {
             return Some(off);
         }
-        let said = Self::of(dsc)?;
+        let said = super::confirmation::qualify(Self::of(dsc)?, &object.cfg, dsc);
         let Some(former) = object.former().filter(|_| said.phase == PhaseName::Converged) else {
             return Some(said);
         };

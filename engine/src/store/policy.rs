@@ -63,7 +63,8 @@ const PER_MODULE: &str = "module";
 /// The path of the command that a policy runs on its nodes.
 pub(crate) const CHECK_PATH: &str = "/check";
 /// The paths that need `scope: all`.
-const STAGED_PATHS: [&str; 4] = ["/deadline", "/onFailure", "/maxRemoved", CHECK_PATH];
+const STAGED_PATHS: [&str; 5] =
+    ["/confirmWithin", "/deadline", "/onFailure", "/maxRemoved", CHECK_PATH];
 
 /// One policy, as its Cfg says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +116,8 @@ pub struct Limits {
     pub max_removed: Option<Share>,
     /// With `scope: all`: the command that tests a node which has a change; empty if there is none.
     pub check: Vec<String>,
+    /// With `scope: all`: how long a node on an unproven change may be unable to connect.
+    pub confirm_within: Option<Duration>,
     /// When disruptive steps may begin; always, where there is none.
     pub windows: Vec<Window>,
     /// How many may lose their link together before it counts as the network's fault.
@@ -219,6 +222,7 @@ impl Limits {
             return Err(("/scope", "all is only for nodes; unset scope or kind".to_owned()));
         }
         let cycle = text("/cycleUnreachable").map(cycle).transpose();
+        let confirm_within = text("/confirmWithin").map(deadline).transpose();
         let deadline = text("/deadline").map(deadline).transpose();
         if let Some(path) = STAGED_PATHS.into_iter().find(|it| object.cfg.get(it).is_some())
             && staged.is_none()
@@ -241,6 +245,7 @@ impl Limits {
             reverts: text("/onFailure") == Some("revert"),
             max_removed: share("/maxRemoved")?,
             check: object.cfg.texts(CHECK_PATH).map(str::to_owned).collect(),
+            confirm_within: confirm_within.map_err(|why| ("/confirmWithin", why))?,
             windows: windows.map_err(|why| ("/windows", why))?.unwrap_or_default(),
             max_lost: share("/maxLost")?,
             cycle_unreachable: cycle.map_err(|why| ("/cycleUnreachable", why))?,

@@ -37,6 +37,7 @@ use crate::{
         id::{Name, Revision, Uid},
         object::{Object, ObjectRef},
         staging::RolloutProgress,
+        time::whole_ms,
     },
     store::{Store, policy::Policy},
 };
@@ -88,7 +89,7 @@ pub(crate) struct Rollout {
 }
 
 impl Staging {
-    pub(super) fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.sequence == 0
     }
 
@@ -136,6 +137,17 @@ impl Store {
     /// The policies with `scope: all`.
     pub fn staging_policies(&self) -> impl Iterator<Item = &Policy> {
         self.rules.policies().filter(|policy| policy.limits.staged.is_some())
+    }
+
+    /// How long a node may be unable to connect, in milliseconds, if it has an unproven change.
+    pub(crate) fn confirm_within_ms(&self, node: Uid, governors: &[Governor]) -> Option<u64> {
+        let within = |policy: &Governor| {
+            let (within, rollout) =
+                (policy.confirm_within()?, self.staging.rollouts.get(&policy.uid)?);
+            let mut changes = rollout.changes.iter().filter(|it| it.trials.contains_key(&node));
+            changes.any(|it| policy.is_unproven(it)).then(|| whole_ms(within))
+        };
+        governors.iter().filter_map(within).min()
     }
 
     /// The latest writes that a policy has rolled out, newest first.

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use super::Checked;
 use crate::{
     model::{
-        batch,
+        batch, confirmation,
         dsc::Dsc,
         id::Uid,
         link::{LINK_PATH, up_link},
@@ -85,7 +85,7 @@ impl Facts<'_> {
         let dsc = self.seen.get(&node.uid)?;
         // Only a machine that is off is judged by its Cfg.
         if up_link(dsc).is_some() {
-            Status::of(dsc)
+            Some(confirmation::qualify(Status::of(dsc)?, &node.cfg, dsc))
         } else {
             Status::of_enforced(&self.store.enforced(node), dsc)
         }

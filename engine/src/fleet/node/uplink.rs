@@ -23,6 +23,7 @@ use crate::{
         update::CfgUpdate,
     },
     model::{
+        confirmation::CONFIRMATION_PATH,
         dsc::Sighting,
         id::{ClusterId, Name, Uid},
         installation::{INSTALLATION_PATH, Installation},
@@ -188,6 +189,11 @@ impl Node {
                 self.say_of_itself(INSTALLATION_PATH, installation.to_string(), clock);
             }
         }
+    }
+
+    /// Reports whether the node can still connect after a change.
+    pub fn report_confirmation(&mut self, report: String, clock: &mut dyn Clock) {
+        self.say_of_itself(CONFIRMATION_PATH, report, clock);
     }
 
     fn say_of_itself(&mut self, path: &'static str, word: String, clock: &mut dyn Clock) {

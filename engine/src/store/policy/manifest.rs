@@ -79,6 +79,11 @@ fn staged() -> Extension {
             )
             .code(),
         )
+        .path(path(
+            "/confirmWithin",
+            Type::Text,
+            "how long a node may be cut off by a change until it undoes it, such as 2m.",
+        ))
 }
 
 fn position() -> [(&'static str, Type, &'static str); 7] {

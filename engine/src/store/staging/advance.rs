@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     model::{
+        confirmation::Mark,
         id::{Revision, Uid},
         inherit,
         object::Object,
@@ -82,14 +83,16 @@ impl Store {
         self.staging.sequence += 1;
         self.progress_level_3(advance);
         let (governors, mut touched) = (self.governors(), Touched::new());
-        let without = |node: &Object, paths: &[&str]| {
-            Some(rewritten(node, index, node.cfg.filtered(|it| !paths.contains(&it.as_str()))))
-        };
-        for (uid, revision) in &advance.cleaned {
-            let node = self.objects.get(uid).filter(|node| node.revision == *revision);
-            touched.extend(
-                node.map(|node| (*uid, without(node, &[inherit::FORMER, inherit::DEPARTURES]))),
-            );
+        self.drop_paths(
+            index,
+            &advance.cleaned,
+            &[inherit::FORMER, inherit::DEPARTURES],
+            &mut touched,
+        );
+        for uid in self.drop_paths(index, &advance.confirmed, &[inherit::CONFIRM], &mut touched) {
+            if let Some(held) = self.staging.held.get_mut(&uid) {
+                Arc::make_mut(held).cfg.put(inherit::CONFIRM, None);
+            }
         }
         for step in &advance.steps {
             self.step(step);
@@ -97,8 +100,10 @@ impl Store {
         for uid in &advance.release {
             let held = self.staging.held.remove(uid);
             let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
-            touched.insert(*uid, without(&node, &[inherit::HELD_BY]));
             self.release_node(index, (&held, &node), &governors);
+            let mut cfg = node.cfg.filtered(|it| it.as_str() != inherit::HELD_BY);
+            Mark::renew(&mut cfg, index, self.confirm_within_ms(*uid, &governors));
+            touched.insert(*uid, Some(rewritten(&node, index, cfg)));
         }
         for step in advance.steps.iter().filter(|it| it.reverts || !it.returns.is_empty()) {
             self.revert(index, step, &governors, &mut touched);
@@ -108,6 +113,27 @@ impl Store {
         }
         let changes = self.lay(touched);
         self.applied(if changes.is_empty() { self.revision } else { index }, changes)
+    }
+
+    /// Takes recorded paths from those nodes that are still at their revision, and returns them.
+    fn drop_paths(
+        &self,
+        index: Revision,
+        nodes: &[(Uid, Revision)],
+        paths: &[&str],
+        touched: &mut Touched,
+    ) -> Vec<Uid> {
+        let current = nodes
+            .iter()
+            .filter_map(|it| self.objects.get(&it.0).filter(|node| node.revision == it.1));
+        let drop_from = |node: &Arc<Object>| {
+            let cfg =
+                touched.get(&node.uid).and_then(Option::as_ref).map_or(&node.cfg, |it| &it.cfg);
+            let cfg = cfg.filtered(|it| !paths.contains(&it.as_str()));
+            touched.insert(node.uid, Some(rewritten(node, index, cfg)));
+            node.uid
+        };
+        current.map(drop_from).collect()
     }
 
     fn step(&mut self, step: &Step) {
@@ -181,10 +207,12 @@ impl Store {
             }
             let enforced = self.staging.held.get(&uid).unwrap_or(&node).clone();
             let previous = self.with_decisions(&previous, &node);
-            let held =
+            let mut held =
                 previous.with_cfg(self.with_departures(index, &enforced, &previous.cfg, true));
             let mut cfg = self.with_departures(index, &previous, &node.cfg, false);
             cfg.put(inherit::HELD_BY, Some(policy.name.as_str().into()));
+            Mark::renew(&mut cfg, index, None);
+            held.cfg.put(inherit::CONFIRM, cfg.get(inherit::CONFIRM).cloned());
             self.staging.held.insert(uid, Arc::new(held));
             touched.insert(uid, Some(rewritten(&node, index, cfg)));
         }

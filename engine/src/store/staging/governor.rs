@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use super::StagedChange;
 use crate::{
     model::{
         id::{Name, Uid},
@@ -37,6 +38,16 @@ impl Governor {
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.versions.iter().filter_map(|it| it.limits.deadline).min()
+    }
+
+    pub(super) fn confirm_within(&self) -> Option<Duration> {
+        self.versions.iter().filter_map(|it| it.limits.confirm_within).min()
+    }
+
+    /// Whether a change has stages to pass. Without any, it is proven once it is done.
+    pub(super) fn is_unproven(&self, change: &StagedChange) -> bool {
+        let stages = self.stages(1).len();
+        change.is_staged() && (stages == 0 || change.progress.stage < stages)
     }
 
     /// The commands that test a node which has a change.
