@@ -327,12 +327,13 @@ impl Store {
         if let Some(outcome) = given {
             return Applied { outcome, changes: Vec::new(), declared: false };
         }
+        let write = staging::Write::of(proposal, self);
         let applied = match self.execute_as_caller(index, term, proposal) {
             Ok(mut applied) => {
                 self.follow_policies(&applied.changes, proposal.at);
                 let is_advance = matches!(proposal.command, Command::Advance(_));
                 if !is_advance {
-                    self.hold_changes(&mut applied.changes, &staging::Write::of(proposal));
+                    self.hold_changes(&mut applied.changes, &write);
                 }
                 if is_advance
                     || applied
@@ -341,6 +342,9 @@ impl Store {
                         .any(|it| self.catalog.is_profile(&it.object().key.kind))
                 {
                     self.retain_used_profiles();
+                }
+                if is_advance || matches!(proposal.command, Command::Secure(_)) {
+                    self.retain_used_secrets();
                 }
                 self.follow_nodes(&applied.changes);
                 applied
@@ -418,7 +422,8 @@ impl Store {
             }
             Command::Secure(operation) => {
                 self.secure(index, proposal, operation)?;
-                Ok(self.applied(self.revision, Vec::new()))
+                let changes = operation.written_secret().map(|it| self.pin_secret(index, it));
+                Ok(self.applied_if_changed(index, changes.unwrap_or_default()))
             }
             Command::Add { manifests } => {
                 self.check_no_program(manifests).and_then(|()| self.add(index, manifests))
@@ -439,6 +444,11 @@ impl Store {
                 Ok(self.applied(index, changes))
             }
         }
+    }
+
+    /// The revision moves only if an object has changed.
+    fn applied_if_changed(&mut self, index: Revision, changes: Vec<Change>) -> Applied {
+        self.applied(if changes.is_empty() { self.revision } else { index }, changes)
     }
 
     fn applied(&mut self, revision: Revision, changes: Vec<Change>) -> Applied {

@@ -23,6 +23,7 @@ use super::{
     snapshot::HostSnapshot,
 };
 use crate::{
+    module::secrets::Secrets,
     module::{ConfigureError, Home, ObjectView, factory::CONFIGURE_TIMEOUT},
     task,
 };
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     /// The modules that came while the host ran.
     pub(super) added: Mutex<BTreeMap<Name, Added>>,
     address: Mutex<Option<Addr<ModuleHost>>>,
+    /// The name of the node, and its secrets.
+    own: Option<(Name, Secrets)>,
 }
 
 impl HostHandle {
@@ -56,7 +59,10 @@ impl HostHandle {
     /// actix system.
     pub async fn start(options: HostOptions) -> Result<Self, HostError> {
         options.by_name()?;
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            own: Some((options.node.clone(), options.secrets.clone())),
+            ..Shared::default()
+        });
         let (ready_tx, ready) = oneshot::channel();
         let home = options.home;
         let keeper = keep(options, shared.clone(), ready_tx);
@@ -97,6 +103,9 @@ impl HostHandle {
     /// Replaces the objects that modules look at. Those that are asked for differently are looked
     /// at soon.
     pub fn set_objects(&self, objects: Vec<Arc<ObjectView>>) {
+        for object in &objects {
+            self.follow_secrets(object);
+        }
         self.shared.objects().set(objects);
         self.shared.changed.notify_one();
     }
@@ -114,12 +123,24 @@ impl HostHandle {
         let mut objects = self.shared.objects();
         for (uid, object) in changes {
             match object {
-                Some(object) => objects.put(object),
+                Some(object) => {
+                    self.follow_secrets(&object);
+                    objects.put(object);
+                }
                 None => objects.remove(uid),
             }
         }
         if objects.has_changed() {
             self.shared.changed.notify_one();
+        }
+    }
+
+    fn follow_secrets(&self, object: &ObjectView) {
+        if let Some((node, secrets)) = &self.shared.own
+            && object.key.is_node()
+            && object.key.name == *node
+        {
+            secrets.follow(&object.cfg);
         }
     }
 

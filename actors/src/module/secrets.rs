@@ -9,8 +9,10 @@ use std::{
 };
 
 use kraken_engine::model::{
-    id::{Name, Uid},
+    id::{Name, Revision, Uid},
     mutex::lock,
+    security::Pin,
+    state::State,
     workload::{HOOK_SECRET_PREFIX, JOIN_SECRET_PREFIX},
 };
 use kraken_tls::{EnrolError, Tls};
@@ -35,11 +37,29 @@ pub struct SecretError {
 
 type Slot = tokio::sync::Mutex<Option<(Instant, Result<Secret, String>)>>;
 
+/// The values of one secret, each with the revision of its [`Pin`].
+#[derive(Debug, Default)]
+struct Slots {
+    current: (Option<Revision>, Arc<Slot>),
+    /// A node that a secret has cut off cannot ask for the previous one.
+    previous: Option<(Option<Revision>, Arc<Slot>)>,
+}
+
+impl Slots {
+    fn switch_to(&mut self, pin: Option<Revision>) {
+        if self.current.0 != pin {
+            let next =
+                self.previous.take().filter(|it| it.0 == pin).unwrap_or((pin, Arc::default()));
+            self.previous = Some(std::mem::replace(&mut self.current, next));
+        }
+    }
+}
+
 /// Where modules get secrets. The default has none.
 #[derive(Debug, Clone, Default)]
 pub struct Secrets {
     tls: Tls,
-    slots: Arc<Mutex<BTreeMap<Name, Arc<Slot>>>>,
+    slots: Arc<Mutex<BTreeMap<Name, Slots>>>,
     opened: Arc<Mutex<Opened>>,
 }
 
@@ -67,6 +87,17 @@ impl Secrets {
     pub async fn store_kubeconfig(&self, machine: Uid, text: &str) -> Result<(), String> {
         let stored = Box::pin(self.tls.store_kubeconfig(machine, text)).await;
         stored.map_err(|why| format!("cannot store its kubeconfig: {why}"))
+    }
+
+    /// Takes the node's own Cfg. A secret of which it names another version is opened anew.
+    pub(crate) fn follow(&self, cfg: &State) {
+        let mut all = lock(&self.slots);
+        for name in Pin::all(cfg).filter_map(|it| Name::new(it.name).ok()) {
+            all.entry(name).or_default();
+        }
+        for (name, slots) in all.iter_mut() {
+            slots.switch_to(Pin::of(cfg, name.as_str()).map(|it| it.since));
+        }
     }
 
     /// Removes a secret from memory.
@@ -116,7 +147,9 @@ impl Secrets {
     pub fn fixed(texts: &BTreeMap<Name, String>) -> Self {
         let slot =
             |text: &String| Slot::new(Some((Instant::now(), Ok(Secret(text.as_bytes().into())))));
-        let slots = texts.iter().map(|(name, text)| (name.clone(), Arc::new(slot(text))));
+        let slots = texts.iter().map(|(name, text)| {
+            (name.clone(), Slots { current: (None, Arc::new(slot(text))), previous: None })
+        });
         let secrets = Self { slots: Arc::new(Mutex::new(slots.collect())), ..Self::default() };
         for (name, text) in texts {
             lock(&secrets.opened).add(name, text.as_bytes());
@@ -154,6 +187,8 @@ impl Secrets {
             .unwrap_or_else(PoisonError::into_inner)
             .entry(name.clone())
             .or_default()
+            .current
+            .1
             .clone();
         let asked = Instant::now();
         let mut slot = slot.lock().await;

@@ -120,7 +120,7 @@ impl Registrar {
         plain: &[u8],
     ) -> Result<(), RegistrarError> {
         let security = self.current().await?.security().clone();
-        let version = security.secrets.get(name).map_or(1, |held| held.version + 1);
+        let version = security.next_version(name);
         let secret = seal(&self.root(&security)?, &security, (name, version), plain)?;
         self.change(by, Operation::Secret(name.clone(), Some(secret))).await
     }

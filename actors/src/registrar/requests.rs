@@ -302,9 +302,13 @@ impl Registrar {
         if !is_member && !is_in_reach && !self.options.state.read(names_it).await.unwrap_or(false) {
             return Err(refused(format!("nothing on {} names the secret {name}", asker.name)));
         }
-        let secret = security.secrets.get(name);
-        let secret = secret
-            .ok_or_else(|| refused(format!("there is no secret {name}; see kraken secret set")))?;
+        let secret = store.secret_for(&Name::constant(&asker.name), name).ok_or_else(|| {
+            refused(if security.secrets.contains_key(name) {
+                format!("the version of the secret {name} that a rollout holds it on is gone")
+            } else {
+                format!("there is no secret {name}; see kraken secret set")
+            })
+        })?;
         let reply = self.sealed(to, &self.open(&security, name, secret)?)?;
         if self.is_first_opening((key, name.clone(), secret.version)) {
             let action = format!("open secret {name}, version {}", secret.version);

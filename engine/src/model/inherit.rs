@@ -30,6 +30,8 @@ pub const CONFLICT: &str = "/effective/conflict";
 pub const HELD_BY: &str = "/effective/heldBy";
 /// The release that the node has to confirm; see [`confirmation`](super::confirmation).
 pub const CONFIRM: &str = "/effective/confirm";
+/// The versions of the secrets in the node's files; see [`Pin`](super::security::Pin).
+pub const SECRETS: &str = "/effective/secrets";
 /// The resources that are withheld from an agent of an earlier release. No agent can reach this
 /// value, so it reports the remedy.
 pub const UPGRADE: &str = "/effective/needsUpgrade";
@@ -38,7 +40,7 @@ pub const REGISTRATION_NOTE: &str = "registered when it first attached";
 
 /// Whether the store maintains a path.
 pub fn is_recorded(path: &Path) -> bool {
-    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY, CONFIRM].contains(&path.as_str())
+    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY, CONFIRM, SECRETS].contains(&path.as_str())
 }
 
 /// The path of a node that a path of a profile sets.
@@ -83,6 +85,11 @@ pub fn manifest() -> Manifest {
             CONFIRM,
             Type::Text,
             "The unproven release that it has, and its time to confirm it.",
+        )))
+        .extension(newer(recorded(
+            SECRETS,
+            Type::Texts,
+            "The versions of the secrets in its files.",
         )))
         .extension(newer(mode.clone()).kind(PROFILE_KIND))
         .extension(newer(mode.code()))

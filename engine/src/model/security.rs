@@ -7,6 +7,7 @@ mod anchors;
 mod caller;
 mod fingerprint;
 mod operation;
+mod pin;
 mod registry;
 mod role;
 mod view;
@@ -17,6 +18,7 @@ pub use self::{
     caller::{By, Proof},
     fingerprint::Fingerprint,
     operation::{Authority, Enrolment, NewCa, Operation},
+    pin::Pin,
     registry::{Denial, Identity, Issuer, NodeKey, Purpose, Secret, Security, Token},
     role::{BUILT_IN, Binding, Role, Rule, Verb},
     view::{Grant, View},

@@ -3,7 +3,7 @@
 
 mod queries;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,12 +16,13 @@ use crate::model::{
     object::{Labels, Object},
     resource,
     schema::Schema,
+    security::Pin,
     state::State,
     value::Value,
 };
 
 /// The key of a file that holds a digest of its template's inputs, then the labels that it may
-/// read. It is part of the file's spec, so the file is outdated when an input changes.
+/// read and the versions of its secrets. It is part of the file's spec, so the file is outdated when an input changes.
 pub const CONTEXT: &str = "context";
 
 /// What `nodes()` exposes of a node.
@@ -151,7 +152,23 @@ pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
             added.put(&format!("{prefix}secrets/{secret}"), Some(secret.as_str().into()));
         }
     }
+    let users = Pin::all(cfg).next().map(|_| secrets_of(schema, cfg)).unwrap_or_default();
+    for (prefix, pin) in users.iter().filter_map(|it| Some((it.0, Pin::of(cfg, it.1.as_str())?))) {
+        let path = format!("{prefix}{CONTEXT}");
+        let context = added.texts(&path).map(Value::from).chain([pin.to_string().into()]).collect();
+        added.put(&path, Some(context));
+    }
     added
+}
+
+/// The secrets that files and templates contain, each with the prefix of its resource.
+pub fn secrets_of<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<(&'a str, Name)> {
+    let of_files = cfg.starting_with("/files/").filter_map(|(path, value)| {
+        let (prefix, _) = resource::split(path.as_str()).filter(|it| it.1 == "secret")?;
+        Some((prefix, Name::new(value.as_str()?).ok()?))
+    });
+    let templates = of_resources(schema, cfg).into_iter();
+    templates.flat_map(|it| secrets(it.2).map(move |name| (it.0, name))).chain(of_files).collect()
 }
 
 /// Whether a template may read a variable, given by the first segment of its name.

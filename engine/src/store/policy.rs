@@ -62,9 +62,11 @@ const PER_MODULE: &str = "module";
 
 /// The path of the command that a policy runs on its nodes.
 pub(crate) const CHECK_PATH: &str = "/check";
+/// The path that makes the versions of secrets part of a rollout.
+pub(crate) const STAGE_INPUTS_PATH: &str = "/stageInputs";
 /// The paths that need `scope: all`.
-const STAGED_PATHS: [&str; 5] =
-    ["/confirmWithin", "/deadline", "/onFailure", "/maxRemoved", CHECK_PATH];
+const STAGED_PATHS: [&str; 6] =
+    [STAGE_INPUTS_PATH, "/confirmWithin", "/deadline", "/onFailure", "/maxRemoved", CHECK_PATH];
 
 /// One policy, as its Cfg says.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -97,6 +97,13 @@ impl Store {
                 next.set_issuer(name, issuer.clone(), proposal.at)?;
             }
             Operation::Secret(name, secret) => next.set_secret(name, secret.as_ref())?,
+            Operation::RestoreSecret { name, version, .. } => {
+                next.restore_secret(name, *version)?
+            }
+        }
+        if let Some(name) = operation.written_secret().filter(|_| self.stages_any_inputs()) {
+            let replaced = self.security.secrets.get(name).cloned();
+            next.other_versions.extend(replaced.map(|it| ((name.clone(), it.version), it)));
         }
         self.security = Arc::new(next);
         Ok(())
@@ -149,7 +156,7 @@ impl Security {
             | Operation::Issuer(..) => admin(),
 
             Operation::Revoke(_) | Operation::Reset(_) => manage(),
-            Operation::Secret(name, _) => {
+            Operation::Secret(name, _) | Operation::RestoreSecret { name, .. } => {
                 unless(view.on_secret(Verb::Seal, name.as_str()).is_some(), &format!("seal {name}"))
             }
             Operation::Role(name, role) => {
@@ -203,6 +210,7 @@ impl Security {
             let kept = new.secrets.clone().into_iter();
             self.secrets = kept.filter_map(|(name, new)| Some((name, Arc::new(new?)))).collect();
             self.drop_tokens(|token| matches!(token.purpose, Purpose::Join { .. }));
+            self.other_versions.clear();
             self.is_recovery_key_shown = false;
             self.revocation = self.version;
         }
@@ -309,12 +317,28 @@ impl Security {
         put("binding", &mut self.bindings, name, binding)
     }
 
+    fn restore_secret(&mut self, name: &Name, version: u64) -> Result<(), Refusal> {
+        let gone = || conflict(format!("version {version} of the secret {name} is no longer kept"));
+        let secret = self.secret_version(name, version).ok_or_else(gone)?.clone();
+        self.other_versions.remove(&(name.clone(), version));
+        self.secrets.insert(name.clone(), secret);
+        Ok(())
+    }
+
+    pub(super) fn retain_other_versions(&mut self, is_kept: impl Fn(&Name, u64) -> bool) {
+        let all = std::mem::take(&mut self.other_versions).into_iter();
+        self.other_versions = all.filter(|((name, version), _)| is_kept(name, *version)).collect();
+    }
+
     fn set_secret(&mut self, name: &Name, secret: Option<&Secret>) -> Result<(), Refusal> {
-        let next = self.secrets.get(name).map_or(1, |held| held.version + 1);
+        let next = self.next_version(name);
         if secret.is_some_and(|new| new.version != next || Some(new.root) != self.root) {
             return Err(conflict(format!(
                 "{name} or the root key has changed meanwhile; try again"
             )));
+        }
+        if secret.is_none() {
+            self.retain_other_versions(|it, _| it != name);
         }
         put("secret", &mut self.secrets, name, secret.cloned().map(Arc::new))?;
         if self.secrets.values().map(|held| held.sealed.len()).sum::<usize>() > SECRETS_BYTES_MAX {

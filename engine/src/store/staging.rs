@@ -14,6 +14,7 @@ mod level3;
 mod obstacle;
 mod record;
 mod removals;
+mod secrets;
 mod steer;
 mod undo;
 mod write;
@@ -84,6 +85,9 @@ pub(crate) struct Rollout {
     /// The policy as it was before a write changed it together with something else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     guard: Option<Arc<Object>>,
+    /// For those of these writes that have set a secret: its name, and its version before.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    secrets: BTreeMap<Revision, (Name, u64)>,
     #[serde(default, skip_serializing_if = "History::is_empty")]
     history: History,
 }
@@ -117,12 +121,13 @@ impl Staging {
     /// Drops what only changes that are done needed. `is_live` says whether a policy still exists.
     fn tidy(&mut self, is_live: impl Fn(Uid) -> bool) {
         self.rollouts.retain(|policy, rollout| {
-            let Rollout { changes, edits, guard, history, .. } = rollout;
+            let Rollout { changes, edits, guard, history, secrets, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| changes.iter().any(|it| it.write == *write);
             history.end_others(is_open);
             let latest = edits.keys().rfind(|it| !is_open(it)).copied();
             edits.retain(|write, _| is_open(write) || Some(*write) == latest);
+            secrets.retain(|write, _| edits.contains_key(write));
             guard.take_if(|_| changes.is_empty());
             guard.is_some() || is_live(*policy)
         });

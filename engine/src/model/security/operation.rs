@@ -6,7 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{Binding, Class, Fingerprint, FormerCa, Issuer, Mode, Role, Secret, Token};
-use crate::model::{id::Name, object::Labels, time::Millis};
+use crate::model::{
+    id::{Name, Revision, Uid},
+    object::Labels,
+    time::Millis,
+};
 
 /// One change of security. Where it holds an option, `None` deletes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +47,25 @@ pub enum Operation {
     Issuer(Name, Option<Issuer>),
     /// Sets or deletes a secret.
     Secret(Name, Option<Secret>),
+    /// Makes an earlier version of a secret the current one. From feature level 4.
+    RestoreSecret {
+        /// The secret.
+        name: Name,
+        /// The version.
+        version: u64,
+        /// The policy and the write that it undoes.
+        rollout: Option<(Uid, Revision)>,
+    },
+}
+
+impl Operation {
+    /// The secret to which it gives another value.
+    pub fn written_secret(&self) -> Option<&Name> {
+        match self {
+            Self::Secret(name, Some(_)) | Self::RestoreSecret { name, .. } => Some(name),
+            _ => None,
+        }
+    }
 }
 
 /// A CA with its key.

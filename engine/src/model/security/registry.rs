@@ -46,6 +46,9 @@ pub struct Security {
     pub issuers: OrdMap<Name, Issuer>,
     /// Secrets.
     pub secrets: OrdMap<Name, Arc<Secret>>,
+    /// The other versions of secrets that a rollout needs.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub other_versions: OrdMap<(Name, u64), Arc<Secret>>,
     #[serde(skip)]
     pub(crate) views: Views,
 }
@@ -204,6 +207,18 @@ impl Identity {
 }
 
 impl Security {
+    /// The number of the next version of a secret. That of an undone one is not used again.
+    pub fn next_version(&self, name: &Name) -> u64 {
+        let others = self.other_versions.keys().filter(|it| it.0 == *name).map(|it| it.1);
+        others.chain(self.secrets.get(name).map(|it| it.version)).max().unwrap_or_default() + 1
+    }
+
+    /// One version of a secret.
+    pub fn secret_version(&self, name: &Name, version: u64) -> Option<&Arc<Secret>> {
+        let current = self.secrets.get(name).filter(|it| it.version == version);
+        current.or_else(|| self.other_versions.get(&(name.clone(), version)))
+    }
+
     /// How strict the cluster is.
     pub fn mode(&self) -> Mode {
         self.anchors.mode

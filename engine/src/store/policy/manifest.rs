@@ -84,6 +84,11 @@ fn staged() -> Extension {
             Type::Text,
             "how long a node may be cut off by a change until it undoes it, such as 2m.",
         ))
+        .path(path(
+            super::STAGE_INPUTS_PATH,
+            Type::Bool,
+            "whether a new version of a secret in a file is staged too.",
+        ))
 }
 
 fn position() -> [(&'static str, Type, &'static str); 7] {

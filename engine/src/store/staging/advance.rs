@@ -20,7 +20,7 @@ use crate::{
 
 type Touched = BTreeMap<Uid, Option<Object>>;
 
-fn rewritten(node: &Object, index: Revision, cfg: State) -> Object {
+pub(super) fn rewritten(node: &Object, index: Revision, cfg: State) -> Object {
     Object { revision: index, generation: node.generation + 1, ..node.with_cfg(cfg) }
 }
 
@@ -112,7 +112,7 @@ impl Store {
             self.tidy_rollouts();
         }
         let changes = self.lay(touched);
-        self.applied(if changes.is_empty() { self.revision } else { index }, changes)
+        self.applied_if_changed(index, changes)
     }
 
     /// Takes recorded paths from those nodes that are still at their revision, and returns them.

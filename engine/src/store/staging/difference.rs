@@ -10,9 +10,10 @@ use super::{
     StagedChange,
     change::{Kind, Unit},
     hold::Moved,
+    secrets,
 };
 use crate::{
-    model::{id::Uid, inherit, object::Object, path::Path, resource, state::State},
+    model::{id::Uid, inherit, object::Object, path::Path, resource, security::Pin, state::State},
     store::{Store, profiles::layers_of},
 };
 
@@ -72,7 +73,8 @@ impl Store {
             let is_set = new.cfg.get(path.as_str()).is_some();
             (path.clone(), source(path, is_set), is_set)
         };
-        paths.into_iter().map(unit).collect()
+        let secrets = Pin::changed(&old.cfg, &new.cfg).filter(|_| !paths.is_empty());
+        secrets.filter_map(secrets::unit).chain(paths.iter().copied().map(unit)).collect()
     }
 
     /// Nodes that have no values of their own and the same profiles share the result.
@@ -110,7 +112,8 @@ impl Store {
             {
                 return find();
             }
-            let layers = [previous, before, after].map(|it| layers_of(&it.cfg));
+            let layers = [previous, before, after]
+                .map(|it| (layers_of(&it.cfg), it.cfg.get(inherit::SECRETS).cloned()));
             known.entry(layers).or_insert_with(find).clone()
         };
         moved.iter().map(of_node).collect()

@@ -198,8 +198,8 @@ impl Store {
         is_new.then(|| Moved { previous, before, after: node.clone(), policies })
     }
 
-    /// An earlier version of a node with what is never held: the present decisions of modules, and
-    /// a switch to observe mode.
+    /// An earlier version of a node with what is never held: the present decisions of modules, a
+    /// switch to observe mode, and secrets unless they are staged.
     pub(super) fn with_decisions(&self, earlier: &Arc<Object>, node: &Object) -> Arc<Object> {
         let (mut updated, schema) = (earlier.clone(), self.catalog.node_schema());
         for (path, _) in earlier.own_values().chain(node.own_values()) {
@@ -209,6 +209,10 @@ impl Store {
             {
                 Arc::make_mut(&mut updated).cfg.put(path.as_str(), value.cloned());
             }
+        }
+        let pins = node.cfg.get(inherit::SECRETS);
+        if pins != earlier.cfg.get(inherit::SECRETS) && !self.stages_inputs(node) {
+            Arc::make_mut(&mut updated).cfg.put(inherit::SECRETS, pins.cloned());
         }
         if schema.is_some_and(|it| it.is_observing(&node.cfg) && !it.is_observing(&earlier.cfg)) {
             Arc::make_mut(&mut updated).cfg.put(inherit::MODE, Some(inherit::OBSERVE.into()));

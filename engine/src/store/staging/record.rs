@@ -138,7 +138,15 @@ impl<'a> Recorder<'a> {
             undo::append(&mut edits, earlier);
         }
         undo::append(&mut edits, own);
-        let is_undo = is_undo || !writes.is_empty() && edits.values().all(Edit::is_empty);
+        let is_empty = self.write.secret.is_none() && edits.values().all(Edit::is_empty);
+        let is_undo = is_undo || !writes.is_empty() && is_empty;
+        match self.write.secret {
+            Some(_) if is_undo => drop(rollout.secrets.remove(&write)),
+            Some((name, Some(version))) => {
+                rollout.secrets.entry(write).or_insert((name.clone(), version));
+            }
+            _ => {}
+        }
         for earlier in writes {
             rollout.history.end(*earlier, if is_undo { Ending::Undone } else { Ending::Replaced });
         }

@@ -67,7 +67,7 @@ impl Store {
         }
         let names =
             failed.iter().filter_map(|it| self.objects.get(it)).map(|it| it.key.name.clone());
-        let names = Vec::from_iter(names);
+        let names = names.collect::<Vec<_>>();
         let mut changes =
             if names.is_empty() { Vec::new() } else { self.retry(index, &Targets::Names(names))? };
         for change in &mut changes {
@@ -80,6 +80,6 @@ impl Store {
             }
         }
         self.take_over(&changes);
-        Ok(self.applied(if changes.is_empty() { self.revision } else { index }, changes))
+        Ok(self.applied_if_changed(index, changes))
     }
 }

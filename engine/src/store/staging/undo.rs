@@ -113,7 +113,7 @@ pub(super) fn append(all: &mut Edits, later: Edits) {
 
 impl Rollout {
     /// The write to undo: the one that has failed, or else is paused, or else the latest.
-    fn undone_write(&self) -> Option<Revision> {
+    pub(super) fn undone_write(&self) -> Option<Revision> {
         let rank = |it: &&StagedChange| {
             (!it.reverted.is_empty(), it.blamed_since(), it.progress.awaits_resume, it.write)
         };

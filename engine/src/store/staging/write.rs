@@ -1,8 +1,12 @@
 //! What staging has to know of a write besides the objects that it changes.
 
-use crate::model::{
-    command::{Op, Proposal},
-    id::{Revision, Uid},
+use crate::{
+    model::{
+        command::{Command, Op, Proposal},
+        id::{Name, Revision, Uid},
+        security::Operation,
+    },
+    store::Store,
 };
 
 /// A write that may start a rollout.
@@ -10,14 +14,22 @@ pub(in crate::store) struct Write<'a> {
     pub(super) proposal: &'a Proposal,
     /// The policy and the write that it undoes.
     pub(super) undone: Option<(Uid, Revision)>,
+    /// The secret that it sets, and the version which that had, if any.
+    pub(super) secret: Option<(&'a Name, Option<u64>)>,
 }
 
 impl<'a> Write<'a> {
-    pub(in crate::store) fn of(proposal: &'a Proposal) -> Self {
-        let undone = match proposal.command.undo() {
-            Some(Op::Undo { rollout, .. }) => *rollout,
+    /// `store` is as it was before the write.
+    pub(in crate::store) fn of(proposal: &'a Proposal, store: &Store) -> Self {
+        let operation =
+            if let Command::Secure(it) = &proposal.command { Some(&**it) } else { None };
+        let undone = match (proposal.command.undo(), operation) {
+            (Some(Op::Undo { rollout, .. }), _)
+            | (_, Some(Operation::RestoreSecret { rollout, .. })) => *rollout,
             _ => None,
         };
-        Self { proposal, undone }
+        let name = operation.and_then(Operation::written_secret);
+        let secret = name.map(|it| (it, store.security.secrets.get(it).map(|it| it.version)));
+        Self { proposal, undone, secret }
     }
 }

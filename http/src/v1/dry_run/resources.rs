@@ -36,7 +36,7 @@ const TRIED_TEMPLATES_MAX: usize = 2_000;
 /// Whether a path of a node's effective Cfg is of no interest in a plan. That includes the
 /// tombstone of a resource that is restored, which would read as a removal.
 pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
-    [inherit::FORMER, inherit::DEPARTURES, inherit::HELD_BY, inherit::CONFIRM]
+    [inherit::FORMER, inherit::DEPARTURES, inherit::HELD_BY, inherit::CONFIRM, inherit::SECRETS]
         .contains(&path.as_str())
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
             key.starts_with(resource::DERIVED)

@@ -14,6 +14,7 @@ use kraken_engine::{
         dsc::Dsc,
         id::{Name, Revision, Uid},
         object::{Object, ObjectRef},
+        security::Operation,
         time::Millis,
     },
     store::{
@@ -34,7 +35,7 @@ use super::{
 };
 use crate::{
     problem::Problem,
-    request::call::Call,
+    request::call::{Call, Done},
     wire::{
         offload::offload,
         reply::{json, with_revision},
@@ -145,7 +146,7 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
 }
 
 async fn undo(mut call: Call) -> Result<Response, Problem> {
-    let options = WriteOptions::take(&mut call)?;
+    let mut options = WriteOptions::take(&mut call)?;
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let txn = call.read(Consistency::Linearizable, |store| store.undo_rollout(policy.uid)).await?;
@@ -157,6 +158,32 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
             Problem::InUse { text: error.to_string(), faults: Vec::new(), more: 0 }
         }
     })?;
+    let secret =
+        call.read(Consistency::Linearizable, |store| store.undone_secret(policy.uid)).await?;
+    if let Some((write, name, version)) = secret {
+        // An undo that also has objects to restore is completed by their transaction.
+        let rollout = txn.preconditions.is_empty().then_some((policy.uid, write));
+        options.check_expected(&call).await?;
+        options.warnings.push(format!("the secret {name} returns to version {version}"));
+        if !options.is_dry() {
+            let restore = Operation::RestoreSecret { name, version, rollout };
+            let before = call.read(Consistency::Linearizable, Store::revision).await?;
+            call.shared.api.registrar.change(&call.caller.by, restore).await?;
+            if rollout.is_some() {
+                let done = |after: &Store| {
+                    let changed = after.objects().filter(|it| it.revision > before).count();
+                    Done {
+                        revision: after.revision(),
+                        epoch: after.epoch(),
+                        changed,
+                        created: false,
+                    }
+                };
+                return options
+                    .written(call.read(Consistency::Linearizable, done).await?, StatusCode::OK);
+            }
+        }
+    }
     let written = txn.preconditions.iter().map(|it| it.object.clone()).collect();
     if let Some(Op::Undo { to: Some(to), former, .. }) = txn.ops.last_mut() {
         *former = dropped_since(&call, *to, written).await?;

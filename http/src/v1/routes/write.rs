@@ -85,6 +85,12 @@ impl WriteOptions {
         self.dry
     }
 
+    /// Checks `expect` ahead of a write that is no transaction.
+    pub(super) async fn check_expected(&mut self, call: &Call) -> Result<(), Problem> {
+        let Some(expected) = self.expect.take() else { return Ok(()) };
+        call.read(<_>::default(), |store| check_base(store, expected)).await?
+    }
+
     /// Plans declarations and the transaction that follows them.
     pub(super) async fn plan(
         self,
