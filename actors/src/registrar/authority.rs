@@ -119,10 +119,14 @@ impl Registrar {
         name: &Name,
         plain: &[u8],
     ) -> Result<(), RegistrarError> {
-        let security = self.current().await?.security().clone();
-        let version = security.next_version(name);
-        let secret = seal(&self.root(&security)?, &security, (name, version), plain)?;
+        let secret = self.seal_next(name, plain).await?;
         self.change(by, Operation::Secret(name.clone(), Some(secret))).await
+    }
+
+    /// Seals the next version of a secret.
+    pub async fn seal_next(&self, name: &Name, plain: &[u8]) -> Result<Secret, RegistrarError> {
+        let security = self.current().await?.security().clone();
+        seal(&self.root(&security)?, &security, (name, security.next_version(name)), plain)
     }
 
     pub(super) fn open(

@@ -6,6 +6,7 @@
 //! | that is frozen, or disconnected without a desired power state | later |
 //! | that waits for a reverted change | after `retry` or a new version |
 //! | that is failing on a change under way, or on an earlier version of it | at once |
+//! | that waits only for a write with `--now` | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
@@ -54,7 +55,7 @@ impl<'a> Budget<'a> {
         let (store, nodes) = (survey.facts.store, survey.in_flight.clone());
         let mut budget = Self {
             is_running: !survey.stops(|_| true) && !survey.is_paused && survey.is_window_open(),
-            is_undoing: !survey.stops(|it| it.change.is_undo()),
+            is_undoing: !survey.stops(|it| it.change.is_exempt()),
             survey,
             in_flight: BTreeMap::new(),
         };
@@ -84,8 +85,8 @@ impl<'a> Budget<'a> {
 
     fn admits(&self, node: &Object) -> bool {
         let changes = || self.survey.changes_of(node.uid);
-        changes().next().is_none()
-            || (self.is_running || self.is_undoing && changes().all(|it| it.change.is_undo()))
+        changes().all(|it| it.change.is_urgent())
+            || (self.is_running || self.is_undoing && changes().all(|it| it.change.is_exempt()))
                 && changes().all(|it| it.admits(&self.survey.facts))
                 && self.has_room(node)
     }
@@ -96,7 +97,7 @@ impl<'a> Budget<'a> {
         changes.any(|it| {
             it.exposed.contains_key(&node)
                 || it.trials.contains_key(&node)
-                || it.is_undo() && it.waiting.contains(&node)
+                || it.is_exempt() && it.waiting.contains(&node)
         })
     }
 

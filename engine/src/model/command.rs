@@ -308,6 +308,9 @@ pub enum Op {
         /// What becomes of the object when the owner is deleted.
         on_delete: OnDelete,
     },
+    /// Has the nodes get the transaction at once, whatever their policies say of stages. It comes
+    /// first, and needs feature level 4.
+    Now,
     /// Marks the transaction as a rollback or an undo, after which nodes restore the resources that
     /// it takes away. It needs feature level 4.
     Undo {

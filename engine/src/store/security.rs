@@ -43,6 +43,9 @@ impl Store {
             ));
         }
         let view = self.security.view(by, now).ok_or(Refusal::Unauthenticated)?;
+        if matches!(operation, Operation::SecretNow(..)) {
+            self.permit_urgency(&view)?;
+        }
         self.security.permit(operation, by, &view)
     }
 
@@ -97,8 +100,9 @@ impl Store {
                 next.set_issuer(name, issuer.clone(), proposal.at)?;
             }
             Operation::Secret(name, secret) => next.set_secret(name, secret.as_ref())?,
+            Operation::SecretNow(name, secret) => next.set_secret(name, Some(secret))?,
             Operation::RestoreSecret { name, version, .. } => {
-                next.restore_secret(name, *version)?
+                next.restore_secret(name, *version)?;
             }
         }
         if let Some(name) = operation.written_secret().filter(|_| self.stages_any_inputs()) {
@@ -156,7 +160,9 @@ impl Security {
             | Operation::Issuer(..) => admin(),
 
             Operation::Revoke(_) | Operation::Reset(_) => manage(),
-            Operation::Secret(name, _) | Operation::RestoreSecret { name, .. } => {
+            Operation::Secret(name, _)
+            | Operation::SecretNow(name, _)
+            | Operation::RestoreSecret { name, .. } => {
                 unless(view.on_secret(Verb::Seal, name.as_str()).is_some(), &format!("seal {name}"))
             }
             Operation::Role(name, role) => {

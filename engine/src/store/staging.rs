@@ -17,6 +17,7 @@ mod removals;
 mod secrets;
 mod steer;
 mod undo;
+mod urgent;
 mod write;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -33,11 +33,17 @@ pub(super) fn apply(
     by: Option<&By>,
     txn: &Txn,
 ) -> Result<Vec<Change>, Refusal> {
-    if txn.ops.len() > OPS_MAX + usize::from(matches!(txn.ops.last(), Some(Op::Undo { .. }))) {
+    let is_urgent = txn.ops.first() == Some(&Op::Now);
+    let marks =
+        usize::from(is_urgent) + usize::from(matches!(txn.ops.last(), Some(Op::Undo { .. })));
+    if txn.ops.len() > OPS_MAX + marks {
         return Err(Refusal::Limit {
             what: "the number of operations".to_owned(),
             limit: OPS_MAX as u64,
         });
+    }
+    if let Some(view) = store.view.as_ref().filter(|_| is_urgent) {
+        store.permit_urgency(view)?;
     }
     check_preconditions(store, &txn.preconditions)?;
     let mut staged = Staged::new(store, index, at);
@@ -123,7 +129,7 @@ impl<'a> Staged<'a> {
                 let uid = self.find(object)?.uid;
                 self.delete(uid, *force)
             }
-            Op::Undo { .. } => Ok(()),
+            Op::Now | Op::Undo { .. } => Ok(()),
             Op::Remove { uid, revision } => self.finish(*uid, *revision),
             Op::Release { uid, revision, floor_ms } => self.release(*uid, *revision, *floor_ms),
             Op::Own { object, owner, on_delete } => {

@@ -15,6 +15,7 @@ mod quorum;
 mod site;
 mod snapshot;
 mod typed;
+mod urgency;
 mod url;
 mod warnings;
 
@@ -101,6 +102,8 @@ impl Default for Settings {
 pub struct Client {
     inner: Arc<Inner>,
     on_warning: Option<warnings::Handler>,
+    /// Whether its writes skip the stages of policies.
+    is_urgent: bool,
 }
 
 struct Inner {
@@ -214,7 +217,7 @@ impl Client {
         let servers: Vec<String> = servers.iter().map(url).collect();
         let credentials = self.inner.credentials.clone();
         let client = Self::with_credentials(&servers, settings, credentials)?;
-        Ok(Self { on_warning: self.on_warning.clone(), ..client })
+        Ok(Self { on_warning: self.on_warning.clone(), is_urgent: self.is_urgent, ..client })
     }
 
     /// A client that proves who it is.
@@ -253,7 +256,7 @@ impl Client {
             seed: RandomState::new().hash_one(std::process::id()),
             count: AtomicU64::new(0),
         };
-        Ok(Self { inner: Arc::new(inner), on_warning: None })
+        Ok(Self { inner: Arc::new(inner), on_warning: None, is_urgent: false })
     }
 
     /// The servers, in the order in which they were named.
@@ -267,7 +270,8 @@ impl Client {
     }
 
     /// Sends a request and reads the whole answer. A write is given a request id unless it has one.
-    pub async fn send(&self, mut call: Call) -> Result<Answer, Error> {
+    pub async fn send(&self, call: Call) -> Result<Answer, Error> {
+        let mut call = self.with_urgency(call);
         let named = call.headers.iter().any(|(name, _)| *name == REQUEST_HEADER);
         if call.method != Method::GET && !named {
             call.headers.push((REQUEST_HEADER, self.request_id()));

@@ -123,6 +123,7 @@ impl Sense<'_> {
             | Op::Remove { .. }
             | Op::Release { .. }
             | Op::Own { .. }
+            | Op::Now
             | Op::Undo { .. } => {
                 return Vec::new();
             }

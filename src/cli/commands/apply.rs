@@ -21,6 +21,7 @@ use crate::{
 /// A path that the file leaves out is removed from the desired state: a service keeps running, but
 /// is no longer supervised. Use --plan to see first what would be added, changed and removed.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Args {
     /// A YAML or JSON file, a folder of them, or - for standard input; may be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
@@ -33,6 +34,9 @@ pub(crate) struct Args {
     /// Prune without asking
     #[arg(short, long)]
     yes: bool,
+    /// Skip the stages of policies, as in an emergency
+    #[arg(long)]
+    now: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     plan: bool,
@@ -64,6 +68,7 @@ fn confirm(
 impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let client = &client.urgent(self.now);
         let (manifests, mut how) = (Manifests::read(&self.file)?, self.set.query());
         manifests.warn(console);
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));

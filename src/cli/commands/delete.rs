@@ -25,6 +25,7 @@ use crate::{
 
 /// Delete objects, after bringing them to their absent state
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Args {
     /// The objects: n1, 'n[1-64,70]', @rack=r1, KIND NAME or KIND/NAME
     #[arg(value_name = "OBJECT", add = complete::which())]
@@ -41,6 +42,9 @@ pub(crate) struct Args {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    /// Skip the stages of policies, as in an emergency
+    #[arg(long)]
+    now: bool,
     /// Show what would be deleted and what would be kept, and delete nothing
     #[arg(long)]
     plan: bool,
@@ -72,6 +76,7 @@ impl Args {
 
     /// Deletes.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let client = &client.urgent(self.now);
         if !self.file.is_empty() {
             return self.delete_declared(client, console).await;
         }

@@ -27,6 +27,9 @@ pub(crate) struct Args {
     labels: Vec<String>,
     #[command(flatten)]
     scope: Scope,
+    /// Skip the stages of policies, as in an emergency
+    #[arg(long)]
+    now: bool,
 }
 
 /// One label and what becomes of it.
@@ -54,6 +57,7 @@ impl std::str::FromStr for Label {
 impl Args {
     /// Labels.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let client = &client.urgent(self.now);
         let (which, labels) =
             operands::read(&self.scope, (&self.which, &self.labels), client).await?;
         let body = json!({ "ops": operations(&which, &labels)? });

@@ -23,6 +23,9 @@ pub(crate) struct Args {
     /// A note for the history
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
+    /// Skip the stages of policies, as in an emergency
+    #[arg(long)]
+    now: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     plan: bool,
@@ -31,6 +34,7 @@ pub(crate) struct Args {
 impl Args {
     /// Rolls back.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let client = &client.urgent(self.now);
         let how = WriteQuery { expect: self.expect, note: self.note, ..WriteQuery::default() };
         let targets = self.targets.query()?;
         if self.plan {

@@ -37,6 +37,9 @@ pub(crate) struct Args {
     /// Write only if the desired state is still at this revision
     #[arg(long, value_name = "REVISION")]
     expect: Option<u64>,
+    /// Skip the stages of policies, as in an emergency
+    #[arg(long)]
+    now: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     plan: bool,
@@ -96,6 +99,7 @@ impl Change {
 impl Args {
     /// Sets.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let client = &client.urgent(self.now);
         let (which, changes) =
             operands::read(&self.scope, (&self.which, &self.changes), client).await?;
         let patch = merge_patch(&changes)?;

@@ -136,7 +136,7 @@ impl<'a> Survey<'a> {
     pub fn state(&self) -> RolloutState {
         let is_admitted = |node: &Uid| self.changes_of(*node).all(|it| it.admits(&self.facts));
         let is_moving = |it: &Standing| it.next_progress() != it.change.progress;
-        let is_undone = |node: &Uid| self.changes_of(*node).all(|it| it.change.is_undo());
+        let is_undone = |node: &Uid| self.changes_of(*node).all(|it| it.change.is_exempt());
         if self.stops(|_| true) {
             RolloutState::Stopped
         } else if self.is_paused {
@@ -195,7 +195,7 @@ impl<'a> Survey<'a> {
             blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());
         let step = |(index, it): (usize, &Standing)| {
             let is_free =
-                !is_stopped && !self.is_paused || it.change.is_undo() && it.failed.is_empty();
+                !is_stopped && !self.is_paused || it.change.is_exempt() && it.failed.is_empty();
             let progress = if is_free { it.next_progress() } else { it.change.progress };
             let reverts =
                 reverted.is_some_and(|it| it.1 == usize::MAX - index) && !it.failed.is_empty();

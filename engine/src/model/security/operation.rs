@@ -47,6 +47,8 @@ pub enum Operation {
     Issuer(Name, Option<Issuer>),
     /// Sets or deletes a secret.
     Secret(Name, Option<Secret>),
+    /// Sets a secret, and skips the stages of policies. From feature level 4.
+    SecretNow(Name, Secret),
     /// Makes an earlier version of a secret the current one. From feature level 4.
     RestoreSecret {
         /// The secret.
@@ -62,7 +64,9 @@ impl Operation {
     /// The secret to which it gives another value.
     pub fn written_secret(&self) -> Option<&Name> {
         match self {
-            Self::Secret(name, Some(_)) | Self::RestoreSecret { name, .. } => Some(name),
+            Self::Secret(name, Some(_))
+            | Self::SecretNow(name, _)
+            | Self::RestoreSecret { name, .. } => Some(name),
             _ => None,
         }
     }

@@ -33,13 +33,13 @@ impl Rollout {
         if !self.changes.iter().any(is_open) {
             self.history.end(done.write, Ending::Done);
         }
+        let kind = if done.is_exempt() { done.kind } else { Kind::Proven };
         for (uid, Trial { name, verdict, .. }) in done.trials {
             match verdict.failure {
                 Some(why) => drop(self.tolerated.insert(name, why)),
                 None => drop(self.exposed.insert(uid)),
             }
         }
-        let kind = if done.kind == Kind::Undo { Kind::Undo } else { Kind::Proven };
         let is_rest = |it: &StagedChange| it.kind == kind && it.trials.is_empty() && !it.is_empty();
         let place = self.changes.iter().position(is_rest).unwrap_or(index);
         let rest = &mut self.changes[place];

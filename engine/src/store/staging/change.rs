@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     Proven,
     /// It returns nodes to an earlier state, whatever stages, pauses and windows say.
     Undo,
+    /// It was written with `--now`, and so ignores `maxInFlight` too.
+    Urgent,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -101,8 +103,13 @@ impl StagedChange {
         matches!(self.kind, Kind::Candidate | Kind::Whole)
     }
 
-    pub(crate) fn is_undo(&self) -> bool {
-        self.kind == Kind::Undo
+    /// Whether it passes stages, pauses and windows.
+    pub(crate) fn is_exempt(&self) -> bool {
+        matches!(self.kind, Kind::Undo | Kind::Urgent)
+    }
+
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.kind == Kind::Urgent
     }
 
     /// Whether no node has it or waits for it. A profile's failure stands for nodes that join.

@@ -58,6 +58,9 @@ impl Store {
                 self.staging.held.contains_key(&uid) || self.staging.rollouts.contains_key(&uid);
             match change {
                 Change::Put { object, before: Some(before) } if object.key.is_node() => {
+                    if write.is_urgent {
+                        self.overtake(before, object, write.proposal.command.undo().is_some());
+                    }
                     moved.extend(self.hold(before, object, &governors));
                 }
                 Change::Put { object, before: None } if object.key.is_node() && is_current => {

@@ -156,7 +156,9 @@ impl<'a> Recorder<'a> {
         rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
         for change in &mut new {
             change.write = write;
-            if is_undo && !self.uncovers(change, ended) {
+            if self.write.is_urgent {
+                (change.kind, change.proven) = (Kind::Urgent, BTreeMap::new());
+            } else if is_undo && !self.uncovers(change, ended) {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }

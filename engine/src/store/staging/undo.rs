@@ -67,7 +67,7 @@ fn is_same(one: Option<&Arc<Object>>, other: Option<&Arc<Object>>) -> bool {
 
 /// Does to `onto` what leads from `from` to `to`. Also returns the first thing that `onto` has
 /// changed in another way.
-fn carry(from: &Version, to: &Version, onto: &Version) -> (Version, Option<String>) {
+pub(super) fn carry(from: &Version, to: &Version, onto: &Version) -> (Version, Option<String>) {
     let [was, is] = [from, to].map(|it| is_same(it.as_ref(), onto.as_ref()));
     let (Some(from), Some(to), Some(onto)) = (from, to, onto) else {
         let stays = is_same(from.as_ref(), to.as_ref());
@@ -117,7 +117,8 @@ impl Rollout {
         let rank = |it: &&StagedChange| {
             (!it.reverted.is_empty(), it.blamed_since(), it.progress.awaits_resume, it.write)
         };
-        let open = self.changes.iter().filter(|it| it.is_staged()).max_by_key(rank);
+        let open =
+            self.changes.iter().filter(|it| it.is_staged() || it.is_urgent()).max_by_key(rank);
         open.map(|it| it.write).or(self.edits.keys().next_back().copied())
     }
 }

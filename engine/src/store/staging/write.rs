@@ -14,6 +14,8 @@ pub(in crate::store) struct Write<'a> {
     pub(super) proposal: &'a Proposal,
     /// The policy and the write that it undoes.
     pub(super) undone: Option<(Uid, Revision)>,
+    /// Whether it skips the stages.
+    pub(super) is_urgent: bool,
     /// The secret that it sets, and the version which that had, if any.
     pub(super) secret: Option<(&'a Name, Option<u64>)>,
 }
@@ -30,6 +32,8 @@ impl<'a> Write<'a> {
         };
         let name = operation.and_then(Operation::written_secret);
         let secret = name.map(|it| (it, store.security.secrets.get(it).map(|it| it.version)));
-        Self { proposal, undone, secret }
+        let is_urgent = matches!(operation, Some(Operation::SecretNow(..)))
+            || proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now));
+        Self { proposal, undone, is_urgent, secret }
     }
 }

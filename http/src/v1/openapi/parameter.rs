@@ -200,6 +200,11 @@ pub(super) const EXPECT: Parameter = Parameter::query(
     Form::Number,
     "The write is refused with 412 unless Cfg is at this revision.",
 );
+pub(super) const NOW: Parameter = Parameter::query(
+    "now",
+    Form::Flag,
+    "Skips the stages of policies. It needs the permission to resume their rollouts.",
+);
 pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A message to record in the history.");
 pub(super) const FORCE: Parameter =

@@ -35,6 +35,8 @@ pub(super) struct WriteOptions {
     dry: bool,
     /// Only if Cfg is at this revision.
     expect: Option<Revision>,
+    /// Whether it skips the stages of policies.
+    now: bool,
     /// A word to those who read the history.
     note: Option<String>,
     /// The modules that the request has declared before.
@@ -44,7 +46,7 @@ pub(super) struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// Takes `dryRun`, `expect` and `note`.
+    /// Takes `dryRun`, `expect`, `now` and `note`.
     pub(super) fn take(call: &mut Call) -> Result<Self, Problem> {
         let dry = call.query.one_of("dryRun", &[("plan", true), ("none", false)])?;
         let expect = call.query.number::<u64>("expect")?.map(Revision::new);
@@ -52,7 +54,8 @@ impl WriteOptions {
         if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
             return Err(Problem::query("note", format!("it is limited to {NOTE_BYTES_MAX} bytes")));
         }
-        Ok(Self { dry: dry.unwrap_or_default(), expect, note, ..Self::default() })
+        let now = call.query.flag("now")?;
+        Ok(Self { dry: dry.unwrap_or_default(), expect, now, note, ..Self::default() })
     }
 
     /// The same of a write to many, where `If-Match` speaks of Cfg as a whole, as the tag of a list
@@ -85,6 +88,17 @@ impl WriteOptions {
         self.dry
     }
 
+    /// The note shows in the history that stages were skipped.
+    async fn mark_urgent(&self, call: &Call, txn: &mut Txn) -> Result<(), Problem> {
+        if self.now {
+            super::rollouts::check_level(call, "skipping stages").await?;
+            txn.ops.insert(0, Op::Now);
+            let note = txn.note.iter().map(String::as_str).chain(["skips the stages"]);
+            txn.note = Some(note.collect::<Vec<_>>().join("; "));
+        }
+        Ok(())
+    }
+
     /// Checks `expect` ahead of a write that is no transaction.
     pub(super) async fn check_expected(&mut self, call: &Call) -> Result<(), Problem> {
         let Some(expected) = self.expect.take() else { return Ok(()) };
@@ -98,6 +112,7 @@ impl WriteOptions {
         declared: Declarations,
         mut txn: Txn,
     ) -> Result<Response, Problem> {
+        self.mark_urgent(call, &mut txn).await?;
         txn.note = txn.note.or(self.note);
         // In a box, so that the future of a write is not as large as that of a plan.
         Box::pin(dry_run::answer(call, (declared, txn), self.expect, self.warnings)).await
@@ -137,6 +152,7 @@ impl WriteOptions {
             return self.plan(call, Declarations::default(), txn).await;
         }
         txn.note = txn.note.take().or_else(|| self.note.clone());
+        self.mark_urgent(call, &mut txn).await?;
         if self.expect.is_some()
             && let Some(done) = call.earlier().await?
         {
@@ -219,7 +235,7 @@ fn pins(store: &Store, txn: &Txn, expected: Revision) -> Result<Vec<Precondition
                     touched.extend(found.map(|object| object.key.clone()));
                 }
             },
-            Op::Undo { .. } => {}
+            Op::Now | Op::Undo { .. } => {}
             Op::Remove { uid, .. } | Op::Release { uid, .. } => {
                 touched.extend(store.object(*uid).map(|object| object.key.clone()));
             }

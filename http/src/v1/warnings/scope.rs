@@ -70,7 +70,7 @@ impl Scope {
                     scope.add(Target::One(object.clone()));
                 }
                 Op::Undo { .. } => scope.is_undo = true,
-                Op::Remove { .. } | Op::Release { .. } => {}
+                Op::Now | Op::Remove { .. } | Op::Release { .. } => {}
             }
         }
         scope

@@ -15,7 +15,13 @@ use crate::{
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// Encrypt standard input and store it as the next version of a secret
-    Set(Named),
+    Set {
+        #[command(flatten)]
+        named: Named,
+        /// Skip the stages of policies, as in an emergency
+        #[arg(long)]
+        now: bool,
+    },
     /// List names and versions; no command prints a secret
     List(Output),
     /// Delete a secret
@@ -25,16 +31,16 @@ pub(crate) enum Verb {
 impl Verb {
     pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
         match self {
-            Self::Set(Named { name }) if stdin().is_terminal() => Err(Failure::usage(
-                "a secret comes from a file or a pipe, so that no screen shows it",
-            )
-            .hint(format!("kraken secret set {name} < FILE"))),
-            Self::Set(Named { name }) => {
+            Self::Set { named: Named { name }, .. } if stdin().is_terminal() => Err(
+                Failure::usage("a secret comes from a file or a pipe, so that no screen shows it")
+                    .hint(format!("kraken secret set {name} < FILE")),
+            ),
+            Self::Set { named: Named { name }, now } => {
                 let (mut input, mut bytes) =
                     (stdin().take(SECRET_BYTES_MAX as u64 + 1), Vec::new());
                 input.read_to_end(&mut bytes).context("cannot read standard input")?;
                 let put = call(Method::PUT, &format!("secrets/{name}"));
-                at.client.send(put.body("application/octet-stream", bytes)).await?;
+                at.client.urgent(now).send(put.body("application/octet-stream", bytes)).await?;
                 at.say(format!("secret {name} is set"))
             }
             Self::List(output) => {

@@ -20,8 +20,8 @@ use crate::{
         openapi::parameter::{
             AFTER, AUTHOR, CONSISTENCY, DELETE, DIFF_FROM, DIFF_TO, DRY_RUN, EPOCH, EVENT_KIND,
             EVENTS_LIMIT, EXPECT, FIELDS, FOLLOW, FORCE, FROM, GRAPH_FORMAT, GRAPH_KIND,
-            GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID, NAMES, NOTE, OBJECT, PRUNE,
-            REQUEST_ID, REVISION_CONTINUE, SELECTOR, SET, STATES,
+            GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID, NAMES, NOTE, NOW, OBJECT,
+            PRUNE, REQUEST_ID, REVISION_CONTINUE, SELECTOR, SET, STATES,
         },
         routes::{RollbackBody, TargetsBody, TxnBody, WatchLine},
     },
@@ -84,7 +84,9 @@ const fn operate(name: &'static str, path: &'static str, text: &'static str) -> 
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOTE, SET, PRUNE, DELETE, FORCE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[
+            DRY_RUN, EXPECT, NOW, NOTE, SET, PRUNE, DELETE, FORCE, IF_MATCH, AUTHOR, REQUEST_ID,
+        ],
         body: Some(Body {
             required: true,
             contents: &DOCUMENTS,
@@ -100,7 +102,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body {
             required: true,
             contents: &[content(JSON, of::<TxnBody>)],
@@ -189,7 +191,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body {
             required: true,
             contents: &[content(JSON, of::<RollbackBody>)],

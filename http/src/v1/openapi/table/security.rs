@@ -24,7 +24,7 @@ use super::{
 };
 use crate::v1::{
     openapi::parameter::{
-        AUDIT_BY, AUDIT_LIMIT, CAN_OBJECT, CAN_PATH, CAN_VERB, CODE, LOCAL, STATE,
+        AUDIT_BY, AUDIT_LIMIT, CAN_OBJECT, CAN_PATH, CAN_VERB, CODE, LOCAL, NOW, STATE,
     },
     routes::{AcceptBody, ModeBody, RotateBody, SubjectBody},
 };
@@ -220,8 +220,11 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "Names, versions and users of the secrets that the caller may see. No route shows one.",
         &[told(&[content(JSON, |it| named(secret(it)))])],
     ),
-    change("secrets.put", Put, "/v1/security/secrets/{name}", "Stores a secret, encrypted.")
-        .with(&[content(BYTES, bytes)], ""),
+    Operation {
+        takes: &[NOW],
+        ..change("secrets.put", Put, "/v1/security/secrets/{name}", "Stores a secret, encrypted.")
+            .with(&[content(BYTES, bytes)], "")
+    },
     change(
         "secrets.delete",
         Delete,

@@ -13,7 +13,11 @@ use serde_json::json;
 use warp::http::{HeaderValue, header::WARNING};
 
 use super::{Answer, change, done, listed, name, no_query};
-use crate::{problem::Problem, request::call::Call, v1::routes::Handlers};
+use crate::{
+    problem::Problem,
+    request::call::Call,
+    v1::routes::{Handlers, rollouts::check_level},
+};
 
 /// Where the list of users in a header is cut, as proxies refuse long headers.
 const WARNING_BYTES_MAX: usize = 2_000;
@@ -44,12 +48,20 @@ async fn list(mut call: Call) -> Answer {
 }
 
 async fn put(mut call: Call, body: Bytes) -> Answer {
+    let is_urgent = call.query.flag("now")?;
     no_query(&mut call)?;
     let name = name(&call)?;
     if body.is_empty() || body.len() > SECRET_BYTES_MAX {
         return Err(Problem::body(format!("a secret has 1 to {SECRET_BYTES_MAX} bytes")));
     }
-    call.shared.api.registrar.set_secret(&call.caller.by, &name, &body).await?;
+    let (registrar, by) = (&call.shared.api.registrar, &call.caller.by);
+    if is_urgent {
+        check_level(&call, "skipping stages").await?;
+        let secret = registrar.seal_next(&name, &body).await?;
+        registrar.change(by, Operation::SecretNow(name.clone(), secret)).await?;
+        return Ok(done(format!("set secret {name}, skipping the stages")));
+    }
+    registrar.set_secret(by, &name, &body).await?;
     Ok(done(format!("set secret {name}")))
 }
 
