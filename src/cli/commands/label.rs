@@ -30,6 +30,9 @@ pub(crate) struct Args {
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 /// One label and what becomes of it.
@@ -61,6 +64,9 @@ impl Args {
         let (which, labels) =
             operands::read(&self.scope, (&self.which, &self.labels), client).await?;
         let body = json!({ "ops": operations(&which, &labels)? });
+        if self.plan {
+            return console.print(super::plan::told(&super::adopt::plan(client, &body).await?));
+        }
         let written = match &which {
             Which::Nodes(_) => client.txn(&body).await?,
             Which::Object { kind, name } => {

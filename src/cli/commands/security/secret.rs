@@ -21,21 +21,51 @@ pub(crate) enum Verb {
         /// Skip the stages of policies, as in an emergency
         #[arg(long)]
         now: bool,
+        /// Show what would get the new version, and change nothing
+        #[arg(long)]
+        plan: bool,
     },
     /// List names and versions; no command prints a secret
     List(Output),
     /// Delete a secret
-    Delete(Named),
+    Delete {
+        #[command(flatten)]
+        named: Named,
+        /// Show what would lose it, and change nothing
+        #[arg(long)]
+        plan: bool,
+    },
+}
+
+/// Shows what uses a secret that is to be set or deleted.
+async fn plan(at: Session<'_>, Named { name }: &Named, deletes: bool) -> Result<(), Failure> {
+    let secrets = at.items("secret").await?;
+    let Some(secret) = secrets.iter().find(|secret| secret["name"] == name.as_str()) else {
+        if deletes {
+            return Err(Failure::failed(format!("there is no secret {name}")));
+        }
+        return at.say(format!("secret {name} would be created"));
+    };
+    let what = if deletes { "be deleted" } else { "get a new version" };
+    let users = match secret["usedBy"].as_array() {
+        Some(users) => {
+            format!("it is used by\n  {}", users.iter().map(cell).collect::<Vec<_>>().join("\n  "))
+        }
+        None => "nothing uses it".to_owned(),
+    };
+    at.say(format!("secret {name} would {what}; {users}"))
 }
 
 impl Verb {
     pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
         match self {
+            Self::Set { named, plan: true, .. } => plan(at, &named, false).await,
+            Self::Delete { named, plan: true } => plan(at, &named, true).await,
             Self::Set { named: Named { name }, .. } if stdin().is_terminal() => Err(
                 Failure::usage("a secret comes from a file or a pipe, so that no screen shows it")
                     .hint(format!("kraken secret set {name} < FILE")),
             ),
-            Self::Set { named: Named { name }, now } => {
+            Self::Set { named: Named { name }, now, .. } => {
                 let (mut input, mut bytes) =
                     (stdin().take(SECRET_BYTES_MAX as u64 + 1), Vec::new());
                 input.read_to_end(&mut bytes).context("cannot read standard input")?;
@@ -53,7 +83,7 @@ impl Verb {
                     at.list_visible("secret", &verbs, output, [name, version]).await
                 }
             }
-            Self::Delete(Named { name }) => {
+            Self::Delete { named: Named { name }, .. } => {
                 let secrets = at.items("secret").await?;
                 at.delete("secret", Named { name: name.clone() }).await?;
                 let secret = secrets.iter().find(|secret| secret["name"] == name.as_str());
