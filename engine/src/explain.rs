@@ -6,6 +6,7 @@
 
 mod act;
 pub mod change;
+mod readers;
 mod scene;
 mod status;
 #[cfg(test)]

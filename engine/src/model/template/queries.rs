@@ -44,6 +44,11 @@ impl NodeQueries {
         (!queries.is_empty()).then_some(Self { queries, labels })
     }
 
+    /// Whether the result can have a node with these labels.
+    pub(crate) fn lists(&self, labels: &Labels) -> bool {
+        self.queries.iter().any(|it| !matches!(it, Query::Matching(it) if !it.matches(labels)))
+    }
+
     /// Whether the result can change when the labels of one node do.
     pub(crate) fn depends_on(&self, before: &Labels, after: &Labels) -> bool {
         let is_read = |it: &Name| self.labels.as_ref().is_none_or(|all| all.contains(it.as_str()));

@@ -7,7 +7,7 @@ use kraken_actors::module::resource::unified_diff as diff;
 use kraken_engine::{
     explain::change::{ChangePlan, DETAILED_NODES_MAX, ObjectChange},
     model::{
-        inherit,
+        inherit, nodeset,
         path::Path,
         resource::{self, fixed},
         schema::Schema,
@@ -67,6 +67,7 @@ pub(super) fn describe(before: &Store, plan: &ChangePlan, answered: &Answered, l
             Err(why) => vec![format!("files/{file} cannot be rendered: {why}")],
         });
     }
+    describe_indirect(before, plan, lines);
     for change in &plan.objects {
         let own = lines.entry(change.object.uid).or_default();
         own.extend(
@@ -82,6 +83,37 @@ pub(super) fn describe(before: &Store, plan: &ChangePlan, answered: &Answered, l
         }));
         if plan.scene.store.catalog().is_profile(&change.object.key.kind) && !change.removed {
             own.extend(source_diffs(change).take(DIFFS_MAX).flatten());
+        }
+    }
+}
+
+/// Adds the files that change through `nodes()`, each with its diff on the first of its nodes.
+fn describe_indirect(before: &Store, plan: &ChangePlan, lines: &mut Moves) {
+    let Some(first) = plan.objects.iter().find(|it| it.object.key.is_node()) else { return };
+    let (scene, readers) = (&plan.scene, plan.readers());
+    let samples: Vec<_> = readers
+        .iter()
+        .take(DIFFS_MAX)
+        .map(|(file, nodes)| (scene.store.effective(nodes[0]), &*file.0))
+        .collect();
+    let samples: Vec<_> = samples.iter().map(|it| (&*it.0, it.1)).collect();
+    let [old, new] = [before, &scene.store].map(|store| contents::of_files(scene, store, &samples));
+    let mut results = old.into_iter().zip(new);
+    for ((file, source), nodes) in &readers {
+        let diff = match results.next() {
+            Some((old, Ok(new))) => diff(&format!("files/{file}"), &old.unwrap_or_default(), &new),
+            Some((_, Err(why))) => vec![format!("files/{file} cannot be rendered: {why}")],
+            None => Vec::new(),
+        };
+        // The first node stands for the others only if the template is the same on all.
+        let may_differ = nodes.len() > 1
+            && ["node", "vars", "facts"].iter().any(|it| template::mentions(source, it));
+        if !diff.is_empty() || may_differ || readers.len() > DIFFS_MAX {
+            let names = nodeset::fold(nodes.iter().map(|it| it.key.name.as_str()));
+            let verb = if diff.is_empty() { "may change" } else { "changes" };
+            let own = lines.entry(first.object.uid).or_default();
+            own.push(format!("on {names}: files/{file} {verb} at once, through nodes()"));
+            own.extend(diff);
         }
     }
 }
