@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Applied, Store,
+    Applied, ROLLOUT_LEVEL, Store,
     txn::{self, Staged},
 };
 use crate::model::{
@@ -173,7 +173,13 @@ impl Store {
         };
         if self.packages.is_empty() || !txn.ops.iter().any(chooses) {
             let changes = txn::apply(self, index, at, by, txn)?;
-            return Ok(self.applied(index, changes));
+            // An undo may end a rollout without changing an object.
+            let always_moves = self.level < ROLLOUT_LEVEL || proposal.command.undo().is_some();
+            return Ok(if always_moves {
+                self.applied(index, changes)
+            } else {
+                self.applied_if_changed(index, changes)
+            });
         }
         self.atomically(|store| {
             let changes = txn::apply(store, index, at, by, txn)?;
