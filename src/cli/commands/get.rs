@@ -2,6 +2,7 @@
 
 mod apps;
 mod board;
+mod site;
 
 use std::{collections::BTreeMap, time::SystemTime};
 
@@ -200,7 +201,8 @@ impl Shown {
             _ if self.is_of_apps => apps::cells(object).join("\n"),
             Format::Table | Format::Wide => {
                 let [phase, _, step, reason] = standing(object, SystemTime::UNIX_EPOCH);
-                [link(object), &phase, &step, &reason, &labels(object)].join("\n")
+                let settings = site::cells(object).unwrap_or_default().join("\n");
+                [link(object), &phase, &step, &reason, &labels(object), &settings].join("\n")
             }
             Format::Json | Format::Yaml => json_line(object)?,
             Format::Name => String::new(),
@@ -214,6 +216,9 @@ fn table(items: &[ObjectView], format: Format, look: Look, widths: &mut Widths) 
     let now = SystemTime::now();
     if format == Format::Wide {
         return wide(items, now).render_within(look, widths);
+    }
+    if let Some(rows) = site::rows(items) {
+        return rows.render_within(look, widths);
     }
     narrow(items, now, look).render_within(look, widths)
 }
