@@ -283,8 +283,10 @@ impl Shared {
         let note = match &proposal.command {
             Command::Txn(txn) => txn.note.clone(),
             Command::Packed(packed) => packed.txn.note.clone(),
-            Command::Mark | Command::Raise { .. } | Command::Secure(_) | Command::Pause { .. } => {
-                return;
+            Command::Mark | Command::Raise { .. } | Command::Pause { .. } => return,
+            Command::Secure(_) | Command::RetryRollout { .. } if changes.is_empty() => return,
+            Command::Secure(operation) => {
+                operation.written_secret().map(|it| format!("sets the secret {it}"))
             }
             Command::Found { .. }
             | Command::Declare { .. }
@@ -293,6 +295,7 @@ impl Shared {
             | Command::OpenIntents { .. }
             | Command::CloseIntents { .. }
             | Command::Retry { .. }
+            | Command::RetryRollout { .. }
             | Command::Add { .. }
             | Command::Install(_)
             | Command::Withdraw { .. }

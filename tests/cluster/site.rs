@@ -191,6 +191,29 @@ async fn a_canary_that_is_lost_with_the_leader_stops_its_rollout() -> Result<()>
     cluster.pass()
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_check_stops_a_change_until_it_is_retried() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "checks").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_urgent_write_passes_a_stopped_rollout_and_a_mass_removal_waits() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "urgent_writes").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secrets_are_pushed_staged_and_undone() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "staged_secrets").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checks_and_urgent_writes_need_permissions() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 3)).await?;
+    cluster.require_security().await?;
+    scenario(&cluster, "rollout_permissions").await?;
+    cluster.pass()
+}
+
 /// Runs a scenario of `machines.sh` in namespaces of its own.
 async fn on_machines(name: &str) -> Result<()> {
     let debian = Path::new(ROOT).join("target/site/debian");
@@ -217,6 +240,11 @@ async fn on_machines(name: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_site_configures_debian_machines() -> Result<()> {
     on_machines("example").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_bad_change_of_the_drill_harms_one_machine_at_most() -> Result<()> {
+    on_machines("drill").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

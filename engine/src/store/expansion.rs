@@ -61,6 +61,7 @@ impl Footprint for Op {
                 Self::Delete { .. }
                 | Self::Remove { .. }
                 | Self::Release { .. }
+                | Self::Now
                 | Self::Undo { .. }
                 | Self::Own { .. } => 0,
             }

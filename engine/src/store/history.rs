@@ -85,10 +85,15 @@ impl Undone {
 impl Record {
     /// Who made the write. Earlier releases recorded only the claimed name as the author.
     pub fn caller(&self) -> String {
-        match self.by.as_deref().filter(|by| by.starts_with("user/") || by.starts_with("token/")) {
-            Some(subject) => attribution(subject, &self.author),
-            None => self.author.clone(),
-        }
+        caller(self.by.as_deref(), &self.author)
+    }
+}
+
+/// Who made a write, from the verified subject and the claimed name.
+pub(super) fn caller(by: Option<&str>, author: &str) -> String {
+    match by.filter(|by| by.starts_with("user/") || by.starts_with("token/")) {
+        Some(subject) => attribution(subject, author),
+        None => author.to_owned(),
     }
 }
 

@@ -104,7 +104,8 @@ example() {
   invocation=$(on n2 systemctl show nginx --property InvocationID)
   sed -i 's/listen {{ vars.port }/lissen {{ vars.port }}/' site/templates/nginx.conf.j2
   deploy
-  fails 'Stopped*n?2-3?*n1: *nginx' kraken rollout status --wait
+  fails 'Stopped*n1: *nginx' kraken rollout status --wait
+  soon is_configured 1
   is_configured 2
   is_configured 3
   says "$invocation" on n2 systemctl show nginx --property InvocationID
@@ -116,9 +117,18 @@ example() {
 
   [[ -e n3/etc/motd.d/notice ]]
   rm site/notice.yaml
-  says 'prune profile/notice' deploy
+  says 'prune profile/notice*takes resources from 3 nodes' deploy
+  kraken rollout resume
   kraken rollout status --wait
   not compgen -G 'n?/etc/motd.d/notice'
+}
+
+drill() {
+  local number
+  boot_member
+  for number in 1 2 3; do boot_leaf $number; done
+  KILL_LEADER="nsenter --all --target ${init[m1]} systemctl kill --signal KILL kraken-server" \
+    "$checkout/examples/site/drill" 10.77.0.1{1,2,3}
 }
 
 want() { profile "$1" site=lab "$2"; }

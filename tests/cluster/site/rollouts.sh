@@ -130,3 +130,108 @@ lost_canary_stops() {
   kraken rollout status --wait
   others_hold good
 }
+
+# The service runs on any content; only the check knows better.
+checks() {
+  staged "canary: 1 4s, onFailure: revert, check: [sh, -c, 'test -e $PWD/mended || ! grep -qs bad $PWD/n?/$FILES/conf']"
+  app bad 'exec sleep 300'
+  soon says "Stopped*n1: reverted: the policy's check exits with status 1" kraken rollout status
+  soon holds n1 conf good
+  says 'was reverted after it failed on n1' kraken why n2
+  says 'was reverted*retry' kraken rollout resume
+  sleep 2
+  holds n1 conf good
+  others_hold good
+  says 'Reverted*files/conf*n1: the policy' kraken rollout history
+
+  touch mended
+  kraken rollout retry
+  kraken rollout status --wait
+  others_hold bad
+  says 'Done*files/conf' kraken rollout history
+
+  # It passes at first, and fails during the bake.
+  kraken set policy/app canary='1 1h' onFailure=stop
+  app bad2 'exec sleep 300'
+  soon says Baking kraken rollout status
+  rm mended
+  soon says Stopped kraken rollout status
+  kraken rollout undo
+  converged 'n[1-3]'
+  says 'Undone*Done' kraken rollout history
+  says 'app*role=app*all*1 1h*stop' kraken get policy
+  says 'app*role=app*0*enforce*2*files,services' kraken get profile
+}
+
+urgent_writes() {
+  local before
+  staged 'canary: 1 2s, onFailure: revert, maxRemoved: 1'
+  before=$(revision)
+  says 'nothing to change' app good 'exec sleep 300'
+  kraken set m1 vars/unrelated=1 --expect "$before"
+
+  app bad /no/such/program
+  soon says 'Stopped*reverted' kraken rollout status
+  says 'holds back this write*was reverted' kraken set n3 files/late/{state=PRESENT,content=late}
+  kraken set n2 files/own/{state=PRESENT,content=urgent} --now
+  kraken apply --now -f - <<<'{kind: profile, name: keys, cfg: {selector: role=app, node: {files: {key: {content: new}}}}}'
+  for node in n1 n2 n3; do soon holds $node key new; done
+  holds n2 own urgent
+  [[ ! -e n3/$FILES/late ]]
+  others_hold good
+  says 'skips the stages' kraken history
+  kraken rollout undo
+  converged 'n[1-3]'
+  holds n1 key new
+
+  says 'takes resources from 3 nodes' kraken set profile/keys selector=role=typo
+  fails 'Paused*more than maxRemoved' kraken rollout status --wait
+  holds n1 key new
+  kraken set profile/keys selector=role=app
+  kraken rollout status --wait
+  kraken label n1 role=other
+  converged n1
+  kraken delete -k profile keys
+  fails Paused kraken rollout status --wait
+  says 'n?2-3? get at once what policy app has held back, although*maxRemoved' kraken delete -k policy app
+  converged 'n[1-3]'
+  [[ ! -e n2/$FILES/key ]]
+
+  kraken set n1 files/list/{state=PRESENT,template='{{ nodes("role=app") | fold }}'}
+  says 'on n1: files/list changes at once, through nodes()*-n?2-3?*+n3' kraken label n2 role=typo --plan
+}
+
+staged_secrets() {
+  all_hold() { for node in "${@:2}"; do holds "$node" key "$1" && holds "$node" dsn "db:$1"; done; }
+  printf one | kraken secret set db
+  profile keys role=app 'files: {key: {secret: db}, dsn: {template: "db:{{ secret(\"db\") }}"}}'
+  staged 'canary: 1 pause'
+  says 'would get a new version*profile keys' kraken secret set db --plan
+  printf two | kraken secret set db
+  converged 'n[1-3]'
+  all_hold two n1 n2 n3
+
+  kraken set policy/app stageInputs=true
+  printf three | kraken secret set db
+  fails Paused kraken rollout status --wait
+  all_hold three n1
+  printf four | kraken secret set db
+  soon all_hold four n1
+  fails Paused kraken rollout status --wait
+  # A repair has to open the secret again.
+  rm "n2/$FILES/key"
+  soon test -e "n2/$FILES/key"
+  all_hold two n2 n3
+  says 'returns to version 2' kraken rollout undo
+  converged 'n[1-3]'
+  all_hold two n1 n2 n3
+
+  printf five | kraken secret set db
+  fails Paused kraken rollout status --wait
+  kraken rollout resume
+  converged 'n[1-3]'
+  all_hold five n1 n2 n3
+  printf six | kraken secret set db --now
+  converged 'n[1-3]'
+  all_hold six n1 n2 n3
+}

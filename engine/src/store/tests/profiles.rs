@@ -121,6 +121,7 @@ fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
         let Some(step) = next_step(Facts {
             store: &fleet.store,
             seen: &seen,
+            checks: &<_>::default(),
             now: Millis::new(hour * 3_600_000),
             watched_since: Millis::ZERO,
         }) else {
