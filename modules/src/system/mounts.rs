@@ -174,6 +174,21 @@ async fn unmount(path: &str) -> Result {
     Ok(tool::run(&["umount", "--", path]).await?)
 }
 
+/// Brings back the options that were in effect, where they differed from those in the table.
+async fn restore_options(path: &str, live: &str) -> Result {
+    let Some(now) = mounted(path).await? else { return Ok(()) };
+    let flags = |options: &str| {
+        options.split(',').filter(|it| !it.contains('=')).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let reported = options::reported(&now);
+    if options::missing(&now, live).is_none() && flags(&reported) == flags(live) {
+        return Ok(());
+    }
+    let all = options::remount(&now, &reported, live)
+        .map_err(|it| format!("a remount cannot drop {it}"))?;
+    Ok(tool::run(&["mount", "-o", &all, "--source", &now.source, "--target", path]).await?)
+}
+
 /// Mounts `new` in place of `old`, or else `old` again.
 async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
     if is_tag(&new.device) {
@@ -388,18 +403,28 @@ impl Resource for MountPoints {
     async fn save(&self, point: &Instance) -> Result<Saved> {
         let path = mount_point(point).await?;
         let lines = fstab::lines_of(&table()?, &path);
-        Ok([("state".to_owned(), serde_json::to_string(&lines)?)].into())
+        let live =
+            mounted(&path).await?.filter(|_| point.text("options").is_some() || !point.is_present);
+        let live = live.map(|it| ("options".to_owned(), options::reported(&it)));
+        Ok(live.into_iter().chain([("state".to_owned(), serde_json::to_string(&lines)?)]).collect())
     }
 
     async fn restore(&self, point: &Instance, saved: &Saved) -> Result {
-        let Some(lines) = saved.get("state") else { return self.apply(point).await };
-        let (lines, path): (Vec<_>, _) =
-            (serde_json::from_str(lines)?, &*mount_point(point).await?);
-        // A declaration that never took effect has left nothing to take back.
-        let is_unchanged = fstab::with_lines(&table()?, path, &lines) == table()?;
-        if !is_unchanged || mounted(path).await?.is_some() != point.is_present {
-            self.change(point).await?;
+        let path = &*mount_point(point).await?;
+        if let Some(lines) = saved.get("state") {
+            let lines: Vec<_> = serde_json::from_str(lines)?;
+            // A declaration that never took effect has left nothing to take back.
+            let is_unchanged = fstab::with_lines(&table()?, path, &lines) == table()?;
+            if !is_unchanged || mounted(path).await?.is_some() != point.is_present {
+                self.change(point).await?;
+            }
+            config_file::write(FSTAB, Some(fstab::with_lines(&table()?, path, &lines)))?;
+        } else {
+            self.apply(point).await?;
         }
-        Ok(config_file::write(FSTAB, Some(fstab::with_lines(&table()?, path, &lines)))?)
+        match saved.get("options").filter(|_| point.is_present) {
+            Some(live) => restore_options(path, live).await,
+            None => Ok(()),
+        }
     }
 }

@@ -127,6 +127,15 @@ impl Units {
             (!matches!(state, "active" | "inactive")).then(|| format!("it is {state} ({detail})"))
         } else if let Some(name) = found.keys().find(|it| !declared.contains_key(*it)) {
             Some(format!("it has the drop-in kraken-{name}.conf"))
+        } else if let Some(name) = declared.keys().find(|it| !exists && !found.contains_key(*it)) {
+            Some(format!("it lacks the drop-in {name}"))
+        } else if desired.flag("enabled") == Some(true)
+            && desired.is_present
+            && unit.is_never_started()
+        {
+            Some(
+                "nothing starts it at boot; give it an [Install] section with WantedBy=".to_owned(),
+            )
         } else if let Some((name, _)) = declared.iter().find(|it| lacks_section(it.1)) {
             Some(format!(
                 "systemd ignores the drop-in {name}; begin it with a section such as [Service]"

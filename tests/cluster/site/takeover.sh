@@ -112,7 +112,10 @@ access() {
   on n1 chage --lastday 0 ops
   not logs_in old
   soon says 'password has expired' kraken why n1
-  on n1 chage --lastday 100 --maxdays -1 ops
+  on n1 chage --lastday 100 --maxdays -1 --expiredate 0 ops
+  not logs_in old
+  soon says 'account has expired' kraken why n1
+  on n1 chage --expiredate -1 ops
   converged n1
   logs_in old
   says 'root has the gid 0*group admn exists*ops has the uid 1000' \
@@ -219,9 +222,14 @@ daemons() {
 
   # nginx accepts the reload, and only then finds that the port is taken.
   local site='path: /etc/nginx/conf.d/late.conf, notifyReload: [units/nginx]'
+  have daemons 'packages: {nginx: {}}, units: {nginx: {after: [packages/nginx]}}'
   want daemons "files: {late: {$site, content: 'server { listen 22; }'}},
     units: {nginx: {check: [sh, -c, '! tail -1 /var/log/nginx/error.log | grep bind']}}"
   soon says 'its check fails*bind' kraken why n1
+  want daemons 'units: {busy: {enabled: true}}'
+  soon says 'nothing starts it at boot' kraken why n1
+  have daemons 'units: {late: {state: STOP, dropIns: {nice: "[Service]\nNice=5"}}}'
+  grep Nice n1/etc/systemd/system/late.service.d/kraken-nice.conf
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
 }
@@ -592,6 +600,25 @@ former_resources() {
   undo_to "$before"
   not on n1 id ours
   says 7000 on n1 id theirs
+
+  before=$(revision)
+  have former 'users: {once: {comment: a}, kept: {state: ABSENT}, keyed: {}, known: {}}, userGroups: {team: {}}'
+  have former 'users: {once: {comment: a}}'
+  on n1 sh -ec 'useradd --uid 7001 kept; echo known:secret | chpasswd; usermod -aG team theirs
+    install -D -o keyed /root/new.pub ~keyed/.ssh/authorized_keys'
+  says 'team is not removed*kept is not restored*given it a key*given it a password' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  says '7001*keyed*known*team' on n1 id kept keyed known theirs
+
+  # The options that are in effect differ from the defaults, and from the table.
+  on n1 sh -ec 'mount --mkdir -t tmpfs -o strictatime tmpfs /a; echo tmpfs /b tmpfs defaults >>/etc/fstab
+    mount --mkdir /b; mount -o remount,size=5m,noexec /b'
+  before=$(revision)
+  have former "users: {once: {comment: a}}, mounts: {a: {path: /a, device: tmpfs, options: 'size=4m,noexec,noatime'},
+    b: {path: /b, device: tmpfs, options: size=7m}}"
+  undo_to "$before"
+  [[ $(on n1 findmnt -no OPTIONS /a) != *@(atime|noexec|size=4096k)* ]]
+  says 'noexec*size=5120k' on n1 findmnt -no OPTIONS /b
 }
 
 hanging_start() {

@@ -155,6 +155,8 @@ pub struct Actual<S = Values> {
     pub drift: Vec<String>,
     /// See [`remark`](Self::remark).
     pub remarks: Vec<String>,
+    /// See [`in_use`](Self::in_use).
+    pub use_by_others: Option<String>,
     /// See [`urgent`](Self::urgent).
     pub is_urgent: bool,
     /// Whether the module's own records say that it created the instance. It counts only while the
@@ -170,6 +172,7 @@ impl<S> Actual<S> {
             settings: None,
             drift: Vec::new(),
             remarks: Vec::new(),
+            use_by_others: None,
             is_urgent: false,
             was_created: false,
         }
@@ -197,6 +200,12 @@ impl<S> Actual<S> {
         self
     }
 
+    /// Says how others use an instance that is no longer enforced, such as "it has members". A
+    /// rollback then keeps it.
+    pub fn in_use(self, how: Option<String>) -> Self {
+        Self { use_by_others: how, ..self }
+    }
+
     /// Says whether it has work that must not wait for other resources, such as revoking access.
     pub fn urgent(self, is_urgent: bool) -> Self {
         Self { is_urgent, ..self }
@@ -205,11 +214,19 @@ impl<S> Actual<S> {
 
 impl<S: Serialize> Actual<S> {
     pub(super) fn untyped(self) -> Result<Actual, String> {
-        let Self { exists, settings, drift, remarks, is_urgent, was_created } = self;
+        let Self { exists, settings, drift, remarks, use_by_others, is_urgent, was_created } = self;
         let read = serde_json::to_value(settings).and_then(serde_json::from_value);
         let all: Option<BTreeMap<String, Option<Value>>> =
             read.map_err(|error| format!("its actual settings are invalid: {error}"))?;
         let set = all.into_iter().flatten().filter_map(|(key, value)| Some((key, value?)));
-        Ok(Actual { exists, settings: Some(set.collect()), drift, remarks, is_urgent, was_created })
+        Ok(Actual {
+            exists,
+            settings: Some(set.collect()),
+            drift,
+            remarks,
+            use_by_others,
+            is_urgent,
+            was_created,
+        })
     }
 }

@@ -306,6 +306,24 @@ impl Ledger {
         lock(&self.index).entries.get(identity)?.created.clone()
     }
 
+    /// Records that the settings in the first version of a thing may be Kraken's own.
+    pub(super) fn note_own_work(&self, identity: &str) -> Result<(), String> {
+        self.update(identity, |it| it.has_differed = false)
+    }
+
+    /// Records whether a thing is absent because it is declared so.
+    pub(super) fn note_removed(&self, identity: &str, is_removed: bool) -> Result<(), String> {
+        if self.is_removed(identity) == is_removed {
+            return Ok(());
+        }
+        self.update(identity, |it| it.is_removed = is_removed)
+    }
+
+    /// Whether that was so when it was last enforced.
+    pub(super) fn is_removed(&self, identity: &str) -> bool {
+        lock(&self.index).entries.get(identity).is_some_and(|it| it.is_removed)
+    }
+
     /// Records that a revert is done.
     pub fn finish(&self, revert: &Revert) -> Result<(), String> {
         self.update(&revert.identity, |it| it.finish(revert))

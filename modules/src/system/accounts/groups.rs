@@ -6,7 +6,11 @@ use kraken_actors::module::{
     Resource,
     resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
 };
-use kraken_engine::model::{manifest::Type, resource::PROCESSES_MAX, value::Value};
+use kraken_engine::model::{
+    manifest::Type,
+    resource::{self, PROCESSES_MAX},
+    value::Value,
+};
 use nix::unistd::{Group, User};
 
 use super::{ID, check_not_root, free_ranges, look_up, obstacles, remote, run, table};
@@ -47,7 +51,9 @@ impl Resource for UserGroups {
                     .await
                     .and_then(|it| remote(group, it.is_some())),
                 Some(row) => {
-                    Ok(Actual::present(values([("gid", row[2].parse().ok().map(Value::Int))])))
+                    let actual =
+                        Actual::present(values([("gid", row[2].parse().ok().map(Value::Int))]));
+                    Ok(actual.in_use(other_member(group, row)))
                 }
             });
         }
@@ -108,6 +114,14 @@ impl Resource for UserGroups {
         }
         Ok(())
     }
+}
+
+/// Says so if a group has a member whose groups the same undo does not take back.
+fn other_member(group: &Instance, row: &[String]) -> Option<String> {
+    let is_undone =
+        |name: &str| resource::undo_mark(&group.node.cfg, &format!("/users/{name}/")).is_some();
+    let member = row[3].split_terminator(',').find(|it| !group.is_enforced && !is_undone(it))?;
+    Some(format!("{member} is a member of it"))
 }
 
 /// Those users of a list with commas that still exist.

@@ -41,6 +41,13 @@ pub(super) fn has_block(file: &[u8]) -> bool {
     !block(&lines(file)).is_empty()
 }
 
+/// Whether a file has a key outside the block.
+pub(super) fn has_other_keys(file: &[u8]) -> bool {
+    let mut all = lines(file);
+    all.drain(block(&all));
+    all.into_iter().any(|it| public_key(it).is_some())
+}
+
 /// The digests of the lines of a file.
 pub(super) fn digests(file: &[u8]) -> impl Iterator<Item = u64> {
     lines(file).into_iter().map(digest)

@@ -10,7 +10,7 @@ use super::{
     authorized_keys::{KeyFiles, Taken, Unwritten},
     home::Home,
     key_line,
-    key_list::KeyList,
+    key_list::{KeyList, has_other_keys},
     shadow,
     sshd::Sshd,
     table,
@@ -174,6 +174,12 @@ impl Keys {
         let row = shadow::rows().ok().and_then(|mut it| it.remove(&user.name));
         actual.drift.extend(row.and_then(|it| shadow::key_obstacle(&it, home.sshd.checks_lock)));
         Ok(())
+    }
+
+    /// Whether somebody has added keys by hand.
+    pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
+        let files = self.home(row).await?.read().await?.0;
+        Ok(files.contents().into_iter().any(has_other_keys))
     }
 
     /// Writes the declared keys. Without any, it only removes the block.

@@ -6,7 +6,7 @@ use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
 use nix::unistd::Group;
 
-use super::{Table, look_up, table};
+use super::{Table, look_up, table, users::missing_shell};
 
 /// Whether the node is to have a resource, or is to be without it.
 fn declares(beside: &Instance, prefix: &str) -> Option<bool> {
@@ -54,6 +54,9 @@ pub(super) async fn of_users(all: &[Instance]) -> Result<BTreeMap<String, String
     let mut found = BTreeMap::new();
     for user in all.iter().filter(|it| it.is_present) {
         let why = taken_id(user, ("users", "uid"), &users).or(missing_group(user, &groups).await);
+        let why = why.or_else(|| {
+            user.text("shell").filter(|_| !users.contains_key(&user.name)).and_then(missing_shell)
+        });
         found.extend(why.map(|it| (user.name.clone(), it)));
     }
     Ok(found)
@@ -61,7 +64,15 @@ pub(super) async fn of_users(all: &[Instance]) -> Result<BTreeMap<String, String
 
 /// The obstacles of groups, by name.
 pub(super) fn of_groups(all: &[Instance]) -> Result<BTreeMap<String, String>> {
-    let groups = table("/etc/group", 4)?;
-    let of = |it: &Instance| Some((it.name.clone(), taken_id(it, ("userGroups", "gid"), &groups)?));
-    Ok(all.iter().filter(|it| it.is_present).filter_map(of).collect())
+    let (users, groups) = (table("/etc/passwd", 7)?, table("/etc/group", 4)?);
+    let of = |group: &Instance| {
+        if group.is_present {
+            return taken_id(group, ("userGroups", "gid"), &groups);
+        }
+        let (id, cfg) = (&groups.get(&group.name)?[2], &group.node.cfg);
+        let is_unmanaged = |name: &str| !resource::exists(cfg, &format!("/users/{name}/"));
+        let user = users.values().find(|it| it[3] == *id && is_unmanaged(&it[0]))?;
+        Some(format!("it would fail, because it is the primary group of {}", user[0]))
+    };
+    Ok(all.iter().filter_map(|it| Some((it.name.clone(), of(it)?))).collect())
 }

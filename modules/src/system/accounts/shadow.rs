@@ -26,6 +26,10 @@ fn today() -> u64 {
 /// Why the state of a password keeps sshd from accepting keys. Without PAM, sshd refuses a locked
 /// one; PAM demands a new one for an expired one, which ends every session that has no terminal.
 pub(super) fn key_obstacle(row: &[String], is_without_pam: bool) -> Option<String> {
+    // Tools disagree on this value, so it does not count as a lock, but sshd refuses it.
+    if row[EXPIRY] == "0" {
+        return Some("its account has expired, so it cannot log in".to_owned());
+    }
     let [changed, valid] = [2, 4].map(|column| row[column].parse::<u64>().ok());
     let is_too_old = changed.zip(valid).is_some_and(|it| it.0.saturating_add(it.1) < today());
     let why = if is_without_pam {
@@ -40,6 +44,11 @@ pub(super) fn key_obstacle(row: &[String], is_without_pam: bool) -> Option<Strin
 /// Whether an account has expired. That stops all logins, also those with a key.
 pub(super) fn has_expired(row: &[String]) -> bool {
     row[EXPIRY].parse().is_ok_and(|day| (1..=today()).contains(&day))
+}
+
+/// Whether an account has a password, also a locked one.
+pub(super) fn has_password(name: &str) -> bool {
+    rows().is_ok_and(|all| all.get(name).is_some_and(|it| it[1].contains('$')))
 }
 
 fn days(field: &str) -> String {

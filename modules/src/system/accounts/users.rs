@@ -113,7 +113,7 @@ fn revocations(user: &Instance, (actual, leaves_group): &(Values, bool)) -> Vec<
 }
 
 /// Says so if a shell does not exist, unless that is meant to keep the user out.
-fn missing_shell(shell: &str) -> Option<String> {
+pub(super) fn missing_shell(shell: &str) -> Option<String> {
     let runs = Path::new(shell).metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
     (!denies_login(shell) && !shell.is_empty() && !runs)
         .then(|| format!("the shell {shell} does not exist as a program, so it cannot log in"))
@@ -193,7 +193,12 @@ impl Users {
     ) -> Result<Actual> {
         let found = settings(user, row, groups).await;
         if !user.is_present {
-            return Ok(Actual::present(found.0).urgent(!has_expired && row[2] != "0"));
+            let actual = Actual::present(found.0).urgent(!has_expired && row[2] != "0");
+            return Ok(if user.is_enforced {
+                actual
+            } else {
+                actual.in_use(self.other_logins(row).await)
+            });
         }
         let is_urgent = !revocations(user, &found).is_empty();
         let has_keys = user.list(KEYS).is_some_and(|it| !it.is_empty());
@@ -209,6 +214,14 @@ impl Users {
             Err(why) if is_urgent => Ok(actual.drift([why.to_string()])),
             result => result.map(|()| actual),
         }
+    }
+
+    /// Says so if an account has a login that Kraken has not given it.
+    async fn other_logins(&self, row: &[String]) -> Option<String> {
+        if shadow::has_password(&row[0]) {
+            return Some("somebody has given it a password".to_owned());
+        }
+        self.keys.has_others(row).await.ok()?.then(|| "somebody has given it a key".to_owned())
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {

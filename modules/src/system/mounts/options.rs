@@ -48,7 +48,14 @@ fn key(option: &str) -> &str {
 /// The options with which a file system is mounted.
 pub(super) fn reported(mount: &Mount) -> String {
     let own = mount.fs_options.split(',').skip(1);
-    [&*mount.options].into_iter().chain(own).collect::<Vec<_>>().join(",")
+    // The kernel has no word for it.
+    let is_strict = !["relatime", "noatime"].iter().any(|it| has(&mount.options, it));
+    [&*mount.options]
+        .into_iter()
+        .chain(is_strict.then_some("strictatime"))
+        .chain(own)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// The size of a tmpfs in pages of 64 KiB, as the kernel rounds it up.

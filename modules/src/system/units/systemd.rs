@@ -14,7 +14,8 @@ use crate::{
 /// How long systemd may take for one job.
 const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
-    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,Type";
+    NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
+    Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -39,6 +40,12 @@ impl Unit {
 
     pub(super) fn is_masked(&self) -> bool {
         self.get("UnitFileState").starts_with("masked") || self.get("LoadState") == "masked"
+    }
+
+    /// Whether it cannot be enabled, and no other unit or request brings it up.
+    pub(super) fn is_never_started(&self) -> bool {
+        let causes = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy", "BusName"];
+        self.get("UnitFileState") == "static" && causes.iter().all(|it| self.get(it).is_empty())
     }
 
     /// Whether its mask ends with the next boot.

@@ -36,6 +36,9 @@ pub(super) struct Entry {
     /// If Kraken created it: its settings when it was last enforced.
     #[serde(default)]
     pub(super) created: Option<Values>,
+    /// Whether it was absent, as declared, when it was last enforced.
+    #[serde(default)]
+    pub(super) is_removed: bool,
     /// By [location](Claim::location).
     #[serde(default)]
     originals: BTreeMap<String, Originals>,
@@ -280,8 +283,8 @@ impl Entry {
         back_to: Option<i64>,
     ) -> impl Iterator<Item = Revert> {
         self.originals.iter().map(move |(location, it)| {
-            let is_passed = back_to.is_some_and(|to| to < it.began);
-            let since = if is_passed { Since::Declared } else { since };
+            let began_later = back_to.is_some_and(|to| to < it.began);
+            let since = if began_later { Since::Declared } else { since };
             let mut versions = it.since(since);
             let passed = it.ended.iter().filter(|ended| back_to.is_some_and(|to| to < ended.0));
             versions.extend(passed.rev().flat_map(|ended| ended.1.clone()));

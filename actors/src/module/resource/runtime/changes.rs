@@ -189,13 +189,17 @@ impl Core {
         self.note_created(instance, seen);
     }
 
-    /// Records how to recognise a created instance after it has left.
+    /// Records how to recognise, after an instance has left, whether others have changed it.
     fn note_created(&self, instance: &Instance, seen: &Observation) {
-        if let Ok(Actual { exists: true, settings: Some(settings), .. }) = seen
-            && instance.is_enforced
-            && !self.of.process
-            && let Err(why) = self.ledger.note_created(&instance.identity, settings)
-        {
+        let is_noted = |it: &&Actual| {
+            instance.is_enforced && !self.of.process && (it.exists || !instance.is_present)
+        };
+        let Some(actual) = seen.as_ref().ok().filter(is_noted) else { return };
+        let mut noted = self.ledger.note_removed(&instance.identity, !actual.exists);
+        if let Some(settings) = actual.settings.as_ref().filter(|_| actual.exists) {
+            noted = noted.and(self.ledger.note_created(&instance.identity, settings));
+        }
+        if let Err(why) = noted {
             tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
         }
     }
@@ -203,7 +207,8 @@ impl Core {
     async fn save(&self, instance: &Instance, seen: &Observation) -> Result<(), String> {
         let actual = seen.as_ref()?;
         let mut snapshot = self.snapshot(instance, actual).await?;
-        snapshot.exists &= !actual.was_created || self.ledger.knows(&instance.identity);
+        let is_inferred = actual.was_created && !self.ledger.knows(&instance.identity);
+        snapshot.exists &= !is_inferred;
         let (mut claim, is_removal) =
             (self.claim(instance), !instance.is_present && !self.of.process);
         let differs = |key: &&String| match instance.value(key) {
@@ -214,6 +219,9 @@ impl Core {
         let result = self
             .save_pending(instance)
             .and_then(|()| self.ledger.save(&claim, &snapshot, is_removal));
+        if is_inferred && actual.exists && instance.is_present {
+            self.ledger.note_own_work(&instance.identity)?;
+        }
         if let Some(unsaved) = self.unsaved.as_ref().filter(|_| result.is_err() && actual.is_urgent)
             && !unsaved.entries().contains_key(&instance.identity)
         {

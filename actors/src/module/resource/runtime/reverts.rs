@@ -124,6 +124,8 @@ impl Core {
         if saved.is_empty() && self.compare(&instance, &Ok(actual.clone())).is_equal() {
             return Ok(());
         }
+        // What a failed attempt has brought back is nobody else's.
+        self.ledger.note_removed(&revert.identity, false)?;
         let mut after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
         // What the module has saved itself, it may have merged with later changes by others.
         let own = instance.values.clone().into_iter().filter(|it| saved.contains_key(&it.0));
@@ -199,7 +201,7 @@ impl Core {
         Ok(Target { instance, saved, actual, is_secret, refusal })
     }
 
-    /// Refuses to remove a thing that has changed while Kraken did not enforce it. It may be
+    /// Refuses to remove or overwrite a thing that has changed while Kraken did not enforce it. It may be
     /// another one of the same name.
     async fn refusal(
         &self,
@@ -209,21 +211,32 @@ impl Core {
     ) -> Result<Option<String>, String> {
         let identity = &revert.identity;
         // An operator who restores a version has chosen it.
-        let is_removal = actual.exists && !target.is_present && is_undone(target);
-        if !is_removal || self.of.process || self.ledger.existed(identity).is_some() {
+        let is_chosen = !is_undone(target);
+        if is_chosen || !actual.exists || self.of.process || self.ledger.existed(identity).is_some()
+        {
             return Ok(None);
+        }
+        if self.ledger.is_removed(identity) {
+            return Ok(Some(format!(
+                "{identity} is not restored, because it has been made anew since Kraken removed it"
+            )));
+        }
+        if target.is_present {
+            return Ok(None);
+        }
+        let kept = |why: &str| {
+            let state = &self.of.states[1];
+            format!("{identity} is not removed, because {why}; to remove it, declare it {state}")
+        };
+        if let Some(how) = &actual.use_by_others {
+            return Ok(Some(kept(how)));
         }
         let Some(mut values) = self.ledger.created(identity) else { return Ok(None) };
         values.retain(|key, _| self.of.setting_at(key).is_some_and(|it| !it.irreversible));
         let values = target.values.clone().into_iter().chain(values).collect();
         let left = Instance { is_present: true, ..target.clone() }.with(values)?;
         let now = Actual { drift: Vec::new(), ..self.observe_one(&left).await? };
-        Ok((!self.compare(&left, &Ok(now)).is_equal()).then(|| {
-            format!(
-                "{identity} is not removed, because somebody has changed it since Kraken managed \
-                 it; to remove it, declare it {}",
-                self.of.states[1]
-            )
-        }))
+        let has_changed = !self.compare(&left, &Ok(now)).is_equal();
+        Ok(has_changed.then(|| kept("somebody has changed it since Kraken managed it")))
     }
 }
