@@ -27,6 +27,8 @@ use crate::chance::Chance;
 
 /// How long each stage bakes, in seconds.
 const BAKE: u64 = 30;
+/// The `confirmWithin` of a policy, in seconds.
+const CONFIRM: u64 = 20;
 /// How many nodes there are at first.
 const NODES: usize = 6;
 
@@ -54,6 +56,8 @@ struct Rules {
     /// Whether a pause follows the first bake.
     pauses: bool,
     reverts: bool,
+    /// Whether it has `confirmWithin`, and a `maxRemoved` of one node.
+    guards: bool,
 }
 
 struct World {
@@ -71,7 +75,11 @@ struct World {
 /// Runs the steps of a seed.
 pub fn check(seed: u64) -> Result<(), Broken> {
     let mut chance = Chance::new(seed);
-    let rules = Rules { pauses: chance.percent(30), reverts: chance.percent(40) };
+    let rules = Rules {
+        pauses: chance.percent(30),
+        reverts: chance.percent(40),
+        guards: chance.percent(50),
+    };
     let mut steps: Vec<Step> =
         (0..chance.between(4, 24)).map(|_| Step::draw(&mut chance)).collect();
     let Err(mut why) = run(rules, &steps) else { return Ok(()) };

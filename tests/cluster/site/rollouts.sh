@@ -235,3 +235,15 @@ staged_secrets() {
   converged 'n[1-3]'
   all_hold six n1 n2 n3
 }
+
+rollout_permissions() {
+  local team
+  staged 'canary: 1 pause'
+  kraken role set team --verbs read,update,run --selector role=app
+  team=$(kraken token create --for program --name team --role team)
+  exits 4 'may not skip the stages of policy app' as "$team" kraken set n1 vars/x=1 --now
+  as "$team" kraken set n1 vars/x=1
+  kraken label policy/app role=app
+  exits 4 'check without the verb run on all nodes' as "$team" kraken set policy/app check='["id"]'
+  as "$team" kraken set n1 vars/x=2 --now
+}

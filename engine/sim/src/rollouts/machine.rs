@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_engine::{
+    fleet::sync::fallback::Fallback,
     model::{
+        confirmation::CONFIRMATION_PATH,
         dsc::{Dsc, Observed, Stamp},
         id::{Name, Revision},
         link::LINK_PATH,
@@ -12,6 +14,7 @@ use kraken_engine::{
         path::Path,
         status::{PhaseName, Status},
     },
+    plan::catalog::Catalog,
     store::Store,
 };
 
@@ -46,7 +49,9 @@ pub(super) struct Machine {
     phase: Option<(PhaseName, u64)>,
     /// What the leader has of it.
     pub(super) reported: Arc<Dsc>,
-    last: Option<(Status, bool, u64)>,
+    last: Option<(Status, bool, u64, Option<String>)>,
+    fallback: Fallback,
+    catalog: Option<Arc<Catalog>>,
 }
 
 impl Machine {
@@ -75,13 +80,12 @@ impl Machine {
             parent.filter(|it| self.cut_since.is_none() && it.1.revision != self.revision)
         {
             let enforced = store.enforced(node);
-            let versions = enforced.cfg.iter().filter(|it| it.0.as_str().ends_with("/version"));
-            let running = versions.map(|it| it.1.to_string()).collect();
+            self.fallback.receive(&enforced, millis(now));
             (self.revision, self.is_frozen) = (node.revision, node.frozen.is_some());
-            if !self.is_frozen && running != self.running {
-                (self.running, self.started) = (running, now);
-            }
+            self.catalog = Some(store.catalog().clone());
+            self.enforce(self.returned().as_ref().unwrap_or(&enforced), now);
         }
+        self.confirm(now);
         self.is_behind = parent.map_or(self.is_behind, |it| it.1.revision != self.revision);
         let crashes =
             self.runs("crashes") && now > self.started && (now - self.started).is_multiple_of(LATE);
@@ -100,6 +104,36 @@ impl Machine {
         }
     }
 
+    /// Whether it is connected, and enforces the Cfg that it is given.
+    pub(super) fn is_at_work(&self) -> bool {
+        self.cut_since.is_none() && !self.is_behind && !self.is_frozen && self.returned().is_none()
+    }
+
+    fn returned(&self) -> Option<Arc<Object>> {
+        self.fallback.returned(self.catalog.as_ref()?.node_schema()?)
+    }
+
+    fn enforce(&mut self, node: &Object, now: u64) {
+        let versions = node.cfg.iter().filter(|it| it.0.as_str().ends_with("/version"));
+        let running = versions.map(|it| it.1.to_string()).collect();
+        if !self.is_frozen && running != self.running {
+            (self.running, self.started) = (running, now);
+        }
+    }
+
+    /// Probes its parent while it has an unproven version, as an agent does.
+    fn confirm(&mut self, now: u64) {
+        let has_converged = now > self.started && !self.runs("fails");
+        let tried = self.fallback.on_trial().cloned();
+        if let Some(tried) =
+            tried.filter(|_| self.fallback.is_probe_due(has_converged, millis(now)))
+            && self.fallback.probed(&tried, (has_converged, self.cut_since.is_none()), millis(now))
+            && let Some(returned) = self.returned()
+        {
+            self.enforce(&returned, now);
+        }
+    }
+
     fn report(&mut self, phase: PhaseName, since: u64, now: u64) {
         let is_failing = phase == PhaseName::BackingOff;
         let (step, reason, reason_code, waits_for, next_retry) = <_>::default();
@@ -115,15 +149,19 @@ impl Machine {
             waits_for,
             next_retry,
         };
-        let said = self.last.as_ref().filter(|_| self.cut_since.is_some()).map(|it| it.0.clone());
+        let said = self.last.clone().filter(|_| self.cut_since.is_some());
+        let (status, confirmation) =
+            said.map_or((status, self.fallback.report()), |it| (it.0, it.3));
         let is_up = self.cut_since.is_none_or(|it| now < it + NOTICE);
-        let next = (said.unwrap_or(status), is_up, self.session);
+        let next = (status, is_up, self.session, confirmation);
         if self.last.as_ref() == Some(&next) {
             return;
         }
         let link = (Path::constant(LINK_PATH), Some(if is_up { "UP" } else { "DOWN" }.into()));
+        let confirmation = (Path::constant(CONFIRMATION_PATH), next.3.as_deref().map(Into::into));
         let mut dsc = Dsc::new();
-        for (path, value) in next.0.to_values(Lane::Itself).into_iter().chain([link]) {
+        for (path, value) in next.0.to_values(Lane::Itself).into_iter().chain([link, confirmation])
+        {
             let stamp = Stamp { ms: self.session + 1, counter: 0, writer: Name::constant("m1") };
             dsc.merge(path, Observed { value, stamp, seen_at: millis(now) });
         }

@@ -16,7 +16,7 @@ use kraken_engine::{
     store::policy::POLICY_KIND,
 };
 
-use super::{BAKE, NODES, World};
+use super::{BAKE, CONFIRM, NODES, World, machine::Machine};
 use crate::chance::Chance;
 
 const BEHAVIOURS: [&str; 6] = ["good", "good", "good", "fails", "crashes", "cuts"];
@@ -37,6 +37,10 @@ pub(super) enum Step {
     /// The same write also takes the stages out of the policy. The next one brings them back.
     Loosen(Edit),
     RenamePolicy,
+    /// A profile gets a selector that matches nothing for so long.
+    Mistype(usize, u64),
+    /// A good version of a thing of its own is written for all nodes with `--now`.
+    Urgent,
     /// A value of the node's own, which hides that of a profile or not.
     Set(usize, bool),
     Unset(usize),
@@ -62,7 +66,7 @@ impl Step {
             (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 6)])
         };
         let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
-        match chance.between(0, 26) {
+        match chance.between(0, 28) {
             0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
             7..=11 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
             12 => Self::Prune(edit(chance)),
@@ -79,6 +83,8 @@ impl Step {
             23 => Self::Unplug(node, chance.between(1, 2 * BAKE)),
             24 => Self::Unset(node),
             25 => Self::Retry,
+            26 => Self::Mistype(node, chance.between(1, 2 * BAKE)),
+            27 => Self::Urgent,
             _ => Self::LoseLeader(chance.between(1, 2 * BAKE)),
         }
     }
@@ -113,7 +119,11 @@ impl World {
     fn new_policy(&self) -> Op {
         let canary = format!("1 {BAKE}s{}", if self.rules.pauses { ", 1 pause" } else { "" });
         let on_failure = if self.rules.reverts { "revert" } else { "stop" };
-        let cfg = state(&[("/scope", "all"), ("/canary", &canary), ("/onFailure", on_failure)]);
+        let mut cfg = state(&[("/scope", "all"), ("/canary", &canary), ("/onFailure", on_failure)]);
+        if self.rules.guards {
+            cfg.put("/confirmWithin", Some(format!("{CONFIRM}s").into()));
+            cfg.put("/maxRemoved", Some(1.into()));
+        }
         Op::Put {
             object: key(POLICY_KIND, &format!("p{}", self.index)),
             labels: None,
@@ -198,6 +208,8 @@ impl World {
                 self.write(vec![Op::Put { object, labels: None, owner: None, cfg }])
             }
             Step::RenamePolicy => self.write(vec![delete(self.policy()), self.new_policy()]),
+            Step::Mistype(profile, seconds) => self.mistype(profile, seconds),
+            Step::Urgent => self.urgent(),
             Step::Join(name) => self.write(vec![self.new_node(0, name)]),
             Step::Thaw => self.apply(Command::Thaw { targets: Targets::All }),
             Step::Resume => self.resume(),
@@ -215,6 +227,36 @@ impl World {
             | Step::Delete(node)
             | Step::Freeze(node)
             | Step::Unplug(node, _) => self.node(node).map_or(Ok(()), |it| self.take_on(it, step)),
+        }
+    }
+
+    /// With `maxRemoved`, a typo takes the things of a profile from one machine at most.
+    fn mistype(&mut self, profile: usize, seconds: u64) -> Result<(), String> {
+        let (name, selector) = PROFILES[profile];
+        let count =
+            |world: &Self| world.machines.values().map(|it| it.running.len()).sum::<usize>();
+        let is_settled = !is_pending(&self.store) && self.machines.values().all(|it| !it.is_behind);
+        let before = count(self);
+        self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", "role=nobody")])])?;
+        self.pass(seconds)?;
+        let lost = before.saturating_sub(count(self));
+        if self.rules.guards && is_settled && lost > 2 {
+            return Err(format!("maxRemoved: the machines have lost {lost} things"));
+        }
+        self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", selector)])])
+    }
+
+    /// An urgent write reaches all connected machines at once. The judge sees what it takes along.
+    fn urgent(&mut self) -> Result<(), String> {
+        let (object, version) =
+            (key(PROFILE_KIND, "urgent"), format!("{} urgent good", 1_000 + self.index));
+        let cfg = state(&[("/node/things/urgent/version", &version)]);
+        self.write(vec![Op::Now, Op::Put { object, labels: None, owner: None, cfg }])?;
+        self.pass(2)?;
+        let is_missed = |it: &&Machine| it.is_at_work() && !it.running.contains(&version);
+        match self.machines.values().find(is_missed) {
+            Some(it) => Err(format!("urgency: a machine runs only {:?}", it.running)),
+            None => Ok(()),
         }
     }
 

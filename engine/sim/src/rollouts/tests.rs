@@ -1,5 +1,14 @@
 //! Seeded runs, and the sequences that reviews have found.
 
+use kraken_engine::{
+    decide::staging::is_pending,
+    model::{
+        command::{Op, Target},
+        inherit::CONFIRM,
+        state::State,
+    },
+};
+
 use super::{Rules, Step, World, check};
 
 #[test]
@@ -12,7 +21,7 @@ fn no_seed_breaks_an_invariant() {
 
 /// How many machines run a version of a behaviour after these steps and three minutes.
 fn running(reverts: bool, steps: &[Step], behaviour: &str) -> usize {
-    let mut world = World::new(Rules { pauses: false, reverts }).unwrap();
+    let mut world = World::new(Rules { pauses: false, reverts, guards: false }).unwrap();
     for step in steps.iter().chain([&Step::Wait(180)]) {
         world.take(step).and_then(|()| world.pass(1)).unwrap();
     }
@@ -41,11 +50,61 @@ fn a_bad_version_stays_on_its_canary_or_is_reverted() {
 
 #[test]
 fn an_undo_takes_back_the_failed_write_and_keeps_a_later_one() {
-    let mut world = World::new(Rules { pauses: false, reverts: false }).unwrap();
+    let mut world = World::new(Rules { pauses: false, reverts: false, guards: false }).unwrap();
     let edits = [(2, true, "fails"), (2, false, "good")].map(|it| Step::Edit(vec![it]));
     for step in edits.iter().chain(&[Step::Undo]) {
         world.take(step).and_then(|()| world.pass(5)).unwrap();
     }
     world.pass(90).unwrap();
     assert!(world.machines.values().all(|it| !it.is_bad() && it.running.contains("7 good")));
+}
+
+#[test]
+fn a_machine_that_is_cut_off_returns_by_itself_and_stays_there() {
+    for reverts in [false, true] {
+        let mut world = World::new(Rules { pauses: false, reverts, guards: true }).unwrap();
+        for step in [Step::Edit(vec![(2, true, "cuts")]), Step::Wait(60)] {
+            world.take(&step).unwrap();
+        }
+        for _ in 0..120 {
+            world.pass(1).unwrap();
+            assert!(world.machines.values().all(|it| !it.is_bad() && it.cut_since.is_none()));
+        }
+        assert!(is_pending(&world.store));
+    }
+}
+
+#[test]
+fn machines_on_a_proven_version_keep_it_without_a_network() {
+    let mut world = World::new(Rules { pauses: false, reverts: false, guards: true }).unwrap();
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(60)] {
+        world.take(&step).unwrap();
+    }
+    assert!(world.store.objects().all(|it| it.cfg.get(CONFIRM).is_none()));
+    world.machines.values_mut().for_each(|it| it.down_until = u64::MAX);
+    world.pass(120).unwrap();
+    assert!(world.machines.values().all(|it| it.running.contains("6 good")));
+}
+
+#[test]
+fn a_late_failure_reverts_the_healthy_machines_one_by_one() {
+    let mut world = World::new(Rules { pauses: false, reverts: true, guards: false }).unwrap();
+    let mut set = State::new();
+    set.put("/maxInFlight", Some(1.into()));
+    set.put("/canary", Some("1 30s, 100% 1h".into()));
+    let target = Target::One(world.store.of_kind("policy").next().unwrap().key.clone());
+    world.write(vec![Op::Merge { target, set, unset: Vec::new() }]).unwrap();
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(90), Step::Unplug(0, 600)] {
+        world.take(&step).unwrap();
+    }
+    let count =
+        |world: &World| world.machines.values().filter(|it| it.running.contains("6 good")).count();
+    let mut last = count(&world);
+    assert_eq!(last, 6);
+    for _ in 0..90 {
+        world.pass(1).unwrap();
+        assert!(last - count(&world) <= 1);
+        last = count(&world);
+    }
+    assert_eq!(last, 1);
 }
