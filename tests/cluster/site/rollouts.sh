@@ -239,7 +239,7 @@ staged_secrets() {
 rollout_permissions() {
   local team
   staged 'canary: 1 pause'
-  kraken role set team --verbs read,update,run --selector role=app
+  kraken role set team --verbs read,update,run --selector role=app --kinds node,policy
   team=$(kraken token create --for program --name team --role team)
   exits 4 'may not skip the stages of policy app' as "$team" kraken set n1 vars/x=1 --now
   as "$team" kraken set n1 vars/x=1
