@@ -209,7 +209,7 @@ impl MountPoints {
         ResourceType::new("mounts")
             .on_leave(OnLeave::Keep)
             .setting("path", path.identity().required().place(Place::Mount))
-            .setting("device", device.required())
+            .setting("device", device.required().place(Place::Source))
             .setting("type", Setting::text("The type of the file system; auto by default."))
             .setting("options", Setting::text("The mount options, separated by commas."))
     }

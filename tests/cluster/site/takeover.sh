@@ -246,6 +246,10 @@ file_systems() {
   soon says 'cannot set mode=700' kraken why n1
   have disks "mounts: {inner: {path: /m/inner, $tmpfs}, outer: {path: /m, $tmpfs}}"
   soon on n1 mountpoint /m/inner
+  on n1 sh -ec 'mkdir -p /vol/sub /disk/sub; echo hidden >/vol/sub/f; echo real >/disk/sub/f'
+  have binds 'execs: {slow: {apply: [sleep, "2"]}}, mounts: {abind: {path: /abind, device: /vol/sub, options: bind},
+    vol: {path: /vol, device: /disk, options: bind, after: [execs/slow]}}'
+  says real on n1 cat /abind/f
   on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
   have disks "mounts: {hand: {path: /hand, $tmpfs}}"
   grep '/hand.*size=3072k' n1/etc/fstab

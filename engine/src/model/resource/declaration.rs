@@ -98,6 +98,8 @@ pub enum Place {
     Entry,
     /// A file system. Nothing that depends on it is recovered while it is missing.
     Mount,
+    /// Something that it only reads. It comes after a resource at that very path too.
+    Source,
 }
 
 /// What happens to a resource that is no longer declared.

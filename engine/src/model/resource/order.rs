@@ -78,6 +78,7 @@ fn references(schema: &Schema, cfg: &State) -> Vec<Edge> {
 /// Each resource with a path comes after those at the nearest path above it.
 fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
     let (mut places, mut guesses) = (BTreeMap::<String, Vec<_>>::new(), Vec::new());
+    let mut sources = Vec::new();
     for (path, value) in cfg.iter() {
         let Some((prefix, key)) = split(path.as_str()) else { continue };
         let Some(of) = schema.resource_type(prefix) else { continue };
@@ -95,8 +96,12 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
         } else {
             of.settings.get(key).and_then(|it| it.place).zip(value.as_str())
         };
-        if let Some((place, at)) = found {
-            places.entry(normal_path(at, name)).or_default().push((prefix, place));
+        match found {
+            Some((Place::Source, at)) => sources.push((prefix, normal_path(at, name) + "/")),
+            Some((place, at)) => {
+                places.entry(normal_path(at, name)).or_default().push((prefix, place));
+            }
+            None => {}
         }
     }
     let mut edges = Vec::new();
@@ -104,6 +109,11 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
         let above = at.rmatch_indices('/').filter_map(|(end, _)| places.get(&at[..end])).flatten();
         let mounts = above.filter(|it| it.1 == Place::Mount);
         edges.extend(mounts.map(|it| (prefix.to_owned(), it.0.to_owned(), Cause::Place)));
+    }
+    for (prefix, at) in sources {
+        let above = at.rmatch_indices('/').find_map(|(end, _)| places.get(&at[..end]));
+        let others = above.into_iter().flatten().filter(|it| it.0 != prefix);
+        edges.extend(others.map(|it| (prefix.to_owned(), it.0.to_owned(), Cause::Place)));
     }
     for (at, here) in &places {
         let above = at.rmatch_indices('/').find_map(|(end, _)| places.get(&at[..end]));
