@@ -1,5 +1,6 @@
 //! The module `units`: systemd units, and their restart after a change of their files.
 
+mod bystanders;
 mod health;
 mod links;
 mod record;
@@ -20,6 +21,7 @@ use kraken_engine::model::{
 };
 
 use self::{
+    bystanders::stopped_by,
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check},
     links::Links,
     record::{Inputs, Record, Records},
@@ -47,7 +49,8 @@ fn is_declared(beside: &Instance, unit: &str) -> bool {
     let cfg = &beside.node.cfg;
     names(&beside.node, "units").into_iter().any(|key| {
         let prefix = format!("/units/{key}/");
-        cfg.text(&format!("{prefix}name")).unwrap_or(key) == unit
+        let name = cfg.text(&format!("{prefix}name")).unwrap_or(key);
+        (name == unit || unit.strip_suffix(".service") == Some(name))
             && resource::is_enforced(cfg, &prefix)
     })
 }
@@ -181,6 +184,50 @@ impl Units {
         Ok(config_file::write(note, None::<&str>)?)
     }
 
+    async fn enforce(&self, desired: &Instance) -> Result {
+        let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
+        let mut record = self.records.follow(desired, &found, &inputs)?;
+        if found.drop_ins()? != drop_ins(desired) {
+            // It may have been restarted with a drop-in that somebody has edited.
+            record.taken.remove(record::DROP_INS);
+            self.records.write(desired, Some(&record))?;
+        }
+        let unit = stop_and_load(desired).await?;
+        for command in unit.file_commands(desired).await? {
+            record.was_enabled_here |= command == "enable" && !record.ran_before;
+            self.records.write(desired, Some(&record))?;
+            unit.change_file(command).await?;
+        }
+        if desired.is_present { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
+    }
+
+    /// Does work that gives a unit its desired state, and looks after the units that it affects.
+    async fn switch(
+        &self,
+        desired: &Instance,
+        unit: &str,
+        work: impl Future<Output = Result>,
+    ) -> Result {
+        let is_declared = |it: &str| is_declared(desired, it);
+        self.records
+            .bystanders()
+            .switch((unit, desired.is_present), is_declared, Box::pin(work))
+            .await
+    }
+
+    /// Says which other units a change stops, or starts again.
+    async fn side_effects(&self, desired: &Instance) -> Option<String> {
+        let unit = show_one(name(desired)).await.ok()?;
+        let stopped = stopped_by(&unit, desired.is_present).await.ok()?;
+        let mut started = self.records.bystanders().noted(&unit, !desired.is_present);
+        started.retain(|it| !is_declared(desired, it));
+        let all =
+            [("stops", stopped), ("starts", started)].into_iter().filter(|it| !it.1.is_empty());
+        let all =
+            all.map(|(verb, units)| format!("it also {verb} {}", Vec::from_iter(units).join(", ")));
+        Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
+    }
+
     /// Restores a unit that has left.
     async fn give_back(&self, desired: &Instance) -> Result {
         let unit = stop_and_load(desired).await?;
@@ -250,20 +297,15 @@ impl Resource for Units {
     }
 
     async fn apply(&self, desired: &Instance) -> Result {
-        let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
-        let mut record = self.records.follow(desired, &found, &inputs)?;
-        if found.drop_ins()? != drop_ins(desired) {
-            // It may have been restarted with a drop-in that somebody has edited.
-            record.taken.remove(record::DROP_INS);
-            self.records.write(desired, Some(&record))?;
+        self.switch(desired, name(desired), self.enforce(desired)).await
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        let mut remarks = BTreeMap::new();
+        for desired in differing {
+            remarks.extend(self.side_effects(desired).await.map(|it| (desired.name.clone(), it)));
         }
-        let unit = stop_and_load(desired).await?;
-        for command in unit.file_commands(desired).await? {
-            record.was_enabled_here |= command == "enable" && !record.ran_before;
-            self.records.write(desired, Some(&record))?;
-            unit.change_file(command).await?;
-        }
-        if desired.is_present { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
+        remarks
     }
 
     /// Starts a unit again with the files that are there.
@@ -309,7 +351,7 @@ impl Resource for Units {
         if desired.is_enforced {
             self.apply(desired).await
         } else {
-            self.give_back(desired).await
+            self.switch(desired, name(desired), self.give_back(desired)).await
         }?;
         if let Some(links) = links { links.restore().await } else { Ok(()) }
     }
@@ -329,7 +371,7 @@ impl Resource for Units {
             if (was_created || is_bare && !record.ran_before)
                 && !show_one(&record.name).await?.is_stopped()
             {
-                systemctl("stop", &record.name).await?;
+                self.switch(desired, &record.name, systemctl("stop", &record.name)).await?;
             }
             let unit = load(&record.name, &BTreeMap::new()).await?;
             if record.was_enabled_here && unit.is_enabled().await? == Some(true) {

@@ -230,6 +230,16 @@ daemons() {
   soon says 'nothing starts it at boot' kraken why n1
   have daemons 'units: {late: {state: STOP, dropIns: {nice: "[Service]\nNice=5"}}}'
   grep Nice n1/etc/systemd/system/late.service.d/kraken-nice.conf
+  local before
+  daemon() { printf '[Unit]\n%s\n[Service]\nExecStart=sleep infinity\n' "${2:-}" >"n1/etc/systemd/system/$1.service"; }
+  daemon db && daemon web Requires=db.service && daemon old && daemon new Conflicts=old.service
+  on n1 systemctl start web old
+  before=$(revision)
+  says 'also stops web.service*also stops old.service' kraken set n1 units/db/state=STOP units/new/state=RUN --plan
+  have rivals 'units: {db: {state: STOP}, new: {}}'
+  not on n1 systemctl is-active web old
+  undo_to "$before"
+  for unit in db web old; do on n1 systemctl is-active $unit; done
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
 }

@@ -7,7 +7,10 @@ use kraken_actors::module::resource::{Instance, Refresh, Result};
 use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
-use super::systemd::{STEADY_SECONDS, Unit, drop_ins, uptime};
+use super::{
+    bystanders::Bystanders,
+    systemd::{STEADY_SECONDS, Unit, drop_ins, uptime},
+};
 use crate::{
     node::file,
     runtime::spec_reader::referenced_files,
@@ -94,6 +97,10 @@ impl Records {
     pub(super) fn new(directory: PathBuf) -> Self {
         let boot = config_file::text("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         Self { directory, boot }
+    }
+
+    pub(super) fn bystanders(&self) -> Bystanders {
+        Bystanders(self.directory.clone(), self.boot.clone())
     }
 
     /// Records that a unit will start with the files as they are now, so that it needs no restart
