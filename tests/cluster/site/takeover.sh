@@ -624,6 +624,17 @@ former_resources() {
   undo_to "$before"
   says '7001*keyed*known*team' on n1 id kept keyed known theirs
 
+  # A rollback and a later write arrive together.
+  before=$(revision)
+  have later 'users: {kept: {shell: /bin/bash}}'
+  kraken freeze n1
+  kraken rollback "$before" --all
+  want later 'users: {kept: {comment: later}}'
+  kraken thaw n1
+  converged n1
+  undo_to "$before"
+  not grep later n1/etc/passwd
+
   # The options that are in effect differ from the defaults, and from the table.
   on n1 sh -ec 'mount --mkdir -t tmpfs -o strictatime tmpfs /a; echo tmpfs /b tmpfs defaults >>/etc/fstab
     mount --mkdir /b; mount -o remount,size=5m,noexec /b'

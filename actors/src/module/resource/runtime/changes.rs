@@ -204,7 +204,7 @@ impl Core {
         }
     }
 
-    async fn save(&self, instance: &Instance, seen: &Observation) -> Result<(), String> {
+    pub(super) async fn save(&self, instance: &Instance, seen: &Observation) -> Result<(), String> {
         let actual = seen.as_ref()?;
         let mut snapshot = self.snapshot(instance, actual).await?;
         let is_inferred = actual.was_created && !self.ledger.knows(&instance.identity);
