@@ -55,6 +55,17 @@ fn is_declared(beside: &Instance, unit: &str) -> bool {
     })
 }
 
+/// What a plan says of a unit besides its differences.
+fn remark(desired: &Instance, unit: &Unit, has_drop_ins: bool) -> Option<&'static str> {
+    let (cfg, prefix) = (&desired.node.cfg, desired.prefix());
+    if resource::is_leaving(cfg, prefix) {
+        (has_drop_ins && !resource::is_restored(cfg, prefix)).then_some("its drop-ins are removed")
+    } else {
+        (!desired.is_present && unit.get("LoadState") == "not-found")
+            .then_some("no such unit is installed; check its name")
+    }
+}
+
 fn lacks_section(drop_in: &str) -> bool {
     let mut lines = drop_in.lines().map(|it| it.trim_start_matches([' ', '\t', '\u{feff}']));
     lines
@@ -155,15 +166,14 @@ impl Units {
             unit.crash_loop(record.crashes())
                 .or_else(|| lags.then(|| "it was started with older files".to_owned()))
         };
+        let has_drop_ins = !found.is_empty();
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
         if desired.is_present && exists && actual.drift.is_empty() {
             actual.drift.extend(failed_check(desired).await);
         }
-        if !desired.is_present && unit.get("LoadState") == "not-found" {
-            actual = actual.remark("no such unit is installed; check its name");
-        }
+        actual = remark(desired, unit, has_drop_ins).into_iter().fold(actual, Actual::remark);
         actual.was_created = !record.ran_before;
         Ok(actual)
     }
@@ -215,7 +225,7 @@ impl Units {
             .await
     }
 
-    /// Says which other units a change stops, or starts again.
+    /// Says whether a change restarts a unit, and which others it stops or starts again.
     async fn side_effects(&self, desired: &Instance) -> Option<String> {
         let unit = show_one(name(desired)).await.ok()?;
         let stopped = stopped_by(&unit, desired.is_present).await.ok()?;
@@ -225,6 +235,9 @@ impl Units {
             [("stops", stopped), ("starts", started)].into_iter().filter(|it| !it.1.is_empty());
         let all =
             all.map(|(verb, units)| format!("it also {verb} {}", Vec::from_iter(units).join(", ")));
+        let restarts =
+            desired.is_present && unit.is_active() && unit.drop_ins().ok()? != drop_ins(desired);
+        let all = restarts.then(|| "it is restarted".to_owned()).into_iter().chain(all);
         Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
     }
 

@@ -230,6 +230,7 @@ daemons() {
   soon says 'nothing starts it at boot' kraken why n1
   have daemons 'units: {late: {state: STOP, dropIns: {nice: "[Service]\nNice=5"}}}'
   grep Nice n1/etc/systemd/system/late.service.d/kraken-nice.conf
+  have daemons ''
   local before
   daemon() { printf '[Unit]\n%s\n[Service]\nExecStart=sleep infinity\n' "${2:-}" >"n1/etc/systemd/system/$1.service"; }
   daemon db && daemon web Requires=db.service && daemon old && daemon new Conflicts=old.service
@@ -240,6 +241,18 @@ daemons() {
   not on n1 systemctl is-active web old
   undo_to "$before"
   for unit in db web old; do on n1 systemctl is-active $unit; done
+  have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
+  says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
+  says 'its drop-ins are removed' kraken set profile/one node- --plan
+  have two 'units: {old.service: {dropIns: {b: "[Service]\nUMask=077"}}}'
+  converged n1
+  ls n1/etc/systemd/system/old.service.d/kraken-{a,b}.conf
+  undo_to "$before"
+  not compgen -G 'n1/etc/systemd/system/old.service.d/*'
+
+  have nginx 'packages: {nginx: {state: ABSENT}, nginx-common: {state: ABSENT}}'
+  undo_to "$before"
+  [[ $(grep -a Commandline n1/var/log/apt/history.log | tail -1) = *nginx*=*nginx*=* ]]
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
 }

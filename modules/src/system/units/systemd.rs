@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fs, time::Duration};
 
 use kraken_actors::module::resource::{Instance, Result};
+use kraken_engine::model::resource;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::links::Links;
@@ -162,11 +163,18 @@ pub(super) fn uptime() -> i64 {
     clock_gettime(ClockId::Monotonic).tv_sec
 }
 
-/// The declared drop-ins, by name.
+/// The declared drop-ins by name, with those of other resources for the same unit.
 pub(super) fn drop_ins(desired: &Instance) -> BTreeMap<String, String> {
-    let all = desired.settings.iter();
-    all.filter_map(|(key, it)| Some((key.strip_prefix("dropIns/")?.to_owned(), it.to_string())))
-        .collect()
+    let cfg = &desired.node.cfg;
+    let others = cfg.below("/units/").filter_map(|(path, value)| {
+        let (key, name) = path.split_once("/dropIns/").filter(|it| it.0 != desired.name)?;
+        let prefix = format!("/units/{key}/");
+        let unit = cfg.text(&format!("{prefix}name")).unwrap_or(key);
+        let is_same = unit.strip_suffix(".service").unwrap_or(unit) == desired.identity;
+        (is_same && resource::is_enforced(cfg, &prefix)).then_some((name, value))
+    });
+    let own = desired.settings.iter().filter_map(|it| Some((it.0.strip_prefix("dropIns/")?, it.1)));
+    others.chain(own).map(|(name, it)| (name.to_owned(), it.to_string())).collect()
 }
 
 pub(super) async fn show(names: &[&str]) -> Result<Vec<Unit>> {

@@ -10,7 +10,7 @@ use kraken_engine::model::resource::{
 use super::{Core, is_leaving, is_undone, reverts::Target};
 use crate::module::{
     Inspect, ObjectView,
-    resource::{Actual, Instance, roster::Roster},
+    resource::{Actual, Instance, ledger::Revert, roster::Roster},
 };
 
 impl Core {
@@ -69,7 +69,8 @@ impl Core {
             }
             if is_leaving(instance) && (is_undone(instance) || !self.was_created(instance, &roster))
             {
-                result = Comparison { state: result.state, ..Comparison::default() };
+                let Comparison { state, warnings, .. } = result;
+                result = Comparison { state, warnings, ..Comparison::default() };
             }
             if let Err(why) = self.add_reverts(instance, &roster, &mut result, &mut changing).await
             {
@@ -87,7 +88,22 @@ impl Core {
         results
     }
 
-    /// `changing` gets what is to be created or removed.
+    /// Names the settings that a revert takes away, as the original did not have them.
+    fn unset(&self, revert: &Revert, target: &Instance, actual: &Actual) -> Vec<String> {
+        let is_unset = |key: &&String| {
+            target.value(key).is_none()
+                && actual.settings.as_ref().is_some_and(|it| it.contains_key(*key))
+                && !self.ledger.is_untouched(&revert.identity, key)
+        };
+        revert
+            .versions
+            .keys()
+            .filter(is_unset)
+            .map(|key| format!("{key} is set, should be unset"))
+            .collect()
+    }
+
+    /// `changing` gets what is to be created or removed, and the processes that change.
     async fn add_reverts(
         &self,
         of: &Instance,
@@ -104,11 +120,14 @@ impl Core {
                 continue;
             }
             let now = self.driver.save(&instance).await?;
-            if actual.exists != instance.is_present {
-                result.warnings.extend(actual.drift.iter().cloned());
+            let is_switched = actual.exists != instance.is_present;
+            result.warnings.extend(actual.drift.iter().filter(|_| is_switched).cloned());
+            let drift =
+                if is_switched { Vec::new() } else { self.unset(&revert, &instance, &actual) };
+            let mut found = self.compare(&instance, &Ok(Actual { drift, ..actual }));
+            if is_switched || self.of.process && !found.is_equal() {
                 changing.push(instance.clone());
             }
-            let mut found = self.compare(&instance, &Ok(Actual { drift: Vec::new(), ..actual }));
             let differs = saved.iter().any(|(key, data)| now.get(key) != Some(data));
             if if found.is_equal() { differs } else { is_secret } {
                 (found.differences, found.diff) =
