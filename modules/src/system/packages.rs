@@ -57,6 +57,10 @@ struct Listing {
     installed: Rc<Installed>,
 }
 
+/// The key of the saved versions of the packages that were removed together with one. They come
+/// back in one transaction, as the scripts of one may start the program of another.
+const REMOVED_WITH: &str = "removedWith";
+
 #[derive(Default)]
 pub(super) struct Packages {
     refreshed: Cell<Option<Instant>>,
@@ -356,10 +360,18 @@ impl Resource for Packages {
     async fn save(&self, package: &Instance) -> Result<Saved> {
         let is_automatic = automatic()?.contains(bare(name(package)));
         let installed = self.installed().await?;
-        let version =
-            installed.get(name(package)).and_then(|it| it.first()).filter(|_| !package.is_present);
-        let mark = is_automatic.then(|| ("state".to_owned(), "automatic".to_owned()));
-        Ok(mark.into_iter().chain(version.map(|it| ("version".to_owned(), it.clone()))).collect())
+        let version = |name: &str| installed.get(name)?.first().filter(|_| !package.is_present);
+        let mut saved = Saved::new();
+        saved.extend(is_automatic.then(|| ("state".to_owned(), "automatic".to_owned())));
+        if let Some(own) = version(name(package)) {
+            let others =
+                Declared::beside(&[package]).absent.into_iter().filter(|it| *it != name(package));
+            let others: BTreeMap<&str, _> =
+                others.filter_map(|it| Some((it, version(it)?))).collect();
+            saved.insert("version".to_owned(), own.clone());
+            saved.insert(REMOVED_WITH.to_owned(), serde_json::to_string(&others)?);
+        }
+        Ok(saved)
     }
 
     async fn restore(&self, package: &Instance, saved: &Saved) -> Result {
@@ -368,9 +380,23 @@ impl Resource for Packages {
         let is_missing =
             |it: &&String| package.is_present && !has_version(&installed, name(package), Some(it));
         if let Some(version) = saved.get("version").filter(is_missing) {
-            if let Err(error) =
-                install_words(&[&word(name(package), Some(version))], &[package]).await
-            {
+            let mut others: BTreeMap<String, String> = saved
+                .get(REMOVED_WITH)
+                .and_then(|it| serde_json::from_str(it).ok())
+                .unwrap_or_default();
+            others.retain(|other, _| {
+                !installed.contains_key(other) && declared::returns(package, other)
+            });
+            let all = [(name(package), version)]
+                .into_iter()
+                .chain(others.iter().map(|it| (&**it.0, it.1)));
+            let words: Vec<String> = all.map(|it| word(it.0, Some(it.1))).collect();
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            let mut result = install_words(&words, &[package]).await;
+            if result.is_err() && words.len() > 1 {
+                result = install_words(&words[..1], &[package]).await;
+            }
+            if let Err(error) = result {
                 tracing::warn!(package = name(package), %error, "cannot install its old version");
             }
             self.listing.take();

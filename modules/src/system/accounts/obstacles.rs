@@ -34,9 +34,10 @@ fn taken_id(account: &Instance, (top, key): (&str, &str), all: &Table) -> Option
 /// Says so if a user names a group that neither exists nor is declared.
 async fn missing_group(user: &Instance, groups: &Table) -> Option<String> {
     for group in user.text("group").into_iter().chain(user.list("groups").unwrap_or_default()) {
-        // A new user brings the group of its name.
+        // A new user brings the group of its name, and an undo may bring any back.
         let is_coming = declares(user, &format!("/userGroups/{group}/")) == Some(true)
-            || group != user.name && declares(user, &format!("/users/{group}/")) == Some(true);
+            || group != user.name && declares(user, &format!("/users/{group}/")) == Some(true)
+            || resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
         if !is_coming
             && !groups.contains_key(group)
             && group.parse::<u32>().is_err()

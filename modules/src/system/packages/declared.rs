@@ -28,6 +28,18 @@ pub(super) fn undone(beside: &Instance) -> BTreeSet<String> {
     names(&beside.node, "packages").into_iter().filter_map(name).collect()
 }
 
+/// Whether an undo on an instance's node takes back the removal of a package.
+pub(super) fn returns(beside: &Instance, package: &str) -> bool {
+    let cfg = &beside.node.cfg;
+    let is_undone = |key: &&str| {
+        let prefix = format!("/packages/{key}/");
+        resource::undo_mark(cfg, &prefix).is_some()
+            && bare(cfg.text(&format!("{prefix}name")).unwrap_or(key)) == package
+    };
+    names(&beside.node, "packages").iter().any(is_undone)
+        && !Declared::beside(&[beside]).absent.contains(package)
+}
+
 impl<'a> Declared<'a> {
     /// The enforced packages, and those of a transaction.
     pub(super) fn beside(packages: &[&'a Instance]) -> Self {
