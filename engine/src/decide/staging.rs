@@ -5,7 +5,7 @@
 //! | that no policy selects any more | at once |
 //! | that is frozen, or disconnected without a desired power state | later |
 //! | that waits for a reverted change | after `retry` or a new version |
-//! | that is failing on a change under way, or on an earlier version of it | at once |
+//! | that is failing on a change under way, or on an earlier version of it | at once, unless `maxRemoved` holds it |
 //! | that waits only for a write with `--now` | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
@@ -24,6 +24,7 @@ pub use self::{
 };
 use crate::{
     model::{
+        confirmation::Confirmation,
         id::{Revision, Uid},
         inherit,
         manifest::NODE_KIND,
@@ -240,7 +241,11 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
         {
             let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid));
             let status = is_exposed.then(|| facts.status(node)).flatten();
-            let is_urgent = status.as_ref().is_some_and(trial::is_failing);
+            let confirmation = facts.seen.get(&node.uid).and_then(|it| Confirmation::of(&node.cfg, it));
+            // One that has returned by itself works, and a failing one still has something to lose.
+            let is_urgent = status.as_ref().is_some_and(trial::is_failing)
+                && confirmation != Some(Confirmation::Returned)
+                && changes().all(|it| it.change.removes == 0);
             let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
             // A machine that is off proves nothing, and one with more changes proves more.
             let rank = (is_urgent, is_connected, is_troubled, is_exposed, changes().count());

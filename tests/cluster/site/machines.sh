@@ -127,7 +127,7 @@ drill() {
   local number
   boot_member
   for number in 1 2 3; do boot_leaf $number; done
-  kraken security enable
+  on m1 /usr/local/bin/kraken security enable --server unix:/var/lib/kraken/server/kraken.sock
   KILL_LEADER="nsenter --all --target ${init[m1]} systemctl kill --signal KILL kraken-server" \
     "$checkout/examples/site/drill" 10.77.0.1{1,2,3}
 }

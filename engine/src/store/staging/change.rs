@@ -56,7 +56,7 @@ pub(crate) struct StagedChange {
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
     /// While `maxRemoved` holds it: from how many nodes its write takes resources.
-    pub(super) removes: usize,
+    pub(crate) removes: usize,
 }
 
 /// A node that has a change.
@@ -115,6 +115,7 @@ impl StagedChange {
     /// Whether no node has it or waits for it. A profile's failure stands for nodes that join.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+            && (self.reverted.is_empty() || self.proven.is_empty())
             && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
     }
 

@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    Ending, Governor, Rollout, StagedChange, Write,
+    Ending, Governor, Rollout, StagedChange, Trial, Write,
     change::{Kind, Loss, Unit},
     difference::{Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
@@ -119,7 +119,7 @@ impl<'a> Recorder<'a> {
             rollout.changes.iter_mut().for_each(|it| it.inherit_proven(old));
         }
         let edits = self.edits(policy, &touched, nodes);
-        self.start(rollout, new, (&writes, undone.is_some()), (edits, &ended))
+        self.start(rollout, (new, nodes), (&writes, undone.is_some()), (edits, &ended))
     }
 
     /// Adds the new changes. `writes` are those that they correct or undo, and `ended` has the
@@ -127,7 +127,7 @@ impl<'a> Recorder<'a> {
     fn start(
         &self,
         rollout: &mut Rollout,
-        mut new: Vec<StagedChange>,
+        (mut new, nodes): (Vec<StagedChange>, &Nodes<'_>),
         (writes, is_undo): (&BTreeSet<Revision>, bool),
         (own, ended): (Edits, &[StagedChange]),
     ) -> Revision {
@@ -163,6 +163,9 @@ impl<'a> Recorder<'a> {
             }
         }
         rollout.history.add(revision, self.write.proposal, &new);
+        for change in new.iter_mut().filter(|it| it.is_staged() && !writes.is_empty()) {
+            adopt_canaries(change, nodes, revision);
+        }
         rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {
             let second = rollout.changes.remove(1);
@@ -274,10 +277,15 @@ impl<'a> Recorder<'a> {
     /// Whether the write gives the profile of a unit a new version of its resource.
     fn replaces(&self, (path, source, _): &Unit) -> bool {
         let prefix = format!("/node{}", resource_of(path));
-        source.as_ref().and_then(|it| self.profiles.get(it)).is_some_and(|edit| {
+        source.as_ref().is_some_and(|it| self.changes_profile(it, &prefix))
+    }
+
+    /// Whether the write changes the mode of a profile, or its values below a prefix.
+    fn changes_profile(&self, profile: &Name, prefix: &str) -> bool {
+        self.profiles.get(profile).is_some_and(|edit| {
             let [old, new] = [&edit.before, &edit.after].map(|it| it.as_ref().map(|it| &it.cfg));
-            old.map(|it| (it.section(&prefix), it.get(inherit::MODE)))
-                != new.map(|it| (it.section(&prefix), it.get(inherit::MODE)))
+            old.map(|it| (it.section(prefix), it.get(inherit::MODE)))
+                != new.map(|it| (it.section(prefix), it.get(inherit::MODE)))
         })
     }
 
@@ -297,9 +305,9 @@ impl<'a> Recorder<'a> {
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
                     && (unit.1.is_none() || old.waiting.is_empty())
         };
-        // Any new version of its profile is a reason to try a reverted change again.
-        let is_retried = !old.reverted.is_empty()
-            && old.units.iter().flat_map(|it| &it.1).any(|it| self.profiles.contains_key(it));
+        // Any new value in its profile is a reason to try a reverted change again.
+        let has_new_values = |profile: &Name| self.changes_profile(profile, "/node/");
+        let is_retried = !old.reverted.is_empty() && old.units.iter().flat_map(|it| &it.1).any(has_new_values);
         let rest: BTreeSet<Unit> =
             old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
         let is_corrected = rest.len() < old.units.len() || is_retried;
@@ -398,6 +406,21 @@ fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
         }
     }
     new.inherit_proven(old);
+}
+
+/// Counts the nodes that still enforce what a correction brings back as its canaries. They may have
+/// got it in a rollout that never passed its stages.
+fn adopt_canaries(change: &mut StagedChange, nodes: &Nodes<'_>, revision: Revision) {
+    if change.waiting.iter().all(|it| change.exposed.contains_key(it)) {
+        return;
+    }
+    let mut known = BTreeMap::new();
+    for (uid, (moved, difference)) in nodes.iter().filter(|it| !change.waiting.contains(it.0)) {
+        let has_it = || change.units.iter().any(|it| difference.touched.contains(it) && !difference.pending.contains(it));
+        if *known.entry(Rc::as_ptr(difference)).or_insert_with(has_it) {
+            change.trials.insert(*uid, Trial::new(revision, moved.after.key.name.clone()));
+        }
+    }
 }
 
 /// Whether a write changes all nodes of an earlier change.
