@@ -127,7 +127,9 @@ drill() {
   local number
   boot_member
   for number in 1 2 3; do boot_leaf $number; done
-  on m1 /usr/local/bin/kraken security enable --server unix:/var/lib/kraken/server/kraken.sock
+  # Root is an admin on the socket of a member.
+  export KRAKEN_SERVER=unix:/proc/${init[m1]}/root/var/lib/kraken/server/kraken.sock
+  kraken security enable
   KILL_LEADER="nsenter --all --target ${init[m1]} systemctl kill --signal KILL kraken-server" \
     "$checkout/examples/site/drill" 10.77.0.1{1,2,3}
 }

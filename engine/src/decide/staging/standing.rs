@@ -69,7 +69,7 @@ impl Standing {
                 .collect(),
             is_baking: facts.now < change.progress.bakes_until,
             has_waiting: waiting().any(|it| *it),
-            needs_proof: waiting().any(|it| !*it) || policy.reverts(),
+            needs_proof: waiting().any(|it| !*it) || policy.always_bakes(),
             begun: change.trials.len(),
         };
         for (uid, trial) in &change.trials {

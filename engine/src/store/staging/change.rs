@@ -115,7 +115,7 @@ impl StagedChange {
     /// Whether no node has it or waits for it. A profile's failure stands for nodes that join.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
-            && (self.reverted.is_empty() || self.proven.is_empty())
+            && (self.reverted.is_empty() && self.returned.is_empty() || self.proven.is_empty())
             && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
     }
 

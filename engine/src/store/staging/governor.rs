@@ -40,6 +40,11 @@ impl Governor {
         self.versions.iter().filter_map(|it| it.limits.deadline).min()
     }
 
+    /// Whether a change bakes even if no further node waits for it, as its nodes may go back.
+    pub(crate) fn always_bakes(&self) -> bool {
+        self.reverts() || self.confirm_within().is_some()
+    }
+
     pub(super) fn confirm_within(&self) -> Option<Duration> {
         self.versions.iter().filter_map(|it| it.limits.confirm_within).min()
     }

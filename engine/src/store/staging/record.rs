@@ -256,7 +256,7 @@ impl<'a> Recorder<'a> {
                 let is_tried = uids.iter().any(|it| change.trials.contains_key(it));
                 if change.is_staged() && !gained.is_empty() && !is_tried {
                     change.waiting.extend(uids.iter().copied());
-                    new.retain(|it| !gained.contains(&it));
+                    new.retain(|it| change.kind == Kind::Whole || !gained.contains(&it));
                 } else if shared.is_empty() {
                     for uid in &uids {
                         change.stop_waiting(*uid);
@@ -298,12 +298,14 @@ impl<'a> Recorder<'a> {
     ) -> bool {
         let has_all = rewrites_all(old, nodes);
         let rewritten: BTreeSet<_> = touched.iter().map(|it| (resource_of(&it.0), &it.1)).collect();
+        // A new selector takes a value from nodes, and the next one may bring it back.
+        let is_deselected = |it: &Unit| it.2 && it.1.iter().any(|it| self.changes_profile(it, "/selector"));
         let is_replaced = |unit: &Unit| {
             self.replaces(unit)
                 || has_all
                     && !is_context(&unit.0)
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
-                    && (unit.1.is_none() || old.waiting.is_empty())
+                    && (unit.1.is_none() || old.waiting.is_empty() && !is_deselected(unit))
         };
         // Any new value in its profile is a reason to try a reverted change again.
         let has_new_values = |profile: &Name| self.changes_profile(profile, "/node/");
@@ -320,7 +322,8 @@ impl<'a> Recorder<'a> {
         if old.units.iter().any(is_stale) {
             Arc::make_mut(&mut old.units).retain(|it| !is_stale(it));
         }
-        is_corrected && old.is_staged()
+        // Taking that selector back is then no return to a proven state.
+        (is_corrected || old.units.iter().any(is_deselected)) && old.is_staged()
     }
 
     /// Marks the nodes from which the write takes an earlier change. If one loses only some of its
