@@ -241,7 +241,8 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
         {
             let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid));
             let status = is_exposed.then(|| facts.status(node)).flatten();
-            let confirmation = facts.seen.get(&node.uid).and_then(|it| Confirmation::of(&node.cfg, it));
+            let confirmation =
+                facts.seen.get(&node.uid).and_then(|it| Confirmation::of(&node.cfg, it));
             // One that has returned by itself works, and a failing one still has something to lose.
             let is_urgent = status.as_ref().is_some_and(trial::is_failing)
                 && confirmation != Some(Confirmation::Returned)

@@ -55,8 +55,9 @@ pub struct Roster {
     followers: Followers,
 }
 
-/// A node, the revision of its Cfg, and whether resources are withheld from that.
-type Basis = (Uid, i64, bool);
+/// A node, the version of its Cfg, and whether resources are withheld from that. A version is a
+/// revision, and whether it has no mark: one that a node has returned to keeps the revision.
+type Basis = (Uid, (i64, bool), bool);
 
 /// Keeps the roster of the latest Cfg. Polls and mutations may arrive with an older one.
 #[derive(Default)]
@@ -99,7 +100,8 @@ pub fn followers(node: &ObjectView) -> Followers {
 fn basis(node: &ObjectView) -> Option<Basis> {
     let is_partial =
         [inherit::UPGRADE, inherit::CONFLICT].iter().any(|it| node.cfg.get(it).is_some());
-    Some((node.uid, node.dsc.get(resource::REVISION)?.as_int()?, is_partial))
+    let revision = node.dsc.get(resource::REVISION)?.as_int()?;
+    Some((node.uid, (revision, node.cfg.get(inherit::CONFIRM).is_none()), is_partial))
 }
 
 impl Roster {
@@ -110,7 +112,7 @@ impl Roster {
         claim: impl Fn(&str) -> Option<Claim>,
     ) -> Self {
         let (cfg, names, mut roster) = (&node.cfg, names(node, &of.name), Self::default());
-        roster.revision = basis(node).map_or(0, |it| it.1);
+        roster.revision = basis(node).map_or(0, |it| it.1.0);
         if !names.is_empty() {
             roster.followers = followers(node);
         }

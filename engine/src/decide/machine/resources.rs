@@ -142,10 +142,15 @@ impl Resource {
 
 impl Resources {
     fn is_current(&self, subject: Subject<'_>) -> bool {
-        // After an upgrade of the relay, withheld resources arrive without a new revision.
-        let withheld = subject.object.cfg.get(inherit::UPGRADE);
+        // Resources change without a new revision after an upgrade of the relay, and when the node
+        // returns to its previous Cfg.
+        let is_same = |rest: &Arc<Object>| {
+            [inherit::UPGRADE, inherit::CONFIRM]
+                .iter()
+                .all(|it| rest.cfg.get(it) == subject.object.cfg.get(it))
+        };
         self.basis == (subject.object.revision, subject.catalog.digest())
-            && self.rest.as_ref().is_some_and(|rest| rest.cfg.get(inherit::UPGRADE) == withheld)
+            && self.rest.as_ref().is_some_and(is_same)
     }
 
     /// Divides a new Cfg among the resources.

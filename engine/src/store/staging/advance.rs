@@ -55,8 +55,13 @@ impl Rollout {
         let had_failed = trials.any(|it| it.verdict.failure.is_some());
         self.tolerated.remove(&held.key.name);
         // A revert must not bring back an unproven change that it loses now.
-        let lost = self.changes.iter().filter_map(|it| it.trials.get(&uid)).filter(|it| it.loss.is_some() && !it.is_final);
-        let held = &lost.flat_map(|it| &it.previous).min_by_key(|it| it.revision).unwrap_or(held).clone();
+        let lost = self
+            .changes
+            .iter()
+            .filter_map(|it| it.trials.get(&uid))
+            .filter(|it| it.loss.is_some() && !it.is_final);
+        let held =
+            &lost.flat_map(|it| &it.previous).min_by_key(|it| it.revision).unwrap_or(held).clone();
         for change in &mut self.changes {
             match change.trials.get(&uid).and_then(|it| it.loss) {
                 Some(Loss::Hidden) => change.withdraw(uid),

@@ -299,7 +299,8 @@ impl<'a> Recorder<'a> {
         let has_all = rewrites_all(old, nodes);
         let rewritten: BTreeSet<_> = touched.iter().map(|it| (resource_of(&it.0), &it.1)).collect();
         // A new selector takes a value from nodes, and the next one may bring it back.
-        let is_deselected = |it: &Unit| it.2 && it.1.iter().any(|it| self.changes_profile(it, "/selector"));
+        let is_deselected =
+            |it: &Unit| it.2 && it.1.iter().any(|it| self.changes_profile(it, "/selector"));
         let is_replaced = |unit: &Unit| {
             self.replaces(unit)
                 || has_all
@@ -309,7 +310,8 @@ impl<'a> Recorder<'a> {
         };
         // Any new value in its profile is a reason to try a reverted change again.
         let has_new_values = |profile: &Name| self.changes_profile(profile, "/node/");
-        let is_retried = !old.reverted.is_empty() && old.units.iter().flat_map(|it| &it.1).any(has_new_values);
+        let is_retried =
+            !old.reverted.is_empty() && old.units.iter().flat_map(|it| &it.1).any(has_new_values);
         let rest: BTreeSet<Unit> =
             old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
         let is_corrected = rest.len() < old.units.len() || is_retried;
@@ -419,7 +421,12 @@ fn adopt_canaries(change: &mut StagedChange, nodes: &Nodes<'_>, revision: Revisi
     }
     let mut known = BTreeMap::new();
     for (uid, (moved, difference)) in nodes.iter().filter(|it| !change.waiting.contains(it.0)) {
-        let has_it = || change.units.iter().any(|it| difference.touched.contains(it) && !difference.pending.contains(it));
+        let has_it = || {
+            change
+                .units
+                .iter()
+                .any(|it| difference.touched.contains(it) && !difference.pending.contains(it))
+        };
         if *known.entry(Rc::as_ptr(difference)).or_insert_with(has_it) {
             change.trials.insert(*uid, Trial::new(revision, moved.after.key.name.clone()));
         }
