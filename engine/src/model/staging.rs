@@ -66,6 +66,8 @@ pub struct Verdict {
     pub check: Option<Result<(), String>>,
     /// Why it has failed. That stands until it has been healthy for a whole bake.
     pub failure: Option<String>,
+    /// The key of the resource whose step has failed.
+    pub culprit: Option<String>,
 }
 
 /// An unbroken time in which a node is connected and converged.

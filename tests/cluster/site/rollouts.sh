@@ -62,6 +62,17 @@ exact_undo() {
   holds n3 note later
   says later kraken get profile app -o yaml
 
+  # Both writes reach the node before it fails on the first.
+  kraken set n1 execs/late/apply='["sh", "-c", "sleep 4; exit 1"]' execs/late/state=DONE
+  kraken set n1 files/second/{state=PRESENT,content=good}
+  soon holds n1 second good
+  soon says Stopped kraken rollout status
+  sleep 1
+  kraken rollout undo
+  converged n1
+  says 'second' kraken get nodes n1 -o yaml
+  kraken rollout status --wait
+
   # The same write deletes the policy.
   kraken label policy/app kraken.set=site
   echo '{kind: profile, name: extra, cfg: {priority: 1, selector: role=app, node: {files: {conf: {content: typo}}}}}' >site.yaml

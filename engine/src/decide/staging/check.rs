@@ -56,7 +56,7 @@ impl Facts<'_> {
         let result = fresh.map(|it| it.result.clone()).or_else(|| old.check.clone());
         let health = match &result {
             None => Health::Pending(Some("the policy's check has no result yet".to_owned())),
-            Some(Err(why)) => Health::Failing(format!("the policy's check {why}")),
+            Some(Err(why)) => Health::Failing(format!("the policy's check {why}"), None),
             Some(Ok(())) => health,
         };
         (health, result)

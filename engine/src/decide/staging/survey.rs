@@ -189,7 +189,7 @@ impl<'a> Survey<'a> {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
             (it.change.is_staged() && can_revert)
-                .then_some((it.change.blamed_since()?, usize::MAX - index))
+                .then_some((it.change.blame()?, usize::MAX - index))
         });
         let reverted =
             blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());

@@ -53,7 +53,8 @@ pub struct Facts<'a> {
 /// How a node is right now.
 pub(super) enum Health {
     Converged(Steady),
-    Failing(String),
+    /// The error, and the step that has it.
+    Failing(String, Option<String>),
     Lost,
     /// It is at work.
     Pending(Option<String>),
@@ -110,7 +111,7 @@ impl Facts<'_> {
                 })
             }
             Some(it) if is_failing(&it) => {
-                Health::Failing(it.last_error.or(it.reason).unwrap_or_default())
+                Health::Failing(it.last_error.or(it.reason).unwrap_or_default(), it.step)
             }
             _ if !self.is_connected(node) && !is_restarting() => Health::Lost,
             Some(it)
@@ -138,8 +139,8 @@ impl Facts<'_> {
         (bake, is_baking): (Duration, bool),
         deadline: Option<Duration>,
     ) -> Verdict {
-        let Verdict { interruptions, failure, .. } = old.clone();
-        let mut next = Verdict { interruptions, failure, ..Verdict::default() };
+        let Verdict { interruptions, failure, culprit, .. } = old.clone();
+        let mut next = Verdict { interruptions, failure, culprit, ..Verdict::default() };
         let is_broken = match health {
             Health::Converged(now) => {
                 let same = old
@@ -148,7 +149,7 @@ impl Facts<'_> {
                 let steady = same.unwrap_or(*now);
                 next.steady = Some(steady);
                 if self.watched_ms(steady.since) >= whole_ms(bake) {
-                    (next.failure, next.interruptions) = (None, 0);
+                    (next.failure, next.culprit, next.interruptions) = (None, None, 0);
                 }
                 // Another write or another session is no fault of the change.
                 same.is_none()
@@ -156,7 +157,9 @@ impl Facts<'_> {
                         .steady
                         .is_some_and(|it| (it.session, it.revision) == (now.session, now.revision))
             }
-            Health::Failing(why) => {
+            Health::Failing(why, step) => {
+                let key = step.as_deref().and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
+                next.culprit = next.culprit.or(key.map(str::to_owned));
                 next.failure = Some(why.clone());
                 false
             }

@@ -1,6 +1,7 @@
 //! One distinct change: values that a write gives to the same nodes.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -119,10 +120,17 @@ impl StagedChange {
             && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
     }
 
-    /// The revision at which the latest of the nodes that it may have broken got it.
-    pub(crate) fn blamed_since(&self) -> Option<Revision> {
-        let failed = self.trials.values().filter(|it| it.verdict.failure.is_some());
-        failed.filter(|it| !it.had_failed).map(|it| it.revision).max()
+    /// How likely it has broken a node: whether it has the resource that failed, and the revision at
+    /// which the latest such node got it.
+    pub(crate) fn blame(&self) -> Option<(bool, Revision)> {
+        let keys = LazyCell::new(|| {
+            self.units.iter().filter_map(|it| it.0.segments().nth(1)).collect::<BTreeSet<&str>>()
+        });
+        let blame = |trial: &Trial| {
+            let is_named = trial.verdict.culprit.as_deref().is_some_and(|it| keys.contains(it));
+            (is_named || !trial.had_failed).then_some((is_named, trial.revision))
+        };
+        self.trials.values().filter(|it| it.verdict.failure.is_some()).filter_map(blame).max()
     }
 
     /// The nodes that have it or a version that it replaces, each with the state to return to.

@@ -115,7 +115,7 @@ impl Rollout {
     /// The write to undo: the one that has failed, or else is paused, or else the latest.
     pub(super) fn undone_write(&self) -> Option<Revision> {
         let rank = |it: &&StagedChange| {
-            (!it.reverted.is_empty(), it.blamed_since(), it.progress.awaits_resume, it.write)
+            (!it.reverted.is_empty(), it.blame(), it.progress.awaits_resume, it.write)
         };
         let open =
             self.changes.iter().filter(|it| it.is_staged() || it.is_urgent()).max_by_key(rank);
