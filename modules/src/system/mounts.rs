@@ -18,6 +18,7 @@ use kraken_actors::module::{
     Resource,
     resource::{Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values},
 };
+use kraken_engine::model::resource;
 use rustix::fs::{major, minor};
 
 use self::fstab::Entry;
@@ -112,6 +113,21 @@ async fn consequence(point: &Instance, path: &str, mount: Option<&Mount>) -> Opt
     };
     let has_files = probe(path, |path| path.read_dir().is_ok_and(|mut it| it.next().is_some()));
     has_files.await.ok()?.then(|| format!("{text} {path}"))
+}
+
+/// Whether an undo takes a mount back. A file system in memory is then Kraken's own.
+fn is_undone(point: &Instance) -> bool {
+    resource::undo_mark(&point.node.cfg, point.prefix()).is_some()
+}
+
+/// Says so if unmounting would uncover another file system, which the next attempt would take too.
+fn stacked(point: &Instance, mount: Option<&Mount>) -> Option<String> {
+    let top = mount.filter(|_| !point.is_present && !is_undone(point))?;
+    let all = mounts::current().ok()?;
+    let lower = all
+        .iter()
+        .find(|it| it.id == top.parent && it.point == top.point && it.fs_type != "autofs")?;
+    Some(format!("{} is mounted below it at the same path; unmount them by hand", lower.source))
 }
 
 fn is_tag(device: &str) -> bool {
@@ -267,7 +283,10 @@ impl MountPoints {
         match (current, &wanted) {
             (None, None) => {}
             (None, Some(wanted)) => mount(path, wanted).await?,
-            (Some(_), None) => unmount(path).await?,
+            (Some(current), None) => {
+                stacked(point, Some(&current)).map_or(Ok(()), Err)?;
+                unmount(path).await?;
+            }
             (Some(current), Some(wanted)) => {
                 self.remount(point, &current, listed.as_ref(), wanted).await?;
             }
@@ -285,7 +304,8 @@ impl MountPoints {
     ) -> Result {
         let path = &*mount_point(point).await?;
         let is_in_memory = matches!(&*current.fs_type, "tmpfs" | "ramfs")
-            && !listed.is_some_and(|it| options::is_bind(&it.options));
+            && !listed.is_some_and(|it| options::is_bind(&it.options))
+            && !is_undone(point);
         let old = match listed {
             Some(old) if !is_in_memory && self.is_same(path, current, old).await? => Some(old),
             _ => None,
@@ -341,6 +361,8 @@ impl Resource for MountPoints {
         let path = &*mount_point(point).await?;
         let (mount, listed) = (mounted(path).await?, fstab::find(&table()?, path));
         let mut drift = Vec::from_iter(consequence(point, path, mount.as_ref()).await);
+        drift.extend(stacked(point, mount.as_ref()));
+        let mut remark = None;
         if listed.is_some() != point.is_present && mount.is_some() == point.is_present {
             drift.push(format!("it is {}in {FSTAB}", if listed.is_some() { "" } else { "not " }));
         }
@@ -365,6 +387,8 @@ impl Resource for MountPoints {
             );
             if !self.is_same(path, mount, &wanted).await? {
                 drift.push(format!("{} is mounted there", mount.source));
+                let is_lost = is_undone(point) && mount.fs_type == "tmpfs" && mount.root == "/";
+                remark = is_lost.then(|| format!("unmounting destroys the files in {path}"));
             } else if listed.is_none() {
                 let options = if options::is_bind(&wanted.options) {
                     format!("bind,{}", mount.options)
@@ -377,8 +401,9 @@ impl Resource for MountPoints {
         let fields = found
             .into_iter()
             .flat_map(|it| [("device", it.device), ("type", it.fs_type), ("options", it.options)]);
-        Ok(Actual::new(mount.is_some(), values(fields.map(|(key, it)| (key, Some(it.into())))))
-            .drift(drift))
+        let actual =
+            Actual::new(mount.is_some(), values(fields.map(|(key, it)| (key, Some(it.into())))));
+        Ok(remark.as_deref().into_iter().fold(actual.drift(drift), Actual::remark))
     }
 
     /// A file system that hangs must not delay the others.

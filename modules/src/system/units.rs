@@ -22,7 +22,7 @@ use kraken_engine::model::{
 
 use self::{
     bystanders::stopped_by,
-    health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check},
+    health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
     record::{Inputs, Record, Records},
     systemd::{Unit, drop_ins, load, show, show_one, start, systemctl},
@@ -171,9 +171,11 @@ impl Units {
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
         if desired.is_present && exists && actual.drift.is_empty() {
-            actual.drift.extend(failed_check(desired).await);
+            actual.drift.extend(too_young(desired, unit).or(failed_check(desired).await));
         }
         actual = remark(desired, unit, has_drop_ins).into_iter().fold(actual, Actual::remark);
+        let is_gone = unit.get("LoadState") == "not-found";
+        actual = actual.keep(is_gone.then(|| "it is no longer installed".to_owned()));
         actual.was_created = !record.ran_before;
         Ok(actual)
     }
@@ -265,10 +267,19 @@ impl Units {
         inputs: Inputs,
     ) -> Result {
         let command = match (record.lag(&inputs), unit.crash_loop(record.crashes())) {
-            _ if unit.is_stopped() => "start",
+            _ if unit.is_stopped() => match unit.blocking_service().await? {
+                None => "start",
+                Some(service) if is_declared(desired, service) => "restart",
+                Some(service) => {
+                    return Err(format!("systemd starts no socket whose service is running; stop {service}, or declare it too so that both are restarted").into());
+                }
+            },
             (Some(how), _) => command(how),
             // Another start would only reset the count of restarts.
             (None, Some(why)) => return with_hint(&why, desired),
+            (None, None) if too_young(desired, unit).is_some() => {
+                return desired.unless_outdated(check_stays_up(desired)).await;
+            }
             (None, None) if unit.is_active() => return Ok(()),
             (None, None) => "start",
         };
@@ -280,9 +291,13 @@ impl Units {
         desired.unless_outdated(start(command, unit, name(desired))).await?;
         (record.pending, record.taken) = (None, inputs.digests);
         self.records.write(desired, Some(&record))?;
-        let result = check_stays_up(desired).await;
-        // With `Restart=always` it may look active, but it has not accepted its files.
-        record.has_crashed = result.is_err();
+        let result = desired.unless_outdated(async {
+            let result = check_stays_up(desired).await;
+            // With `Restart=always` it may look active, but it has not accepted its files.
+            record.has_crashed = result.is_err();
+            result
+        });
+        let result = result.await;
         self.records.write(desired, Some(&record)).and(result)?;
         desired.unless_outdated(await_check(desired)).await
     }

@@ -116,6 +116,9 @@ access() {
   not logs_in old
   soon says 'account has expired' kraken why n1
   on n1 chage --expiredate -1 ops
+  echo PermitRootLogin no >n1/etc/ssh/sshd_config.d/root.conf
+  says 'PermitRootLogin no' kraken set n1 "users/root/authorizedKeys=[\"$(<n1/root/new.pub)\"]" --plan
+  rm n1/etc/ssh/sshd_config.d/root.conf
   converged n1
   logs_in old
   says 'root has the gid 0*group admn exists*ops has the uid 1000' \
@@ -216,6 +219,8 @@ daemons() {
   soon says 'Kraken restarted it' kraken why n1
   not kraken wait n1 --timeout 7s
   want daemons 'units: {late: {minUptimeMs: 20000}}'
+  soon on n1 systemctl is-active late
+  on n1 systemctl restart kraken-agent
   not kraken wait n1 --timeout 7s
   soon says 'did not stay up' kraken why n1
   says 'no such unit is installed; check its name' kraken set n1 units/sshh/state=STOP --plan
@@ -279,6 +284,9 @@ file_systems() {
   have disks 'mounts: {copy: {path: /copy, device: /m, options: rbind}}'
   have disks 'mounts: {copy: {path: /copy, state: ABSENT}}'
   on n1 mountpoint /m/inner
+  on n1 sh -ec 'mount --mkdir -t tmpfs lower /stack; mount -t tmpfs upper /stack'
+  want disks 'mounts: {stack: {path: /stack, state: ABSENT}}'
+  soon says 'lower is mounted below it' kraken why n1
   ln -s hand n1/linked
   have disks "mounts: {hand: {path: /linked, $tmpfs, options: size=5m}}"
   [[ $(grep '/hand\|/linked' n1/etc/fstab) = 'tmpfs /hand tmpfs size=5m'* ]]
@@ -647,6 +655,20 @@ former_resources() {
   converged n1
   undo_to "$before"
   not grep later n1/etc/passwd
+
+  # Others change a user, replace a mount and uninstall a unit after these have left.
+  printf '[Service]\nExecStart=sleep infinity\n' >n1/etc/systemd/system/gone.service
+  on n1 sh -ec 'systemctl start gone; mkdir -p /disk /swapped; echo /disk /swapped none bind >>/etc/fstab; mount /swapped; touch /disk/data'
+  before=$(revision)
+  have later 'users: {kept: {shell: /bin/bash, comment: ours}}, units: {gone: {state: STOP}},
+    mounts: {data: {path: /data, device: tmpfs, options: size=7m}}'
+  have later 'mounts: {swapped: {path: /swapped, device: tmpfs, type: tmpfs}}'
+  on n1 sh -ec 'usermod -s /usr/sbin/nologin kept; rm /etc/systemd/system/gone.service; systemctl daemon-reload
+    umount /data; sed -i "s|.*/data.*|/disk /data none bind|" /etc/fstab; mount /data'
+  says '/data is not restored*destroys the files in /swapped*no longer installed*shell stays' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  says 'kept:x:7500:100::/home/kept:/usr/sbin/nologin' on n1 getent passwd kept
+  on n1 ls /data/data /swapped/data
 
   # The options that are in effect differ from the defaults, and from the table.
   on n1 sh -ec 'mount --mkdir -t tmpfs -o strictatime tmpfs /a; echo tmpfs /b tmpfs defaults >>/etc/fstab

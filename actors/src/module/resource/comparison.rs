@@ -26,7 +26,7 @@ pub fn unified_diff(name: &str, old: &str, new: &str) -> Vec<String> {
     lines
 }
 
-fn is_same(one: &Value, other: &Value) -> bool {
+pub(super) fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Int(_), Value::Float(_)) | (Value::Float(_), Value::Int(_)) => {
             one.as_number() == other.as_number()

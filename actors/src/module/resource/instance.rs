@@ -155,8 +155,8 @@ pub struct Actual<S = Values> {
     pub drift: Vec<String>,
     /// See [`remark`](Self::remark).
     pub remarks: Vec<String>,
-    /// See [`in_use`](Self::in_use).
-    pub use_by_others: Option<String>,
+    /// See [`keep`](Self::keep).
+    pub kept_because: Option<String>,
     /// See [`urgent`](Self::urgent).
     pub is_urgent: bool,
     /// Whether the module's own records say that it created the instance. It counts only while the
@@ -172,7 +172,7 @@ impl<S> Actual<S> {
             settings: None,
             drift: Vec::new(),
             remarks: Vec::new(),
-            use_by_others: None,
+            kept_because: None,
             is_urgent: false,
             was_created: false,
         }
@@ -200,10 +200,10 @@ impl<S> Actual<S> {
         self
     }
 
-    /// Says how others use an instance that is no longer enforced, such as "it has members". A
-    /// rollback then keeps it.
-    pub fn in_use(self, how: Option<String>) -> Self {
-        Self { use_by_others: how, ..self }
+    /// Says why a rollback must neither remove nor start an instance that has left earlier, such as
+    /// "it has members".
+    pub fn keep(self, why: Option<String>) -> Self {
+        Self { kept_because: why, ..self }
     }
 
     /// Says whether it has work that must not wait for other resources, such as revoking access.
@@ -214,7 +214,7 @@ impl<S> Actual<S> {
 
 impl<S: Serialize> Actual<S> {
     pub(super) fn untyped(self) -> Result<Actual, String> {
-        let Self { exists, settings, drift, remarks, use_by_others, is_urgent, was_created } = self;
+        let Self { exists, settings, drift, remarks, kept_because, is_urgent, was_created } = self;
         let read = serde_json::to_value(settings).and_then(serde_json::from_value);
         let all: Option<BTreeMap<String, Option<Value>>> =
             read.map_err(|error| format!("its actual settings are invalid: {error}"))?;
@@ -224,7 +224,7 @@ impl<S: Serialize> Actual<S> {
             settings: Some(set.collect()),
             drift,
             remarks,
-            use_by_others,
+            kept_because,
             is_urgent,
             was_created,
         })

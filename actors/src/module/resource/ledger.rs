@@ -290,20 +290,20 @@ impl Ledger {
             .map_err(|it| format!("cannot write to {}: {it}", self.folder.display()))
     }
 
-    /// Records the present settings of a thing, if Kraken created it.
-    pub(super) fn note_created(&self, identity: &str, settings: &Values) -> Result<(), String> {
+    /// Records the present settings of a thing, if Kraken has created or changed it.
+    pub(super) fn note_left(&self, identity: &str, settings: &Values) -> Result<(), String> {
         let is_due = |it: &Entry| {
-            it.created.as_ref().map_or(it.existed() == Some(false), |known| known != settings)
+            it.left.as_ref().map_or_else(|| it.is_changed(), |known| known != settings)
         };
         if !lock(&self.index).entries.get(identity).is_some_and(is_due) {
             return Ok(());
         }
-        self.update(identity, |it| it.created = Some(settings.clone()))
+        self.update(identity, |it| it.left = Some(settings.clone()))
     }
 
     /// Those settings.
-    pub(super) fn created(&self, identity: &str) -> Option<Values> {
-        lock(&self.index).entries.get(identity)?.created.clone()
+    pub(super) fn left(&self, identity: &str) -> Option<Values> {
+        lock(&self.index).entries.get(identity)?.left.clone()
     }
 
     /// Records that the settings in the first version of a thing may be Kraken's own.

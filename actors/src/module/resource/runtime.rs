@@ -6,6 +6,7 @@
 mod changes;
 mod driver;
 mod inspection;
+mod others;
 mod reverts;
 
 use std::{

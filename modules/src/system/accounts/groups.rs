@@ -53,7 +53,7 @@ impl Resource for UserGroups {
                 Some(row) => {
                     let actual =
                         Actual::present(values([("gid", row[2].parse().ok().map(Value::Int))]));
-                    Ok(actual.in_use(other_member(group, row)))
+                    Ok(actual.keep(other_member(group, row)))
                 }
             });
         }

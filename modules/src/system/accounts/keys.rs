@@ -171,6 +171,11 @@ impl Keys {
         actual
             .drift
             .extend(keys.lines.iter().filter_map(|it| key_line::check(it).err()).chain(obstacle));
+        actual.drift.extend(
+            home.sshd
+                .refuses_root
+                .then(|| "sshd has PermitRootLogin no, so it refuses its keys".to_owned()),
+        );
         let row = shadow::rows().ok().and_then(|mut it| it.remove(&user.name));
         actual.drift.extend(row.and_then(|it| shadow::key_obstacle(&it, home.sshd.checks_lock)));
         Ok(())

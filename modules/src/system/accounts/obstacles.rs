@@ -49,6 +49,16 @@ async fn missing_group(user: &Instance, groups: &Table) -> Option<String> {
     None
 }
 
+/// Says what another user id does to files.
+fn new_owner(user: &Instance, row: &[String]) -> Option<String> {
+    (user.value("uid")?.to_string() != row[2]).then(|| {
+        format!(
+            "the files in {} get the new id and lose setuid bits, and all others keep the id {}",
+            row[5], row[2]
+        )
+    })
+}
+
 /// The obstacles of users, by name.
 pub(super) async fn of_users(all: &[Instance]) -> Result<BTreeMap<String, String>> {
     let (users, groups) = (table("/etc/passwd", 7)?, table("/etc/group", 4)?);
@@ -58,6 +68,7 @@ pub(super) async fn of_users(all: &[Instance]) -> Result<BTreeMap<String, String
         let why = why.or_else(|| {
             user.text("shell").filter(|_| !users.contains_key(&user.name)).and_then(missing_shell)
         });
+        let why = why.or_else(|| new_owner(user, users.get(&user.name)?));
         found.extend(why.map(|it| (user.name.clone(), it)));
     }
     Ok(found)

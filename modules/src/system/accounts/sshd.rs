@@ -24,6 +24,8 @@ pub(super) struct Settings {
     pub(super) is_strict: bool,
     /// Whether it refuses an account with a locked password, as it does without PAM.
     pub(super) checks_lock: bool,
+    /// Whether the user is root, and `PermitRootLogin` is `no` everywhere.
+    pub(super) refuses_root: bool,
 }
 
 /// For each user: the output of `sshd -T`, and the digest of its inputs.
@@ -78,7 +80,15 @@ impl Settings {
             files.splice(..0, usual);
         }
         let checks_lock = !text.is_empty() && find("usepam").is_none_or(|it| it == ["no"]);
-        Self { files, checks_lock, is_strict: find(STRICT).is_none_or(|it| it != ["no"]) }
+        let mut permits = text.lines().filter_map(directive).filter(|it| it.0 == "permitrootlogin");
+        let refuses_root =
+            row[2] == "0" && find("permitrootlogin").is_some() && permits.all(|it| it.1 == ["no"]);
+        Self {
+            files,
+            checks_lock,
+            refuses_root,
+            is_strict: find(STRICT).is_none_or(|it| it != ["no"]),
+        }
     }
 }
 
@@ -98,7 +108,12 @@ impl Sshd {
                 self.0.borrow_mut().insert(name.clone(), (digest, output));
             }
         }
-        Settings::parse(self.0.borrow().get(name).map_or(&text, |it| &it.1), row)
+        let effective = Settings::parse(self.0.borrow().get(name).map_or(&text, |it| &it.1), row);
+        // A `Match` may let root in from other addresses.
+        Settings {
+            refuses_root: effective.refuses_root && Settings::parse(&text, row).refuses_root,
+            ..effective
+        }
     }
 }
 

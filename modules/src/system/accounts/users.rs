@@ -197,7 +197,7 @@ impl Users {
             return Ok(if user.is_enforced {
                 actual
             } else {
-                actual.in_use(self.other_logins(row).await)
+                actual.keep(self.other_logins(row).await)
             });
         }
         let is_urgent = !revocations(user, &found).is_empty();

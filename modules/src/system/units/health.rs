@@ -5,7 +5,10 @@ use std::time::Duration;
 use kraken_actors::module::resource::{Instance, Result};
 use tokio::time::{Instant, sleep};
 
-use super::{systemd::show_one, with_hint};
+use super::{
+    systemd::{Unit, show_one},
+    with_hint,
+};
 use crate::{runtime::tool, system::name};
 
 /// The setting that says how long a unit must stay up after a start.
@@ -25,6 +28,13 @@ const CHECK_GRACE: Duration = Duration::from_secs(20);
 pub(super) async fn failed_check(desired: &Instance) -> Option<String> {
     let command = desired.list(CHECK).filter(|it| !it.is_empty())?;
     Some(format!("its check fails: {}", tool::run_within(&command, CHECK_TIMEOUT).await.err()?))
+}
+
+/// Says so if a running unit has not been up for its declared time.
+pub(super) fn too_young(desired: &Instance, unit: &Unit) -> Option<String> {
+    let needed = desired.value(MIN_UPTIME)?.as_int()? / 1_000;
+    (unit.is_active() && unit.seconds_up()? < needed)
+        .then(|| format!("it has been up for less than {needed} s"))
 }
 
 /// Waits until a unit that was just started or reloaded has stayed up for long enough.

@@ -54,13 +54,25 @@ impl Unit {
         self.get("UnitFileState") == "masked-runtime"
     }
 
+    /// For how long it has been active.
+    pub(super) fn seconds_up(&self) -> Option<i64> {
+        Some(uptime() - self.get("ActiveEnterTimestampMonotonic").parse::<i64>().ok()? / 1_000_000)
+    }
+
+    /// The service of a socket, if that is running. systemd starts no such socket.
+    pub(super) async fn blocking_service(&self) -> Result<Option<&str>> {
+        let service = self.get("Triggers");
+        let is_socket = is_of_type(self.get("Id"), "socket") && !service.is_empty();
+        Ok((is_socket && show_one(service).await?.is_active()).then_some(service))
+    }
+
     /// Says so if it has been restarted after an exit, and has not run steadily since. `own` counts
     /// such restarts by this module.
     pub(super) fn crash_loop(&self, own: i64) -> Option<String> {
         let number = |property| self.get(property).parse::<i64>().ok();
         let restarts = Some(number("NRestarts").unwrap_or_default() + own)
             .filter(|it| *it > 0 && !self.is_stopped())?;
-        let seconds = uptime() - number("ActiveEnterTimestampMonotonic")? / 1_000_000;
+        let seconds = self.seconds_up()?;
         let who = if own > 0 { "Kraken" } else { "systemd" };
         let needed = STEADY_SECONDS[usize::from(restarts > 1)];
         (seconds < needed)
@@ -199,12 +211,8 @@ pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
         // The start limit would refuse a corrected unit.
         systemctl("reset-failed", name).await?;
     }
-    // systemd starts no socket whose service is running.
-    let service = unit.get("Triggers");
     if command == "restart"
-        && is_of_type(unit.get("Id"), "socket")
-        && !service.is_empty()
-        && show_one(service).await?.is_active()
+        && let Some(service) = unit.blocking_service().await?
     {
         systemctl("stop", service).await?;
         let restarted = systemctl(command, name).await;

@@ -33,9 +33,9 @@ pub(super) struct Entry {
     /// Kraken's own work.
     #[serde(default)]
     pub(super) has_differed: bool,
-    /// If Kraken created it: its settings when it was last enforced.
+    /// If Kraken has changed it: its settings when it was last enforced.
     #[serde(default)]
-    pub(super) created: Option<Values>,
+    pub(super) left: Option<Values>,
     /// Whether it was absent, as declared, when it was last enforced.
     #[serde(default)]
     pub(super) is_removed: bool,
@@ -178,6 +178,11 @@ impl Entry {
 
     pub(super) fn keys(&self) -> Vec<String> {
         self.originals.values().flat_map(|it| it.since(Since::Declared).into_keys()).collect()
+    }
+
+    /// Whether Kraken has created or changed it.
+    pub(super) fn is_changed(&self) -> bool {
+        self.existed() == Some(false) || self.originals.values().any(|it| !it.changed.is_empty())
     }
 
     pub(super) fn is_untouched(&self, key: &str) -> bool {

@@ -53,7 +53,7 @@ impl Core {
                 .then(|| observed.next())
                 .flatten()
                 .unwrap_or(Ok(Actual::absent()));
-            self.note_created(instance, &seen);
+            self.note_left(instance, &seen);
             values.extend(self.values(instance, &seen));
             let rest = self.compare(instance, &seen);
             let is_done = rest.is_equal() || *is_recovery && seen.is_ok_and(|it| !it.is_urgent);
@@ -186,18 +186,18 @@ impl Core {
         {
             tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
         }
-        self.note_created(instance, seen);
+        self.note_left(instance, seen);
     }
 
     /// Records how to recognise, after an instance has left, whether others have changed it.
-    fn note_created(&self, instance: &Instance, seen: &Observation) {
+    fn note_left(&self, instance: &Instance, seen: &Observation) {
         let is_noted = |it: &&Actual| {
             instance.is_enforced && !self.of.process && (it.exists || !instance.is_present)
         };
         let Some(actual) = seen.as_ref().ok().filter(is_noted) else { return };
         let mut noted = self.ledger.note_removed(&instance.identity, !actual.exists);
         if let Some(settings) = actual.settings.as_ref().filter(|_| actual.exists) {
-            noted = noted.and(self.ledger.note_created(&instance.identity, settings));
+            noted = noted.and(self.ledger.note_left(&instance.identity, settings));
         }
         if let Err(why) = noted {
             tracing::warn!(resource = instance.prefix, why, "cannot save a resource");

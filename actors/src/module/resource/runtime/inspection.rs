@@ -144,6 +144,7 @@ impl Core {
             result.refreshes |= !found.is_equal();
             result.differences.extend(found.differences.iter().map(|it| format!("{other}{it}")));
             result.diff.extend(found.diff);
+            result.warnings.extend(found.warnings);
         }
         Ok(())
     }

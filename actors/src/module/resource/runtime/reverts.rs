@@ -181,7 +181,8 @@ impl Core {
         if revert.ends {
             instance.is_present = now.exists;
         }
-        for (key, number) in &revert.versions {
+        let foreign = self.changed_by_others(&instance, revert).await?;
+        for (key, number) in revert.versions.iter().filter(|it| !foreign.contains(it.0)) {
             let (mut data, mut version) = load(*number)?;
             saved.extend(data.remove_entry(key));
             if !revert.is_exact && self.ledger.is_untouched(&revert.identity, key) {
@@ -204,47 +205,11 @@ impl Core {
         }
         values.extend(declared);
         let instance = instance.with(values)?;
-        let actual = self.observe_one(&instance).await?;
-        let refusal = self.refusal(&instance, &actual, revert).await?;
+        let mut actual = self.observe_one(&instance).await?;
+        for key in foreign.iter().filter(|it| revert.versions.contains_key(*it)) {
+            actual = actual.remark(&format!("{key} stays, because somebody has changed it since"));
+        }
+        let refusal = self.refusal(&instance, &actual, revert, &foreign);
         Ok(Target { instance, saved, actual, is_secret, refusal })
-    }
-
-    /// Refuses to remove or overwrite a thing that has changed while Kraken did not enforce it. It may be
-    /// another one of the same name.
-    async fn refusal(
-        &self,
-        target: &Instance,
-        actual: &Actual,
-        revert: &Revert,
-    ) -> Result<Option<String>, String> {
-        let identity = &revert.identity;
-        // An operator who restores a version has chosen it.
-        let is_chosen = !is_undone(target);
-        if is_chosen || !actual.exists || self.of.process || self.ledger.existed(identity).is_some()
-        {
-            return Ok(None);
-        }
-        if self.ledger.is_removed(identity) {
-            return Ok(Some(format!(
-                "{identity} is not restored, because it has been made anew since Kraken removed it"
-            )));
-        }
-        if target.is_present {
-            return Ok(None);
-        }
-        let kept = |why: &str| {
-            let state = &self.of.states[1];
-            format!("{identity} is not removed, because {why}; to remove it, declare it {state}")
-        };
-        if let Some(how) = &actual.use_by_others {
-            return Ok(Some(kept(how)));
-        }
-        let Some(mut values) = self.ledger.created(identity) else { return Ok(None) };
-        values.retain(|key, _| self.of.setting_at(key).is_some_and(|it| !it.irreversible));
-        let values = target.values.clone().into_iter().chain(values).collect();
-        let left = Instance { is_present: true, ..target.clone() }.with(values)?;
-        let now = Actual { drift: Vec::new(), ..self.observe_one(&left).await? };
-        let has_changed = !self.compare(&left, &Ok(now)).is_equal();
-        Ok(has_changed.then(|| kept("somebody has changed it since Kraken managed it")))
     }
 }
