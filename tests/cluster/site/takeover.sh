@@ -670,6 +670,13 @@ former_resources() {
   says 'kept:x:7500:100::/home/kept:/usr/sbin/nologin' on n1 getent passwd kept
   on n1 ls /data/data /swapped/data
 
+  mkdir n1/shared
+  setfacl --default --modify user:7500:rwx n1/shared
+  before=$(revision)
+  have later 'files: {shared: {path: /shared, directory: true, state: ABSENT}}'
+  undo_to "$before"
+  says default:user:7500:rwx getfacl n1/shared
+
   # The options that are in effect differ from the defaults, and from the table.
   on n1 sh -ec 'mount --mkdir -t tmpfs -o strictatime tmpfs /a; echo tmpfs /b tmpfs defaults >>/etc/fstab
     mount --mkdir /b; mount -o remount,size=5m,noexec /b'

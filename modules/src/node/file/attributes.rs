@@ -28,6 +28,8 @@ const OWNER: u8 = 0x01;
 const GROUP: u8 = 0x04;
 const MASK: u8 = 0x10;
 const OTHER: u8 = 0x20;
+/// The access list that a directory gives to what is made in it.
+const DEFAULT_LIST: &str = "system.posix_acl_default";
 const CAPABILITIES: &str = "security.capability";
 /// Who may use a file, where a security module decides.
 const LABELS: [&str; 2] = ["security.selinux", "security.SMACK64"];
@@ -117,11 +119,14 @@ impl Extended {
         Ok(Self { access_list: get(ACCESS_LIST.as_ref())?, others })
     }
 
-    /// As [`of`](Self::of), with the capabilities, which are restored with the bytes.
+    /// As [`of`](Self::of), with what is only restored together with the file or directory.
     pub(super) fn of_original(path: &Path) -> io::Result<Self> {
-        let (mut all, mut value) = (Self::of(path)?, vec![0; XATTR_BYTES_MAX]);
-        let value = value_of(lgetxattr(path, CAPABILITIES, value.as_mut_slice()), value)?;
-        all.others.extend(value.map(|it| (CAPABILITIES.into(), it)));
+        let mut all = Self::of(path)?;
+        for name in [CAPABILITIES, DEFAULT_LIST] {
+            let mut value = vec![0; XATTR_BYTES_MAX];
+            let value = value_of(lgetxattr(path, name, value.as_mut_slice()), value)?;
+            all.others.extend(value.map(|it| (name.into(), it)));
+        }
         Ok(all)
     }
 

@@ -75,8 +75,9 @@ impl Item {
                 (Body::Link(String::from_utf8(it.bytes).map_err(io::Error::other)?), it.access)
             }
         };
-        let extended =
-            matches!(body, Body::File(Some(_))).then(|| Extended::of_original(path)).transpose()?;
+        let extended = matches!(body, Body::File(Some(_)) | Body::Directory)
+            .then(|| Extended::of_original(path))
+            .transpose()?;
         Ok(Some(Self { body, access, extended }))
     }
 
@@ -167,6 +168,7 @@ impl Item {
             Body::Directory | Body::File(None) => {
                 if self.body == Body::Directory && !path.exists() {
                     fs::create_dir(path)?;
+                    attributes.give(&fs::File::open(path)?)?;
                 }
                 let file = writing::open_in_place(path, (uid, gid))?;
                 file.set_permissions(fs::Permissions::from_mode(mode))
