@@ -44,15 +44,45 @@ fn with_hint(why: &str, desired: &Instance) -> Result {
     Err(format!("{why}; see `kraken logs {} {}`", desired.node.key.name, name(desired)).into())
 }
 
-/// Whether the node of an instance enforces a unit.
-fn is_declared(beside: &Instance, unit: &str) -> bool {
+/// Whether the node of an instance is to run a unit; `None` unless it enforces that.
+fn is_to_run(beside: &Instance, unit: &str) -> Option<bool> {
     let cfg = &beside.node.cfg;
-    names(&beside.node, "units").into_iter().any(|key| {
+    names(&beside.node, "units").into_iter().find_map(|key| {
         let prefix = format!("/units/{key}/");
         let name = cfg.text(&format!("{prefix}name")).unwrap_or(key);
-        (name == unit || unit.strip_suffix(".service") == Some(name))
-            && resource::is_enforced(cfg, &prefix)
+        let is_meant = name == unit || unit.strip_suffix(".service") == Some(name);
+        (is_meant && resource::is_enforced(cfg, &prefix))
+            .then(|| cfg.text(&format!("{prefix}state")) != Some("STOP"))
     })
+}
+
+fn is_declared(beside: &Instance, unit: &str) -> bool {
+    is_to_run(beside, unit).is_some()
+}
+
+/// Says so if systemd cannot give a unit its state together with that of another declared one.
+fn contradiction(desired: &Instance, unit: &Unit) -> Option<String> {
+    let find = |properties: &[&str], runs| {
+        let mut all = properties.iter().flat_map(|it| unit.get(it).split_whitespace());
+        all.find(|it| is_to_run(desired, it) == Some(runs))
+    };
+    if !resource::is_enforced(&desired.node.cfg, desired.prefix()) {
+        None
+    } else if desired.is_present {
+        let needed = find(&["Requires", "BindsTo"], false)
+            .map(|it| format!("it requires {it}, which is declared STOP"));
+        needed.or_else(|| {
+            Some(format!(
+                "it conflicts with {}, which is declared RUN",
+                find(&["Conflicts"], true)?
+            ))
+        })
+    } else {
+        Some(format!(
+            "{}, which is declared RUN, requires it",
+            find(&["RequiredBy", "BoundBy"], true)?
+        ))
+    }
 }
 
 /// What a plan says of a unit besides its differences.
@@ -170,6 +200,7 @@ impl Units {
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
+        actual.drift.extend(contradiction(desired, unit));
         if desired.is_present && exists && actual.drift.is_empty() {
             actual.drift.extend(too_young(desired, unit).or(failed_check(desired).await));
         }
@@ -198,6 +229,7 @@ impl Units {
 
     async fn enforce(&self, desired: &Instance) -> Result {
         let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
+        contradiction(desired, &found).map_or(Ok(()), Err)?;
         let mut record = self.records.follow(desired, &found, &inputs)?;
         if found.drop_ins()? != drop_ins(desired) {
             // It may have been restarted with a drop-in that somebody has edited.

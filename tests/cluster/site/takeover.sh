@@ -246,6 +246,10 @@ daemons() {
   not on n1 systemctl is-active web old
   undo_to "$before"
   for unit in db web old; do on n1 systemctl is-active $unit; done
+  want rivals 'units: {db: {state: STOP}, web: {}}'
+  soon says 'which is declared' kraken why n1
+  on n1 systemctl is-active db web
+  undo_to "$before"
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
   says 'its drop-ins are removed' kraken set profile/one node- --plan
