@@ -9,7 +9,7 @@ use std::{
 
 pub(super) use self::checks::check_cfg;
 use self::checks::{check_labels, check_namespace, check_preconditions, invalid, kind_of};
-use super::{Change, SAFETY_LEVEL, Store, freeze, tenure};
+use super::{Change, ROLLOUT_LEVEL, SAFETY_LEVEL, Store, freeze, tenure};
 use crate::{
     model::{
         command::{OPS_MAX, Op, Refusal, Target, Txn},
@@ -23,7 +23,7 @@ use crate::{
         time::Millis,
     },
     plan::catalog::KindCatalog,
-    store::policy::{POLICIES_MAX, Policy},
+    store::policy::{POLICIES_MAX, Policy, Window},
 };
 
 pub(super) fn apply(
@@ -352,11 +352,12 @@ impl<'a> Staged<'a> {
         if !Policy::is(object) {
             return Ok(());
         }
-        Policy::read(object).map_err(|(path, why)| Refusal::Invalid {
-            object: object.key.clone(),
-            path: path.to_owned(),
-            why,
-        })?;
+        let policy = Policy::read(object)
+            .map_err(|(path, why)| invalid(&object.key, &Path::constant(path), why))?;
+        if self.store.level < ROLLOUT_LEVEL && policy.limits.windows.iter().any(Window::has_zone) {
+            let why = "a time zone needs feature level 4; upgrade all members first";
+            return Err(invalid(&object.key, &Path::constant("/windows"), why.to_owned()));
+        }
         let rules = &self.store.rules;
         let new = self.created.keys().filter(|key| key.kind == object.key.kind).count();
         if rules.policy(object.uid).is_none() && rules.policies().count() + new > POLICIES_MAX {

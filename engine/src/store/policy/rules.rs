@@ -206,7 +206,7 @@ impl Rules {
 
     /// Begins to admit intents at a moment.
     pub(crate) fn admission(&mut self, at: Millis) -> Admission<'_> {
-        let mut tally = Tally::default();
+        let mut tally = Tally::replicated();
         let mut held = BTreeSet::new();
         tally.rates(self, at);
         for opened in self.ledger.opened() {

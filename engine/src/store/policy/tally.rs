@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Policy, Stand,
+    Policy, Stand, Window,
     hold::{Hold, On},
     ledger::{Cover, Opened, RATE_SPAN_MS},
     rollout::baked_at,
@@ -26,6 +26,8 @@ pub(super) struct Tally {
     used: BTreeMap<Uid, Used>,
     /// Policies of which too much has failed, and which are about to freeze what they cover.
     braked: BTreeSet<Uid>,
+    /// Whether all members must get the same result, and so leave time zones to the leader.
+    is_replicated: bool,
 }
 
 /// What is in use under one policy.
@@ -41,6 +43,11 @@ struct Used {
 }
 
 impl Tally {
+    /// One that is used while a log entry is applied.
+    pub(super) fn replicated() -> Self {
+        Self { is_replicated: true, ..Self::default() }
+    }
+
     /// Lets nothing through under these policies.
     pub(super) fn brake(&mut self, braked: BTreeSet<Uid>) {
         self.braked = braked;
@@ -142,7 +149,9 @@ impl Tally {
                 let why = "too many failures: its objects are about to be frozen";
                 return Err(check.hold(On::MaxFailed, why.to_owned()));
             }
-            check.window()?;
+            if !(self.is_replicated && policy.limits.windows.iter().any(Window::has_zone)) {
+                check.window()?;
+            }
             check.canary()?;
             check.in_flight()?;
             check.rate()?;

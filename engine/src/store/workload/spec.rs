@@ -112,7 +112,11 @@ fn schedule(cfg: &State) -> Result<Vec<(String, Vec<Window>, usize)>, Fault> {
         let both = cfg.text(&at).zip(size(cfg, &format!("/schedule/{name}/size")));
         let (windows, size) =
             both.ok_or_else(|| fault(&at, "an entry needs both window and size"))?;
-        Ok((name.to_owned(), Window::list(windows).map_err(|why| fault(&at, why))?, size))
+        let windows = Window::list(windows).map_err(|why| fault(&at, why))?;
+        if windows.iter().any(Window::has_zone) {
+            return Err(fault(&at, "the schedule of a group is in UTC"));
+        }
+        Ok((name.to_owned(), windows, size))
     };
     names.into_iter().map(entry).collect()
 }
