@@ -666,7 +666,7 @@ former_resources() {
   before=$(revision)
   have later 'users: {kept: {shell: /bin/bash, comment: ours}}, units: {gone: {state: STOP}},
     mounts: {data: {path: /data, device: tmpfs, options: size=7m}}'
-  have later 'mounts: {swapped: {path: /swapped, device: tmpfs, type: tmpfs}}'
+  have later 'mounts: {swapped: {path: /swapped, device: tmpfs, type: tmpfs, options: size=1m}}'
   on n1 sh -ec 'usermod -s /usr/sbin/nologin kept; rm /etc/systemd/system/gone.service; systemctl daemon-reload
     umount /data; sed -i "s|.*/data.*|/disk /data none bind|" /etc/fstab; mount /data'
   says '/data is not restored*destroys the files in /swapped*no longer installed*shell stays' kraken rollback "$before" --all --plan
