@@ -17,7 +17,7 @@ use crate::{
         state::State,
         template,
     },
-    store::{Change, ROLLOUT_LEVEL, Store, policy::STAGE_INPUTS_PATH},
+    store::{Change, Store, policy::STAGE_INPUTS_PATH},
 };
 
 /// The unit that stands for the version of a secret. No Cfg has its path.
@@ -47,7 +47,10 @@ impl Store {
 
     /// Records the current version of a secret on the nodes whose files or templates have it.
     pub(in crate::store) fn pin_secret(&mut self, index: Revision, name: &Name) -> Vec<Change> {
-        let schema = self.catalog.node_schema().filter(|_| self.level >= ROLLOUT_LEVEL);
+        let schema = self
+            .catalog
+            .node_schema()
+            .filter(|it| it.rule_at(&Path::constant(inherit::SECRETS)).is_some());
         let Some((schema, secret)) = schema.zip(self.security.secrets.get(name)) else {
             return Vec::new();
         };

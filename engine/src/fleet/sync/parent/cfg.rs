@@ -97,10 +97,19 @@ impl Session {
     }
 
     /// An object with which a child of an earlier release does no harm.
-    fn guarded(&self, object: Arc<Object>) -> Arc<Object> {
+    fn guarded(&self, mut object: Arc<Object>) -> Arc<Object> {
         let is_old = self.hello.as_ref().is_some_and(|hello| hello.level < Some(SAFETY_LEVEL));
         let schema = || self.catalog.as_deref().and_then(Catalog::node_schema);
-        if is_old { guards::guard(object, schema()) } else { object }
+        if !is_old {
+            return object;
+        }
+        // Its templates would take these for values of the node.
+        for path in [inherit::CONFIRM, inherit::SECRETS] {
+            if object.cfg.get(path).is_some() {
+                Arc::make_mut(&mut object).cfg.put(path, None);
+            }
+        }
+        guards::guard(object, schema())
     }
 
     /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes
