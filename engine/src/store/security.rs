@@ -105,7 +105,9 @@ impl Store {
                 next.restore_secret(name, *version)?;
             }
         }
-        if let Some(name) = operation.written_secret().filter(|_| self.stages_any_inputs()) {
+        let deleted = if let Operation::Secret(name, None) = operation { Some(name) } else { None };
+        let name = operation.written_secret().or(deleted);
+        if let Some(name) = name.filter(|_| self.stages_any_inputs()) {
             let replaced = self.security.secrets.get(name).cloned();
             next.other_versions.extend(replaced.map(|it| ((name.clone(), it.version), it)));
         }
@@ -342,9 +344,6 @@ impl Security {
             return Err(conflict(format!(
                 "{name} or the root key has changed meanwhile; try again"
             )));
-        }
-        if secret.is_none() {
-            self.retain_other_versions(|it, _| it != name);
         }
         put("secret", &mut self.secrets, name, secret.cloned().map(Arc::new))?;
         if self.secrets.values().map(|held| held.sealed.len()).sum::<usize>() > SECRETS_BYTES_MAX {

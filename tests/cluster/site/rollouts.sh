@@ -245,6 +245,18 @@ staged_secrets() {
   printf six | kraken secret set db --now
   converged 'n[1-3]'
   all_hold six n1 n2 n3
+
+  # Also the first version of a secret that was deleted is staged, and can be undone.
+  kraken secret delete db
+  printf seven | kraken secret set db
+  fails Paused kraken rollout status --wait
+  all_hold seven n1
+  rm "n2/$FILES/key"
+  soon test -e "n2/$FILES/key"
+  all_hold six n2 n3
+  kraken rollout undo
+  converged 'n[1-3]'
+  all_hold six n1 n2 n3
 }
 
 rollout_permissions() {

@@ -213,6 +213,12 @@ impl Security {
         others.chain(self.secrets.get(name).map(|it| it.version)).max().unwrap_or_default() + 1
     }
 
+    /// The last version of a deleted secret, if it is kept.
+    pub(crate) fn deleted_version(&self, name: &Name) -> Option<u64> {
+        let kept = self.other_versions.keys().filter(|it| it.0 == *name).map(|it| it.1);
+        kept.max().filter(|_| !self.secrets.contains_key(name))
+    }
+
     /// One version of a secret.
     pub fn secret_version(&self, name: &Name, version: u64) -> Option<&Arc<Secret>> {
         let current = self.secrets.get(name).filter(|it| it.version == version);

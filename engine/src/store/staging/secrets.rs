@@ -13,6 +13,7 @@ use crate::{
         manifest::NODE_KIND,
         object::Object,
         path::Path,
+        schema::Schema,
         security::{Pin, Secret},
         state::State,
         template,
@@ -45,6 +46,33 @@ impl Store {
         })
     }
 
+    /// A test of whether the files or templates of a node have a secret. It reads each profile once.
+    fn secret_use<'a>(
+        &'a self,
+        schema: &'a Schema,
+        name: &'a Name,
+    ) -> impl FnMut(&'a Object) -> bool {
+        let has_it =
+            move |cfg: &State| template::secrets_of(schema, cfg).iter().any(|it| it.1 == *name);
+        let mut profiles = BTreeMap::new();
+        move |node| {
+            let mut inherits = |id| {
+                *profiles.entry(id).or_insert_with(|| {
+                    self.profiles.version(id).is_some_and(|it| has_it(&it.values))
+                })
+            };
+            has_it(&node.cfg) || node.cfg.texts(inherit::PROFILES).any(&mut inherits)
+        }
+    }
+
+    /// Whether a deleted secret is still in use, so that setting it again is a change to stage.
+    fn is_missed(&self, name: &Name) -> bool {
+        self.catalog.node_schema().filter(|_| self.stages_any_inputs()).is_some_and(|schema| {
+            let mut uses = self.secret_use(schema, name);
+            self.of_kind(NODE_KIND).any(|it| uses(it))
+        })
+    }
+
     /// Records the current version of a secret on the nodes whose files or templates have it.
     pub(in crate::store) fn pin_secret(&mut self, index: Revision, name: &Name) -> Vec<Change> {
         let schema = self
@@ -54,16 +82,10 @@ impl Store {
         let Some((schema, secret)) = schema.zip(self.security.secrets.get(name)) else {
             return Vec::new();
         };
-        let has_it = |cfg: &State| template::secrets_of(schema, cfg).iter().any(|it| it.1 == *name);
-        let (mut profiles, mut touched) = (BTreeMap::new(), BTreeMap::new());
+        let (mut uses, mut touched) = (self.secret_use(schema, name), BTreeMap::new());
         for node in self.of_kind(NODE_KIND).filter(|it| !it.deleting) {
             let held = self.staging.held.get(&node.uid);
-            let mut inherits = |id| {
-                *profiles.entry(id).or_insert_with(|| {
-                    self.profiles.version(id).is_some_and(|it| has_it(&it.values))
-                })
-            };
-            let is_user = has_it(&node.cfg) || node.cfg.texts(inherit::PROFILES).any(&mut inherits);
+            let is_user = uses(node);
             let new = Pin { name: name.as_str(), version: secret.version, since: index };
             // After an undo, a node that never got the other version has nothing to do.
             let kept = held.map(|it| Pin::of(&it.cfg, name.as_str()));
@@ -76,6 +98,7 @@ impl Store {
                 touched.insert(node.uid, Some(rewritten(node, index, cfg)));
             }
         }
+        drop(uses);
         self.lay(touched)
     }
 
@@ -123,7 +146,10 @@ impl Store {
         let security = &self.security;
         let is_used = |name: &Name, version: u64| {
             used.contains(&(name.as_str(), version))
-                || security.secrets.get(name).is_some_and(|it| it.version < version)
+                || match security.secrets.get(name) {
+                    Some(current) => current.version < version,
+                    None => security.deleted_version(name) == Some(version) && self.is_missed(name),
+                }
         };
         if !security.other_versions.keys().all(|it| is_used(&it.0, it.1)) {
             let mut next = (**security).clone();

@@ -31,7 +31,10 @@ impl<'a> Write<'a> {
             _ => None,
         };
         let name = operation.and_then(Operation::written_secret);
-        let secret = name.map(|it| (it, store.security.secrets.get(it).map(|it| it.version)));
+        let secret = name.map(|name| {
+            let current = store.security.secrets.get(name).map(|it| it.version);
+            (name, current.or_else(|| store.security.deleted_version(name)))
+        });
         let is_urgent = matches!(operation, Some(Operation::SecretNow(..)))
             || proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now));
         Self { proposal, undone, is_urgent, secret }
