@@ -53,15 +53,6 @@ fn entry(point: &Instance, listed: Option<&Entry>, mount: Option<&Mount>) -> Res
         point.text("type").or(listed.filter(|it| it.device == device).map(|it| &*it.fs_type));
     let mounted = mount.map(options::reported);
     let options = point.text("options").or(listed.map(|it| &*it.options)).or(mounted.as_deref());
-    if point.text("options").is_none()
-        && options.is_some_and(options::is_bind)
-        && !device.starts_with('/')
-    {
-        return Err(format!(
-            "{FSTAB} has a bind mount there, which {device} cannot be; set options"
-        )
-        .into());
-    }
     let [device, fs_type, options] =
         [device, fs_type.unwrap_or("auto"), options.unwrap_or("defaults")].map(str::to_owned);
     Ok(Entry { device, fs_type, options })
@@ -289,6 +280,14 @@ impl MountPoints {
             .is_present
             .then(|| entry(point, listed.as_ref(), current.as_ref()))
             .transpose()?;
+        if let Some(Entry { device, options, .. }) = &wanted
+            && point.text("options").is_none()
+            && options::is_bind(options)
+            && !device.starts_with('/')
+        {
+            let why = format!("{FSTAB} has a bind mount there, which {device} cannot be");
+            return Err(format!("{why}; set options").into());
+        }
         match (current, &wanted) {
             (None, None) => {}
             (None, Some(wanted)) => mount(path, wanted).await?,
