@@ -175,6 +175,8 @@ impl Resources {
             if cfg != resource.cfg || !keeps_goals {
                 resource.goal = kind.schema.goal(&cfg, node.deleting).into_iter().collect();
                 resource.has_converged &= cfg == resource.cfg;
+                // This is news even if the revision is the same.
+                resource.inputs = 0;
                 (resource.of, resource.cfg, resource.pending_since) = (of.clone(), cfg, None);
             }
             self.all.insert(key, resource);
