@@ -91,7 +91,7 @@ pub(crate) async fn answer(
         resources::describe(&store, &plan, &answered, &mut moves);
         let unrenderable = resources::unrenderable(&plan);
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
-        Ok(Foreseen { moves, plan, declares, unrenderable, warnings })
+        Ok(Foreseen { moves, plan, declares, unrenderable, warnings, is_urgent: scope.is_urgent })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
@@ -109,8 +109,11 @@ pub(crate) async fn answer(
     let view = move || {
         memory::check_response(foreseen.plan.objects.footprint())?;
         let (outlook, plan) = (outlook(&foreseen), foreseen.plan);
-        let objects =
-            plan.objects.iter().map(|one| planned(one, &plan.forecast, &foreseen.moves)).collect();
+        let objects = plan
+            .objects
+            .iter()
+            .map(|one| planned(one, &plan.forecast, &foreseen.moves, foreseen.is_urgent))
+            .collect();
         let reply = DryRun { revision: revision.get(), objects, outlook };
         json(&Warned { reply, warnings: foreseen.warnings })
     };
@@ -124,6 +127,8 @@ struct Foreseen {
     declares: Vec<Declares>,
     unrenderable: Vec<String>,
     warnings: Vec<String>,
+    /// Whether the write skips the stages.
+    is_urgent: bool,
 }
 
 /// How far planning is, and whether anybody still wants to know.
@@ -213,6 +218,7 @@ impl Lines {
                 &object,
                 &plan.forecast,
                 &foreseen.moves,
+                foreseen.is_urgent,
             ))))?;
         }
         let reply = Line::End { revision: revision.get(), outlook };
@@ -251,7 +257,7 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
     }
 }
 
-fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Planned {
+fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves, is_urgent: bool) -> Planned {
     let ObjectChange { before, object, removed, owners, .. } = change;
     let after = Some(&**object).filter(|_| !removed);
     let Alteration { mut paths, labels, .. } = Alteration::between(before.as_deref(), after);
@@ -276,7 +282,8 @@ fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves) -> Planned
         },
         wave: forecast.wave_of.get(&object.uid).map(|wave| wave + 1),
         held: frozen.or(hold).or_else(|| {
-            Some(format!("until its turn under policy {}", object.cfg.text(inherit::HELD_BY)?))
+            let policy = object.cfg.text(inherit::HELD_BY).filter(|_| !is_urgent)?;
+            Some(format!("until its turn under policy {policy}"))
         }),
     }
 }

@@ -34,8 +34,8 @@ impl Store {
     /// Why the nodes of a policy wait for an operator, if they do. `is_meant` chooses among them.
     pub fn rollout_obstacle(&self, policy: Uid, is_meant: impl Fn(Uid) -> bool) -> Option<String> {
         let rollout = self.staging.rollouts.get(&policy)?;
-        let awaited =
-            || rollout.changes.iter().filter(|it| it.waiting.iter().any(|it| is_meant(*it)));
+        let open = || rollout.changes.iter().filter(|it| !it.is_exempt());
+        let awaited = || open().filter(|it| it.waiting.iter().any(|it| is_meant(*it)));
         awaited().next()?;
         let paused =
             || rollout.is_paused.then(|| "an operator has paused it; resume it".to_owned());

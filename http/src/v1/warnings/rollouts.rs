@@ -15,7 +15,10 @@ fn is_held(node: &Object) -> bool {
 pub(super) fn held(write: &Write<'_>, report: &mut Report) {
     let is_changed = |uid: Uid| {
         let [old, new] = [write.before, write.after].map(|it| it.object(uid));
-        old.zip(new).is_some_and(|it| it.0.revision != it.1.revision)
+        old.zip(new).is_some_and(|(old, new)| {
+            let has_passed = || write.before.enforced(old).cfg != write.after.enforced(new).cfg;
+            old.revision != new.revision && !(write.scope.is_urgent && has_passed())
+        })
     };
     for policy in write.after.governors() {
         if let Some(why) = write.after.rollout_obstacle(policy.uid, is_changed) {

@@ -34,6 +34,8 @@ pub(crate) struct Scope {
     pub(super) unset: BTreeSet<(Name, Path)>,
     /// Whether it is a rollback or an undo.
     pub(super) is_undo: bool,
+    /// Whether it skips the stages.
+    pub(crate) is_urgent: bool,
     /// The voting members; empty if the command cannot disrupt one.
     pub(super) voters: BTreeSet<Name>,
 }
@@ -70,7 +72,8 @@ impl Scope {
                     scope.add(Target::One(object.clone()));
                 }
                 Op::Undo { .. } => scope.is_undo = true,
-                Op::Now | Op::Remove { .. } | Op::Release { .. } => {}
+                Op::Now => scope.is_urgent = true,
+                Op::Remove { .. } | Op::Release { .. } => {}
             }
         }
         scope
