@@ -202,6 +202,16 @@ async fn an_urgent_write_passes_a_stopped_rollout_and_a_mass_removal_waits() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_cannot_connect_restores_its_files() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "self_return").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_undo_of_a_mistyped_label_keeps_other_writes() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "crossed_writes").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn secrets_are_pushed_staged_and_undone() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "staged_secrets").await
 }

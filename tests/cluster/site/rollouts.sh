@@ -184,7 +184,8 @@ urgent_writes() {
   app bad /no/such/program
   soon says 'Stopped*reverted' kraken rollout status
   says 'holds back this write*was reverted' kraken set n3 files/late/{state=PRESENT,content=late}
-  kraken set n2 files/own/{state=PRESENT,content=urgent} --now
+  not says 'h[eo]ld' kraken set n2 files/own/{state=PRESENT,content=urgent} --now --plan
+  not says 'holds back' kraken set n2 files/own/{state=PRESENT,content=urgent} --now
   kraken apply --now -f - <<<'{kind: profile, name: keys, cfg: {selector: role=app, node: {files: {key: {content: new}}}}}'
   for node in n1 n2 n3; do soon holds $node key new; done
   holds n2 own urgent
@@ -257,6 +258,43 @@ staged_secrets() {
   kraken rollout undo
   converged 'n[1-3]'
   all_hold six n1 n2 n3
+}
+
+# A frozen member stands in for a firewall. The policy leaves the return to the node.
+self_return() {
+  local member
+  for member in $(pgrep -f 'server --config m1.toml'); do [[ /proc/$member/cwd -ef . ]] && break; done
+  [[ /proc/$member/cwd -ef . ]]
+  staged 'canary: 1 pause, confirmWithin: 5s'
+  app bad 'exec sleep 300' "new: {content: ours, path: '$PWD/\${node.name}.new'}"
+  soon holds n1 conf bad
+  soon test -e n1.new
+  kill -STOP "$member"
+  soon test ! -e n1.new
+  soon holds n1 conf good
+  kill -CONT "$member"
+  soon says 'Stopped*returned to its previous state' kraken rollout status
+  others_hold good
+  kraken rollout undo
+  kraken rollout status --wait
+}
+
+# One operator mistypes a label while another edits the profile.
+crossed_writes() {
+  staged 'canary: 1 pause, maxRemoved: 1'
+  app one 'exec sleep 300'
+  soon holds n1 conf one
+  kraken label 'n[2-3]' role=typo
+  app two 'exec sleep 300'
+  soon says 'takes resources from 2 nodes' kraken rollout status
+  kraken rollout undo
+  says two kraken get profile app -o yaml
+  soon not says 'takes resources' kraken rollout status
+  others_hold good
+  kraken set policy/app canary='1 1s'
+  kraken rollout resume
+  converged 'n[1-3]'
+  others_hold two
 }
 
 rollout_permissions() {

@@ -25,7 +25,9 @@ use super::{
 use crate::{
     model::{
         id::{Name, Revision, Uid},
-        inherit, resource,
+        inherit,
+        object::Object,
+        resource,
     },
     store::{Change, Store},
 };
@@ -184,6 +186,11 @@ impl<'a> Recorder<'a> {
             let both = store.staging.held.get(*uid).zip(store.object(**uid));
             let mut pending = both.map(|(old, new)| store.units(old, new)).unwrap_or_default();
             pending.retain(|it| undone.has_path(&it.0) && !is_context(&it.0));
+            // A tombstone repeats the identity of what the undo takes back.
+            if let Some(node) = both.filter(|_| !pending.is_empty()).map(|it| store.effective(it.1))
+            {
+                pending.retain(|it| !is_undo_mark(&node, it));
+            }
             units.extend(pending.iter().cloned());
             !pending.is_empty()
                 && !undone.exposed.contains_key(*uid)
@@ -191,11 +198,12 @@ impl<'a> Recorder<'a> {
         };
         let waiting: imbl::OrdSet<Uid> =
             undone.waiting.iter().filter(&mut still_waits).copied().collect();
-        (undone.is_staged() && !waiting.is_empty()).then(|| StagedChange {
-            waiting,
-            units: Arc::new(units),
-            ..undone.clone()
-        })
+        let has_no_removal_left = undone.removes > 0 && units.iter().all(|it| it.2);
+        let mut rest = StagedChange { waiting, units: Arc::new(units), ..undone.clone() };
+        if has_no_removal_left {
+            (rest.removes, rest.progress) = <_>::default();
+        }
+        (rest.is_staged() && !rest.waiting.is_empty()).then_some(rest)
     }
 
     /// Whether an undo uncovers other values on a node that never had what it takes back.
@@ -207,14 +215,8 @@ impl<'a> Recorder<'a> {
         };
         let node =
             change.waiting.iter().find(|it| never_had(it)).and_then(|it| self.store.object(*it));
-        node.map(|it| self.store.effective(it)).is_some_and(|node| {
-            let is_mark = |path: &str| {
-                resource::split(path).is_some_and(|(prefix, key)| {
-                    key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
-                })
-            };
-            !change.units.iter().all(|it| is_mark(it.0.as_str()))
-        })
+        let node = node.map(|it| self.store.effective(it));
+        node.is_some_and(|node| !change.units.iter().all(|it| is_undo_mark(&node, it)))
     }
 
     /// Whether a node gets a value of its own that another node of a change has.
@@ -301,8 +303,11 @@ impl<'a> Recorder<'a> {
         // A new selector takes a value from nodes, and the next one may bring it back.
         let is_deselected =
             |it: &Unit| it.2 && it.1.iter().any(|it| self.changes_profile(it, "/selector"));
+        // A new version of a profile says nothing about nodes that are to lose that profile.
+        let is_apart = !old.waiting.is_empty()
+            && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
         let is_replaced = |unit: &Unit| {
-            self.replaces(unit)
+            self.replaces(unit) && (unit.2 || !is_apart)
                 || has_all
                     && !is_context(&unit.0)
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
@@ -400,6 +405,13 @@ impl<'a> Recorder<'a> {
             self.changes.iter().filter(is_part).map(|it| (it.object().key.clone(), Edit::of(it)));
         edits.filter(|it| !it.1.is_empty()).collect()
     }
+}
+
+/// Whether a unit only tells a node what to restore.
+fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
+    resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
+        key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
+    })
 }
 
 /// A correction goes first to the nodes that have the earlier version, and reverts to before that.
