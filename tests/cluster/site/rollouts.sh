@@ -263,8 +263,7 @@ staged_secrets() {
 # A frozen member stands in for a firewall. The policy leaves the return to the node.
 self_return() {
   local member
-  for member in $(pgrep -f 'server --config m1.toml'); do [[ /proc/$member/cwd -ef . ]] && break; done
-  [[ /proc/$member/cwd -ef . ]]
+  member=$(pgrep -f "server --exit-with-parent --config $PWD/m1/")
   staged 'canary: 1 pause, confirmWithin: 5s'
   app bad 'exec sleep 300' "new: {content: ours, path: '$PWD/\${node.name}.new'}"
   soon holds n1 conf bad

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Most distinct changes of one write that are proven one by one. The largest are chosen.
-const CHANGES_OF_WRITE_MAX: usize = 64;
+pub(super) const CHANGES_OF_WRITE_MAX: usize = 64;
 
 /// What a write does to one node.
 pub(super) struct Difference {

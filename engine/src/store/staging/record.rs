@@ -18,7 +18,7 @@ use std::{
 use super::{
     Ending, Governor, Rollout, StagedChange, Trial, Write,
     change::{Kind, Loss, Unit},
-    difference::{Difference, distinct, is_context, paths, resource_of},
+    difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
     undo::{self, Edit, Edits},
 };
@@ -156,11 +156,16 @@ impl<'a> Recorder<'a> {
             change.write = write;
         }
         rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
+        let is_whole = |it: &StagedChange| it.kind == Kind::Whole;
+        // All changes together uncover nothing if none of them does.
+        let is_plain_undo = is_undo
+            && new.len() <= CHANGES_OF_WRITE_MAX
+            && new.iter().all(|it| is_whole(it) || !self.uncovers(it, ended));
         for change in &mut new {
             change.write = write;
             if self.write.is_urgent {
                 (change.kind, change.proven) = (Kind::Urgent, BTreeMap::new());
-            } else if is_undo && !self.uncovers(change, ended) {
+            } else if is_plain_undo || is_undo && !self.uncovers(change, ended) {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }
@@ -307,7 +312,7 @@ impl<'a> Recorder<'a> {
         let is_apart = !old.waiting.is_empty()
             && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
         let is_replaced = |unit: &Unit| {
-            self.replaces(unit) && (unit.2 || !is_apart)
+            self.replaces(unit) && !is_apart
                 || has_all
                     && !is_context(&unit.0)
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
