@@ -289,8 +289,7 @@ crossed_writes() {
   kraken rollout undo
   says two kraken get profile app -o yaml
   soon not says 'takes resources' kraken rollout status
-  others_hold good
-  kraken set policy/app canary='1 1s'
+  fails Paused kraken rollout status --wait
   kraken rollout resume
   converged 'n[1-3]'
   others_hold two
