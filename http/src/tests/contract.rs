@@ -451,6 +451,8 @@ async fn ask_site(contract: &mut Contract) {
         ("GET /v1/rollouts", none.clone()),
         ("POST /v1/rollouts/p/pause", none.clone()),
         ("POST /v1/rollouts/p/resume", none.clone()),
+        ("POST /v1/rollouts/p/retry", none.clone()),
+        ("GET /v1/rollouts/p/history", none.clone()),
         ("POST /v1/rollouts/p/undo", none),
     ] {
         contract.ask(&fixture, line, &body, 200).await;
