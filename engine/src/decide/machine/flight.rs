@@ -37,6 +37,8 @@ pub struct Flight {
     pub(super) recall: Option<Recall>,
     /// The object is frozen: the attempt is left alone until it ends, or its deadline passes.
     pub(super) frozen: bool,
+    /// Its resource has got other settings, about which a failure says nothing.
+    pub(super) is_outdated: bool,
     /// The node to which it was handed.
     pub(super) host: Option<Name>,
     /// How far it is, in the words of its module, and when that was told.
@@ -132,6 +134,7 @@ impl Flight {
             arrived_at: None,
             recall: None,
             frozen: false,
+            is_outdated: false,
             host: None,
             said: None,
             instance,

@@ -187,7 +187,8 @@ impl Machine {
         if flight.has_arrived(subject) {
             return self.step_done(flight, subject, scope);
         }
-        if subject.object.frozen.is_some() || !self.is_wanted(flight, subject, scope) {
+        let is_excused = subject.object.frozen.is_some() || flight.is_outdated;
+        if is_excused || !self.is_wanted(flight, subject, scope) {
             return self.uncounted(flight, subject, scope);
         }
         match failure {

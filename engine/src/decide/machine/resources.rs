@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Attempted, Machine, Scope, tombstones};
+use super::{Attempted, Machine, Phase, Scope, tombstones};
 use crate::{
     model::{
         dsc::Dsc,
@@ -177,6 +177,11 @@ impl Resources {
                 resource.has_converged &= cfg == resource.cfg;
                 // This is news even if the revision is the same.
                 resource.inputs = 0;
+                if let Some(Phase::InFlight(flight)) =
+                    resource.machine.as_mut().map(|it| &mut it.phase)
+                {
+                    flight.is_outdated |= cfg != resource.cfg;
+                }
                 (resource.of, resource.cfg, resource.pending_since) = (of.clone(), cfg, None);
             }
             self.all.insert(key, resource);

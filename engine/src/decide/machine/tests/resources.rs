@@ -169,6 +169,21 @@ fn withheld_resources_are_applied_when_they_arrive_at_the_same_revision() {
     assert!((0..FILES).all(|n| world.is_converged(n)));
 }
 
+#[test]
+fn the_failure_of_earlier_settings_is_not_held_against_new_ones() {
+    for (changed, is_retried_at_once) in [(0, true), (1, false)] {
+        let mut world = World::new();
+        world.observe(0, "b");
+        world.decide(None);
+        world.node.cfg.put(&format!("/files/{changed}/content"), Some("new".into()));
+        world.freeze(false);
+        world.decide(None);
+        assert!(world.running.contains_key(&0));
+        world.end(0, false);
+        assert_eq!(world.running.contains_key(&0), is_retried_at_once);
+    }
+}
+
 proptest! {
     #[test]
     fn resources_keep_their_order_and_a_hanging_one_holds_up_no_other(
