@@ -5,7 +5,7 @@
 //! | that no policy selects any more | at once |
 //! | that is frozen, or disconnected without a desired power state | later |
 //! | that waits for a reverted change | after `retry` or a new version |
-//! | that is failing on a change under way, or on an earlier version of it | at once, unless `maxRemoved` holds it |
+//! | that is failing on a change under way or its earlier version | at once, within `maxRemoved` |
 //! | that waits only for a write with `--now` | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |

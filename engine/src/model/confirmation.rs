@@ -76,7 +76,8 @@ pub(crate) fn qualify(status: Status, cfg: &State, dsc: &Dsc) -> Status {
     let (phase, reason) = match Confirmation::of(cfg, dsc) {
         Some(Confirmation::Returned) => (
             PhaseName::Stuck,
-            "it could not open a new connection after the change, and has returned to its previous state",
+            "it could not open a new connection after the change, and has returned to its \
+             previous state",
         ),
         Some(Confirmation::Pending) if status.phase == PhaseName::Converged => {
             (PhaseName::Waiting, "it has yet to open a new connection to a parent after the change")

@@ -22,7 +22,8 @@ use crate::model::{
 };
 
 /// The key of a file that holds a digest of its template's inputs, then the labels that it may
-/// read and the versions of its secrets. It is part of the file's spec, so the file is outdated when an input changes.
+/// read and the versions of its secrets. It is part of the file's spec, so the file is
+/// outdated when an input changes.
 pub const CONTEXT: &str = "context";
 
 /// What `nodes()` exposes of a node.

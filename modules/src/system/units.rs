@@ -303,7 +303,9 @@ impl Units {
                 None => "start",
                 Some(service) if is_declared(desired, service) => "restart",
                 Some(service) => {
-                    return Err(format!("systemd starts no socket whose service is running; stop {service}, or declare it too so that both are restarted").into());
+                    let why = "systemd starts no socket whose service is running";
+                    let remedy = "declare it too so that both are restarted";
+                    return Err(format!("{why}; stop {service}, or {remedy}").into());
                 }
             },
             (Some(how), _) => command(how),

@@ -5,7 +5,7 @@
 //! | any | a Cfg without a mark | keeps it as its proven one |
 //! | any | a Cfg with a new mark | enforces it, and starts its timer |
 //! | is on trial | a new connection after it has converged | is confirmed, and restarts its timer |
-//! | is on trial | no new connection for the time of its mark | returns, unless it is frozen or only observed |
+//! | is on trial | no new connection in its mark's time | returns, unless frozen or only observed |
 //! | has returned | the same mark again, also after a restart | stays on its proven Cfg |
 
 use std::sync::Arc;

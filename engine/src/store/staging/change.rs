@@ -120,8 +120,8 @@ impl StagedChange {
             && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
     }
 
-    /// How likely it has broken a node: whether it has the resource that failed, and the revision at
-    /// which the latest such node got it.
+    /// How likely it has broken a node: whether it has the resource that failed, and the revision
+    /// at which the latest such node got it.
     pub(crate) fn blame(&self) -> Option<(bool, Revision)> {
         let keys = LazyCell::new(|| {
             self.units.iter().filter_map(|it| it.0.segments().nth(1)).collect::<BTreeSet<&str>>()

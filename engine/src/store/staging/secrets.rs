@@ -46,7 +46,7 @@ impl Store {
         })
     }
 
-    /// A test of whether the files or templates of a node have a secret. It reads each profile once.
+    /// Tests whether the files or templates of a node have a secret. It reads each profile once.
     fn secret_use<'a>(
         &'a self,
         schema: &'a Schema,

@@ -58,7 +58,8 @@ impl Core {
             _ if !self.has_left_earlier(target) => return None,
             _ if actual.exists && self.ledger.is_removed(identity) => {
                 return Some(format!(
-                    "{identity} is not restored, because it has been made anew since Kraken removed it"
+                    "{identity} is not restored, because it has been made anew since Kraken \
+                     removed it"
                 ));
             }
             Some(why) if is_switched => why,
