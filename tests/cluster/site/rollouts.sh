@@ -22,7 +22,7 @@ reverts() {
   soon holds n1 old mine
   soon test ! -e "n1/$FILES/new"
   others_hold good
-  says 'policy app is Stopped; the change was reverted after it failed on n1' kraken events --type rollout
+  soon says 'policy app is Stopped; the change was reverted after it failed on n1' kraken events --type rollout
   says 'kraken_rollout_state{policy="app",state="Stopped"} 1' kraken_metrics
   says 'nothing to change' app bad 'sleep 3; exit 1' 'old: {content: ours}, new: {content: ours}'
 
@@ -264,7 +264,7 @@ staged_secrets() {
 self_return() {
   local member
   member=$(pgrep -f "server --exit-with-parent --config $PWD/m1/")
-  staged 'canary: 1 pause, confirmWithin: 5s'
+  staged 'canary: 1 10m, confirmWithin: 5s'
   app bad 'exec sleep 300' "new: {content: ours, path: '$PWD/\${node.name}.new'}"
   soon holds n1 conf bad
   soon test -e n1.new
