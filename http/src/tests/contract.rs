@@ -451,12 +451,13 @@ async fn ask_site(contract: &mut Contract) {
         ("GET /v1/rollouts", none.clone()),
         ("POST /v1/rollouts/p/pause", none.clone()),
         ("POST /v1/rollouts/p/resume", none.clone()),
-        ("POST /v1/rollouts/p/retry", none.clone()),
         ("GET /v1/rollouts/p/history", none.clone()),
-        ("POST /v1/rollouts/p/undo", none),
+        ("POST /v1/rollouts/p/undo", none.clone()),
     ] {
         contract.ask(&fixture, line, &body, 200).await;
     }
+    fixture.quorum.apply(&proposal(Command::Raise { level: 4 }));
+    contract.ask(&fixture, "POST /v1/rollouts/p/retry", &none, 200).await;
 }
 
 /// What takes an issuer or a second machine; `tests/cluster` has them.
