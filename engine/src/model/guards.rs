@@ -113,7 +113,7 @@ pub(crate) fn guard(object: Arc<Object>, schema: Option<&Schema>) -> Arc<Object>
     object
 }
 
-/// Undoes [`guard`].
+/// Undoes `guard`.
 pub fn unguard(mut object: Arc<Object>) -> Arc<Object> {
     if object.frozen.as_ref().is_some_and(|it| it.scope == GUARDS) {
         Arc::make_mut(&mut object).frozen = None;
