@@ -38,6 +38,8 @@ use crate::{
 
 /// How long a reply is waited for.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Why a request is not delivered to a node that would not understand it.
+pub(crate) const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
 /// How often a request is forwarded at most.
 const FORWARDS_MAX: u32 = 16;
 
@@ -144,9 +146,7 @@ impl Shell {
                 (child.writer.clone(), child.count)
             });
         let Some((writer, number)) = registered else {
-            return ShellReply::Unreachable(
-                "its agent, or a node on the way, needs an upgrade".to_owned(),
-            );
+            return ShellReply::Unreachable(NEEDS_UPGRADE.to_owned());
         };
         let frame = Frame::Shell(number, Box::new(ShellCall { hops: call.hops + 1, ..call }));
         let exchange = async {

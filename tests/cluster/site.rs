@@ -192,6 +192,11 @@ async fn a_canary_that_is_lost_with_the_leader_stops_its_rollout() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_canary_that_breaks_after_its_last_poll_does_not_pass() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "late_damage").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_failed_check_stops_a_change_until_it_is_retried() -> Result<()> {
     on_a_fleet(behind_a_relay(1), "checks").await
 }

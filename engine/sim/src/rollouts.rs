@@ -10,7 +10,7 @@ mod tests;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use kraken_engine::{
-    decide::staging::{Facts, next_step},
+    decide::staging::{Checked, DueCheck, Facts, decide},
     model::{
         command::{Command, Op, Outcome, Proposal, Txn},
         id::{Revision, Term, Uid},
@@ -69,6 +69,8 @@ struct World {
     /// When the leader began to watch. It is blind until then.
     watched_since: u64,
     machines: BTreeMap<Uid, Machine>,
+    /// The answers to the leader's last questions.
+    checks: BTreeMap<(Uid, Uid), Checked>,
     judge: Judge,
 }
 
@@ -108,7 +110,7 @@ fn millis(seconds: u64) -> Millis {
 
 impl World {
     fn new(rules: Rules) -> Result<Self, String> {
-        let (machines, judge) = <_>::default();
+        let (machines, checks, judge) = <_>::default();
         let mut world = Self {
             rules,
             store: Store::new(),
@@ -116,6 +118,7 @@ impl World {
             now: 0,
             watched_since: 0,
             machines,
+            checks,
             judge,
         };
         let things = ResourceType::new("things").setting("version", Setting::text("What runs."));
@@ -141,6 +144,13 @@ impl World {
         self.apply(Command::Txn(Txn { ops, ..Txn::default() }))
     }
 
+    fn answer(&self, due: &DueCheck) -> Option<((Uid, Uid), Checked)> {
+        let machine = self.machines.get(&due.key.1).filter(|it| it.cut_since.is_none())?;
+        let differing = machine.crashed_at.map(|_| "things/a".to_owned());
+        let comparison = due.comparison.as_ref().map(|it| (it.0, differing));
+        Some((due.key, Checked { revision: due.revision, result: Ok(()), comparison }))
+    }
+
     /// Lets seconds pass. In each, the machines work and the leader decides.
     fn pass(&mut self, seconds: u64) -> Result<(), String> {
         for _ in 0..seconds {
@@ -156,15 +166,11 @@ impl World {
                 self.machines.iter().map(|(uid, it)| (*uid, Arc::clone(&it.reported))).collect();
             for _ in (0..3).filter(|_| is_led) {
                 let (now, watched_since) = (millis(self.now), millis(self.watched_since));
-                let Some(step) = next_step(Facts {
-                    store: &self.store,
-                    seen: &seen,
-                    checks: &BTreeMap::new(),
-                    now,
-                    watched_since,
-                }) else {
-                    break;
-                };
+                let (store, checks, mut due) = (&self.store, &self.checks, Vec::new());
+                let facts = Facts { store, seen: &seen, checks, now, watched_since };
+                let step = decide(facts, |it| due.extend(it.checks().cloned()));
+                self.checks = due.iter().filter_map(|it| self.answer(it)).collect();
+                let Some(step) = step else { break };
                 self.apply(Command::Advance(Box::new(step)))?;
             }
         }

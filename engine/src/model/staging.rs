@@ -81,6 +81,8 @@ pub struct Steady {
     pub session: u64,
     /// The revision that its status is about.
     pub revision: Revision,
+    /// When its resources were last compared with the machine for a rollout, and did not differ.
+    pub compared_at: Millis,
 }
 
 /// How far a rollout is.

@@ -126,6 +126,19 @@ second_sources() {
   holds n3 word old
 }
 
+# The type polls too seldom to notice by itself that its resource breaks during the bake.
+late_damage() {
+  kraken module new rules --resource --lang python
+  sed -i 's/^resource:/&\n  pollMs: 3600000/' rules/module.yaml
+  kraken module add rules
+  staged 'canary: 1 8s'
+  kraken set profile/app node/rules/one/text=new
+  soon says Baking kraken rollout status
+  echo broken >n1/data/modules/rules/one
+  fails 'Stopped*n1: rules/one differs after the bake' kraken rollout status --wait
+  [[ ! -e n2/data/modules/rules/one ]]
+}
+
 canary_bakes() {
   staged 'canary: 1 25s'
   app new 'exec sleep 300'

@@ -1,4 +1,4 @@
-//! Runs the checks of policies on the nodes that have a change.
+//! Tests the nodes that have a change: runs the checks of policies, and compares resources.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,6 +10,7 @@ use kraken_engine::{
     decide::staging::{Checked, DueCheck},
     model::{
         id::{Name, Uid},
+        resource::inspection::{Inspected, Inspection},
         shell::{ShellReply, ShellRequest},
         time::whole_ms,
     },
@@ -19,7 +20,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::shell::Shell;
+use crate::shell::{NEEDS_UPGRADE, Shell};
 
 /// Most checks that run at the same time.
 const RUNNING_MAX: usize = 64;
@@ -58,7 +59,7 @@ impl Checks {
         self.ended.retain(|key, _| keys.contains(key));
         self.results.retain(|key, _| keys.contains(key));
         due.retain(|it| self.ended.get(&it.key).is_none_or(|at| at.elapsed() >= it.interval));
-        due.sort_by_key(|it| self.ended.get(&it.key).copied());
+        due.sort_by_key(|it| (self.ended.get(&it.key).copied(), it.comparison.is_none()));
         for check in due {
             if self.running.len() < RUNNING_MAX && self.running.insert(check.key) {
                 let shell = shell.clone();
@@ -83,7 +84,28 @@ async fn run(shell: &Shell, check: &DueCheck) -> Option<Checked> {
             break;
         }
     }
-    Some(Checked { revision: check.revision, result })
+    let comparison = match &check.comparison {
+        Some((at, prefixes)) => compare(shell, &check.node, prefixes).await.map(|it| (*at, it)),
+        None => None,
+    };
+    Some(Checked { revision: check.revision, result, comparison })
+}
+
+/// The first resource that differs, or `None` without an answer. What cannot be compared, as on an
+/// older agent, is judged by its last poll.
+async fn compare(shell: &Shell, node: &Name, prefixes: &[String]) -> Option<Option<String>> {
+    if prefixes.is_empty() {
+        return Some(None);
+    }
+    let request = Inspection::Compare { prefixes: prefixes.to_vec(), proposed: None };
+    match shell.ask(node, ShellRequest::Inspect(request)).await {
+        ShellReply::Inspected(Inspected::Compared(all)) => {
+            let differing = all.iter().find(|it| !it.1.differences.is_empty());
+            Some(differing.map(|it| it.0.trim_matches('/').to_owned()))
+        }
+        ShellReply::Unreachable(why) if why == NEEDS_UPGRADE => Some(None),
+        _ => None,
+    }
 }
 
 /// The error leaves out the output, which may hold secrets, because every reader sees it.

@@ -72,7 +72,7 @@ impl Judge {
                 if machine.is_harmed || machine.cut_since.is_some_and(|it| now >= it + NOTICE) {
                     *since = now;
                 }
-                version.has_baked |= now - *since >= BAKE - NOTICE;
+                version.has_baked |= now - *since >= BAKE - 1;
             }
             let is_proven = version.has_baked && (!rules.pauses || version.resumes > 0);
             let has_missed_a_write = |uid: &&Uid| {

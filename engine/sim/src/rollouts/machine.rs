@@ -18,12 +18,16 @@ use kraken_engine::{
     store::Store,
 };
 
-use super::millis;
+use super::{BAKE, millis};
 
 /// After how many seconds a member notices that a link is lost.
 pub(super) const NOTICE: u64 = 4;
 /// After how many seconds a late or a cutting version does its harm.
 const LATE: u64 = 11;
+/// The same for a version that crashes seldom: just before its bake ends.
+const SELDOM: u64 = BAKE - 3;
+/// After how many seconds its agent notices a crash.
+const POLL: u64 = 5;
 
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -34,6 +38,8 @@ pub(super) struct Machine {
     started: u64,
     /// Whether it is harmed by them right now.
     pub(super) is_harmed: bool,
+    /// The time of a crash that its agent has yet to notice.
+    pub(super) crashed_at: Option<u64>,
     /// Since when it is cut off, by a version or by the network.
     pub(super) cut_since: Option<u64>,
     /// Until when the network is down for it.
@@ -87,8 +93,10 @@ impl Machine {
         }
         self.confirm(now);
         self.is_behind = parent.map_or(self.is_behind, |it| it.1.revision != self.revision);
-        let crashes =
-            self.runs("crashes") && now > self.started && (now - self.started).is_multiple_of(LATE);
+        let is_due = |period| now > self.started && (now - self.started).is_multiple_of(period);
+        let crashes = self.runs("crashes") && is_due(LATE) || self.runs("seldom") && is_due(SELDOM);
+        let notices = self.crashed_at.take_if(|it| now >= *it + POLL).is_some();
+        self.crashed_at = self.crashed_at.or(crashes.then_some(now));
         self.is_harmed = is_cut || crashes || self.runs("fails");
         let phase = match () {
             () if self.is_frozen => PhaseName::Frozen,
@@ -96,8 +104,8 @@ impl Machine {
             () if self.runs("fails") => PhaseName::BackingOff,
             () => PhaseName::Converged,
         };
-        // It recovers from a crash before the leader looks.
-        let since = self.phase.filter(|it| it.0 == phase && !crashes).map_or(now, |it| it.1);
+        // It repairs a crash before the leader looks.
+        let since = self.phase.filter(|it| it.0 == phase && !notices).map_or(now, |it| it.1);
         self.phase = Some((phase, since));
         if parent.is_some() {
             self.report(phase, since, now);
@@ -117,7 +125,7 @@ impl Machine {
         let versions = node.cfg.iter().filter(|it| it.0.as_str().ends_with("/version"));
         let running = versions.map(|it| it.1.to_string()).collect();
         if !self.is_frozen && running != self.running {
-            (self.running, self.started) = (running, now);
+            (self.running, self.started, self.crashed_at) = (running, now, None);
         }
     }
 

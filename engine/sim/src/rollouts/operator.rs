@@ -19,7 +19,8 @@ use kraken_engine::{
 use super::{BAKE, CONFIRM, NODES, World, machine::Machine};
 use crate::chance::Chance;
 
-const BEHAVIOURS: [&str; 6] = ["good", "good", "good", "fails", "crashes", "cuts"];
+const BEHAVIOURS: [&str; 8] =
+    ["good", "good", "good", "good", "fails", "crashes", "seldom", "cuts"];
 /// Each with its selector. All have the things `a` and `b`, but `base`, which has `c` and `d`.
 const PROFILES: [(&str, &str); 3] = [("web", "role=web"), ("db", "role=db"), ("base", "role")];
 const ROLES: [&str; 3] = ["web", "db", "typo"];
@@ -63,7 +64,7 @@ impl Step {
             usize::try_from(chance.between(1, below) - 1).unwrap_or_default()
         };
         let edit = |chance: &mut Chance| {
-            (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 6)])
+            (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 8)])
         };
         let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
         match chance.between(0, 28) {

@@ -32,7 +32,7 @@ fn running(reverts: bool, steps: &[Step], behaviour: &str) -> usize {
 
 #[test]
 fn a_bad_version_stays_on_its_canary_or_is_reverted() {
-    for behaviour in ["fails", "crashes", "cuts"] {
+    for behaviour in ["fails", "crashes", "seldom", "cuts"] {
         let edit = Step::Edit(vec![(2, true, behaviour)]);
         for later in [
             Step::Wait(0),

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     model::{
         id::{Name, Uid},
-        staging::{RolloutProgress, Steady, Verdict},
+        staging::{RolloutProgress, Verdict},
         time::whole_ms,
     },
     store::{
@@ -88,29 +88,39 @@ impl Standing {
         policy: &Governor,
         (bake, is_due): (Duration, bool),
     ) {
+        let (old, key, is_migrated) =
+            (&trial.verdict, (policy.uid, uid), facts.store.staging().is_migrated);
         let (mut health, mut check) = (facts.health(uid, trial), None);
-        let commands = policy.checks();
-        if !commands.is_empty() && self.change.is_staged() {
-            let (old, key) = (&trial.verdict, (policy.uid, uid));
-            let is_first = old.check.is_none();
-            if let Health::Converged(Steady { revision, .. }) = health
-                && (is_first || is_due || old.failure.is_some())
-            {
-                let commands = commands.into_iter().map(Vec::from).collect();
-                let (node, interval) = (trial.name.clone(), check::interval(bake));
-                self.checks.push(DueCheck { key, node, revision, commands, interval, is_first });
-            }
+        let converged = if let Health::Converged(it) = health { Some(it.revision) } else { None };
+        let commands = if self.change.is_staged() { policy.checks() } else { <_>::default() };
+        if !commands.is_empty() {
             (health, check) = facts.with_check(key, health, old);
         }
-        let verdict = facts.judge(&trial.verdict, &health, (bake, is_due), policy.deadline());
+        health = facts.with_comparison(key, health, old, bake);
+        let verdict = facts.judge(old, &health, (bake, is_due), policy.deadline());
         let verdict = Verdict { check, ..verdict };
+        // Level 3 commits no verdicts.
+        let steady = verdict.steady.filter(|_| is_migrated);
+        if let Some(revision) = converged {
+            let comparison = steady.and_then(|it| facts.due_comparison(uid, &it, bake));
+            let is_first = old.check.is_none();
+            let runs = !commands.is_empty() && (is_first || is_due || old.failure.is_some());
+            self.checks.extend((runs || comparison.is_some()).then(|| DueCheck {
+                key,
+                node: trial.name.clone(),
+                revision,
+                commands: commands.into_iter().map(Vec::from).collect(),
+                interval: check::interval(bake, comparison.is_some()),
+                is_first,
+                comparison,
+            }));
+        }
         match (&verdict.failure, health) {
             (Some(why), _) => drop(self.failed.insert(trial.name.clone(), why.clone())),
             (None, Health::Converged(now)) => {
-                // Level 3 commits no verdicts, so the node's own clock has to do.
-                let since = verdict.steady.filter(|_| facts.store.staging().is_migrated);
-                let since = since.map_or(now.converged_at, |it| it.since);
-                self.is_baking |= is_due && facts.watched_ms(since) < whole_ms(bake);
+                let by_own_clock = || facts.watched_ms(now.converged_at) >= whole_ms(bake);
+                self.is_baking |=
+                    is_due && !steady.map_or_else(by_own_clock, |it| facts.has_baked(&it, bake));
                 self.healthy.push(uid);
             }
             // After the last stage, a frozen node holds up nothing.

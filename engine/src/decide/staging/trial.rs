@@ -6,6 +6,7 @@
 //! | disconnected, and not being powered or rebooted | after [`LOST_MS`] |
 //! | not converged, and not waiting for jobs or a policy | after the policy's `deadline` |
 //! | converged, and fails the policy's `check` | at once |
+//! | converged, but a resource differs at the end of a bake | if that lasts |
 //! | converged again after it was not, during a bake | the second time |
 //!
 //! A failure stands until the node has been connected and converged for a whole bake.
@@ -108,6 +109,7 @@ impl Facts<'_> {
                     converged_at: own.map_or(it.since, |it| it.since),
                     session: dsc.and_then(|it| up_link(it)).map_or(0, |it| it.stamp.ms),
                     revision: it.revision,
+                    compared_at: Millis::ZERO,
                 })
             }
             Some(it) if is_failing(&it) => {
@@ -146,9 +148,11 @@ impl Facts<'_> {
                 let same = old
                     .steady
                     .filter(|it| (it.converged_at, it.session) == (now.converged_at, now.session));
-                let steady = same.unwrap_or(*now);
+                let steady = same.map_or(Steady { compared_at: Millis::ZERO, ..*now }, |it| {
+                    Steady { compared_at: it.compared_at.max(now.compared_at), ..it }
+                });
                 next.steady = Some(steady);
-                if self.watched_ms(steady.since) >= whole_ms(bake) {
+                if self.has_baked(&steady, bake) {
                     (next.failure, next.culprit, next.interruptions) = (None, None, 0);
                 }
                 // Another write or another session is no fault of the change.
