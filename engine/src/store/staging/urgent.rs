@@ -52,7 +52,7 @@ impl Store {
         let mut next = Object::clone(carry(&from, &to, &onto).0.as_ref().unwrap_or(earlier));
         let [old, new, mut ids] = [before, after, earlier].map(|it| profiles_of(it));
         for name in old.keys().chain(new.keys()) {
-            if ids.get(name) == old.get(name) {
+            if ids.get(name) == old.get(name) || !old.contains_key(name) {
                 ids.remove(name);
                 ids.extend(new.get_key_value(name));
             }
