@@ -166,12 +166,16 @@ impl Store {
         self.staging.tidy(|uid| rules.policy(uid).is_some_and(|it| it.limits.staged.is_some()));
     }
 
+    /// The earlier versions of policies that still govern a rollout, then those with `scope: all`.
+    fn governing_objects(&self) -> impl Iterator<Item = &Arc<Object>> {
+        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_ref());
+        guards.chain(self.staging_policies().filter_map(|it| self.objects.get(&it.uid)))
+    }
+
     /// The policy of a name, which must have `scope: all`. A deleted one counts while its rollout
     /// is under way.
     pub fn staging_policy(&self, name: &Name) -> Result<&Arc<Object>, Refusal> {
-        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_ref());
-        let live = self.staging_policies().filter_map(|it| self.object(it.uid));
         let missing = || Refusal::NoSuchThing(format!("policy {name} with scope all"));
-        guards.chain(live).find(|it| it.key.name == *name).ok_or_else(missing)
+        self.governing_objects().find(|it| it.key.name == *name).ok_or_else(missing)
     }
 }

@@ -29,9 +29,7 @@ pub(super) fn unit(name: &str) -> Option<Unit> {
 impl Store {
     /// The policies that stage secrets, also as they were before a write changed them.
     fn input_policies(&self) -> impl Iterator<Item = &Arc<Object>> {
-        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_ref());
-        let live = self.staging_policies().filter_map(|it| self.objects.get(&it.uid));
-        guards.chain(live).filter(|it| it.cfg.is_true(STAGE_INPUTS_PATH))
+        self.governing_objects().filter(|it| it.cfg.is_true(STAGE_INPUTS_PATH))
     }
 
     pub(in crate::store) fn stages_any_inputs(&self) -> bool {

@@ -22,9 +22,7 @@ fn profiles_of(node: &Object) -> BTreeMap<&str, &str> {
 impl Store {
     /// Refuses a caller who may not resume all rollouts.
     pub(in crate::store) fn permit_urgency(&self, view: &View) -> Result<(), Refusal> {
-        let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_ref());
-        let live = self.staging_policies().filter_map(|it| self.objects.get(&it.uid));
-        guards.chain(live).try_for_each(|it| permit_resume(view, it, "skip the stages of"))
+        self.governing_objects().try_for_each(|it| permit_resume(view, it, "skip the stages of"))
     }
 
     /// Does the write to what a node enforces while it is held, and to what a revert gives it.
