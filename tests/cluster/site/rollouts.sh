@@ -243,10 +243,12 @@ staged_secrets() {
   printf four | kraken secret set db
   soon all_hold four n1
   fails Paused kraken rollout status --wait
+  kraken set policy/app stageInputs=false
   # A repair has to open the secret again.
   rm "n2/$FILES/key"
   soon test -e "n2/$FILES/key"
   all_hold two n2 n3
+  kraken set policy/app stageInputs=true
   says 'returns to version 2' kraken rollout undo
   converged 'n[1-3]'
   all_hold two n1 n2 n3

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{StagedChange, advance::rewritten, change::Unit};
+use super::{Rollout, StagedChange, advance::rewritten, change::Unit};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -27,9 +27,19 @@ pub(super) fn unit(name: &str) -> Option<Unit> {
 }
 
 impl Store {
-    /// The policies that stage secrets, also as they were before a write changed them.
+    /// The policies that stage secrets, also as they were before a write changed them. One that is
+    /// rolling a secret out does so until that is done.
     fn input_policies(&self) -> impl Iterator<Item = &Arc<Object>> {
-        self.governing_objects().filter(|it| it.cfg.is_true(STAGE_INPUTS_PATH))
+        let is_under_way = |rollout: &Rollout| {
+            rollout
+                .changes
+                .iter()
+                .any(|it| it.is_staged() && rollout.secrets.contains_key(&it.write))
+        };
+        self.governing_objects().filter(move |it| {
+            it.cfg.is_true(STAGE_INPUTS_PATH)
+                || self.staging.rollouts.get(&it.uid).is_some_and(is_under_way)
+        })
     }
 
     pub(in crate::store) fn stages_any_inputs(&self) -> bool {
