@@ -231,12 +231,13 @@ staged_secrets() {
   printf one | kraken secret set db
   profile keys role=app 'files: {key: {secret: db}, dsn: {template: "db:{{ secret(\"db\") }}"}}'
   staged 'canary: 1 pause'
-  says 'would get a new version*profile keys' kraken secret set db --plan
+  says 'would get a new version*profile keys*on n?1-3? would change at once' kraken secret set db --plan
   printf two | kraken secret set db
   converged 'n[1-3]'
   all_hold two n1 n2 n3
 
   kraken set policy/app stageInputs=true
+  says 'on n?1-3? would change in stages' kraken secret set db --plan
   printf three | kraken secret set db
   fails Paused kraken rollout status --wait
   all_hold three n1

@@ -81,6 +81,14 @@ impl Store {
         })
     }
 
+    /// The nodes whose files or templates have a secret, each with whether a new version is staged.
+    pub fn nodes_with_secret<'a>(&'a self, name: &'a Name) -> Vec<(&'a Arc<Object>, bool)> {
+        let Some(schema) = self.catalog.node_schema() else { return Vec::new() };
+        let mut uses = self.secret_use(schema, name);
+        let nodes = self.of_kind(NODE_KIND).filter(|it| !it.deleting && uses(it));
+        nodes.map(|it| (it, self.stages_inputs(it))).collect()
+    }
+
     /// Records the current version of a secret on the nodes whose files or templates have it.
     pub(in crate::store) fn pin_secret(&mut self, index: Revision, name: &Name) -> Vec<Change> {
         let schema = self

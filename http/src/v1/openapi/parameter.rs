@@ -205,6 +205,11 @@ pub(super) const NOW: Parameter = Parameter::query(
     Form::Flag,
     "Skips the stages of policies. It needs the permission to resume their rollouts.",
 );
+pub(super) const NODES_OF: Parameter = Parameter::query(
+    "nodesOf",
+    Form::Text,
+    "Adds to this secret the nodes whose files get a new version at once, and in stages.",
+);
 pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A message to record in the history.");
 pub(super) const FORCE: Parameter =

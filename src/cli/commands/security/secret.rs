@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Read as _, stdin};
 use anyhow::Context as _;
 use hyper::Method;
 use kraken_engine::model::security::SECRET_BYTES_MAX;
+use kraken_types::view::List;
 
 use super::{Named, Session, call, cell};
 use crate::{
@@ -38,8 +39,14 @@ pub(crate) enum Verb {
 }
 
 /// Shows what uses a secret that is to be set or deleted.
-async fn plan(at: Session<'_>, Named { name }: &Named, deletes: bool) -> Result<(), Failure> {
-    let secrets = at.items("secret").await?;
+async fn plan(
+    at: Session<'_>,
+    Named { name }: &Named,
+    deletes: bool,
+    is_urgent: bool,
+) -> Result<(), Failure> {
+    let list = call(Method::GET, &format!("secrets?nodesOf={name}"));
+    let secrets = at.client.send(list).await?.json::<List<serde_json::Value>>()?.items;
     let Some(secret) = secrets.iter().find(|secret| secret["name"] == name.as_str()) else {
         if deletes {
             return Err(Failure::failed(format!("there is no secret {name}")));
@@ -53,14 +60,20 @@ async fn plan(at: Session<'_>, Named { name }: &Named, deletes: bool) -> Result<
         }
         None => "nothing uses it".to_owned(),
     };
-    at.say(format!("secret {name} would {what}; {users}"))
+    let mut lines = vec![format!("secret {name} would {what}; {users}")];
+    let staged = if is_urgent { "at once" } else { "in stages" };
+    for (field, how) in [("nodes", "at once"), ("stagedNodes", staged)] {
+        let nodes = secret[field].as_str().filter(|it| !it.is_empty() && !deletes);
+        lines.extend(nodes.map(|it| format!("the files on {it} would change {how}")));
+    }
+    at.say(lines.join("\n"))
 }
 
 impl Verb {
     pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
         match self {
-            Self::Set { named, plan: true, .. } => plan(at, &named, false).await,
-            Self::Delete { named, plan: true } => plan(at, &named, true).await,
+            Self::Set { named, plan: true, now } => plan(at, &named, false, now).await,
+            Self::Delete { named, plan: true } => plan(at, &named, true, false).await,
             Self::Set { named: Named { name }, .. } if stdin().is_terminal() => Err(
                 Failure::usage("a secret comes from a file or a pipe, so that no screen shows it")
                     .hint(format!("kraken secret set {name} < FILE")),

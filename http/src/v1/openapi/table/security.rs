@@ -24,7 +24,7 @@ use super::{
 };
 use crate::v1::{
     openapi::parameter::{
-        AUDIT_BY, AUDIT_LIMIT, CAN_OBJECT, CAN_PATH, CAN_VERB, CODE, LOCAL, NOW, STATE,
+        AUDIT_BY, AUDIT_LIMIT, CAN_OBJECT, CAN_PATH, CAN_VERB, CODE, LOCAL, NODES_OF, NOW, STATE,
     },
     routes::{AcceptBody, ModeBody, RotateBody, SubjectBody},
 };
@@ -100,7 +100,10 @@ fn issuer(generator: &mut SchemaGenerator) -> Schema {
 
 fn secret(generator: &mut SchemaGenerator) -> Schema {
     let (version, users) = (of::<u64>(generator), of::<Vec<String>>(generator));
-    json_schema!({ "type": "object", "properties": { "version": version, "usedBy": users } })
+    let nodes = of::<String>(generator);
+    json_schema!({ "type": "object", "properties": {
+        "version": version, "usedBy": users, "nodes": nodes, "stagedNodes": nodes,
+    } })
 }
 
 /// A list of definitions, each with its name.
@@ -214,12 +217,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
     change("issuers.put", Put, "/v1/security/issuers/{name}", "Sets an OIDC issuer.")
         .with(&json_or_yaml(issuer), ""),
     change("issuers.delete", Delete, "/v1/security/issuers/{name}", "Deletes an OIDC issuer."),
-    get(
-        "secrets.list",
-        "/v1/security/secrets",
-        "Names, versions and users of the secrets that the caller may see. No route shows one.",
-        &[told(&[content(JSON, |it| named(secret(it)))])],
-    ),
+    Operation {
+        takes: &[NODES_OF],
+        ..get(
+            "secrets.list",
+            "/v1/security/secrets",
+            "Names, versions and users of the secrets that the caller may see. No route shows one.",
+            &[told(&[content(JSON, |it| named(secret(it)))])],
+        )
+    },
     Operation {
         takes: &[NOW],
         ..change("secrets.put", Put, "/v1/security/secrets/{name}", "Stores a secret, encrypted.")

@@ -5,6 +5,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{
         id::Name,
+        nodeset,
         security::{Operation, SECRET_BYTES_MAX, Verb},
     },
     store::Store,
@@ -29,6 +30,7 @@ pub(super) fn routes(handlers: &mut Handlers) {
 }
 
 async fn list(mut call: Call) -> Answer {
+    let reach_of = call.query.take("nodesOf");
     no_query(&mut call)?;
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     let (view, mut users) = (call.rights(store.security())?, store.secret_users());
@@ -41,6 +43,13 @@ async fn list(mut call: Call) -> Answer {
         let mut item = json!({ "name": name, "version": secret.version });
         if let Some(users) = users.remove(name).filter(|users| !users.is_empty()) {
             item["usedBy"] = json!(users);
+        }
+        if reach_of.as_deref() == Some(name.as_str()) {
+            let all = store.nodes_with_secret(name);
+            for (field, is_staged) in [("nodes", false), ("stagedNodes", true)] {
+                let nodes = all.iter().filter(|it| it.1 == is_staged && store.shows(it.0));
+                item[field] = json!(nodeset::fold(nodes.map(|it| it.0.key.name.as_str())));
+            }
         }
         item
     });
