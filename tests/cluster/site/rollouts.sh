@@ -205,6 +205,7 @@ urgent_writes() {
   [[ ! -e n3/$FILES/late ]]
   others_hold good
   says 'skips the stages' kraken history
+  says 'Done*files/key*skips the stages*files/own' kraken rollout history
   kraken rollout undo
   converged 'n[1-3]'
   holds n1 key new

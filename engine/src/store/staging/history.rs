@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
-use super::{StagedChange, difference::resource_of};
+use super::{change::Unit, difference::resource_of};
 use crate::{
     model::{command::Proposal, id::Revision, time::Millis},
     store::history::caller,
@@ -36,7 +36,7 @@ pub enum Ending {
 pub struct Record {
     /// Its revision, which numbers the rollout.
     pub revision: Revision,
-    /// See [`StagedChange::write`].
+    /// See [`super::StagedChange::write`].
     write: Revision,
     /// When it was written.
     pub at: Millis,
@@ -65,15 +65,14 @@ impl History {
         self.0.is_empty()
     }
 
-    /// Records the new changes of a write, if it has any.
-    pub(super) fn add(
+    /// Records a write that gives these values to so many nodes.
+    pub(super) fn add<'a>(
         &mut self,
-        revision: Revision,
+        (revision, write): (Revision, Revision),
         proposal: &Proposal,
-        changes: &[StagedChange],
+        units: impl Iterator<Item = &'a Unit>,
+        nodes: usize,
     ) {
-        let Some(write) = changes.first().map(|it| it.write) else { return };
-        let units = changes.iter().flat_map(|it| it.units.iter());
         let paths: BTreeSet<&str> = units.map(|it| resource_of(&it.0).trim_matches('/')).collect();
         self.0.push_back(Record {
             revision,
@@ -83,7 +82,7 @@ impl History {
             note: proposal.command.txn().and_then(|it| it.note.clone()),
             paths: paths.iter().take(PATHS_MAX).map(|it| (*it).to_owned()).collect(),
             more_paths: paths.len().saturating_sub(PATHS_MAX),
-            nodes: changes.iter().flat_map(|it| &it.waiting).collect::<BTreeSet<_>>().len(),
+            nodes,
             ending: Ending::Open,
             failure: None,
         });

@@ -169,7 +169,7 @@ impl<'a> Recorder<'a> {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }
-        rollout.history.add(revision, self.write.proposal, &new);
+        self.add_record(rollout, write, &new, nodes);
         for change in new.iter_mut().filter(|it| it.is_staged() && !writes.is_empty()) {
             adopt_canaries(change, nodes, revision);
         }
@@ -181,6 +181,28 @@ impl<'a> Recorder<'a> {
         rollout.edits.insert(write, if is_undo { Edits::new() } else { edits });
         rollout.revision = revision;
         write
+    }
+
+    /// Adds the write to the history. An urgent one has already reached the nodes that are held.
+    fn add_record(
+        &self,
+        rollout: &mut Rollout,
+        write: Revision,
+        new: &[StagedChange],
+        nodes: &Nodes<'_>,
+    ) {
+        let (revisions, proposal) = ((self.store.revision, write), self.write.proposal);
+        if self.write.is_urgent && !nodes.is_empty() {
+            let units = nodes.values().flat_map(|it| &it.1.touched);
+            rollout.history.add(revisions, proposal, units, nodes.len());
+            if new.is_empty() {
+                rollout.history.end(write, Ending::Done);
+            }
+        } else if !new.is_empty() {
+            let nodes: BTreeSet<_> = new.iter().flat_map(|it| &it.waiting).collect();
+            let units = new.iter().flat_map(|it| it.units.iter());
+            rollout.history.add(revisions, proposal, units, nodes.len());
+        }
     }
 
     /// What is left of an undone change, if other writes give its paths to the same nodes. Its
