@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 use super::{PlanView, Scene};
 use crate::{
     model::{
-        command::{Command, OPS_MAX, Outcome, Proposal, Refusal, Txn},
+        command::{Command, OPS_MAX, Op, Outcome, Proposal, Refusal, Txn},
         dsc::{Dsc, Observed, Stamp},
         footprint::Footprint,
         id::{Revision, Term, Uid},
@@ -157,6 +157,7 @@ pub fn plan_change(
     } else {
         apply(&mut store, declared.into(), at)?
     };
+    let is_urgent = txn.ops.first() == Some(&Op::Now);
     let (changes, writes) = write(&mut store, installed, txn, at)?;
     let scene = Scene::new(store, dsc);
     let (mut planner, mut objects) = (Planner::new(), Vec::with_capacity(changes.len()));
@@ -169,7 +170,7 @@ pub fn plan_change(
             &scene,
             &change,
             &mut planner,
-            inheriting <= DETAILED_NODES_MAX,
+            (inheriting <= DETAILED_NODES_MAX, is_urgent),
         ));
         if told(objects.len(), of).is_break() {
             return Err(Unplanned::Stopped);
@@ -233,10 +234,19 @@ fn planned(
     scene: &Scene,
     change: &Change,
     planner: &mut Planner,
-    in_detail: bool,
+    (in_detail, is_urgent): (bool, bool),
 ) -> ObjectChange {
     let mut object = scene.store.effective(change.object());
     let mut held = before.object(object.uid).map(|it| before.effective(it));
+    // An urgent write passes the changes that a node waits for, and leaves them behind.
+    let waiting =
+        before.object(object.uid).filter(|it| before.staging().held.contains_key(&it.uid));
+    if let Some((old, new)) = waiting.filter(|_| is_urgent).zip(scene.store.object(object.uid)) {
+        let (old, new) = (before.enforced(old), scene.store.enforced(new));
+        if !old.own_values().eq(new.own_values()) {
+            (held, object) = (Some(old), new);
+        }
+    }
     let is_brief = !in_detail && change.object().cfg.below(inherit::PREFIX).next().is_some();
     if let Some(kind) = scene.store.catalog().kind(&object.key.kind).filter(|_| is_brief) {
         let brief = |node: &Object, own: &Object| {
