@@ -208,7 +208,8 @@ urgent_writes() {
   others_hold good
   says 'skips the stages' kraken history
   says 'Done*files/key*skips the stages*files/own' kraken rollout history
-  kraken rollout undo
+  says 'takes back revision*files/conf, services/app' kraken rollout undo --plan
+  says 'takes back revision*files/conf, services/app' kraken rollout undo
   converged 'n[1-3]'
   holds n1 key new
 

@@ -37,7 +37,7 @@ pub struct Record {
     /// Its revision, which numbers the rollout.
     pub revision: Revision,
     /// See [`super::StagedChange::write`].
-    write: Revision,
+    pub(super) write: Revision,
     /// When it was written.
     pub at: Millis,
     /// Who wrote it.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Rollout, StagedChange};
+use super::{Record, Rollout, StagedChange};
 use crate::{
     model::{
         command::{Op, Txn},
@@ -124,6 +124,16 @@ impl Rollout {
 }
 
 impl Store {
+    /// The write that the undo of a policy's rollout takes back and its corrections, newest first.
+    pub fn undone_records(&self, policy: Uid) -> impl Iterator<Item = &Record> {
+        let write = self.staging.rollouts.get(&policy).and_then(|rollout| {
+            let write = rollout.undone_write()?;
+            let has_edits = rollout.edits.get(&write).is_some_and(|it| !it.is_empty());
+            (has_edits || rollout.secrets.contains_key(&write)).then_some(write)
+        });
+        self.rollout_history(policy).filter(move |it| Some(it.write) == write)
+    }
+
     /// The transaction that takes back the latest rollout of a policy. Deleted nodes stay deleted.
     pub fn undo_rollout(&self, policy: Uid) -> Result<Txn, Unundoable> {
         let rollout = self.staging.rollouts.get(&policy).cloned().unwrap_or_default();

@@ -158,6 +158,8 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
             Problem::InUse { text: error.to_string(), faults: Vec::new(), more: 0 }
         }
     })?;
+    let taken = |store: &Store| store.undone_records(policy.uid).map(describe_undone).collect();
+    options.warnings.extend::<Vec<_>>(call.read(Consistency::Linearizable, taken).await?);
     let secret =
         call.read(Consistency::Linearizable, |store| store.undone_secret(policy.uid)).await?;
     if let Some((write, name, version)) = secret {
@@ -190,6 +192,11 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
     }
     let note = options.note().is_none().then(|| format!("undoes the rollout of {}", policy.key));
     options.write(&call, Txn { note, ..txn }, StatusCode::OK).await
+}
+
+fn describe_undone(Record { revision, author, paths, more_paths, .. }: &Record) -> String {
+    let more = if *more_paths > 0 { format!(" and {more_paths} more") } else { String::new() };
+    format!("this takes back revision {revision} by {author}: {}{more}", paths.join(", "))
 }
 
 /// The resources that these objects have declared and dropped again since a revision. Beyond the
