@@ -12,6 +12,7 @@ use kraken_types::view::{
     List,
     plan::DryRun,
     site::{RolloutRecordView, RolloutView},
+    write::{Warned, Written},
 };
 use tokio::time::sleep;
 
@@ -77,14 +78,14 @@ struct Target {
 }
 
 impl Target {
-    /// The policy that is named, or else the only one.
-    async fn policy(&self, client: &Client) -> Result<String, Failure> {
+    /// The rollout of the policy that is named, or else of the only one.
+    async fn rollout(&self, client: &Client) -> Result<RolloutView, Failure> {
         let all = rollouts(self.policy.as_ref(), client).await?;
-        let [RolloutView { policy, .. }] = &all[..] else {
+        let [rollout] = &all[..] else {
             let names: Vec<&str> = all.iter().map(|it| it.policy.as_str()).collect();
             return Err(Failure::usage(format!("name one of the policies {}", names.join(", "))));
         };
-        Ok(policy.clone())
+        Ok(rollout.clone())
     }
 }
 
@@ -95,7 +96,8 @@ impl Args {
                 return status(policy.as_ref(), wait, output, client, console).await;
             }
             Action::History { target, output } => {
-                return history(&target.policy(client).await?, output, client, console).await;
+                return history(&target.rollout(client).await?.policy, output, client, console)
+                    .await;
             }
             Action::Retry(target) => (target, "retry"),
             Action::Pause(target) => (target, "pause"),
@@ -104,10 +106,17 @@ impl Args {
                 (target, if plan { "undo?dryRun=plan" } else { "undo" })
             }
         };
-        let policy = target.policy(client).await?;
+        let RolloutView { policy, state, failed, .. } = target.rollout(client).await?;
         let response =
             client.send(Call::new(Method::POST, format!("/v1/rollouts/{policy}/{action}"))).await?;
         console.print(match action {
+            "resume" if state == "Done" => format!("policy {policy} has no rollout to resume"),
+            "resume" if !response.json::<Warned<Written>>()?.warnings.is_empty() => {
+                format!("the rollout of policy {policy} still waits")
+            }
+            "retry" if failed.is_empty() || state == "Done" => {
+                format!("policy {policy} has no failed change to retry")
+            }
             "pause" | "resume" => format!("the rollout of policy {policy} is {action}d"),
             "retry" => format!("the failed changes of policy {policy} are tried again"),
             "undo" => super::set::report(&response.json()?),
@@ -211,6 +220,8 @@ fn describe(rollout: &RolloutView) -> String {
             .map(|(error, nodes)| ("failed", format!("{}: {error}", nodeset::fold(nodes)))),
     );
     if rollout.state == "Stopped" {
+        let cause = rollout.reason.as_ref().and_then(|it| it.split(';').next());
+        rows.extend(cause.map(|it| ("reason", it.to_owned())));
         let policy = &rollout.policy;
         let next = format!(
             "apply a correction, or run `kraken rollout undo {policy}` or `kraken rollout retry \

@@ -163,6 +163,8 @@ checks() {
   soon holds n1 conf good
   says 'was reverted after it failed on n1' kraken why n2
   says 'was reverted*retry' kraken rollout resume
+  says 'still waits' kraken rollout resume
+  says 'the change of revision [0-9]* was reverted' kraken rollout status
   sleep 2
   holds n1 conf good
   others_hold good
@@ -173,6 +175,8 @@ checks() {
   kraken rollout status --wait
   others_hold bad
   says 'Done*files/conf' kraken rollout history
+  says 'no failed change' kraken rollout retry
+  says 'no rollout to resume' kraken rollout resume
 
   # It passes at first, and fails during the bake.
   kraken set policy/app canary='1 1h' onFailure=stop
