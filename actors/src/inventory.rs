@@ -4,14 +4,21 @@
 use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher as _},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
 
-use kraken_engine::model::{
-    id::{Name, Revision},
-    reach::{ReachError, Response},
-    template::NodeEntry,
+use kraken_engine::{
+    model::{
+        dsc::Dsc,
+        id::{Name, Revision},
+        reach::{ReachError, Response},
+        status::{PhaseName, Status},
+        template::NodeEntry,
+        time::{Millis, whole_ms},
+    },
+    store::Store,
 };
 use kraken_template::Job;
 use tokio::{
@@ -20,7 +27,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::state::StateHandle;
+use crate::{
+    quorum::{Consistency, Quorum, read},
+    state::StateHandle,
+};
 
 /// The shortest time between two readings of the node list.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -34,13 +44,19 @@ struct Cache {
     read_at: Option<Instant>,
     revision: Revision,
     nodes: Arc<[NodeEntry]>,
+    /// Those of them whose addresses only an earlier member can have known.
+    unknown: Arc<[NodeEntry]>,
     /// By the digest of the template and its variables.
     answers: BTreeMap<u64, Arc<OnceCell<Answer>>>,
 }
 
 /// The node list of a member, and what was rendered from it.
-#[derive(Default)]
-pub(crate) struct Inventory(Mutex<Cache>);
+pub(crate) struct Inventory {
+    cache: Mutex<Cache>,
+    quorum: Arc<dyn Quorum>,
+    /// Since when this member has kept what nodes report.
+    remembers_since: Millis,
+}
 
 fn digest(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -52,7 +68,21 @@ fn unavailable(why: impl ToString) -> ReachError {
     ReachError::Unavailable(why.to_string())
 }
 
+/// Whether a node has reported since this member began, so that it may really have no address.
+fn has_reported(dsc: &Dsc) -> bool {
+    dsc.section("/host/").next().is_some()
+        || Status::of(dsc).is_some_and(|it| it.phase == PhaseName::Converged)
+}
+
 impl Inventory {
+    /// `journal` is the folder of the member's actual state, which a new member does not have yet.
+    pub(crate) fn new(quorum: Arc<dyn Quorum>, journal: &Path, now: Millis) -> Self {
+        let age =
+            journal.metadata().and_then(|it| it.created()).ok().and_then(|it| it.elapsed().ok());
+        let remembers_since = Millis::new(now.get().saturating_sub(age.map_or(0, whole_ms)));
+        Self { cache: Mutex::default(), quorum, remembers_since }
+    }
+
     /// Only a node that has such a template learns about the others.
     pub(crate) async fn serve(
         &self,
@@ -68,15 +98,19 @@ impl Inventory {
         let Some((job, object)) = job.filter(|it| it.digest() == template).zip(object) else {
             return Err(unavailable("the member has another version of this template"));
         };
-        let (nodes, cell) = {
-            let mut cache = self.0.lock().await;
-            cache.refresh(state, object.revision).await?;
+        let (nodes, unknown, cell) = {
+            let mut cache = self.cache.lock().await;
+            self.refresh(&mut cache, state, object.revision).await?;
             if cache.answers.len() >= CACHED_MAX && !cache.answers.contains_key(&template) {
                 cache.answers.pop_first();
             }
-            (cache.nodes.clone(), cache.answers.entry(template).or_default().clone())
+            (
+                cache.nodes.clone(),
+                cache.unknown.clone(),
+                cache.answers.entry(template).or_default().clone(),
+            )
         };
-        let work = || task::spawn_blocking(move || answer(job, nodes));
+        let work = || task::spawn_blocking(move || answer(job, nodes, &unknown));
         match cell.get_or_try_init(work).await.map_err(unavailable)?.clone()? {
             Response::Rendered(digest, _) | Response::Nodes(digest, _) if known == Some(digest) => {
                 Ok(Response::Unchanged)
@@ -84,40 +118,60 @@ impl Inventory {
             response => Ok(response),
         }
     }
-}
 
-impl Cache {
     /// Reads the list if it is old. A node never gets a list from before its own Cfg.
-    async fn refresh(&mut self, state: &StateHandle, needed: Revision) -> Result<(), ReachError> {
-        if let Some(read_at) = self.read_at {
-            if self.revision >= needed && read_at.elapsed() < REFRESH {
+    async fn refresh(
+        &self,
+        cache: &mut Cache,
+        state: &StateHandle,
+        needed: Revision,
+    ) -> Result<(), ReachError> {
+        if let Some(read_at) = cache.read_at {
+            if cache.revision >= needed && read_at.elapsed() < REFRESH {
                 return Ok(());
             }
             sleep_until(read_at + REFRESH).await;
         }
-        let read = state.read(|fleet| {
-            let nodes = fleet.objects().filter(|it| it.key.is_node() && !it.deleting);
-            (
-                fleet.revision(),
-                nodes.map(|it| NodeEntry::of(it, fleet.seen(it.uid))).collect::<Vec<_>>(),
-            )
+        let security = |store: &Store| store.security().clone();
+        let security =
+            read(&*self.quorum, Consistency::Stale, security).await.map_err(unavailable)?;
+        let since = self.remembers_since;
+        let is_older = move |node: &Name| {
+            let key = security.nodes.get(node).and_then(|it| security.keys.get(it.key.as_ref()?));
+            key.is_some_and(|it| it.since < since)
+        };
+        let entries = state.read(move |fleet| {
+            let (mut nodes, mut unknown) = (Vec::new(), Vec::new());
+            for node in fleet.objects().filter(|it| it.key.is_node() && !it.deleting) {
+                let dsc = fleet.seen(node.uid);
+                let entry = NodeEntry::of(node, dsc);
+                if entry.addresses.is_empty()
+                    && is_older(&entry.name)
+                    && !dsc.is_some_and(has_reported)
+                {
+                    unknown.push(entry.clone());
+                }
+                nodes.push(entry);
+            }
+            (fleet.revision(), nodes, unknown)
         });
-        let (revision, mut nodes) = read.await.map_err(unavailable)?;
+        let (revision, mut nodes, unknown) = entries.await.map_err(unavailable)?;
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        (self.revision, self.read_at) = (revision, Some(Instant::now()));
-        let is_same = *self.nodes == *nodes;
-        self.answers.retain(|_, cell| is_same && cell.get().is_none_or(Result::is_ok));
+        (cache.revision, cache.read_at) = (revision, Some(Instant::now()));
+        let is_same = *cache.nodes == *nodes && *cache.unknown == *unknown;
+        cache.answers.retain(|_, cell| is_same && cell.get().is_none_or(Result::is_ok));
         if !is_same {
-            self.nodes = nodes.into();
+            (cache.nodes, cache.unknown) = (nodes.into(), unknown.into());
         }
         Ok(())
     }
 }
 
-fn answer(job: Job, nodes: Arc<[NodeEntry]>) -> Answer {
+fn answer(job: Job, nodes: Arc<[NodeEntry]>, unknown: &[NodeEntry]) -> Answer {
     if !job.uses_nodes().map_err(ReachError::Refused)? {
         return Err(ReachError::Refused("the template does not call nodes()".to_owned()));
     }
+    job.check_addresses(unknown).map_err(ReachError::Refused)?;
     if !job.is_shared().map_err(ReachError::Refused)? {
         return Ok(Response::Nodes(digest(&nodes), nodes));
     }

@@ -31,6 +31,7 @@ use crate::{
     feed::{self, FeedOptions, Peers},
     host::{self, AttemptEnded, HostError, HostHandle, HostOptions, programs::Programs},
     installation::installation_of,
+    inventory::Inventory,
     journal,
     module::{Factory, Home, Report, reporter::REPORTS_MAX, secrets::Secrets},
     orders::{self, DriverOptions, Orders},
@@ -302,9 +303,9 @@ fn upstream(options: &NodeOptions, state: &StateHandle) -> (Upstream, Option<Cal
             node,
             quorum: quorum.clone(),
             state: state.clone(),
+            inventory: Inventory::new(quorum.clone(), &options.data.join(DSC_FOLDER), clock.wall()),
             clock,
             compiled,
-            inventory: <_>::default(),
         }
         .into_upstream(),
         None,

@@ -197,6 +197,21 @@ async fn a_canary_that_breaks_after_its_last_poll_does_not_pass() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_stays_while_its_inputs_are_unknown() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    scenario(&cluster, "hosts_file").await?;
+    for node in ["n1", "n2", "m1"] {
+        cluster.kill9(node)?;
+    }
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    cluster.start_node("n1")?;
+    scenario(&cluster, "restored_hosts_file").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_failed_check_stops_a_change_until_it_is_retried() -> Result<()> {
     on_a_fleet(behind_a_relay(1), "checks").await
 }

@@ -12,7 +12,7 @@ pub(crate) use self::queries::NodeQueries;
 use crate::model::{
     dsc::Dsc,
     id::Name,
-    inherit,
+    inherit, nodeset,
     object::{Labels, Object},
     resource,
     schema::Schema,
@@ -52,6 +52,19 @@ impl NodeEntry {
         let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
         Self { name: node.key.name.clone(), labels: labels.collect(), addresses }
     }
+}
+
+/// Why a template cannot be rendered yet, if it reads the address of one of these nodes.
+pub fn missing_addresses(source: &str, unknown: &[NodeEntry]) -> Option<String> {
+    let queries = NodeQueries::of(source).filter(NodeQueries::reads_addresses)?;
+    let nodes = unknown.iter().filter(|it| queries.lists(&it.labels));
+    let nodes = nodeset::fold(nodes.map(|it| it.name.as_str()));
+    (!nodes.is_empty()).then(|| {
+        format!(
+            "the file stays as it is until {nodes:.200} has reported its addresses again; start \
+             it, declare an address in /ipv4, or delete it"
+        )
+    })
 }
 
 /// Escapes line breaks and other control characters, except tabs, so that no value of one node

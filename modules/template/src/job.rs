@@ -1,6 +1,11 @@
 //! One template with all that it may read.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant},
+};
 
 use kraken_engine::model::{
     id::Name,
@@ -23,6 +28,8 @@ use crate::{
 
 /// The largest result of a template, in bytes.
 pub const RENDERED_BYTES_MAX: usize = 4 << 20;
+/// How long facts are waited for. A node without the module `host` never has any.
+const FACTS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A template and its context.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +89,21 @@ impl Job {
             facts: host,
             secrets: None,
         })
+    }
+
+    /// Refuses a template that reads the address of one of these nodes.
+    pub fn check_addresses(&self, unknown: &[NodeEntry]) -> Result<(), String> {
+        template::missing_addresses(&self.source, unknown).map_or(Ok(()), Err)
+    }
+
+    /// Refuses a template that reads facts while an agent that has just started has none.
+    pub fn check_facts(&self) -> Result<(), String> {
+        static FIRST_MISSED: LazyLock<Instant> = LazyLock::new(Instant::now);
+        let are_missing = self.facts.is_empty() && template::mentions(&self.source, "facts");
+        if are_missing && FIRST_MISSED.elapsed() < FACTS_TIMEOUT {
+            return Err(self.error("the facts of this machine are not known yet"));
+        }
+        Ok(())
     }
 
     /// The secrets that the template names.

@@ -139,6 +139,28 @@ late_damage() {
   [[ ! -e n2/data/modules/rules/one ]]
 }
 
+hosts_file() {
+  kraken label 'n[1-2]' role=web
+  profile hosts role=web 'files: {hosts: {template: "{% for it in nodes(\"role=web\") %}{{ it.name }} {{ it.addresses }};{% endfor %}"},
+    cpus: {template: "{{ facts.cpu.count if facts.cpu is defined else 0 }}"}}'
+  converged 'n[1-2]'
+  kraken ca recovery-key >key
+  kraken cluster snapshot save backup
+}
+
+# The new member has never heard of n2, and the agent of n1 has just started.
+restored_hosts_file() {
+  local before
+  before=$(stat -c '%i %y' "n1/$FILES"/{hosts,cpus})
+  soon kraken cluster snapshot restore backup
+  soon kraken ca recover <key
+  soon says 'stays as it is until n2 has reported' kraken why n1
+  says "$before" stat -c '%i %y' "n1/$FILES"/{hosts,cpus}
+  kraken delete n2 --force
+  converged n1
+  not grep n2 "n1/$FILES/hosts"
+}
+
 canary_bakes() {
   staged 'canary: 1 25s'
   app new 'exec sleep 300'

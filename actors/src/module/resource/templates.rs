@@ -32,6 +32,7 @@ impl Templates {
         else {
             return Ok(None);
         };
+        job.check_facts()?;
         let mut opened = BTreeMap::new();
         for name in job.secret_names() {
             let text = Box::pin(secrets.text(name.as_str(), SECRET_AGE))

@@ -21,6 +21,7 @@ pub(crate) struct NodeQueries {
     queries: Vec<Query>,
     /// The labels that it names; `None` if it may read any.
     labels: Option<BTreeSet<String>>,
+    names_addresses: bool,
 }
 
 #[derive(Debug)]
@@ -41,7 +42,13 @@ impl NodeQueries {
         let has_neighbours = ["previtem", "nextitem"].iter().any(|word| mentions(&code, word));
         let mut uses = Uses { code: &code, followed: BTreeSet::new(), left: USES_MAX };
         let labels = named.filter(|_| !has_neighbours && uses.name_fields("nodes", Kind::List));
-        (!queries.is_empty()).then_some(Self { queries, labels })
+        let names_addresses = ["address", "addresses"].iter().any(|word| mentions(source, word));
+        (!queries.is_empty()).then_some(Self { queries, labels, names_addresses })
+    }
+
+    /// Whether the result can depend on the addresses of nodes.
+    pub(super) fn reads_addresses(&self) -> bool {
+        self.names_addresses || self.labels.is_none()
     }
 
     /// Whether the result can have a node with these labels.

@@ -108,6 +108,7 @@ impl Keeper {
     }
 
     async fn render(&self, name: &Name, mut job: Job, age: Duration) -> Result<Value, String> {
+        job.check_facts()?;
         let named =
             job.secret_names().into_iter().map(|it| (it.to_string(), it.to_string())).collect();
         let secrets =
