@@ -7,6 +7,7 @@ pub(super) mod key_line;
 mod key_list;
 mod keys;
 mod obstacles;
+mod owners;
 mod shadow;
 mod sshd;
 mod users;

@@ -189,6 +189,35 @@ removed_users() {
   have shared 'users: {linked: {home: /home/linked/}}'
 }
 
+# What the shadow tools do besides changing an account.
+account_details() {
+  local before ranges
+  on n1 sh -ec 'useradd -m -p "*" mover; useradd -m gone; cd ~mover; cp /bin/true kept; cp kept edited; touch shared; mkdir .ssh
+    chown -R mover: .; chgrp adm shared; chmod 6755 kept edited; install -o mover -m 644 /root/old.pub .ssh/authorized_keys
+    groupadd staffers; gpasswd --administrators gone staffers'
+  details() { on n1 sh -c 'cd ~mover; stat -c "%n %u:%g %a" kept shared; sort /etc/subuid /etc/subgid /etc/gshadow'; }
+  details >original
+  before=$(revision)
+  have details "users: {mover: {authorizedKeys: [$(key new)]}}"
+  says mover:root on n1 stat -c %U:%G /home/mover/.ssh/authorized_keys
+  ranges=$(grep -oP '^gone\K:.*' n1/etc/subuid)
+  have details 'users: {mover: {uid: 9003, group: adm}, gone: {state: ABSENT}, fresh: {after: [users/gone]}}'
+  not grep "$ranges" n1/etc/subuid
+  says '9003:4 755' on n1 stat -c '%u:%g %a' /home/mover/kept
+  echo >>n1/home/mover/edited
+  undo_to "$before"
+  details | diff original -
+  says '-rwxr-xr-x' stat -c %A n1/home/mover/edited
+
+  # The agent is killed before useradd has filled the home.
+  on n1 sh -ec 'printf "#!/bin/sh\nrm \$0\n/usr/sbin/useradd \"\$@\"\nrm -r /home/cut/.[a-z]*\nsystemctl kill -s KILL kraken-agent\n" >/usr/local/sbin/useradd
+    chmod +x /usr/local/sbin/useradd'
+  have details 'users: {cut: {}}'
+  [[ ! -e n1/usr/local/sbin/useradd ]]
+  says cut:cut on n1 stat -c %U:%G /home/cut/.profile
+  undo_to "$before"
+}
+
 daemons() {
   local sshd port='path: /etc/ssh/sshd_config.d/port.conf, check: [sshd, -t, -f, "${file}"]'
   have daemons "files: {port: {$port, content: Port 2222}}, units: {ssh: {restartOn: [files/port]}}"
@@ -713,6 +742,7 @@ difficult_undos() {
 
 unusual_server() {
   set_up_by_hand
+  account_details
   key_files
   unit_links
   hidden_files

@@ -21,7 +21,9 @@ use nix::unistd::{Group, User};
 use super::{
     Argument, ID, Table, check_not_root, free_ranges,
     keys::{self, EXCLUSIVE, KEYS, Keys},
-    look_up, obstacles, remote, run,
+    look_up, obstacles,
+    owners::{Ids, Owners},
+    remote, run,
     shadow::{self, Locks},
     table,
 };
@@ -51,6 +53,10 @@ type Removed = (String, Vec<String>);
 
 fn row_of(user: &Instance) -> Result<Option<Vec<String>>> {
     Ok(table("/etc/passwd", 7)?.remove(&user.name))
+}
+
+fn ids(row: &[String]) -> Result<Ids> {
+    Ok([row[2].parse()?, row[3].parse()?])
 }
 
 /// The id of a group that is given by name or by number.
@@ -244,14 +250,19 @@ impl Users {
         run(&command, &arguments, &user.name).await
     }
 
+    /// A file about a user in the module's directory.
+    fn marker(&self, user: &Instance, extension: &str) -> PathBuf {
+        self.locks.0.join(format!("{}.{extension}", user.name))
+    }
+
     /// A file that says that the group of a user's name was there before the user.
     fn group_marker(&self, user: &Instance) -> PathBuf {
-        self.locks.0.join(format!("{}.group", user.name))
+        self.marker(user, "group")
     }
 
     /// A file with the id of a user that was removed.
     fn uid_marker(&self, user: &Instance) -> PathBuf {
-        self.locks.0.join(format!("{}.uid", user.name))
+        self.marker(user, "uid")
     }
 
     /// The ids of all removed users. A new user with one of them would own their files.
@@ -291,6 +302,27 @@ impl Users {
         removed
     }
 
+    /// Runs `usermod`, and looks after the files that it gives other ids.
+    async fn modify(&self, user: &Instance, row: &[String], arguments: &[Argument]) -> Result {
+        let (owners, old) = (Owners(self.marker(user, "owners")), ids(row)?);
+        // An earlier attempt may have been interrupted.
+        owners.restore(&row[5], old).await?;
+        if arguments.is_empty() {
+            return Ok(());
+        }
+        let gid = match user.text("group") {
+            Some(group) => group_id(group, &table("/etc/group", 4)?).await,
+            None => None,
+        };
+        let new = [user.value("uid").map(Value::to_string), gid];
+        let new =
+            [0, 1].map(|it| new[it].as_ref().and_then(|id| id.parse().ok()).unwrap_or(old[it]));
+        let home = user.text("home").unwrap_or(&row[5]);
+        owners.note(home, old, new).await?;
+        run(&["usermod"], arguments, &user.name).await?;
+        owners.restore(home, new).await
+    }
+
     /// Changes everything but the keys.
     async fn change(&self, user: &Instance) -> Result {
         match (row_of(user)?, user.is_present) {
@@ -315,9 +347,7 @@ impl Users {
                 let shell =
                     arguments.iter().find(|it| it.0 == "--shell").filter(|_| user.is_enforced);
                 shell.and_then(|it| missing_shell(&it.1)).map_or(Ok(()), Err)?;
-                if !arguments.is_empty() {
-                    run(&["usermod"], &arguments, &user.name).await?;
-                }
+                self.modify(user, &row, &arguments).await?;
             }
         }
         self.locks.unlock(&user.name).await
