@@ -334,8 +334,15 @@ impl Home {
         let mode = if is_root && found.is_none() { 0o644 } else { *mode };
         let keep_owner = |file: &File| match &found {
             Some(it) if is_root => fchown(file, Some(it.uid()), Some(it.gid())),
-            // The user may not be in that group.
-            Some(it) => fchown(file, None, Some(it.gid())).or(Ok(())),
+            Some(it) => {
+                // The user may not be in that group, and must not get a setgid program of it.
+                if fchown(file, None, Some(it.gid())).is_err() && mode & 0o2000 == 0 {
+                    become_root();
+                    drop(fchown(file, None, Some(it.gid())));
+                    self.become_user();
+                }
+                Ok(())
+            }
             None => Ok(()),
         };
         atomic_file::replace(path, bytes, mode, keep_owner).inspect_err(|_| {
