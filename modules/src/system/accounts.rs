@@ -10,6 +10,7 @@ mod obstacles;
 mod owners;
 mod shadow;
 mod sshd;
+mod subordinate;
 mod users;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -25,7 +25,7 @@ use super::{
     owners::{Ids, Owners},
     remote, run,
     shadow::{self, Locks},
-    table,
+    subordinate, table,
 };
 use crate::{
     runtime::mounts,
@@ -239,6 +239,8 @@ impl Users {
             arguments.push(("--gid", user.name.clone()));
         }
         arguments.extend(self.former_uid(user)?.map(|it| ("--uid", it)));
+        let ranges = self.marker(user, subordinate::EXTENSION);
+        arguments.extend(subordinate::arguments(&ranges, &user.name));
         // No password matches `*`. With the default `!`, sshd without PAM refuses keys too.
         arguments.push(("--password", "*".to_owned()));
         let uid = user.value("uid").map(Value::to_string);
@@ -247,7 +249,8 @@ impl Users {
             .any(|it| Some(&it[2]) == uid.as_ref() && user.text("home") == Some(&it[5]));
         let command: Vec<&str> =
             ["useradd", kind].into_iter().chain(is_second_name.then_some("--non-unique")).collect();
-        run(&command, &arguments, &user.name).await
+        run(&command, &arguments, &user.name).await?;
+        subordinate::give_back(&ranges, &user.name).await
     }
 
     /// A file about a user in the module's directory.
@@ -286,6 +289,7 @@ impl Users {
 
     async fn remove(&self, user: &Instance, row: &[String]) -> Result {
         config_file::write(self.uid_marker(user), Some(&row[2]))?;
+        subordinate::note(&self.marker(user, subordinate::EXTENSION), &user.name)?;
         let group = || table("/etc/group", 4).map(|mut it| it.remove(&user.name));
         let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
         let kept = group()?.filter(|_| is_declared || self.group_marker(user).exists());
