@@ -1,6 +1,7 @@
 //! The modules `users` and `userGroups`. They change local accounts only, with the shadow tools.
 
 mod authorized_keys;
+mod creation;
 mod groups;
 mod home;
 pub(super) mod key_line;

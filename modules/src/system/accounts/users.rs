@@ -19,7 +19,9 @@ use kraken_engine::model::{
 use nix::unistd::{Group, User};
 
 use super::{
-    Argument, ID, Table, check_not_root, free_ranges,
+    Argument, ID, Table, check_not_root,
+    creation::Creation,
+    free_ranges,
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up, obstacles,
     owners::{Ids, Owners},
@@ -210,9 +212,11 @@ impl Users {
         let has_keys = user.list(KEYS).is_some_and(|it| !it.is_empty());
         let shell = user.text("shell").filter(|it| *it != row[6]);
         let is_shut_out = has_expired && (self.locks.is_locked(&user.name) || has_keys);
+        let is_unfinished = user.is_enforced && self.creation(user).is_open();
         let mut actual = Actual::present(found.0)
             .urgent(is_urgent)
             .drift(keys::exclusion_fault(user))
+            .drift(is_unfinished.then(|| "its creation was interrupted".to_owned()))
             .drift(shell.or(has_keys.then_some(&row[6])).and_then(missing_shell))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
         match self.keys.observe(user, users, &mut actual).await {
@@ -249,8 +253,24 @@ impl Users {
             .any(|it| Some(&it[2]) == uid.as_ref() && user.text("home") == Some(&it[5]));
         let command: Vec<&str> =
             ["useradd", kind].into_iter().chain(is_second_name.then_some("--non-unique")).collect();
-        run(&command, &arguments, &user.name).await?;
-        subordinate::give_back(&ranges, &user.name).await
+        let home =
+            user.text("home").map_or_else(|| Path::new("/home").join(&user.name), PathBuf::from);
+        self.creation(user).begin(kind == "--create-home" && !home.exists())?;
+        if let Err(why) = run(&command, &arguments, &user.name).await {
+            return row_of(user)?
+                .map_or_else(|| self.creation(user).end(), |_| Ok(()))
+                .and(Err(why));
+        }
+        self.finish_creation(user).await
+    }
+
+    fn creation(&self, user: &Instance) -> Creation {
+        Creation(self.marker(user, "creating"))
+    }
+
+    async fn finish_creation(&self, user: &Instance) -> Result {
+        subordinate::give_back(&self.marker(user, subordinate::EXTENSION), &user.name).await?;
+        self.creation(user).end()
     }
 
     /// A file about a user in the module's directory.
@@ -289,6 +309,7 @@ impl Users {
 
     async fn remove(&self, user: &Instance, row: &[String]) -> Result {
         config_file::write(self.uid_marker(user), Some(&row[2]))?;
+        self.creation(user).end()?;
         subordinate::note(&self.marker(user, subordinate::EXTENSION), &user.name)?;
         let group = || table("/etc/group", 4).map(|mut it| it.remove(&user.name));
         let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
@@ -346,6 +367,10 @@ impl Users {
             }
             (Some(row), true) => {
                 self.locks.unlock(&user.name).await?;
+                if self.creation(user).is_open() {
+                    self.creation(user).fill_home(&row[5], ids(&row)?).await?;
+                    self.finish_creation(user).await?;
+                }
                 let arguments =
                     changes(user, &settings(user, &row, &table("/etc/group", 4)?).await.0);
                 let shell =

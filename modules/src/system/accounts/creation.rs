@@ -1,0 +1,56 @@
+//! Completes the home directory of a user whose `useradd` was interrupted.
+
+use std::{
+    fs::DirBuilder,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown},
+    path::{Path, PathBuf},
+};
+
+use kraken_actors::module::resource::Result;
+
+use super::owners::Ids;
+use crate::{runtime::tool, system::config_file};
+
+/// What `useradd` copies into a new home directory.
+const SKELETON: &str = "/etc/skel/.";
+
+/// A file that exists while a user is being created. It is empty unless the home is new too.
+pub(super) struct Creation(pub(super) PathBuf);
+
+impl Creation {
+    pub(super) fn begin(&self, has_new_home: bool) -> Result {
+        Ok(config_file::write(&self.0, Some(if has_new_home { "home" } else { "" }))?)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.0.exists()
+    }
+
+    pub(super) fn end(&self) -> Result {
+        Ok(config_file::write(&self.0, None::<&str>)?)
+    }
+
+    /// Adds what a new home lacks, as its user.
+    pub(super) async fn fill_home(&self, home: &str, [uid, gid]: Ids) -> Result {
+        if config_file::text(&self.0)?.is_empty() {
+            return Ok(());
+        }
+        let path = Path::new(home);
+        // `useradd` creates it with no permissions, and then hands it over.
+        if path.symlink_metadata().is_ok_and(|it| it.mode().trailing_zeros() >= 9) {
+            std::fs::remove_dir(path)?;
+        }
+        if !path.exists() {
+            path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+            DirBuilder::new().mode(0o750).create(path)?;
+            lchown(path, Some(uid), Some(gid))?;
+        }
+        if path.metadata()?.uid() == uid && Path::new(SKELETON).exists() {
+            let ids = [format!("--reuid={uid}"), format!("--regid={gid}")];
+            let copy = ["cp", "--recursive", "--update", "--", SKELETON, home];
+            tool::run(&[&["setpriv", &ids[0], &ids[1], "--clear-groups"][..], &copy].concat())
+                .await?;
+        }
+        Ok(())
+    }
+}
