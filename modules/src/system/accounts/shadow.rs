@@ -69,6 +69,28 @@ pub(super) async fn restore(row: &[String]) -> Result {
     .await
 }
 
+fn administers(name: &str, group: &[String]) -> bool {
+    group[2].split(',').any(|it| it == name)
+}
+
+/// The groups that a user administers.
+pub(super) fn administered_by(name: &str) -> Vec<String> {
+    let groups = table("/etc/gshadow", 4).unwrap_or_default().into_iter();
+    groups.filter(|it| administers(name, &it.1)).map(|it| it.0).collect()
+}
+
+/// Adds a user to the administrators of those groups that exist.
+pub(super) async fn make_administrator(name: &str, groups: &[String]) -> Result {
+    for group in groups {
+        if let Some(row) = table("/etc/gshadow", 4)?.get(group).filter(|it| !administers(name, it))
+        {
+            let all: Vec<&str> = row[2].split_terminator(',').chain([name]).collect();
+            run(&["gpasswd"], &[("--administrators", all.join(","))], group).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The module's directory. It has the earlier expiry of each account that the module has locked.
 pub(super) struct Locks(pub(super) PathBuf);
 

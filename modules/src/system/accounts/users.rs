@@ -17,6 +17,7 @@ use kraken_engine::model::{
     value::Value,
 };
 use nix::unistd::{Group, User};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Argument, ID, Table, check_not_root,
@@ -50,8 +51,10 @@ pub(in crate::system) struct Users {
     reporter: Option<Reporter>,
 }
 
-/// The primary group's id and the row of `/etc/shadow` of a user who is removed.
-type Removed = (String, Vec<String>);
+/// What is saved of a user who is removed: its primary group's id, its row of `/etc/shadow`, and
+/// the groups that it administers.
+#[derive(Serialize, Deserialize)]
+struct Removed(String, Vec<String>, #[serde(default)] Vec<String>);
 
 fn row_of(user: &Instance) -> Result<Option<Vec<String>>> {
     Ok(table("/etc/passwd", 7)?.remove(&user.name))
@@ -443,8 +446,8 @@ impl Resource for Users {
     async fn save(&self, user: &Instance) -> Result<Saved> {
         let (row, mut saved) = (row_of(user)?, Saved::new());
         if let Some(row) = row.as_ref().filter(|_| !user.is_present) {
-            let removed: Removed =
-                (row[3].clone(), shadow::rows()?.remove(&user.name).unwrap_or_default());
+            let password = shadow::rows()?.remove(&user.name).unwrap_or_default();
+            let removed = Removed(row[3].clone(), password, shadow::administered_by(&user.name));
             saved.insert("state".to_owned(), serde_json::to_string(&removed)?);
         } else if user.value(KEYS).is_none() {
             return Ok(saved);
@@ -466,7 +469,7 @@ impl Resource for Users {
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
         if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
-            let (gid, row): Removed = serde_json::from_str(removed)?;
+            let Removed(gid, row, administered) = serde_json::from_str(removed)?;
             if row_of(user)?.is_none() {
                 // `userdel` has removed the group of the user's name.
                 if user.text("group") == Some(&user.name)
@@ -477,6 +480,7 @@ impl Resource for Users {
                 self.create(user, "--no-create-home").await?;
             }
             shadow::restore(&row).await?;
+            shadow::make_administrator(&user.name, &administered).await?;
         }
         // The keys are restored whatever else fails.
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
