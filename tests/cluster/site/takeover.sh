@@ -670,13 +670,13 @@ former_resources() {
   says 7000 on n1 id theirs
 
   before=$(revision)
-  have former 'users: {once: {comment: a}, kept: {state: ABSENT}, keyed: {}, known: {}}, userGroups: {guild: {}}'
+  have former 'users: {once: {comment: a}, kept: {state: ABSENT}, keyed: {}, known: {}}, userGroups: {guild: {}, club: {}}'
   have former 'users: {once: {comment: a}}'
-  on n1 sh -ec 'useradd --uid 7500 -g users kept; echo known:secret | chpasswd; usermod -aG guild games
+  on n1 sh -ec 'useradd --uid 7500 -g users kept; echo known:secret | chpasswd; usermod -aG guild theirs; usermod -aG club known
     install -D -o keyed /root/new.pub ~keyed/.ssh/authorized_keys'
   says 'guild is not removed*kept is not restored*given it a key*given it a password' kraken rollback "$before" --all --plan
   undo_to "$before"
-  says '7500*keyed*known*guild' on n1 id kept keyed known games
+  says '7500*keyed*known*club*guild' on n1 id kept keyed known theirs
 
   # A rollback and a later write arrive together.
   before=$(revision)

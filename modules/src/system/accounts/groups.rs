@@ -116,11 +116,24 @@ impl Resource for UserGroups {
     }
 }
 
-/// Says so if a group has a member whose groups the same undo does not take back.
+/// Whether the node takes a user out of a group, or removes a user that it has put there.
+fn loses_member(group: &Instance, user: &str) -> bool {
+    let (cfg, prefix) = (&group.node.cfg, format!("/users/{user}/"));
+    let declared = cfg.get(&format!("{prefix}groups"));
+    let is_listed = declared.is_some_and(|it| it.texts().any(|it| it == group.name));
+    if resource::is_enforced(cfg, &prefix) {
+        let is_undone = |it: &Value| it.texts().any(|it| it == "groups");
+        !is_listed
+            && (declared.is_some() || resource::undo_mark(cfg, &prefix).is_some_and(is_undone))
+    } else {
+        is_listed && resource::is_restored(cfg, &prefix)
+    }
+}
+
+/// Says so if a group has a member that somebody else has added.
 fn other_member(group: &Instance, row: &[String]) -> Option<String> {
-    let is_undone =
-        |name: &str| resource::undo_mark(&group.node.cfg, &format!("/users/{name}/")).is_some();
-    let member = row[3].split_terminator(',').find(|it| !group.is_enforced && !is_undone(it))?;
+    let mut members = row[3].split_terminator(',').filter(|_| !group.is_enforced);
+    let member = members.find(|it| !loses_member(group, it))?;
     Some(format!("{member} is a member of it"))
 }
 
