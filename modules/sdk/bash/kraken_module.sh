@@ -106,6 +106,7 @@ _resource() {
 
 serve() {
   local line result _id _method _action _instances
+  command -v jq >/dev/null || { echo 'jq is not installed; a module in Bash needs it' >&2 && exit 1; }
   set +e
   exec {_input}<&0 </dev/null
   while IFS= read -r -u "$_input" line; do
