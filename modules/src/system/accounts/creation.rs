@@ -47,7 +47,7 @@ impl Creation {
         }
         if path.metadata()?.uid() == uid && Path::new(SKELETON).exists() {
             let ids = [format!("--reuid={uid}"), format!("--regid={gid}")];
-            let copy = ["cp", "--recursive", "--update", "--", SKELETON, home];
+            let copy = ["cp", "--recursive", "--no-clobber", "--", SKELETON, home];
             tool::run(&[&["setpriv", &ids[0], &ids[1], "--clear-groups"][..], &copy].concat())
                 .await?;
         }
