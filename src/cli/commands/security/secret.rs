@@ -38,13 +38,14 @@ pub(crate) enum Verb {
     },
 }
 
-/// Shows what uses a secret that is to be set or deleted.
+/// Shows what uses a secret. `staged` says when the nodes under `stageInputs` get its new version;
+/// without it, the secret is to be deleted.
 async fn plan(
     at: Session<'_>,
     Named { name }: &Named,
-    deletes: bool,
-    is_urgent: bool,
+    staged: Option<&str>,
 ) -> Result<(), Failure> {
+    let deletes = staged.is_none();
     let list = call(Method::GET, &format!("secrets?nodesOf={name}"));
     let secrets = at.client.send(list).await?.json::<List<serde_json::Value>>()?.items;
     let Some(secret) = secrets.iter().find(|secret| secret["name"] == name.as_str()) else {
@@ -61,8 +62,7 @@ async fn plan(
         None => "nothing uses it".to_owned(),
     };
     let mut lines = vec![format!("secret {name} would {what}; {users}")];
-    let staged = if is_urgent { "at once" } else { "in stages" };
-    for (field, how) in [("nodes", "at once"), ("stagedNodes", staged)] {
+    for (field, how) in [("nodes", "at once"), ("stagedNodes", staged.unwrap_or_default())] {
         let nodes = secret[field].as_str().filter(|it| !it.is_empty() && !deletes);
         lines.extend(nodes.map(|it| format!("the files on {it} would change {how}")));
     }
@@ -72,8 +72,10 @@ async fn plan(
 impl Verb {
     pub(super) async fn run(self, at: Session<'_>) -> Result<(), Failure> {
         match self {
-            Self::Set { named, plan: true, now } => plan(at, &named, false, now).await,
-            Self::Delete { named, plan: true } => plan(at, &named, true, false).await,
+            Self::Set { named, plan: true, now } => {
+                plan(at, &named, Some(if now { "at once" } else { "in stages" })).await
+            }
+            Self::Delete { named, plan: true } => plan(at, &named, None).await,
             Self::Set { named: Named { name }, .. } if stdin().is_terminal() => Err(
                 Failure::usage("a secret comes from a file or a pipe, so that no screen shows it")
                     .hint(format!("kraken secret set {name} < FILE")),
