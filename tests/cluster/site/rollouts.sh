@@ -224,7 +224,7 @@ urgent_writes() {
   soon says 'Stopped*reverted' kraken rollout status
   says 'holds back this write*was reverted' kraken set n3 files/late/{state=PRESENT,content=late}
   not says 'h[eo]ld' kraken set n2 files/own/{state=PRESENT,content=urgent} --now --plan
-  not says '(conf)' kraken set n2 files/own/{state=PRESENT,content=urgent} --now --plan
+  not says 'Update?conf' kraken set n2 files/own/{state=PRESENT,content=urgent} --now --plan
   says 'Create(own)' kraken set n2 files/own/{state=PRESENT,content=urgent} --now --plan
   not says 'holds back' kraken set n2 files/own/{state=PRESENT,content=urgent} --now
   kraken apply --now -f - <<<'{kind: profile, name: keys, cfg: {selector: role=app, node: {files: {key: {content: new}}}}}'
