@@ -73,6 +73,8 @@ pub struct Gate {
     granted: BTreeMap<Uid, Grant>,
     /// Objects under policies that are not healthy, whatever else.
     ailing: BTreeMap<Uid, Vec<Cover>>,
+    /// Those of them that are disconnected, and are not to be switched off.
+    silent: BTreeSet<Uid>,
     /// The last intent of each object in the ledger.
     recent: BTreeMap<Uid, Recent>,
     lost: Lost,
@@ -131,6 +133,7 @@ impl Default for Gate {
             ranks: BTreeMap::new(),
             granted: BTreeMap::new(),
             ailing: BTreeMap::new(),
+            silent: BTreeSet::new(),
             recent: BTreeMap::new(),
             lost: Lost::default(),
             pace: Pace::default(),
@@ -262,6 +265,9 @@ impl Gate {
         let ails = self.down || standing == Standing::Failed;
         let under = if ails { self.rules.covering(object) } else { Vec::new() };
         self.dirty |= self.ailing.contains_key(&uid) == under.is_empty();
+        let is_silent =
+            self.down && !under.is_empty() && object.cfg.text("/physState") != Some("POWER_OFF");
+        self.dirty |= if is_silent { self.silent.insert(uid) } else { self.silent.remove(&uid) };
         if under.is_empty() {
             self.ailing.remove(&uid);
         } else {
@@ -275,6 +281,7 @@ impl Gate {
         self.lost.forget(uid);
         self.dirty |= self.granted.remove(&uid).is_some() || self.ailing.remove(&uid).is_some();
         self.recent.remove(&uid);
+        self.silent.remove(&uid);
     }
 
     fn withdraw(&mut self, uid: Uid) {

@@ -9,6 +9,7 @@
 //! | ... | the stage bakes | baking |
 //! | ... | the stage pauses | paused |
 //! | ... | neither | the next stage, open |
+//! | baking | a canary has failed or is lost | the same stage, open until it has recovered |
 //! | baking | the time is over | the next stage, open |
 //! | paused | a person wrote `/resume` | the next stage, open |
 //! | open, past the last stage | | it stays: nothing is held back |
@@ -60,6 +61,8 @@ pub(super) struct Facts {
     pub(super) begun: u32,
     /// Those of them that have not arrived.
     pub(super) under_way: u32,
+    /// Whether more of them have failed or are lost than the policy allows.
+    pub(super) is_broken: bool,
     /// Steps that wait for it.
     pub(super) waiting: u32,
     /// The newest revision among the objects of those steps.
@@ -149,6 +152,10 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
     let stage = policy.limits.canary.get(position.stage.checked_sub(1)?)?;
     let after = |span: Duration| (facts.now >= position.since.after(span)).then_some(());
     match (position.stand, stage.then) {
+        (Stand::Open, Then::Bake(span)) if facts.is_broken && !span.is_zero() => None,
+        (Stand::Baking, Then::Bake(_)) if facts.is_broken => {
+            Some(Position { stand: Stand::Open, since: facts.now, ..position.clone() })
+        }
         (Stand::Open, then) => {
             let used_up = facts.begun >= stage.most.at_least(facts.total);
             (facts.waiting > 0 && used_up && facts.under_way == 0).then(|| match then {
@@ -217,13 +224,15 @@ mod tests {
 
     fn facts(begun: u32, under_way: u32, waiting: u32, now: u64) -> Facts {
         let newest = Revision::new(5);
-        Facts { total: 100, begun, under_way, waiting, newest, now: Millis::new(now) }
+        let now = Millis::new(now);
+        Facts { total: 100, begun, under_way, is_broken: false, waiting, newest, now }
     }
 
     /// Each row of the table.
     #[test]
     fn a_rollout_goes_on_as_its_table_says() {
         let canary = "1 pause, 10% 10s, 50%";
+        let broken = Facts { is_broken: true, ..facts(10, 0, 3, 10_000) };
         for (from, facts, to) in [
             (None, facts(0, 0, 0, 9), None),
             (None, facts(0, 0, 3, 9), Some((1, Stand::Open, 9))),
@@ -236,6 +245,8 @@ mod tests {
             (Some((2, Stand::Open, 0)), facts(10, 0, 3, 9), Some((2, Stand::Baking, 9))),
             (Some((2, Stand::Baking, 0)), facts(10, 0, 3, 9_999), None),
             (Some((2, Stand::Baking, 0)), facts(10, 0, 3, 10_000), Some((3, Stand::Open, 10_000))),
+            (Some((2, Stand::Baking, 0)), broken, Some((2, Stand::Open, 10_000))),
+            (Some((2, Stand::Open, 0)), broken, None),
             (Some((3, Stand::Open, 0)), facts(50, 0, 3, 9), Some((4, Stand::Open, 9))),
             (Some((4, Stand::Open, 0)), facts(99, 0, 1, 9), None),
             (Some((2, Stand::Paused, 5)), facts(10, 0, 3, 9), Some((2, Stand::Baking, 5))),

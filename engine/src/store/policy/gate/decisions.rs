@@ -70,8 +70,16 @@ impl Gate {
             .iter()
             .filter(|(uid, recent)| ours(uid) && (recent.holds(now) || stops(recent)));
         let pending = self.granted.iter().filter(|(uid, grant)| !ours(uid) && of(&grant.under));
+        let failed = self.recent.iter().filter(|it| it.1.standing == Some(Standing::Failed));
+        let broken: BTreeSet<&Uid> =
+            failed.map(|it| it.0).chain(&self.silent).filter(|it| ours(it)).collect();
+        let total = self.rules.total(policy.uid);
+        let allowed = policy.limits.max_failed.map_or(0, |it| it.at_most(total));
+        // An operator has thawed the objects after so many failures.
+        let accepted = policy.position.as_ref().map_or(0, |it| it.failed);
         let facts = Facts {
-            total: self.rules.total(policy.uid),
+            total,
+            is_broken: count(broken.len()) > allowed.max(accepted),
             begun: count(ledger.begun(policy.uid, base)),
             under_way: count(holding.count() + pending.count()),
             waiting: count(waiters.count()),

@@ -72,6 +72,24 @@ fn what_waits_says_of_each_stage_that_it_has_come_to() {
 }
 
 #[test]
+fn a_canary_that_is_lost_while_it_bakes_has_to_bake_again() {
+    let mut yard = Yard::new(4);
+    yard.policy("p", &[("/canary", "1 5m".into())]).unwrap();
+    yard.ask("b");
+    yard.run(4 * 60_000);
+    assert_eq!((yard.with("b"), stage(&yard)), (1, Some((1, Stand::Baking))));
+    let canary = yard.order[0].clone();
+    yard.see(&canary, "/link", Some("DOWN"));
+    yard.run(60 * 60_000);
+    assert_eq!((yard.with("b"), stage(&yard)), (1, Some((1, Stand::Open))));
+    yard.see(&canary, "/link", Some("UP"));
+    yard.run(4 * 60_000);
+    assert_eq!((yard.with("b"), stage(&yard)), (1, Some((1, Stand::Baking))));
+    yard.run(2 * 60_000);
+    assert_eq!(yard.with("b"), 4);
+}
+
+#[test]
 fn a_later_change_starts_at_the_first_stage() {
     let mut yard = Yard::new(10);
     yard.policy("p", &[("/canary", "1 pause".into())]).unwrap();
