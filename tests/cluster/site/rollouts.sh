@@ -131,9 +131,15 @@ late_damage() {
   kraken module new rules --resource --lang python
   sed -i 's/^resource:/&\n  pollMs: 3600000/' rules/module.yaml
   kraken module add rules
-  staged 'canary: 1 8s'
+  kraken set n1 files/idle/content=unused execs/idle/apply='["true"]'
+  staged 'canary: 1 1s'
+  app new 'exec sleep 300'
+  kraken rollout status --wait
+  kraken set policy/app canary='1 25s'
   kraken set profile/app node/rules/one/text=new
   soon says Baking kraken rollout status
+  # The polls that follow a step are then over.
+  sleep 5
   echo broken >n1/data/modules/rules/one
   fails 'Stopped*n1: rules/one differs after the bake' kraken rollout status --wait
   [[ ! -e n2/data/modules/rules/one ]]

@@ -75,9 +75,11 @@ impl Facts<'_> {
         let is_due = self.now >= self.end_of_bake(steady, bake) && !self.has_baked(steady, bake);
         let node = self.store.enforced(self.store.object(node).filter(|_| is_due)?);
         let schema = self.store.catalog().node_schema()?;
+        // Without a state, a resource has no effect.
         let prefixes = resource::prefixes(&node.cfg).into_iter().filter(|it| {
             schema.resource_type(it).is_some() && resource::is_enforced(&node.cfg, it)
         });
+        let prefixes = prefixes.filter(|it| node.cfg.get(&format!("{it}state")).is_some());
         Some((self.now, prefixes.map(str::to_owned).collect()))
     }
 
