@@ -232,6 +232,11 @@ async fn the_undo_of_a_mistyped_label_keeps_other_writes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_good_write_is_not_blamed_after_the_bad_one_is_undone() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "innocent_write").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn secrets_are_pushed_staged_and_undone() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "staged_secrets").await
 }

@@ -347,6 +347,18 @@ crossed_writes() {
   others_hold two
 }
 
+# A failing node also gets another operator's good write.
+innocent_write() {
+  staged 'canary: 1 1h'
+  kraken set profile/app node/services/app/command=/no/such
+  soon says Stopped kraken rollout status
+  profile other role=app 'files: {other: {content: good}}'
+  soon holds n1 other good
+  soon eval "kraken rollout history | grep 'files/other.*n1: '"
+  says 'takes back*services/app' kraken rollout undo
+  soon says Baking kraken rollout status
+}
+
 rollout_permissions() {
   local team
   staged 'canary: 1 pause'

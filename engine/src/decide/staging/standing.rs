@@ -98,7 +98,13 @@ impl Standing {
         }
         health = facts.with_comparison(key, health, old, bake);
         let verdict = facts.judge(old, &health, (bake, is_due), policy.deadline());
-        let verdict = Verdict { check, ..verdict };
+        let mut verdict = Verdict { check, ..verdict };
+        // A later write has mended what another change broke. This one still has its bake to pass.
+        if matches!(health, Health::Converged(it) if it.revision > trial.revision)
+            && self.change.has_foreign_failure(trial)
+        {
+            (verdict.failure, verdict.culprit) = (None, None);
+        }
         // Level 3 commits no verdicts.
         let steady = verdict.steady.filter(|_| is_migrated);
         if let Some(revision) = converged {

@@ -133,6 +133,12 @@ impl StagedChange {
         self.trials.values().filter(|it| it.verdict.failure.is_some()).filter_map(blame).max()
     }
 
+    /// Whether a node was failing before it got the change, and fails on a resource of another.
+    pub(crate) fn has_foreign_failure(&self, trial: &Trial) -> bool {
+        let is_own = |key: &str| self.units.iter().any(|it| it.0.segments().nth(1) == Some(key));
+        trial.had_failed && trial.verdict.culprit.as_deref().is_some_and(|it| !is_own(it))
+    }
+
     /// The nodes that have it or a version that it replaces, each with the state to return to.
     pub(crate) fn revertible(&self) -> impl Iterator<Item = (Uid, &Arc<Object>)> {
         let tried = self.trials.iter().filter(|it| !it.1.is_final).map(|it| (it.0, &it.1.previous));
