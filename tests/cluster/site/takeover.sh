@@ -678,6 +678,15 @@ former_resources() {
   undo_to "$before"
   says '7500*keyed*known*club*guild' on n1 id kept keyed known theirs
 
+  before=$(revision)
+  have former 'users: {once: {comment: a}, made: {group: core, groups: [all]}, pair: {}},
+    userGroups: {joined: {}, first: {}, all: {}, core: {}, pair: {}}'
+  on n1 sh -ec 'useradd -g first -G joined guest; echo made:secret | chpasswd'
+  says 'first is not removed*joined is not removed*made: *removed although*password' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  says 'first*joined' on n1 id guest
+  not grep -E '^(all|core|pair|made):' n1/etc/{group,passwd}
+
   # A rollback and a later write arrive together.
   before=$(revision)
   have later 'users: {kept: {shell: /bin/bash}}'

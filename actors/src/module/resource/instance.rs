@@ -157,6 +157,8 @@ pub struct Actual<S = Values> {
     pub remarks: Vec<String>,
     /// See [`keep`](Self::keep).
     pub kept_because: Option<String>,
+    /// See [`needed`](Self::needed).
+    pub needed_because: Option<String>,
     /// See [`urgent`](Self::urgent).
     pub is_urgent: bool,
     /// Whether the module's own records say that it created the instance. It counts only while the
@@ -173,6 +175,7 @@ impl<S> Actual<S> {
             drift: Vec::new(),
             remarks: Vec::new(),
             kept_because: None,
+            needed_because: None,
             is_urgent: false,
             was_created: false,
         }
@@ -201,9 +204,14 @@ impl<S> Actual<S> {
     }
 
     /// Says why a rollback must neither remove nor start an instance that has left earlier, such as
-    /// "it has members".
+    /// "it has a password".
     pub fn keep(self, why: Option<String>) -> Self {
         Self { kept_because: why, ..self }
+    }
+
+    /// Says why no rollback may remove an instance, such as "it has members".
+    pub fn needed(self, why: Option<String>) -> Self {
+        Self { needed_because: why, ..self }
     }
 
     /// Says whether it has work that must not wait for other resources, such as revoking access.
@@ -214,8 +222,17 @@ impl<S> Actual<S> {
 
 impl<S: Serialize> Actual<S> {
     pub(super) fn untyped(self) -> Result<Actual, String> {
-        let Self { exists, settings, drift, remarks, kept_because, is_urgent, was_created } = self;
-        let read = serde_json::to_value(settings).and_then(serde_json::from_value);
+        let Self {
+            exists,
+            drift,
+            remarks,
+            kept_because,
+            needed_because,
+            is_urgent,
+            was_created,
+            ..
+        } = self;
+        let read = serde_json::to_value(self.settings).and_then(serde_json::from_value);
         let all: Option<BTreeMap<String, Option<Value>>> =
             read.map_err(|error| format!("its actual settings are invalid: {error}"))?;
         let set = all.into_iter().flatten().filter_map(|(key, value)| Some((key, value?)));
@@ -225,6 +242,7 @@ impl<S: Serialize> Actual<S> {
             drift,
             remarks,
             kept_because,
+            needed_because,
             is_urgent,
             was_created,
         })

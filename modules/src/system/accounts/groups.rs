@@ -53,7 +53,7 @@ impl Resource for UserGroups {
                 Some(row) => {
                     let actual =
                         Actual::present(values([("gid", row[2].parse().ok().map(Value::Int))]));
-                    Ok(actual.keep(other_member(group, row)))
+                    other_member(group, row).map(|it| actual.needed(it))
                 }
             });
         }
@@ -116,25 +116,32 @@ impl Resource for UserGroups {
     }
 }
 
-/// Whether the node takes a user out of a group, or removes a user that it has put there.
-fn loses_member(group: &Instance, user: &str) -> bool {
+/// Whether the node has yet to take a user out of a group. `key` is the user's setting for that.
+fn loses_member(group: &Instance, row: &[String], user: &str, key: &str) -> bool {
     let (cfg, prefix) = (&group.node.cfg, format!("/users/{user}/"));
-    let declared = cfg.get(&format!("{prefix}groups"));
-    let is_listed = declared.is_some_and(|it| it.texts().any(|it| it == group.name));
+    let declared = cfg.get(&[&prefix, key].concat());
+    let mut names = declared.into_iter().flat_map(|it| it.texts().chain(it.as_str()));
+    let is_listed = names.any(|it| it == row[0] || it == row[2]);
     if resource::is_enforced(cfg, &prefix) {
-        let is_undone = |it: &Value| it.texts().any(|it| it == "groups");
-        !is_listed
-            && (declared.is_some() || resource::undo_mark(cfg, &prefix).is_some_and(is_undone))
-    } else {
-        is_listed && resource::is_restored(cfg, &prefix)
+        let is_undone = |it: &Value| it.texts().any(|it| it == key);
+        return !is_listed
+            && (declared.is_some() || resource::undo_mark(cfg, &prefix).is_some_and(is_undone));
     }
+    let reported = |key: &str| group.node.dsc.get([&prefix, key].concat().as_str())?.as_str();
+    let is_done = reported("state") == Some("ABSENT") && reported("spec") != Some("OUTDATED");
+    (is_listed || user == row[0]) && resource::is_restored(cfg, &prefix) && !is_done
 }
 
-/// Says so if a group has a member that somebody else has added.
-fn other_member(group: &Instance, row: &[String]) -> Option<String> {
-    let mut members = row[3].split_terminator(',').filter(|_| !group.is_enforced);
-    let member = members.find(|it| !loses_member(group, it))?;
-    Some(format!("{member} is a member of it"))
+/// Says so if a group that is to go has a member that stays.
+fn other_member(group: &Instance, row: &[String]) -> Result<Option<String>> {
+    if group.is_enforced || group.is_present {
+        return Ok(None);
+    }
+    let users = table("/etc/passwd", 7)?;
+    let primary = users.values().filter(|it| it[3] == row[2]).map(|it| (&*it[0], "group"));
+    let mut members = row[3].split_terminator(',').map(|it| (it, "groups")).chain(primary);
+    let member = members.find(|it| !loses_member(group, row, it.0, it.1));
+    Ok(member.map(|it| format!("{} is a member of it", it.0)))
 }
 
 /// Those users of a list with commas that still exist.

@@ -55,6 +55,12 @@ impl Core {
         let is_required = |key: &String| self.of.setting_at(key).is_some_and(|it| it.required);
         let mut settings = revert.versions.keys().filter(|it| *it != STATE);
         let why = match &actual.kept_because {
+            _ if is_switched
+                && is_undone(target)
+                && let Some(why) = &actual.needed_because =>
+            {
+                why
+            }
             _ if !self.has_left_earlier(target) => return None,
             _ if actual.exists && self.ledger.is_removed(identity) => {
                 return Some(format!(

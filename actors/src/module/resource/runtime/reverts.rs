@@ -210,6 +210,10 @@ impl Core {
             actual = actual.remark(&format!("{key} stays, because somebody has changed it since"));
         }
         let refusal = self.refusal(&instance, &actual, revert, &foreign);
+        let is_removed = refusal.is_none() && actual.exists && !instance.is_present;
+        if let Some(why) = actual.kept_because.clone().filter(|_| is_removed) {
+            actual = actual.remark(&format!("it is removed although {why}"));
+        }
         Ok(Target { instance, saved, actual, is_secret, refusal })
     }
 }
