@@ -39,7 +39,9 @@ pub(crate) fn factories() -> [Factory; 7] {
         factory(Users::declaration(), "Manages local users and their SSH keys.", |kit| {
             Users::new(kit.data.clone(), Some(kit.reporter.clone()))
         }),
-        factory(UserGroups::declaration(), "Manages local groups of users.", |_| UserGroups),
+        factory(UserGroups::declaration(), "Manages local groups of users.", |kit| {
+            UserGroups(kit.data.clone())
+        }),
         factory(
             MountPoints::declaration(),
             "Mounts file systems and keeps them in /etc/fstab.",

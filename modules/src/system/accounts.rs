@@ -14,7 +14,7 @@ mod sshd;
 mod subordinate;
 mod users;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::manifest::Type;
@@ -76,9 +76,20 @@ fn check_not_root(row: &[String]) -> Result {
     if row[2] == "0" { Err("an account with the id 0 is never removed".into()) } else { Ok(()) }
 }
 
+/// The ids of all removed accounts. A new one with such an id would own their files.
+fn former_ids(directory: &Path, extension: &str) -> Vec<i64> {
+    let paths = directory.read_dir().into_iter().flatten().flatten().map(|it| it.path());
+    let markers = paths.filter(|it| it.extension().is_some_and(|it| it == extension));
+    markers.flat_map(config_file::text).flat_map(|it| it.parse()).collect()
+}
+
 /// Narrows the range from which a new account gets its ids, so that it takes none that is
 /// reserved or declared. The shadow tools count upwards, and for system accounts downwards.
-fn free_ranges(account: &Instance, reserved_uids: &[i64]) -> Result<Vec<Argument>> {
+/// `data` is the directory of either module.
+fn free_ranges(account: &Instance, data: &Path) -> Result<Vec<Argument>> {
+    let uids = former_ids(&data.with_file_name("users"), "uid");
+    // A user's own group usually has its id.
+    let gids = [uids.clone(), former_ids(&data.with_file_name("userGroups"), "gid")].concat();
     let definitions = config_file::text("/etc/login.defs")?;
     let limit = |key: String, default| {
         let mut values = definitions
@@ -93,7 +104,7 @@ fn free_ranges(account: &Instance, reserved_uids: &[i64]) -> Result<Vec<Argument
             .below(top)
             .filter(|it| it.0.ends_with(key))
             .filter_map(|it| it.1.as_int())
-            .chain(reserved_uids.iter().copied().filter(|_| id == "UID"));
+            .chain(if id == "UID" { &uids } else { &gids }.iter().copied());
         let first = limit(format!("{id}_MIN"), 1_000);
         if account.flag("system") == Some(true) {
             let range =

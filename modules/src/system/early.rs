@@ -41,9 +41,10 @@ pub async fn before_init(
         cfg,
         dsc: BTreeMap::new(),
     });
+    let groups = UserGroups(data.join("userGroups"));
     for group in due(&UserGroups::declaration(), &view) {
-        if UserGroups.observe(&group).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {
-            UserGroups.apply(&group).await.ok();
+        if groups.observe(&group).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {
+            groups.apply(&group).await.ok();
         }
     }
     let users = Users::new(data.join("users"), None);

@@ -209,6 +209,11 @@ account_details() {
   details | diff original -
   says '-rwxr-xr-x' stat -c %A n1/home/mover/edited
 
+  ranges=$(grep -oP '^staffers:x\K:.*:' n1/etc/group)
+  have details 'userGroups: {staffers: {state: ABSENT}, heirs: {after: [userGroups/staffers]}}, users: {heir: {after: [userGroups/staffers]}}'
+  not grep "$ranges" n1/etc/group
+  undo_to "$before"
+
   # The agent is killed before useradd has filled the home.
   on n1 sh -ec 'printf "#!/bin/sh\nrm \$0\n/usr/sbin/useradd \"\$@\"\nrm -r /home/cut/.[a-z]*\nsystemctl kill -s KILL kraken-agent\n" >/usr/local/sbin/useradd
     chmod +x /usr/local/sbin/useradd'

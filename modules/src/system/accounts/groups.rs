@@ -1,6 +1,6 @@
 //! The module `userGroups`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use kraken_actors::module::{
     Resource,
@@ -16,10 +16,11 @@ use nix::unistd::{Group, User};
 use super::{ID, check_not_root, free_ranges, look_up, obstacles, remote, run, table};
 use crate::{
     runtime::tool,
-    system::{observe_alone, validate, values},
+    system::{config_file, observe_alone, validate, values},
 };
 
-pub(in crate::system) struct UserGroups;
+/// The module's directory, which has the id of each removed group.
+pub(in crate::system) struct UserGroups(pub(in crate::system) PathBuf);
 
 impl UserGroups {
     pub(in crate::system) fn declaration() -> ResourceType {
@@ -69,13 +70,14 @@ impl Resource for UserGroups {
                 } else {
                     &["groupadd"]
                 };
-                run(command, &[gid, free_ranges(group, &[])?].concat(), &group.name).await
+                run(command, &[gid, free_ranges(group, &self.0)?].concat(), &group.name).await
             }
             (Some(row), true) if gid.iter().any(|it| it.1 != row[2]) => {
                 run(&["groupmod"], &gid, &group.name).await
             }
             (Some(row), false) => {
                 check_not_root(row)?;
+                config_file::write(self.0.join(format!("{}.gid", group.name)), Some(&row[2]))?;
                 run(&["groupdel"], &[], &group.name).await
             }
             _ => Ok(()),

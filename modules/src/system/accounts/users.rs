@@ -239,7 +239,7 @@ impl Users {
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
         let mut arguments =
-            [changes(user, &Values::new()), free_ranges(user, &self.former_uids())?].concat();
+            [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
         config_file::write(self.group_marker(user), (has_group && user.is_enforced).then_some(""))?;
         if user.text("group").is_none() && has_group {
@@ -289,13 +289,6 @@ impl Users {
     /// A file with the id of a user that was removed.
     fn uid_marker(&self, user: &Instance) -> PathBuf {
         self.marker(user, "uid")
-    }
-
-    /// The ids of all removed users. A new user with one of them would own their files.
-    fn former_uids(&self) -> Vec<i64> {
-        let paths = self.locks.0.read_dir().into_iter().flatten().flatten().map(|it| it.path());
-        let markers = paths.filter(|it| it.extension().is_some_and(|it| it == "uid"));
-        markers.flat_map(config_file::text).flat_map(|it| it.parse()).collect()
     }
 
     /// The id that the files of a returning user have, unless another user has or declares it.
