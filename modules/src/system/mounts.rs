@@ -16,7 +16,9 @@ use std::{
 use futures_util::future::join_all;
 use kraken_actors::module::{
     Resource,
-    resource::{Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values},
+    resource::{
+        Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values, roster,
+    },
 };
 use kraken_engine::model::resource;
 use rustix::fs::{major, minor};
@@ -145,6 +147,30 @@ async fn missing_device(point: &Instance) -> Option<(String, String)> {
         is_path && !probe(device, Path::exists).await.ok()?
     };
     is_missing.then(|| (point.name.clone(), format!("it fails until {device} exists")))
+}
+
+/// Says so if a link leads from a device to a declared mount point that is not mounted yet. The
+/// order of resources knows only the paths as they are written.
+async fn hidden_source(point: &Instance) -> Result<Option<String>> {
+    let Some(device) = point.text("device").filter(|it| it.starts_with('/')) else {
+        return Ok(None);
+    };
+    let real = probe(device, Path::canonicalize).await.ok().and_then(std::io::Result::ok);
+    let Some(real) = real.filter(|it| it != Path::new(device)) else { return Ok(None) };
+    for name in roster::names(&point.node, "mounts").into_iter().filter(|it| *it != point.name) {
+        let (cfg, prefix) = (&point.node.cfg, format!("/mounts/{name}/"));
+        let is_wanted = resource::is_enforced(cfg, &prefix)
+            && cfg.text(&format!("{prefix}state")) == Some("PRESENT");
+        if let Some(path) =
+            cfg.text(&format!("{prefix}path")).filter(|it| is_wanted && real.starts_with(it))
+            && mounted(path).await?.is_none()
+        {
+            return Ok(Some(format!(
+                "{device} leads into {path}, which is not mounted yet; add `after: [mounts/{name}]`"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a block device or an image file is what is mounted. Blocks.
@@ -290,7 +316,10 @@ impl MountPoints {
         }
         match (current, &wanted) {
             (None, None) => {}
-            (None, Some(wanted)) => mount(path, wanted).await?,
+            (None, Some(wanted)) => {
+                hidden_source(point).await?.map_or(Ok(()), Err)?;
+                mount(path, wanted).await?;
+            }
             (Some(current), None) => {
                 stacked(point, Some(&current)).map_or(Ok(()), Err)?;
                 unmount(path).await?;

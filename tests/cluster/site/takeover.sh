@@ -316,6 +316,10 @@ file_systems() {
   have binds 'execs: {slow: {apply: [sleep, "2"]}}, mounts: {abind: {path: /abind, device: /vol/sub, options: bind},
     vol: {path: /vol, device: /disk, options: bind, after: [execs/slow]}}'
   says real on n1 cat /abind/f
+  on n1 sh -ec 'mkdir -p /far/sub; echo hidden >/far/sub/f; ln -s far /near'
+  have links 'execs: {slower: {apply: [sleep, "2"]}}, mounts: {alink: {path: /alink, device: /near/sub, options: bind},
+    far: {path: /far, device: /disk, options: bind, after: [execs/slower]}}'
+  says real on n1 cat /alink/f
   on n1 mount --mkdir -t tmpfs -o size=3m tmpfs /hand
   have disks "mounts: {hand: {path: /hand, $tmpfs}}"
   grep '/hand.*size=3072k' n1/etc/fstab
