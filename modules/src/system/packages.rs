@@ -60,6 +60,8 @@ struct Listing {
 /// The key of the saved versions of the packages that were removed together with one. They come
 /// back in one transaction, as the scripts of one may start the program of another.
 const REMOVED_WITH: &str = "removedWith";
+/// The saved state of a package that was half installed. An undo need not complete it.
+const INCOMPLETE: &str = "incomplete";
 
 #[derive(Default)]
 pub(super) struct Packages {
@@ -363,6 +365,9 @@ impl Resource for Packages {
         let version = |name: &str| installed.get(name)?.first().filter(|_| !package.is_present);
         let mut saved = Saved::new();
         saved.extend(is_automatic.then(|| ("state".to_owned(), "automatic".to_owned())));
+        if installed.get(name(package)).is_some_and(Vec::is_empty) {
+            saved.insert("state".to_owned(), INCOMPLETE.to_owned());
+        }
         if let Some(own) = version(name(package)) {
             let others =
                 Declared::beside(&[package]).absent.into_iter().filter(|it| *it != name(package));
@@ -377,6 +382,10 @@ impl Resource for Packages {
     async fn restore(&self, package: &Instance, saved: &Saved) -> Result {
         // Another package may have brought it back already, in the latest version.
         let installed = self.installed().await?;
+        let was_incomplete = saved.get("state").is_some_and(|it| it == INCOMPLETE);
+        if was_incomplete && package.is_present && installed.contains_key(name(package)) {
+            return Ok(());
+        }
         let is_missing =
             |it: &&String| package.is_present && !has_version(&installed, name(package), Some(it));
         if let Some(version) = saved.get("version").filter(is_missing) {
@@ -402,7 +411,7 @@ impl Resource for Packages {
             self.listing.take();
         }
         self.apply(package).await?;
-        if !saved.contains_key("state") || !package.is_present {
+        if !saved.contains_key("state") || was_incomplete || !package.is_present {
             Ok(())
         } else {
             transaction(&[&["apt-mark", "auto", name(package)]]).await

@@ -374,6 +374,11 @@ transactions() {
   have apt 'packages: {probe-lib: {state: ABSENT}}'
   undo_to "$before"
   says 1.0 on n1 dpkg-query --show probe-lib
+  on n1 sh -ec 'apt-mark hold probe-lib; dpkg --unpack /srv/apt/probe-new*.deb'
+  want apt 'packages: {probe-new: {}}'
+  soon says 'Unmet dependencies' kraken why n1
+  undo_to "$before"
+  on n1 sh -ec 'dpkg --remove probe-new; apt-mark unhold probe-lib'
 }
 
 behaviour() {
