@@ -21,7 +21,7 @@ use kraken_engine::model::{
 };
 
 use self::{
-    bystanders::stopped_by,
+    bystanders::{excluded_by, stopped_by},
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
     record::{Inputs, Record, Records},
@@ -230,6 +230,10 @@ impl Units {
     async fn enforce(&self, desired: &Instance) -> Result {
         let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
         contradiction(desired, &found).map_or(Ok(()), Err)?;
+        let excluded = excluded_by(&found, desired.is_present).await?;
+        if let Some(other) = excluded.iter().find(|it| is_to_run(desired, it) == Some(true)) {
+            return Err(format!("that would stop {other}, which is declared RUN").into());
+        }
         let mut record = self.records.follow(desired, &found, &inputs)?;
         if found.drop_ins()? != drop_ins(desired) {
             // It may have been restarted with a drop-in that somebody has edited.

@@ -283,6 +283,11 @@ daemons() {
   want rivals 'units: {db: {state: STOP}, web: {}}'
   soon says 'which is declared' kraken why n1
   on n1 systemctl is-active db web
+  daemon proxy BindsTo=web.service
+  on n1 systemctl start proxy
+  want rivals 'units: {db: {state: STOP}, proxy: {}}'
+  soon says 'would stop proxy.service' kraken why n1
+  on n1 systemctl is-active proxy
   undo_to "$before"
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan

@@ -14,6 +14,15 @@ const RIVALS: [&str; 2] = ["Conflicts", "ConflictedBy"];
 
 /// The running units that stop if one is started, or stopped.
 pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<String>> {
+    follow(unit, starts, &DEPENDENTS).await
+}
+
+/// Those of them that cannot be started again without taking that back.
+pub(super) async fn excluded_by(unit: &Unit, starts: bool) -> Result<BTreeSet<String>> {
+    follow(unit, starts, &DEPENDENTS[..2]).await
+}
+
+async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeSet<String>> {
     let named = |unit: &Unit, properties: &[&str]| -> Vec<String> {
         properties
             .iter()
@@ -22,13 +31,13 @@ pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<Str
             .collect()
     };
     let mut found = BTreeSet::new();
-    let mut next = named(unit, if starts { &RIVALS } else { &DEPENDENTS });
+    let mut next = named(unit, if starts { &RIVALS } else { dependents });
     while !next.is_empty() && unit.is_active() != starts {
         let units = show(&next.iter().map(String::as_str).collect::<Vec<_>>()).await?;
         next.clear();
         for other in units.iter().filter(|it| it.is_active() && it.get("Id") != unit.get("Id")) {
             if found.insert(other.get("Id").to_owned()) {
-                next.extend(named(other, &DEPENDENTS));
+                next.extend(named(other, dependents));
             }
         }
     }
