@@ -240,6 +240,9 @@ pub enum Condition {
     Value(Path, Option<Value>),
     /// The Cfg path holds something.
     Holds(Path),
+    /// From feature level 4: what people have set of the object has this digest. The leader's own
+    /// writes, such as the steps of a rollout, do not change that.
+    Written(u64),
 }
 
 /// One operation of a transaction.

@@ -30,7 +30,7 @@ pub enum Unrestorable {
 
 /// A transaction that makes the objects that `wanted` chooses what they were: those that changed
 /// are put, those that came are deleted, those that went are created anew, with another uid. It
-/// touches what people set and nothing else, and is refused where an object moves meanwhile.
+/// touches what people set and nothing else, and is refused if they change an object meanwhile.
 /// Nodes also restore their `former` resources.
 pub fn rollback(
     past: &Past,
@@ -55,7 +55,13 @@ pub fn rollback(
         if ops.is_empty() {
             continue;
         }
-        let is = now.map_or(Condition::Absent, |object| Condition::Revision(object.revision));
+        let is = match now {
+            None => Condition::Absent,
+            Some(it) if store.level >= RESOURCE_LEVEL => {
+                Condition::Written(store.written_digest(it))
+            }
+            Some(it) => Condition::Revision(it.revision),
+        };
         txn.preconditions.push(Precondition { object: key.clone(), is });
         txn.ops.extend(ops);
     }
@@ -98,6 +104,16 @@ fn restore(
         on_delete: then.on_delete,
     });
     put.into_iter().chain(own).collect()
+}
+
+impl Store {
+    /// See [`Condition::Written`].
+    pub(in crate::store) fn written_digest(&self, object: &Object) -> u64 {
+        let Object { uid, labels, owner, on_delete, deleting, .. } = object;
+        let all = (uid, labels, owner, on_delete, deleting, set_by_people(self.catalog(), object));
+        // Plain data always encodes.
+        xxhash_rust::xxh3::xxh3_64(&rmp_serde::to_vec(&all).unwrap_or_default())
+    }
 }
 
 /// What people have set of an object: decisions of modules are not theirs to bring back.

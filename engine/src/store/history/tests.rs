@@ -216,6 +216,22 @@ fn a_way_back_is_refused_when_an_object_moves_meanwhile() {
     assert!(matches!(book.write(Command::Txn(txn)), Outcome::Refused(_)));
 }
 
+#[test]
+fn a_way_back_is_refused_for_new_values_but_not_for_a_new_revision() {
+    let retry = Command::Retry { targets: Targets::Names(vec![name("n1")]) };
+    let write = Command::Txn(Txn { ops: vec![put("n1", &[("/x", "C")])], ..Txn::default() });
+    for (between, is_refused) in [(retry, false), (write, true)] {
+        let mut book = Book::of(vec![Command::Raise { level: crate::store::LEVEL }]);
+        book.txn(vec![put("n1", &[("/x", "A")])]);
+        let to = book.store.revision();
+        book.txn(vec![put("n1", &[("/x", "B")])]);
+        let txn = rollback(&book.past(to), &book.store, Vec::new(), |_| true).unwrap();
+        book.write(between);
+        assert_eq!(book.store.node(&name("n1")).unwrap().revision.get(), book.index);
+        assert_eq!(matches!(book.write(Command::Txn(txn)), Outcome::Refused(_)), is_refused);
+    }
+}
+
 fn command() -> impl Strategy<Value = Command> {
     let object = || prop::sample::select(NAMES.to_vec());
     let value = || prop::sample::select(VALUES.to_vec());

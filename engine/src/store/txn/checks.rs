@@ -128,7 +128,6 @@ fn check_precondition(
     let found = store.find(key);
     let why = match (is, found) {
         (Condition::Exists, Some(_)) | (Condition::Absent, None) => return Ok(()),
-        (Condition::Exists, None) => "does not exist".to_owned(),
         (Condition::Absent, Some(_)) => "exists".to_owned(),
         (Condition::Revision(revision), Some(object)) if object.revision == *revision => {
             return Ok(());
@@ -145,9 +144,11 @@ fn check_precondition(
             return Ok(());
         }
         (Condition::Holds(path), Some(_)) => format!("has no {path}"),
-        (Condition::Revision(_) | Condition::Value(..) | Condition::Holds(_), None) => {
-            "does not exist".to_owned()
+        (Condition::Written(digest), Some(object)) if store.written_digest(object) == *digest => {
+            return Ok(());
         }
+        (Condition::Written(_), Some(_)) => "has been changed meanwhile".to_owned(),
+        (_, None) => "does not exist".to_owned(),
     };
     Err(Refusal::Precondition { index, object: key.clone(), why })
 }
