@@ -291,7 +291,7 @@ scaffold_conforms() {
 }
 
 bash_type() {
-  local rules=n1/data/modules/rules
+  local before rules=n1/data/modules/rules
   kraken module new rules --resource --lang bash
   sed -i 's/^apply() {/&\n  sleep 200 \&>\/dev\/null \&/' rules/main.sh
   sed -i 's/^serve$/refresh() { test ! -e "$DATA\/broken"; }\n&/' rules/main.sh
@@ -310,6 +310,11 @@ bash_type() {
   converged n1
   touch $rules/broken
   kraken set n1 rules/large/text=b
+  soon exits 5 'rules/daemon: it needs a reload' kraken drift --exit-code
+  # The node keeps the tombstone for as long as it fails.
+  before=$(revision)
+  kraken set n1 rules/brief/text=a
+  kraken rollback "$before" --all
   soon exits 5 'rules/daemon: it needs a reload' kraken drift --exit-code
 }
 
