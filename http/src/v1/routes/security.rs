@@ -126,7 +126,7 @@ async fn set_mode(mut call: Call, bytes: Bytes) -> Answer {
         return Ok(done(action));
     }
     if mode == Mode::Required && call.security().await?.mode() == Mode::Enabled {
-        let status = status::of_cluster(&call).await?;
+        let status = status::with_root_keys(&call).await?;
         let needed = status.members.len() / 2 + 1;
         // Not even by force: the quorum could never again agree on a key for the others.
         let keeps_quorum = status.members.iter().filter(|it| it.has_root_key).count() >= needed;

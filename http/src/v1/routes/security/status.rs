@@ -1,14 +1,21 @@
 //! How far security has come: who has a key, who talks plain, what roles would refuse.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use kraken_actors::quorum::Member;
 use kraken_engine::model::nodeset::fold;
 use kraken_identity::{fingerprint, verdict::expiry};
 use kraken_tls::web::Certificate;
 use kraken_types::view::security::{KeyState, MemberSecurity, SecurityView};
+use tokio::time::{Instant, sleep};
 
 use super::{Answer, keys, no_query};
 use crate::{problem::Problem, request::call::Call, wire::reply::json};
+
+/// How long members are given to fetch the root key, and how often they are asked.
+const ROOT_KEY_TIMEOUT: Duration = Duration::from_secs(5);
+const ROOT_KEY_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn show(mut call: Call) -> Answer {
     let is_local = call.query.flag("local")?;
@@ -49,6 +56,19 @@ async fn of_member(member: &Member, call: &Call) -> MemberSecurity {
     };
     let silent = || MemberSecurity { name: member.name.to_string(), ..MemberSecurity::default() };
     told.and_then(|mut told| told.members.pop()).unwrap_or_else(silent)
+}
+
+/// The status once the members that have just joined have fetched the root key.
+pub(super) async fn with_root_keys(call: &Call) -> Result<SecurityView, Problem> {
+    let deadline = Instant::now() + ROOT_KEY_TIMEOUT;
+    loop {
+        let status = of_cluster(call).await?;
+        let is_fetching = status.members.iter().any(|it| it.answers && !it.has_root_key);
+        if !is_fetching || Instant::now() >= deadline {
+            return Ok(status);
+        }
+        sleep(ROOT_KEY_INTERVAL).await;
+    }
 }
 
 pub(super) async fn of_cluster(call: &Call) -> Result<SecurityView, Problem> {
