@@ -178,6 +178,15 @@ former_files() {
   step kraken rollback "$before" --all
   says 604 stat -c %a "$folder/base"
 
+  # The node has yet to remove what the rollback restores.
+  before=$(revision)
+  step profile old role=old 'files: {base: {content: ours}, dropped: {content: ours}}'
+  kraken freeze n1
+  profile old role=old 'files: {base: {content: ours}}'
+  says 'also restores*files/dropped' kraken rollback "$before" --all
+  step kraken thaw n1
+  holds n1 dropped later
+
   # A mistaken rollback is taken back before the node has carried it out.
   before=$(revision)
   step kraken set profile/old node/files/own/content=ours

@@ -93,9 +93,13 @@ pub(super) fn not_undone(write: &Write<'_>, report: &mut Report) {
 pub(super) fn restored_late(write: &Write<'_>, report: &mut Report) {
     for [old, new] in changed_nodes(write).take_while(|_| write.scope.is_undo) {
         let (old, new) = (write.before.effective(old), write.after.effective(new));
+        // The tombstone of its removal stays until the leader has seen the node converge.
+        let has_left = |it: &str| {
+            !resource::exists(&old.cfg, it)
+                || resource::is_leaving(&old.cfg, it) && !resource::is_restored(&old.cfg, it)
+        };
         let mut prefixes = resource::prefixes(&new.cfg);
-        prefixes
-            .retain(|it| resource::is_restored(&new.cfg, it) && !resource::exists(&old.cfg, it));
+        prefixes.retain(|it| resource::is_restored(&new.cfg, it) && has_left(it));
         if !prefixes.is_empty() {
             let names = super::report::list(prefixes.iter().map(|it| it.trim_matches('/')));
             report.general(format!(
