@@ -13,6 +13,8 @@ use std::{
         },
     },
     process::{Child, Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
 };
 
 use anyhow::Context as _;
@@ -34,6 +36,9 @@ const SYNC_PORT: u16 = 3144;
 const BOOT_PORT: u16 = 3145;
 /// Takes the bridge away once nobody holds its standard input any more, however that came.
 const REMOVE: &str = "trap '' HUP INT TERM; cat >/dev/null; exec ip link delete \"$0\"";
+/// How long the claim is waited for. The remover of the last bridge may still be at work, and a
+/// child process holds a copy of the claim until it has started its program.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The address of a member or of a machine, from 1 through both.
 pub(super) fn address(number: usize) -> Ipv4Addr {
@@ -100,14 +105,15 @@ impl Drop for Bridge {
 /// Claims the bridge by an abstract socket: that is known in the same network namespace, and
 /// ends with its holder.
 fn claim() -> Result<OwnedFd, Failure> {
-    let name = unix::SocketAddr::from_abstract_name(BRIDGE);
-    match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
-        Ok(socket) => Ok(socket.into()),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            Err(Failure::failed("another `kraken up --bridge` is running").hint("stop it first"))
+    let name = unix::SocketAddr::from_abstract_name(BRIDGE).context("cannot claim the bridge")?;
+    let began = Instant::now();
+    while began.elapsed() < CLAIM_TIMEOUT {
+        match UnixDatagram::bind_addr(&name) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse => sleep(CLAIM_TIMEOUT / 100),
+            socket => return Ok(socket.context("cannot claim the bridge")?.into()),
         }
-        Err(error) => Err(anyhow::Error::new(error).context("cannot claim the bridge").into()),
     }
+    Err(Failure::failed("another `kraken up --bridge` is running").hint("stop it first"))
 }
 
 fn exists() -> bool {
