@@ -116,8 +116,10 @@ access() {
   not logs_in old
   soon says 'account has expired' kraken why n1
   on n1 chage --expiredate -1 ops
-  echo PermitRootLogin no >n1/etc/ssh/sshd_config.d/root.conf
-  says 'PermitRootLogin no' kraken set n1 "users/root/authorizedKeys=[\"$(<n1/root/new.pub)\"]" --plan
+  for permit in no forced-commands-only; do
+    echo PermitRootLogin $permit >n1/etc/ssh/sshd_config.d/root.conf
+    says "PermitRootLogin $permit" kraken set n1 "users/root/authorizedKeys=[\"$(<n1/root/new.pub)\"]" --plan
+  done
   rm n1/etc/ssh/sshd_config.d/root.conf
   converged n1
   logs_in old

@@ -32,6 +32,15 @@ pub(super) fn public_key(line: &[u8]) -> Option<&[u8]> {
     words(line).find(|word| word.starts_with(b"AAAA"))
 }
 
+/// Whether a line has a forced command, or trusts certificates, which may have one.
+pub(super) fn may_force_command(line: &str) -> bool {
+    let before = words(line.as_bytes()).take_while(|it| !it.starts_with(b"AAAA"));
+    let options = before.flat_map(|it| split(it, |byte| *byte == b','));
+    options
+        .map(<[u8]>::to_ascii_lowercase)
+        .any(|it| it.starts_with(b"command=") || it == b"cert-authority")
+}
+
 /// The type that a key names inside, if the key is whole: several fields, each with its length.
 fn inner_type(line: &str) -> Option<String> {
     let key = STANDARD.decode(public_key(line.as_bytes())?).ok()?;

@@ -171,11 +171,7 @@ impl Keys {
         actual
             .drift
             .extend(keys.lines.iter().filter_map(|it| key_line::check(it).err()).chain(obstacle));
-        actual.drift.extend(
-            home.sshd
-                .refuses_root
-                .then(|| "sshd has PermitRootLogin no, so it refuses its keys".to_owned()),
-        );
+        actual.drift.extend(home.sshd.login.obstacle(keys.lines.iter().map(|it| it.trim())));
         let row = shadow::rows().ok().and_then(|mut it| it.remove(&user.name));
         actual.drift.extend(row.and_then(|it| shadow::key_obstacle(&it, home.sshd.checks_lock)));
         Ok(())

@@ -9,6 +9,7 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::key_line;
 use crate::{runtime::tool, system::config_file};
 
 pub(super) const DEFAULT_FILES: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys2"];
@@ -24,8 +25,38 @@ pub(super) struct Settings {
     pub(super) is_strict: bool,
     /// Whether it refuses an account with a locked password, as it does without PAM.
     pub(super) checks_lock: bool,
-    /// Whether the user is root, and `PermitRootLogin` is `no` everywhere.
-    pub(super) refuses_root: bool,
+    /// The most that `PermitRootLogin` allows anywhere. It does not limit other users.
+    pub(super) login: Login,
+}
+
+/// Which keys sshd accepts, from none to all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Login {
+    Refused,
+    CommandsOnly,
+    Allowed,
+}
+
+impl Login {
+    fn parse(arguments: &[&str]) -> Self {
+        match arguments.concat().to_ascii_lowercase().as_str() {
+            "no" => Self::Refused,
+            "forced-commands-only" => Self::CommandsOnly,
+            _ => Self::Allowed,
+        }
+    }
+
+    /// Why sshd refuses one of these keys, if it does.
+    pub(super) fn obstacle<'a>(self, mut keys: impl Iterator<Item = &'a str>) -> Option<String> {
+        let why = match self {
+            Self::Refused => "no, so it refuses its keys",
+            Self::CommandsOnly if !keys.all(key_line::may_force_command) => {
+                "forced-commands-only, so it refuses its keys without command="
+            }
+            Self::CommandsOnly | Self::Allowed => return None,
+        };
+        Some(format!("sshd has PermitRootLogin {why}"))
+    }
 }
 
 /// For each user: the output of `sshd -T`, and the digest of its inputs.
@@ -80,13 +111,13 @@ impl Settings {
             files.splice(..0, usual);
         }
         let checks_lock = !text.is_empty() && find("usepam").is_none_or(|it| it == ["no"]);
-        let mut permits = text.lines().filter_map(directive).filter(|it| it.0 == "permitrootlogin");
-        let refuses_root =
-            row[2] == "0" && find("permitrootlogin").is_some() && permits.all(|it| it.1 == ["no"]);
+        let permits = text.lines().filter_map(directive).filter(|it| it.0 == "permitrootlogin");
+        let is_limited = row[2] == "0" && find("permitrootlogin").is_some();
+        let login = permits.map(|it| Login::parse(&it.1)).max().filter(|_| is_limited);
         Self {
             files,
             checks_lock,
-            refuses_root,
+            login: login.unwrap_or(Login::Allowed),
             is_strict: find(STRICT).is_none_or(|it| it != ["no"]),
         }
     }
@@ -110,10 +141,7 @@ impl Sshd {
         }
         let effective = Settings::parse(self.0.borrow().get(name).map_or(&text, |it| &it.1), row);
         // A `Match` may let root in from other addresses.
-        Settings {
-            refuses_root: effective.refuses_root && Settings::parse(&text, row).refuses_root,
-            ..effective
-        }
+        Settings { login: effective.login.max(Settings::parse(&text, row).login), ..effective }
     }
 }
 
@@ -135,6 +163,27 @@ mod tests {
             ("AuthorizedKeysFile none", ""),
         ] {
             assert_eq!(files(text), expected.split_whitespace().map(Path::new).collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn roots_keys_need_a_permit_or_a_command() {
+        let root = ["root", "x", "0", "0", "", "/root", ""].map(str::to_owned);
+        let (plain, forced) = ("ssh-rsa AAAA command=x", "no-pty,Command=\"a, b\" ssh-rsa AAAA");
+        for (text, key, is_refused) in [
+            ("PermitRootLogin no", forced, true),
+            ("PermitRootLogin forced-commands-only", plain, true),
+            ("PermitRootLogin forced-commands-only", forced, false),
+            (
+                "PermitRootLogin no\nMatch Address ::1\nPermitRootLogin forced-commands-only",
+                plain,
+                true,
+            ),
+            ("PermitRootLogin no\nMatch Address ::1\nPermitRootLogin yes", plain, false),
+            ("Match Address ::1\nPermitRootLogin no", plain, false),
+        ] {
+            let obstacle = Settings::parse(text, &root).login.obstacle([key].into_iter());
+            assert_eq!(obstacle.is_some(), is_refused, "{text}: {key}");
         }
     }
 
