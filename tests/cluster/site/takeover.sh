@@ -733,6 +733,15 @@ former_resources() {
   says 'kept:x:7500:100::/home/kept:/usr/sbin/nologin' on n1 getent passwd kept
   on n1 ls /data/data /swapped/data
 
+  on n1 usermod -G mail kept
+  before=$(revision)
+  have later 'users: {kept: {groups: [adm]}}'
+  have later ''
+  on n1 usermod -aG news kept
+  undo_to "$before"
+  [[ $(on n1 id -nG kept) = 'users mail news'* ]]
+  not says adm on n1 id kept
+
   mkdir n1/shared
   setfacl --default --modify user:7500:rwx n1/shared
   before=$(revision)

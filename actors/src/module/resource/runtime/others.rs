@@ -1,15 +1,50 @@
 //! Keeps a rollback from undoing what others have done to a thing while Kraken did not enforce it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kraken_engine::model::value::Value;
 
 use super::{Core, is_undone};
 use crate::module::resource::{
-    Actual, Instance,
+    Actual, Instance, Values,
     comparison::is_same,
     ledger::{Revert, STATE},
 };
 
+/// The settings that others have changed: as Kraken left each, and as it is now.
+pub(super) type Foreign = BTreeMap<String, (Value, Option<Value>)>;
+
+/// A list without what Kraken has added, and with what it has taken away.
+fn without_own_changes(original: &Value, left: &Value, now: &Value) -> Value {
+    let [original, left, now] = [original, left, now].map(|it| BTreeSet::from_iter(it.texts()));
+    let kept = now.into_iter().filter(|it| original.contains(it) || !left.contains(it));
+    let all: BTreeSet<&str> = kept.chain(original.difference(&left).copied()).collect();
+    all.into_iter().map(Value::from).collect()
+}
+
 impl Core {
+    /// Takes from `foreign` the lists of references, such as a user's groups, and returns them with
+    /// only the changes of others.
+    pub(super) fn merge_lists(
+        &self,
+        foreign: &mut Foreign,
+        revert: &Revert,
+    ) -> Result<Values, String> {
+        let mut merged = Values::new();
+        for (key, number) in &revert.versions {
+            let is_set = self.of.setting_at(key).is_some_and(|it| !it.refers_to.is_empty());
+            if let Some((left @ Value::List(_), Some(now))) = foreign.get(key).filter(|_| is_set)
+                && !self.ledger.is_untouched(&revert.identity, key)
+                && let Some(original) =
+                    self.ledger.load(&revert.identity, *number)?.settings.get(key)
+            {
+                merged.insert(key.clone(), without_own_changes(original, left, now));
+                foreign.remove(key);
+            }
+        }
+        Ok(merged)
+    }
+
     /// Whether a rollback finds a thing that has left earlier. An operator who restores a version
     /// has chosen it.
     fn has_left_earlier(&self, target: &Instance) -> bool {
@@ -21,10 +56,10 @@ impl Core {
         &self,
         target: &Instance,
         revert: &Revert,
-    ) -> Result<BTreeSet<String>, String> {
+    ) -> Result<Foreign, String> {
         let left = self.ledger.left(&revert.identity).filter(|_| self.has_left_earlier(target));
         let Some(mut left) = left.filter(|_| !self.ledger.is_removed(&revert.identity)) else {
-            return Ok(BTreeSet::new());
+            return Ok(Foreign::new());
         };
         left.retain(|key, _| {
             self.of
@@ -39,7 +74,10 @@ impl Core {
         left.retain(|key, value| {
             now.exists && !settings.get(key).is_some_and(|it| is_same(it, value))
         });
-        Ok(left.into_keys().collect())
+        Ok(left
+            .into_iter()
+            .map(|(key, left)| (key.clone(), (left, settings.get(&key).cloned())))
+            .collect())
     }
 
     /// Why a thing stays as it is, if it does. It may be another one of the same name.
@@ -48,7 +86,7 @@ impl Core {
         target: &Instance,
         actual: &Actual,
         revert: &Revert,
-        foreign: &BTreeSet<String>,
+        foreign: &Foreign,
     ) -> Option<String> {
         let (identity, is_switched) = (&revert.identity, actual.exists != target.is_present);
         let changed = "somebody has changed it since Kraken managed it";
@@ -71,8 +109,8 @@ impl Core {
             Some(why) if is_switched => why,
             _ if foreign.is_empty() => return None,
             _ if is_switched
-                || foreign.iter().any(is_required)
-                || settings.all(|it| foreign.contains(it)) =>
+                || foreign.keys().any(is_required)
+                || settings.all(|it| foreign.contains_key(it)) =>
             {
                 changed
             }

@@ -181,8 +181,8 @@ impl Core {
         if revert.ends {
             instance.is_present = now.exists;
         }
-        let foreign = self.changed_by_others(&instance, revert).await?;
-        for (key, number) in revert.versions.iter().filter(|it| !foreign.contains(it.0)) {
+        let mut foreign = self.changed_by_others(&instance, revert).await?;
+        for (key, number) in revert.versions.iter().filter(|it| !foreign.contains_key(it.0)) {
             let (mut data, mut version) = load(*number)?;
             saved.extend(data.remove_entry(key));
             if !revert.is_exact && self.ledger.is_untouched(&revert.identity, key) {
@@ -203,10 +203,13 @@ impl Core {
             instance.is_present = false;
             saved.clear();
         }
+        if now.exists && instance.is_present {
+            values.extend(self.merge_lists(&mut foreign, revert)?);
+        }
         values.extend(declared);
         let instance = instance.with(values)?;
         let mut actual = self.observe_one(&instance).await?;
-        for key in foreign.iter().filter(|it| revert.versions.contains_key(*it)) {
+        for key in foreign.keys().filter(|it| revert.versions.contains_key(*it)) {
             actual = actual.remark(&format!("{key} stays, because somebody has changed it since"));
         }
         let refusal = self.refusal(&instance, &actual, revert, &foreign);
