@@ -55,8 +55,10 @@ impl HostHandle {
         let inspector = self.ask(With(ModuleHost::inspector), HOST_TIMEOUT).await.flatten();
         let inspector = inspector.ok_or("its agent is still starting")?;
         let top = match request {
-            Inspection::Compare { prefixes, proposed } => {
-                return Ok(Inspected::Compared(inspector.compare(&prefixes, proposed).await));
+            Inspection::Compare { prefixes, proposed, is_plan } => {
+                return Ok(Inspected::Compared(
+                    inspector.compare(&prefixes, proposed, is_plan).await,
+                ));
             }
             Inspection::List(ref it)
             | Inspection::Read(ref it, _)
@@ -98,9 +100,9 @@ impl Inspector {
         mut self,
         prefixes: &[String],
         proposed: Option<State>,
+        is_plan: bool,
     ) -> BTreeMap<String, Comparison> {
-        // A module finds the proposed Cfg in its node, and only learns that there is one.
-        let proposal = proposed.as_ref().map(|_| State::new());
+        // A module finds the proposed Cfg in its node.
         if let Some(proposed) = proposed {
             let replaced: BTreeSet<&str> = prefixes.iter().map(String::as_str).collect();
             let is_kept = |it: &str| {
@@ -120,7 +122,8 @@ impl Inspector {
             let own: Vec<String> = own.cloned().collect();
             let request = own.first().map(|_| Inspection::Compare {
                 prefixes: own.clone(),
-                proposed: proposal.clone(),
+                proposed: None,
+                is_plan,
             })?;
             match self.ask(top, request).await {
                 Ok(Inspected::Compared(all)) => Some(all),

@@ -97,7 +97,8 @@ async fn compare(shell: &Shell, node: &Name, prefixes: &[String]) -> Option<Opti
     if prefixes.is_empty() {
         return Some(None);
     }
-    let request = Inspection::Compare { prefixes: prefixes.to_vec(), proposed: None };
+    let request =
+        Inspection::Compare { prefixes: prefixes.to_vec(), proposed: None, is_plan: false };
     match shell.ask(node, ShellRequest::Inspect(request)).await {
         ShellReply::Inspected(Inspected::Compared(all)) => {
             let differing = all.iter().find(|it| !it.1.differences.is_empty());

@@ -15,6 +15,9 @@ pub enum Inspection {
         prefixes: Vec<String>,
         /// A proposed Cfg, of which unchanged resources are left out; `None` for the node's own.
         proposed: Option<State>,
+        /// Whether a plan asks. It gets remarks, and no restarts that are already due.
+        #[serde(default)]
+        is_plan: bool,
     },
     /// Lists the saved versions of a resource, given as `TYPE/KEY` or `TYPE/IDENTITY`.
     List(String),

@@ -96,6 +96,7 @@ fn questions(
                 Inspection::Compare {
                     prefixes: prefixes.iter().map(|it| (*it).to_owned()).collect(),
                     proposed,
+                    is_plan: true,
                 }
             });
             all.push((index, (old.key.name.clone(), request)));

@@ -84,7 +84,11 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
                 && [inherit::DEPARTURES, inherit::HELD_BY]
                     .iter()
                     .all(|it| node.cfg.get(it).is_none());
-            Ok(Inspection::Compare { prefixes, proposed: (!has_cfg).then_some(cfg) })
+            Ok(Inspection::Compare {
+                prefixes,
+                proposed: (!has_cfg).then_some(cfg),
+                is_plan: false,
+            })
         });
         (node.key.name.clone(), request)
     };
@@ -106,11 +110,7 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
         }
         for prefix in prefixes {
             let live = answer.as_mut().ok().and_then(|it| it.remove(&prefix));
-            let mut it =
-                live.unwrap_or_else(|| reported(schema, &cfg, scene.dsc(node.uid), &prefix));
-            if it.is_equal() {
-                it.differences.extend(due_refresh(scene.dsc(node.uid), &prefix));
-            }
+            let it = live.unwrap_or_else(|| reported(schema, &cfg, scene.dsc(node.uid), &prefix));
             if !it.is_equal() {
                 found.entry((prefix, it.differences, it.diff, it.error)).or_default().push(name);
             }
@@ -123,13 +123,6 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
     let estimated = estimated.into_iter().map(|(why, nodes)| (why, nodeset::fold(nodes))).collect();
     let disconnected = nodeset::fold(disconnected);
     DriftView { nodes: nodes.len(), items: items.collect(), estimated, disconnected }
-}
-
-/// The restart or reload that a node has reported as due. Its answer leaves that out if it was
-/// sent a Cfg to compare with.
-fn due_refresh(dsc: &Dsc, prefix: &str) -> Option<String> {
-    let drift = dsc.value(&[prefix, "drift"].concat())?.as_str()?;
-    matches!(drift, "it needs a reload" | "it needs a restart").then(|| drift.to_owned())
 }
 
 /// Compares a resource with the last report of its node.

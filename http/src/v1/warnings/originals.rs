@@ -37,6 +37,7 @@ pub(super) fn missing(
             let request = Inspection::Compare {
                 proposed: Some(resource::without(cfg, |it| !marked.contains(&it))),
                 prefixes: marked.iter().map(|it| (*it).to_owned()).collect(),
+                is_plan: true,
             };
             nodes.push(&node.key);
             questions.push((node.key.name.clone(), Ok(request)));

@@ -160,7 +160,7 @@ impl Node {
         let prefixes = resource::prefixes(&cfg).into_iter().map(str::to_owned).collect();
         let request = Inspect {
             node: self.view(&cfg),
-            request: Inspection::Compare { prefixes, proposed: None },
+            request: Inspection::Compare { prefixes, proposed: None, is_plan: false },
         };
         let Inspected::Compared(all) = self.module.inspect(request).await? else {
             return Err("it has not compared".to_owned());

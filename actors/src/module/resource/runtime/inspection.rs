@@ -20,8 +20,8 @@ impl Core {
     ) -> Result<Inspected, String> {
         let (reference, number) = match &request {
             _ if self.is_displaced(&node) => return Ok(Inspected::Compared(BTreeMap::new())),
-            Inspection::Compare { prefixes, proposed } => {
-                let results = self.compare_all(&node, prefixes, proposed.is_some()).await;
+            Inspection::Compare { prefixes, is_plan, .. } => {
+                let results = self.compare_all(&node, prefixes, *is_plan).await;
                 return Ok(Inspected::Compared(results));
             }
             Inspection::List(reference) => (reference, None),
