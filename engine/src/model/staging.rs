@@ -83,6 +83,9 @@ pub struct Steady {
     pub revision: Revision,
     /// When its resources were last compared with the machine for a rollout, and did not differ.
     pub compared_at: Millis,
+    /// When the leader began to ask for that.
+    #[serde(default)]
+    pub asked_at: Millis,
 }
 
 /// How far a rollout is.

@@ -6,6 +6,7 @@ use kraken_engine::{
         command::{Op, Target},
         inherit::CONFIRM,
         state::State,
+        value::Value,
     },
 };
 
@@ -17,6 +18,13 @@ fn no_seed_breaks_an_invariant() {
     let broken: Vec<String> =
         (0..seeds).filter_map(|it| check(it).err()).take(8).map(|it| it.to_string()).collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+fn set_policy(world: &mut World, path: &str, value: Value) {
+    let mut set = State::new();
+    set.put(path, Some(value));
+    let target = Target::One(world.store.of_kind("policy").next().unwrap().key.clone());
+    world.write(vec![Op::Merge { target, set, unset: Vec::new() }]).unwrap();
 }
 
 /// How many machines run a version of a behaviour after these steps and three minutes.
@@ -89,11 +97,8 @@ fn machines_on_a_proven_version_keep_it_without_a_network() {
 #[test]
 fn a_late_failure_reverts_the_healthy_machines_one_by_one() {
     let mut world = World::new(Rules { pauses: false, reverts: true, guards: false }).unwrap();
-    let mut set = State::new();
-    set.put("/maxInFlight", Some(1.into()));
-    set.put("/canary", Some("1 30s, 100% 1h".into()));
-    let target = Target::One(world.store.of_kind("policy").next().unwrap().key.clone());
-    world.write(vec![Op::Merge { target, set, unset: Vec::new() }]).unwrap();
+    set_policy(&mut world, "/maxInFlight", 1.into());
+    set_policy(&mut world, "/canary", "1 30s, 100% 1h".into());
     for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(90), Step::Unplug(0, 600)] {
         world.take(&step).unwrap();
     }
@@ -107,4 +112,18 @@ fn a_late_failure_reverts_the_healthy_machines_one_by_one() {
         last = count(&world);
     }
     assert_eq!(last, 1);
+}
+
+#[test]
+fn a_shortened_bake_still_ends_with_a_comparison() {
+    let mut world = World::new(Rules { pauses: false, reverts: false, guards: false }).unwrap();
+    set_policy(&mut world, "/canary", "1 1h".into());
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(120)] {
+        world.take(&step).unwrap();
+    }
+    let canary = world.machines.values_mut().find(|it| it.running.contains("6 good")).unwrap();
+    canary.crashed_at = Some(u64::MAX / 2);
+    set_policy(&mut world, "/canary", "1 30s".into());
+    world.pass(90).unwrap();
+    assert_eq!(world.machines.values().filter(|it| it.running.contains("6 good")).count(), 1);
 }

@@ -59,10 +59,24 @@ impl Facts<'_> {
         steady.since.max(self.watched_since).after_ms(whole_ms(bake))
     }
 
+    /// Whether a node has had its time to compare its resources after a bake.
+    fn is_comparison_over(&self, steady: &Steady, bake: Duration) -> bool {
+        steady.asked_at >= self.end_of_bake(steady, bake)
+            && self.now >= steady.asked_at.after_ms(COMPARISON_MS_MAX)
+    }
+
     /// Whether a node has been healthy for a whole bake, up to its end.
     pub(super) fn has_baked(&self, steady: &Steady, bake: Duration) -> bool {
-        let end = self.end_of_bake(steady, bake);
-        bake.is_zero() || steady.compared_at >= end || self.now >= end.after_ms(COMPARISON_MS_MAX)
+        bake.is_zero()
+            || steady.compared_at >= self.end_of_bake(steady, bake)
+            || self.is_comparison_over(steady, bake)
+    }
+
+    /// Starts the time for the comparison once the bake is over, also if it was shortened.
+    pub(super) fn with_question(&self, steady: Steady, bake: Duration) -> Steady {
+        let end = self.end_of_bake(&steady, bake);
+        let is_first = self.now >= end && steady.asked_at.max(steady.compared_at) < end;
+        if is_first { Steady { asked_at: self.now, ..steady } } else { steady }
     }
 
     /// What a node is to compare, if only that is missing from its bake.
@@ -96,12 +110,10 @@ impl Facts<'_> {
         let end = self.end_of_bake(steady, bake);
         match self.checks.get(&key).and_then(|it| it.comparison.as_ref()).filter(|it| it.0 >= end) {
             Some((at, None)) => Health::Converged(Steady { compared_at: *at, ..*now }),
-            Some((_, Some(resource))) if self.now >= end.after_ms(COMPARISON_MS_MAX) => {
-                Health::Failing(
-                    format!("{resource} differs after the bake; see `kraken drift`"),
-                    None,
-                )
-            }
+            Some((_, Some(resource))) if self.is_comparison_over(steady, bake) => Health::Failing(
+                format!("{resource} differs after the bake; see `kraken drift`"),
+                None,
+            ),
             _ => health,
         }
     }

@@ -110,6 +110,7 @@ impl Facts<'_> {
                     session: dsc.and_then(|it| up_link(it)).map_or(0, |it| it.stamp.ms),
                     revision: it.revision,
                     compared_at: Millis::ZERO,
+                    asked_at: Millis::ZERO,
                 })
             }
             Some(it) if is_failing(&it) => {
@@ -151,7 +152,7 @@ impl Facts<'_> {
                 let steady = same.map_or(Steady { compared_at: Millis::ZERO, ..*now }, |it| {
                     Steady { compared_at: it.compared_at.max(now.compared_at), ..it }
                 });
-                next.steady = Some(steady);
+                next.steady = Some(self.with_question(steady, bake));
                 if self.has_baked(&steady, bake) {
                     (next.failure, next.culprit, next.interruptions) = (None, None, 0);
                 }
