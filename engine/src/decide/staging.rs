@@ -135,6 +135,7 @@ impl<'a> Budget<'a> {
                     verdicts: Vec::new(),
                     reverts: false,
                     returns,
+                    left: Vec::new(),
                 }),
             }
         }

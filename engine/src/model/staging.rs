@@ -41,6 +41,9 @@ pub struct Step {
     pub reverts: bool,
     /// The nodes that return now.
     pub returns: Vec<Uid>,
+    /// The former canaries that have given it up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<Uid>,
 }
 
 impl Step {

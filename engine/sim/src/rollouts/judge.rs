@@ -14,6 +14,8 @@ use super::{
 struct Version {
     /// The machines that run it and were healthy when they got it.
     canaries: BTreeSet<Uid>,
+    /// Those that were already broken when they first got it.
+    broken: BTreeSet<Uid>,
     /// Those that have reported its failure.
     failed: BTreeSet<Uid>,
     /// For each machine that runs it: since when it is connected and unharmed.
@@ -62,8 +64,12 @@ impl Judge {
             version.canaries.retain(|it| runs(it) || version.failed.contains(it) && !rules.reverts);
             version.healthy_since.retain(|it, _| runs(it));
             for (uid, machine) in machines.iter().filter(|it| runs(it.0)) {
-                if !version.healthy_since.contains_key(uid) && !self.bad.contains(uid) {
-                    version.canaries.insert(*uid);
+                // One that has returned by itself cannot tell which of its changes was bad, and so
+                // tries the rest again after an undo.
+                if !version.healthy_since.contains_key(uid) && !version.broken.contains(uid) {
+                    let is_broken = self.bad.contains(uid);
+                    if is_broken { &mut version.broken } else { &mut version.canaries }
+                        .insert(*uid);
                 }
                 if name.ends_with("fails") && machine.reports_failure() {
                     version.failed.insert(*uid);

@@ -127,3 +127,9 @@ fn a_shortened_bake_still_ends_with_a_comparison() {
     world.pass(90).unwrap();
     assert_eq!(world.machines.values().filter(|it| it.running.contains("6 good")).count(), 1);
 }
+
+#[test]
+fn a_relabelled_canary_keeps_its_place_until_it_has_given_the_version_up() {
+    let steps = [Step::Edit(vec![(0, true, "seldom")]), Step::Label(0, "db"), Step::Freeze(0)];
+    assert_eq!(running(false, &steps, "seldom"), 1);
+}

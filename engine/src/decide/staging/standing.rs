@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     check::{self, DueCheck},
-    trial::{Facts, Health},
+    trial::{Facts, Health, is_failing},
 };
 use crate::{
     model::{
@@ -26,6 +26,8 @@ pub(super) struct Standing {
     stage: Option<(Then, usize)>,
     /// The verdicts that differ from the committed ones.
     pub(super) verdicts: Vec<(Uid, Verdict)>,
+    /// The former canaries that are now known to be without it.
+    pub(super) left: Vec<Uid>,
     pub(super) checks: Vec<DueCheck>,
     pub(super) healthy: Vec<Uid>,
     pub(super) in_flight: Vec<Uid>,
@@ -54,11 +56,12 @@ impl Standing {
         let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
         let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
         let waiting = || change.waiting.iter().filter_map(|it| reachable.get(it));
-        let (verdicts, checks, healthy, in_flight) = <_>::default();
+        let (verdicts, left, checks, healthy, in_flight) = <_>::default();
         let mut this = Self {
             change: change.clone(),
             stage: stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize)),
             verdicts,
+            left,
             checks,
             healthy,
             in_flight,
@@ -76,6 +79,7 @@ impl Standing {
             this.judge(facts, (*uid, trial), policy, (bake, is_due));
         }
         this.count_returned(facts);
+        this.count_leaving(facts);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
     }
@@ -142,13 +146,35 @@ impl Standing {
             let has_arrived =
                 || facts.status(node).is_some_and(|it| it.is_converged_at(node.revision));
             if facts.reach(node).is_none() {
-                self.begun += 1;
-                let why = "it may still have the change, as it is frozen or disconnected";
-                self.failed.entry(node.key.name.clone()).or_insert_with(|| why.to_owned());
+                self.count_unreached(&node.key.name);
             } else if !self.change.reverted.is_empty() && !has_arrived() {
                 self.in_flight.push(node.uid);
             }
         }
+    }
+
+    /// Counts the canaries that a write has taken it from, until they have acted on that write.
+    fn count_leaving(&mut self, facts: &Facts<'_>) {
+        for (uid, release) in self.change.leaving.clone() {
+            let Some(node) = facts.store.object(uid) else { continue };
+            let has_left = facts.status(node).is_some_and(|it| {
+                it.is_converged_at(release) || it.revision >= release && is_failing(&it)
+            });
+            if has_left || self.stage.is_none() {
+                self.left.push(uid);
+            } else if facts.reach(node).is_none() {
+                self.count_unreached(&node.key.name);
+            } else {
+                self.begun += 1;
+                self.in_flight.push(uid);
+            }
+        }
+    }
+
+    fn count_unreached(&mut self, node: &Name) {
+        self.begun += 1;
+        let why = "it may still have the change, as it is frozen or disconnected";
+        self.failed.entry(node.clone()).or_insert_with(|| why.to_owned());
     }
 
     fn is_full(&self) -> bool {

@@ -199,13 +199,15 @@ impl<'a> Survey<'a> {
             let progress = if is_free { it.next_progress() } else { it.change.progress };
             let reverts =
                 reverted.is_some_and(|it| it.1 == usize::MAX - index) && !it.failed.is_empty();
-            (reverts || progress != it.change.progress || !it.verdicts.is_empty()).then(|| Step {
+            let has_news = !it.verdicts.is_empty() || !it.left.is_empty();
+            (reverts || progress != it.change.progress || has_news).then(|| Step {
                 policy: self.policy.uid,
                 change: index,
                 progress,
                 verdicts: it.verdicts.clone(),
                 reverts,
                 returns: Vec::new(),
+                left: it.left.clone(),
             })
         };
         self.changes.iter().enumerate().filter_map(step).collect()

@@ -64,7 +64,12 @@ impl Rollout {
             &lost.flat_map(|it| &it.previous).min_by_key(|it| it.revision).unwrap_or(held).clone();
         for change in &mut self.changes {
             match change.trials.get(&uid).and_then(|it| it.loss) {
-                Some(Loss::Hidden) => change.withdraw(uid),
+                Some(Loss::Hidden) => {
+                    change.withdraw(uid);
+                    change
+                        .leaving
+                        .extend((!change.trials.contains_key(&uid)).then_some((uid, index)));
+                }
                 Some(Loss::Corrected) => drop(change.trials.remove(&uid)),
                 None => {}
             }
@@ -74,6 +79,7 @@ impl Rollout {
             let previous = reverts.then(|| previous.unwrap_or_else(|| held.clone()));
             change.stop_waiting(uid);
             change.returned.remove(&uid);
+            change.leaving.remove(&uid);
             let trial = Trial { had_failed, previous, ..Trial::new(index, held.key.name.clone()) };
             // A failure that cannot recover stands.
             if !change.trials.get(&uid).is_some_and(|it| it.is_final) {
@@ -148,6 +154,9 @@ impl Store {
         let Some(rollout) = self.staging.rollouts.get_mut(&step.policy) else { return };
         let Some(change) = rollout.changes.get_mut(step.change) else { return };
         change.progress = step.progress;
+        for uid in &step.left {
+            change.leaving.remove(uid);
+        }
         for (uid, verdict) in &step.verdicts {
             if let Some(trial) = change.trials.get_mut(uid) {
                 trial.verdict = verdict.clone();

@@ -56,6 +56,9 @@ pub(crate) struct StagedChange {
     pub(crate) reverted: BTreeMap<Name, String>,
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
+    /// The canaries that a write has taken it from, each with its release, until they have that.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) leaving: OrdMap<Uid, Revision>,
     /// While `maxRemoved` holds it: from how many nodes its write takes resources.
     pub(crate) removes: usize,
 }
@@ -185,6 +188,7 @@ impl StagedChange {
         let healthy = self.trials.iter().filter(|it| it.1.verdict.failure.is_none());
         self.trials = healthy.map(|(uid, it)| (*uid, it.clone())).collect();
         self.returned.clear();
+        self.leaving.clear();
     }
 
     /// Judges the failed nodes anew from a revision on, and returns them. Other canaries take the

@@ -139,6 +139,7 @@ impl Store {
             for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
                 change.stop_waiting(node);
                 change.withdraw(node);
+                change.leaving.remove(&node);
             }
         }
     }
