@@ -11,7 +11,7 @@ use kraken_actors::module::{
     ConfigureError, Kit, Module, Mutate, MutateError, ObjectView, Poll, Reporter,
 };
 use kraken_engine::model::{
-    batch::{self, ACTIVE, BUSY, CONTACT, DOWN, DRAIN_STATE, DRAINED, ERROR, HELD, STATE},
+    batch::{self, ACTIVE, BUSY, CONTACT, DOWN, DRAIN_STATE, DRAINED, ERROR, HELD, REASON, STATE},
     boot::ENDED,
     manifest::{Context as Lane, Extension, From, Manifest, MutationSpec, PathSpec, Type},
     path::Path,
@@ -43,7 +43,6 @@ const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 const COMMAND: &str = "/scheduler/command";
 const NODE_NAME: &str = "/scheduler/nodeName";
 const HEALTH_CHECK: &str = "/scheduler/healthCheck";
-const REASON: &str = "/scheduler/reason";
 const REPORTED: [&str; 6] = [STATE, CONTACT, ERROR, REASON, BUSY, DRAIN_STATE];
 
 pub(crate) struct Scheduler(Rc<Inner>);

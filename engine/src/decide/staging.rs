@@ -24,7 +24,9 @@ pub use self::{
 };
 use crate::{
     model::{
+        batch,
         confirmation::Confirmation,
+        dsc::Dsc,
         id::{Revision, Uid},
         inherit,
         manifest::NODE_KIND,
@@ -187,6 +189,16 @@ fn cleaning(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
     store.objects().filter(move |it| has_work(it) && !is_held(it))
 }
 
+/// Whether a node that leaves its batch scheduler may still have a disruptive step before it.
+fn needs_scheduler(facts: Facts<'_>, node: &Arc<Object>) -> bool {
+    let is_at_work = |dsc: &Arc<Dsc>| {
+        dsc.value(batch::CONTACT).is_some()
+            && !Status::of(dsc).is_some_and(|it| it.is_converged_at(node.revision))
+    };
+    facts.seen.get(&node.uid).is_some_and(is_at_work)
+        && batch::is_leaving(&facts.store.effective(node).cfg)
+}
+
 /// What the leader is to write next.
 pub fn next_step(facts: Facts<'_>) -> Option<Advance> {
     decide(facts, |_| {})
@@ -200,7 +212,7 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     budgets.iter().map(|it| &it.survey).for_each(observe);
     let is_clean = |node: &&Arc<Object>| {
         let status = facts.seen.get(&node.uid).and_then(|dsc| Status::of_lane(dsc, Lane::Itself));
-        status.is_some_and(|it| it.is_converged_at(node.revision))
+        status.is_some_and(|it| it.is_converged_at(node.revision)) && !needs_scheduler(facts, node)
     };
     let mut advance = Advance {
         sequence: store.staging().sequence,
@@ -223,6 +235,12 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     }
     if !advance.steps.iter().any(Step::is_final) {
         advance.release = releases(&facts, budgets);
+        let nodes = advance.release.iter().filter_map(|it| store.object(*it));
+        let is_unusable = |it: &&Arc<Object>| {
+            store.staging().is_migrated && facts.scheduler_obstacle(it).is_some()
+        };
+        advance.unusable = nodes.filter(is_unusable).map(|it| it.uid).collect();
+        advance.unusable.sort();
     }
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
 }
@@ -249,8 +267,10 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
                 && confirmation != Some(Confirmation::Returned)
                 && changes().all(|it| it.change.removes == 0);
             let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
-            // A machine that is off proves nothing, and one with more changes proves more.
-            let rank = (is_urgent, is_connected, is_troubled, is_exposed, changes().count());
+            let is_usable = is_exposed || facts.scheduler_obstacle(node).is_none();
+            // A machine that is off or out of service proves little; one with more changes, more.
+            let rank =
+                (is_urgent, is_connected, is_usable, is_troubled, is_exposed, changes().count());
             held.push((Reverse(rank), node, policies));
         }
     }

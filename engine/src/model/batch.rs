@@ -1,9 +1,12 @@
 //! The paths by which a node reports its state in a batch scheduler such as Slurm, and what they
 //! allow.
 
+use std::sync::Arc;
+
 use super::{
     boot,
     dsc::Dsc,
+    inherit,
     link::{LINK_PATH, Link, up_link},
     object::Object,
     schema::Schema,
@@ -20,6 +23,8 @@ pub const STATE: &str = "/scheduler/state";
 pub const CONTACT: &str = "/scheduler/contact";
 /// Why the controller does not answer.
 pub const ERROR: &str = "/scheduler/error";
+/// Why the node is out of service.
+pub const REASON: &str = "/scheduler/reason";
 /// Whether jobs may be running: `BUSY` or `FREE`.
 pub const BUSY: &str = "/busy";
 /// Set to [`DRAINED`] to keep the node out of service.
@@ -44,6 +49,22 @@ pub fn is_enabled(schema: &Schema, cfg: &State) -> bool {
     has_driver(cfg) && schema.is_built_in(MODULE)
 }
 
+/// Whether a node has its settings only because they guard the write that took them away.
+pub fn is_leaving(cfg: &State) -> bool {
+    cfg.is_true(inherit::LEAVES_SCHEDULER)
+}
+
+/// The inherited settings that a node keeps until it has converged on a write that takes them away.
+/// `after` gives what it inherits from then on.
+pub(crate) fn departures(before: &State, after: impl FnOnce() -> Arc<State>) -> State {
+    if !has_driver(before) || after().get(DRIVER).is_some() {
+        return State::new();
+    }
+    let mut kept = before.section("/scheduler/");
+    kept.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
+    kept
+}
+
 /// Whether the desired state keeps the node out of service.
 pub fn is_parked(cfg: &State) -> bool {
     cfg.text(DRAIN_STATE) == Some(DRAINED) || cfg.text("/physState") == Some("POWER_OFF")
@@ -64,6 +85,16 @@ pub fn is_out_of_service(node: &Object, dsc: &Dsc) -> bool {
     (is_drained || names_last_boot(dsc, boot::ENDED))
         && node.frozen.is_none()
         && !is_parked(&node.cfg)
+}
+
+/// Why the scheduler cannot use a node, by its last report; `None` also without a scheduler.
+pub fn obstacle(dsc: &Dsc) -> Option<String> {
+    let detail = |path| text(dsc, path).map(|it| format!(": {it}")).unwrap_or_default();
+    match (text(dsc, CONTACT)?, text(dsc, STATE)) {
+        ("OK", Some(ACTIVE) | None) => None,
+        ("OK", Some(state)) => Some(format!("its scheduler has it as {state}{}", detail(REASON))),
+        _ => Some(format!("its scheduler does not answer{}", detail(ERROR))),
+    }
 }
 
 /// Why a disruption could kill a job.

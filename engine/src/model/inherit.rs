@@ -32,6 +32,8 @@ pub const HELD_BY: &str = "/effective/heldBy";
 pub const CONFIRM: &str = "/effective/confirm";
 /// The versions of the secrets in the node's files; see [`Pin`](super::security::Pin).
 pub const SECRETS: &str = "/effective/secrets";
+/// Whether the node keeps the settings of its batch scheduler only until it has converged.
+pub const LEAVES_SCHEDULER: &str = "/effective/leavesScheduler";
 /// The resources that are withheld from an agent of an earlier release. No agent can reach this
 /// value, so it reports the remedy.
 pub const UPGRADE: &str = "/effective/needsUpgrade";
@@ -90,6 +92,11 @@ pub fn manifest() -> Manifest {
             SECRETS,
             Type::Texts,
             "The versions of the secrets in its files.",
+        )))
+        .extension(newer(recorded(
+            LEAVES_SCHEDULER,
+            Type::Bool,
+            "Whether it keeps its batch scheduler only until it has converged.",
         )))
         .extension(newer(mode.clone()).kind(PROFILE_KIND))
         .extension(newer(mode.code()))

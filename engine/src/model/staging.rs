@@ -14,6 +14,9 @@ pub struct Advance {
     pub sequence: u64,
     /// Nodes that now get their new desired state.
     pub release: Vec<Uid>,
+    /// From feature level 4: those of them that their batch scheduler already cannot use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unusable: Vec<Uid>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
     /// Below feature level 4: the new progress of rollouts, by policy.
@@ -61,7 +64,7 @@ pub struct Verdict {
     pub steady: Option<Steady>,
     /// How often it has stopped being healthy during that bake, without a failed step.
     pub interruptions: u8,
-    /// Since when it is disconnected without a reason.
+    /// Since when it is disconnected without a reason, or its batch scheduler cannot use it.
     pub lost_since: Option<Millis>,
     /// Under a deadline: since when it has not converged.
     pub pending_since: Option<Millis>,

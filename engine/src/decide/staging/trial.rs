@@ -4,6 +4,7 @@
 //! |---|---|
 //! | failing a step, stuck or quarantined | at once |
 //! | disconnected, and not being powered or rebooted | after [`LOST_MS`] |
+//! | converged, but its batch scheduler can no longer use it | after [`LOST_MS`] |
 //! | not converged, and not waiting for jobs or a policy | after the policy's `deadline` |
 //! | converged, and fails the policy's `check` | at once |
 //! | converged, but a resource differs at the end of a bake | if that lasts |
@@ -56,7 +57,8 @@ pub(super) enum Health {
     Converged(Steady),
     /// The error, and the step that has it.
     Failing(String, Option<String>),
-    Lost,
+    /// It is disconnected, or its batch scheduler cannot use it. The text is for when that lasts.
+    Lost(String),
     /// It is at work.
     Pending(Option<String>),
     /// It waits for something that is not its fault.
@@ -93,6 +95,13 @@ impl Facts<'_> {
         }
     }
 
+    /// Why the batch scheduler cannot use a node that is to be in service.
+    pub(super) fn scheduler_obstacle(&self, node: &Arc<Object>) -> Option<String> {
+        let why = batch::obstacle(self.seen.get(&node.uid)?)?;
+        let cfg = &self.store.enforced(node).cfg;
+        (batch::has_driver(cfg) && !batch::is_parked(cfg) && !batch::is_leaving(cfg)).then_some(why)
+    }
+
     pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {
         let node = self.store.object(uid).filter(|it| it.frozen.is_none() && !it.deleting);
         let Some(node) = node.filter(|_| !trial.is_final) else { return Health::Unknown };
@@ -103,6 +112,9 @@ impl Facts<'_> {
         };
         match status.filter(|it| it.revision >= trial.revision) {
             Some(it) if it.phase == PhaseName::Converged => {
+                if let Some(why) = self.scheduler_obstacle(node).filter(|_| !trial.was_unusable) {
+                    return Health::Lost(why);
+                }
                 let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
                 Health::Converged(Steady {
                     since: self.now,
@@ -116,7 +128,9 @@ impl Facts<'_> {
             Some(it) if is_failing(&it) => {
                 Health::Failing(it.last_error.or(it.reason).unwrap_or_default(), it.step)
             }
-            _ if !self.is_connected(node) && !is_restarting() => Health::Lost,
+            _ if !self.is_connected(node) && !is_restarting() => {
+                Health::Lost("it disconnected after the change".to_owned())
+            }
             Some(it)
                 if matches!(it.reason_code, Some(ReasonCode::Held | ReasonCode::Scheduled))
                     || dsc.is_some_and(|it| it.value(batch::BUSY) == Some(&true.into()))
@@ -165,13 +179,15 @@ impl Facts<'_> {
             Health::Failing(why, step) => {
                 let key = step.as_deref().and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
                 next.culprit = next.culprit.or(key.map(str::to_owned));
-                next.failure = Some(why.clone());
+                let unnamed = step.as_ref().filter(|_| key.is_some_and(|it| !why.contains(it)));
+                next.failure =
+                    Some(unnamed.map_or_else(|| why.clone(), |it| format!("{why} ({it})")));
                 false
             }
-            Health::Lost => {
+            Health::Lost(why) => {
                 let since = *next.lost_since.insert(old.lost_since.unwrap_or(self.now));
                 if self.watched_ms(since) >= LOST_MS {
-                    next.failure = Some("it disconnected after the change".to_owned());
+                    next.failure = Some(why.clone());
                 }
                 false
             }

@@ -52,7 +52,8 @@ pub(super) fn surround(plan: &Plan, question: &Question<'_>) -> Plan {
         plan.steps.insert(place, drain);
         state = Some(DRAINED);
     }
-    if matches!(state, Some(DRAINED | DOWN)) && !batch::is_parked(question.cfg) {
+    let stays_out = batch::is_parked(question.cfg) || batch::is_leaving(question.cfg);
+    if matches!(state, Some(DRAINED | DOWN)) && !stays_out {
         plan.steps.extend(step("Resume", state, ACTIVE));
     }
     plan.cost_ms = plan.steps.iter().fold(0, |sum, step| sum.saturating_add(step.cost_ms));

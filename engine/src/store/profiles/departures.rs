@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     model::{
+        batch,
         command::{Former, Op},
         id::{Revision, Uid},
         inherit,
@@ -117,7 +118,10 @@ impl<'a> Departures<'a> {
             back_to: self.back_to,
             former: &self.former(&key.1),
         };
-        let id = Some(transition.departures()).filter(|it| !it.is_empty()).map(|values| {
+        let mut values = transition.departures();
+        values
+            .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
+        let id = Some(values).filter(|it| !it.is_empty()).map(|values| {
             // Plain data always encodes.
             let id = format!("@{:032x}", xxh3_128(&rmp_serde::to_vec(&values).unwrap_or_default()));
             profiles.versions.insert(id.clone(), Arc::new(Profile::of_departures(values)));

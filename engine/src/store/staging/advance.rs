@@ -49,10 +49,17 @@ impl Rollout {
     }
 
     /// Starts the trials of a node, for each change that it waits for.
-    fn release(&mut self, index: Revision, held: &Arc<Object>, reverts: bool) {
+    fn release(&mut self, index: Revision, held: &Arc<Object>, reverts: bool, is_unusable: bool) {
         let uid = held.uid;
-        let mut trials = self.changes.iter().filter_map(|it| it.trials.get(&uid));
-        let had_failed = trials.any(|it| it.verdict.failure.is_some());
+        let trials = || self.changes.iter().filter_map(|it| it.trials.get(&uid));
+        let had_failed = trials().any(|it| it.verdict.failure.is_some());
+        // If a change has taken it out of service, a correction has to bring it back.
+        let was_unusable = is_unusable
+            && trials().all(|it| it.was_unusable)
+            && self
+                .changes
+                .iter()
+                .all(|it| !it.exposed.contains_key(&uid) && !it.returned.contains(&uid));
         self.tolerated.remove(&held.key.name);
         // A revert must not bring back an unproven change that it loses now.
         let lost = self
@@ -80,7 +87,12 @@ impl Rollout {
             change.stop_waiting(uid);
             change.returned.remove(&uid);
             change.leaving.remove(&uid);
-            let trial = Trial { had_failed, previous, ..Trial::new(index, held.key.name.clone()) };
+            let trial = Trial {
+                had_failed,
+                was_unusable,
+                previous,
+                ..Trial::new(index, held.key.name.clone())
+            };
             // A failure that cannot recover stands.
             if !change.trials.get(&uid).is_some_and(|it| it.is_final) {
                 change.trials.insert(uid, trial);
@@ -114,7 +126,8 @@ impl Store {
         for uid in &advance.release {
             let held = self.staging.held.remove(uid);
             let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
-            self.release_node(index, (&held, &node), &governors);
+            let is_unusable = advance.unusable.binary_search(uid).is_ok();
+            self.release_node(index, (&held, &node), &governors, is_unusable);
             let mut cfg = node.cfg.filtered(|it| it.as_str() != inherit::HELD_BY);
             Mark::renew(&mut cfg, index, self.confirm_within_ms(*uid, &governors));
             touched.insert(*uid, Some(rewritten(&node, index, cfg)));
@@ -175,6 +188,7 @@ impl Store {
         index: Revision,
         (held, node): (&Arc<Object>, &Object),
         governors: &[Governor],
+        is_unusable: bool,
     ) {
         for policy in governors {
             let covers = policy.covers(held) || policy.covers(node);
@@ -186,7 +200,7 @@ impl Store {
                 for change in rollout.changes.iter_mut().filter(|_| !covers) {
                     change.stop_waiting(node.uid);
                 }
-                rollout.release(index, held, policy.reverts());
+                rollout.release(index, held, policy.reverts(), is_unusable);
             }
         }
     }

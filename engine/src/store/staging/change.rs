@@ -74,6 +74,9 @@ pub(crate) struct Trial {
     pub(crate) is_final: bool,
     /// Whether it had already failed on another change.
     pub(crate) had_failed: bool,
+    /// Whether its batch scheduler could not use it before, which is then no fault of the change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_unusable: bool,
     /// Whether it loses the change when it is next released.
     pub(super) loss: Option<Loss>,
     /// With `onFailure: revert`: what it enforced before.
@@ -96,8 +99,8 @@ pub(super) fn older<'a>(one: Option<&'a str>, other: Option<&'a str>) -> Option<
 
 impl Trial {
     pub(super) fn new(revision: Revision, name: Name) -> Self {
-        let (verdict, is_final, had_failed, loss, previous) = <_>::default();
-        Self { revision, name, verdict, is_final, had_failed, loss, previous }
+        let (verdict, is_final, had_failed, was_unusable, loss, previous) = <_>::default();
+        Self { revision, name, verdict, is_final, had_failed, was_unusable, loss, previous }
     }
 }
 
