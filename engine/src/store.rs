@@ -330,6 +330,8 @@ impl Store {
         let write = staging::Write::of(proposal, self);
         let applied = match self.execute_as_caller(index, term, proposal) {
             Ok(mut applied) => {
+                let count = applied.changes.len();
+                self.follow_steps(&mut applied.changes, &write);
                 self.follow_policies(&applied.changes, proposal.at);
                 let is_advance = matches!(proposal.command, Command::Advance(_));
                 if !is_advance {
@@ -347,6 +349,11 @@ impl Store {
                     self.retain_used_secrets();
                 }
                 self.follow_nodes(&applied.changes);
+                if let Outcome::Applied { changed, .. } = &mut applied.outcome
+                    && applied.changes.len() > count
+                {
+                    *changed = applied.changes.iter().map(|it| it.object().uid).collect();
+                }
                 applied
             }
             Err(refusal) => {
@@ -394,7 +401,9 @@ impl Store {
             Command::Txn(txn) => self.transact(index, proposal, txn),
             Command::Packed(packed) => self.transact(index, proposal, &packed.unpack()),
             Command::Advance(advance) => Ok(self.advance(index, advance)),
-            Command::Pause { policy, is_paused } => self.pause(policy, *is_paused),
+            Command::Pause { policy, is_paused } => {
+                self.pause((index, proposal.at), policy, *is_paused)
+            }
             Command::RetryRollout { policy } => self.retry_rollout(index, policy),
             Command::Declare { manifests } => self.declare(index, manifests),
             Command::Freeze { targets } => {

@@ -11,6 +11,7 @@
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
 mod check;
+mod overview;
 mod standing;
 mod survey;
 mod trial;
@@ -19,6 +20,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 pub use self::{
     check::{Checked, DueCheck},
+    overview::{Overview, may_unguard},
     survey::{RolloutState, Survey},
     trial::Facts,
 };

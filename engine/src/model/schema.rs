@@ -345,6 +345,16 @@ impl Schema {
         left.collect()
     }
 
+    /// The rules of the goals that depend on a Cfg path: its own, and the digests that include it.
+    pub(crate) fn goals_of<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a PathRule> {
+        let includes =
+            |rule: &&PathRule| rule.digest_of.iter().any(|it| it.matches(path).is_some());
+        self.rule_at(path)
+            .filter(|it| it.is_goal())
+            .into_iter()
+            .chain(self.digests_of(path).filter(includes))
+    }
+
     /// The rules of which a Cfg path may be an input.
     fn digests_of<'a>(&'a self, path: &Path) -> impl Iterator<Item = &'a PathRule> {
         let rules = self.rules.get(head(path.as_str())).into_iter().flatten();

@@ -195,6 +195,20 @@ impl KindCatalog {
         self.mutations.get(index)
     }
 
+    /// Whether a module that has disruptive steps acts on a Cfg path.
+    pub(crate) fn may_disrupt(&self, path: &Path) -> bool {
+        let disrupts = |module: &Name| {
+            self.mutations.iter().any(|it| it.disruptive && it.id.module == *module)
+        };
+        self.schema.goals_of(path).any(|rule| {
+            let mut steps = self
+                .mutations
+                .iter()
+                .filter(|it| it.changes.iter().any(|it| it.path == rule.pattern));
+            steps.any(|it| disrupts(&it.id.module))
+        })
+    }
+
     /// The mutation of a step as it is shown, `module/Name(bindings)`.
     pub fn mutation_of(&self, step: &str) -> Option<&Arc<Mutation>> {
         let id = step.split_once('(').map_or(step, |(id, _)| id);

@@ -14,6 +14,7 @@ mod ledger;
 mod lost;
 mod manifest;
 mod pace;
+mod position;
 mod recent;
 mod rollout;
 mod rules;
@@ -32,11 +33,11 @@ pub use self::{
     lost::{LOST_LEAST, LOST_PERCENT, LOST_SPAN_MS},
     manifest::{ENGINE_MODULE, POLICY_KIND, manifest},
     pace::gives_power,
-    rollout::{Position, Stand},
+    position::{Outcome, Position, Stand},
     rules::{Candidate, POLICIES_MAX, Rules},
     window::{SPAN_MS_MAX, WINDOWS_MAX, Window, day_and_time, span},
 };
-pub(crate) use self::{ledger::Cover, lost::Lost};
+pub(crate) use self::{ledger::Cover, lost::Lost, position::CHANGES_PATH};
 pub use crate::model::share::Share;
 use crate::{
     model::{
@@ -206,6 +207,12 @@ impl Policy {
 }
 
 impl Limits {
+    /// Whether they keep a disruptive change from reaching all objects at once.
+    pub(crate) fn slows_steps(&self) -> bool {
+        self.staged.is_none()
+            && (!self.canary.is_empty() || self.max_in_flight.is_some() || !self.windows.is_empty())
+    }
+
     fn read(object: &Object) -> Result<Self, Fault> {
         let text = |path: &'static str| object.cfg.get(path).and_then(Value::as_str);
         let share = |path: &'static str| {

@@ -16,6 +16,7 @@ mod record;
 mod removals;
 mod secrets;
 mod steer;
+mod steps;
 mod undo;
 mod urgent;
 mod write;
@@ -41,7 +42,10 @@ use crate::{
         staging::RolloutProgress,
         time::whole_ms,
     },
-    store::{Store, policy::Policy},
+    store::{
+        Change, Store,
+        policy::{Policy, Rules},
+    },
 };
 
 /// All held nodes and rollouts.
@@ -91,6 +95,9 @@ pub(crate) struct Rollout {
     secrets: BTreeMap<Revision, (Name, u64)>,
     #[serde(default, skip_serializing_if = "History::is_empty")]
     history: History,
+    /// With the default scope: the writes for which no rollout has begun, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pending: Vec<(Record, Edits)>,
 }
 
 impl Staging {
@@ -119,18 +126,23 @@ impl Staging {
         self.changes().flat_map(|it| it.proven.values().flatten()).map(String::as_str)
     }
 
-    /// Drops what only changes that are done needed. `is_live` says whether a policy still exists.
-    fn tidy(&mut self, is_live: impl Fn(Uid) -> bool) {
+    /// Drops what only changes that are done needed.
+    fn tidy(&mut self, rules: &Rules) {
         self.rollouts.retain(|policy, rollout| {
+            let limits = rules.policy(*policy).map(|it| &it.limits);
+            let has_steps = limits.is_some_and(|it| !it.canary.is_empty());
+            let stepping = rollout.history.open_write().filter(|_| has_steps);
             let Rollout { changes, edits, guard, history, secrets, .. } = rollout;
             changes.retain(|it| !it.is_empty());
-            let is_open = |write: &Revision| changes.iter().any(|it| it.write == *write);
+            let is_open = |write: &Revision| {
+                stepping == Some(*write) || changes.iter().any(|it| it.write == *write)
+            };
             history.end_others(is_open);
             let latest = edits.keys().rfind(|it| !is_open(it)).copied();
             edits.retain(|write, _| is_open(write) || Some(*write) == latest);
             secrets.retain(|write, _| edits.contains_key(write));
             guard.take_if(|_| changes.is_empty());
-            guard.is_some() || is_live(*policy)
+            guard.is_some() || has_steps || limits.is_some_and(|it| it.staged.is_some())
         });
     }
 }
@@ -163,7 +175,7 @@ impl Store {
 
     fn tidy_rollouts(&mut self) {
         let rules = self.rules.clone();
-        self.staging.tidy(|uid| rules.policy(uid).is_some_and(|it| it.limits.staged.is_some()));
+        self.staging.tidy(&rules);
     }
 
     /// The earlier versions of policies that still govern a rollout, then those with `scope: all`.
@@ -172,10 +184,29 @@ impl Store {
         guards.chain(self.staging_policies().filter_map(|it| self.objects.get(&it.uid)))
     }
 
-    /// The policy of a name, which must have `scope: all`. A deleted one counts while its rollout
-    /// is under way.
+    /// Adds new versions of objects to what a write has changed.
+    fn amend(&mut self, changes: &mut Vec<Change>, objects: Vec<Object>) {
+        let places: BTreeMap<Uid, usize> = changes
+            .iter()
+            .map(|it| it.object().uid)
+            .zip(0..)
+            .take_while(|_| !objects.is_empty())
+            .collect();
+        for new in objects.into_iter().map(Arc::new) {
+            let before = self.objects.insert(new.uid, new.clone());
+            match places.get(&new.uid).map(|it| &mut changes[*it]) {
+                Some(Change::Put { object, .. }) => *object = new,
+                _ => changes.push(Change::Put { object: new, before }),
+            }
+        }
+        changes.sort_by_key(|it| it.object().uid);
+    }
+
+    /// The policy of a name, which must have `scope: all` or stages. A deleted one counts while its
+    /// rollout is under way.
     pub fn staging_policy(&self, name: &Name) -> Result<&Arc<Object>, Refusal> {
-        let missing = || Refusal::NoSuchThing(format!("policy {name} with scope all"));
-        self.governing_objects().find(|it| it.key.name == *name).ok_or_else(missing)
+        let missing = || Refusal::NoSuchThing(format!("policy {name} with a canary or scope all"));
+        let stepping = self.step_policies().filter_map(|it| self.objects.get(&it.uid));
+        self.governing_objects().chain(stepping).find(|it| it.key.name == *name).ok_or_else(missing)
     }
 }

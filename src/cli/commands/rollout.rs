@@ -78,9 +78,13 @@ struct Target {
 }
 
 impl Target {
-    /// The rollout of the policy that is named, or else of the only one.
+    /// The rollout of the policy that is named, or else of the only one. Policies with the default
+    /// scope count beside one with scope all only while they are under way.
     async fn rollout(&self, client: &Client) -> Result<RolloutView, Failure> {
-        let all = rollouts(self.policy.as_ref(), client).await?;
+        let mut all = rollouts(self.policy.as_ref(), client).await?;
+        if all.iter().any(|it| it.scope.is_none()) {
+            all.retain(|it| it.scope.is_none() || it.state != "Done");
+        }
         let [rollout] = &all[..] else {
             let names: Vec<&str> = all.iter().map(|it| it.policy.as_str()).collect();
             return Err(Failure::usage(format!("name one of the policies {}", names.join(", "))));
@@ -130,8 +134,10 @@ async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutV
     all.retain(|it| policy.is_none_or(|name| name.as_str() == it.policy));
     if all.is_empty() {
         let name = policy.map(|name| format!(" {name}")).unwrap_or_default();
-        return Err(Failure::failed(format!("there is no policy{name} with scope all"))
-            .hint("see kraken get policy"));
+        return Err(Failure::failed(format!(
+            "there is no policy{name} with a canary or scope all"
+        ))
+        .hint("see kraken get policy"));
     }
     Ok(all)
 }
@@ -219,7 +225,7 @@ fn describe(rollout: &RolloutView) -> String {
             .into_iter()
             .map(|(error, nodes)| ("failed", format!("{}: {error}", nodeset::fold(nodes)))),
     );
-    if rollout.state == "Stopped" {
+    if rollout.state == "Stopped" && rollout.scope.is_none() {
         let cause = rollout.reason.as_ref().and_then(|it| it.split(';').next());
         rows.extend(cause.map(|it| ("reason", it.to_owned())));
         let policy = &rollout.policy;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::{
     Flight, LOOK_AGAIN_MS, Machine, Phase, SERVICE_RETRY_MS, STUCK_LOOK_MS, Scope, Waiting,
     counts::{Failure, Marks, Tries},
@@ -10,6 +12,8 @@ use super::{
 };
 use crate::{
     model::{
+        batch,
+        id::Name,
         link::{LINK_PATH, up_link},
         mutation::{From, Instance, relied_on},
         path::Path,
@@ -21,7 +25,7 @@ use crate::{
         planner::{NoPlan, Plan, Step, drain},
         view::{Subject, View, is_stale, seen},
     },
-    store::policy::{Ask, Hold, Verdict, gives_power},
+    store::policy::{Ask, CHANGES_PATH, Hold, POLICY_KIND, Verdict, gives_power},
 };
 
 impl Machine {
@@ -133,7 +137,10 @@ impl Machine {
             return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
         }
         let (module, now) = (&mutation.id.module, scope.now);
-        let ask = || Ask { object: subject.object, module, differs: differs(subject), now };
+        let ask = || {
+            let (differs, change) = (differs(subject), digest(plan, subject));
+            Ask { object: subject.object, module, differs, change, now }
+        };
         if mutation.disruptive
             && let Verdict::Wait(hold) = scope.gate.ask(ask())
         {
@@ -370,6 +377,17 @@ pub(super) fn stuck(no_plan: &NoPlan, subject: Subject<'_>) -> String {
 fn told_beside<'a>(subject: Subject<'a>, path: &Path, key: &str) -> Option<&'a str> {
     let (folder, _) = path.as_str().rsplit_once('/')?;
     value_of(subject, &Path::new(format!("{folder}/{key}")).ok()?)?.as_str()
+}
+
+/// The digest of the values that a plan leads to, if policies can store it. Drains are left out, as
+/// all changes have the same.
+fn digest(plan: &Plan, subject: Subject<'_>) -> Option<u64> {
+    let policies = subject.catalog.kind(&Name::constant(POLICY_KIND))?;
+    policies.schema.rule_at(&Path::constant(CHANGES_PATH))?;
+    let changes =
+        plan.steps.iter().flat_map(|it| &it.changes).filter(|it| it.path.as_str() != batch::STATE);
+    let values: BTreeMap<_, _> = changes.map(|it| (it.path.as_str(), &it.to)).collect();
+    Some(xxh3_64(&rmp_serde::to_vec(&values).ok()?))
 }
 
 /// Whether something that is seen is not what is asked; what is not known does not differ.

@@ -101,12 +101,6 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// The names of nodes, as a node set.
-    pub fn fold(&self, nodes: &BTreeSet<Uid>) -> String {
-        let nodes = nodes.iter().filter_map(|it| self.facts.store.object(*it));
-        nodeset::fold(nodes.map(|it| it.key.name.as_str()))
-    }
-
     /// Whether the nodes of a failed change have returned to their previous state.
     fn is_reverted(&self) -> bool {
         self.changes.iter().any(|it| !it.change.reverted.is_empty())
@@ -163,7 +157,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Why it is stopped or paused, if it is.
-    pub fn obstacle(&self) -> Option<String> {
+    pub(super) fn obstacle(&self) -> Option<String> {
         let waits = matches!(self.state(), RolloutState::Stopped | RolloutState::Paused);
         self.facts.store.rollout_obstacle(self.policy.uid, |_| waits)
     }

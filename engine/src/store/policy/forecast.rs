@@ -248,10 +248,10 @@ impl Run {
             total: self.rules.total(policy.uid),
             begun: self.tally.begun(&self.rules, policy.uid, base),
             under_way: self.under_way.get(&policy.uid).copied().unwrap_or_default(),
-            is_broken: false,
             waiting: u32::from(fronts.clone().next().is_some()),
             newest: fronts.map(|(newest, _)| *newest).max().unwrap_or_default(),
             now: self.now,
+            ..Facts::default()
         }
     }
 

@@ -7,6 +7,7 @@
 //! the same for a rollout.
 
 mod decisions;
+mod kinship;
 pub(super) mod moves;
 
 use std::{
@@ -58,6 +59,8 @@ pub struct Ask<'a> {
     pub module: &'a Name,
     /// Whether something that is seen of it is not what is asked.
     pub differs: bool,
+    /// The digest of its plan, by which a rollout knows its own change. From feature level 4.
+    pub change: Option<u64>,
     /// Now.
     pub now: Millis,
 }
@@ -95,6 +98,8 @@ pub struct Gate {
     decisions: Vec<Decision>,
     /// What is written, and what policies say of days, goes by the time of day.
     ahead: Ahead,
+    /// The time of this leader's first round.
+    watched_since: Option<Millis>,
 }
 
 /// What a leader decides about a policy.
@@ -113,6 +118,8 @@ struct Waiter {
     module: Name,
     under: Vec<Cover>,
     revision: Revision,
+    /// See [`Ask::change`].
+    change: Option<u64>,
     hold: Option<Hold>,
 }
 
@@ -146,6 +153,7 @@ impl Default for Gate {
             proposed: BTreeMap::new(),
             decisions: Vec::new(),
             ahead: Ahead::default(),
+            watched_since: None,
         }
     }
 }
@@ -293,7 +301,7 @@ impl Gate {
 
     /// May this step go?
     pub fn ask(&mut self, ask: Ask<'_>) -> Verdict {
-        let Ask { object, module, differs, now } = ask;
+        let Ask { object, module, differs, change, now } = ask;
         if let Some(hold) = self.lost.hold(&self.rules, object, differs, now) {
             if hold.on == On::MaxLost {
                 self.stranded.insert(object.uid);
@@ -319,13 +327,14 @@ impl Gate {
         self.ranks.insert(object.uid, rank);
         let held = self.waiters.get(&(rank, object.uid));
         let same = held.filter(|held| {
-            held.module == *module && held.under == under && held.revision == object.revision
+            (&held.module, &held.under, held.revision, held.change)
+                == (module, &under, object.revision, change)
         });
         let hold = same.and_then(|held| held.hold.clone());
         if same.is_none() {
             self.dirty = true;
             let (module, revision) = (module.clone(), object.revision);
-            let waiter = Waiter { module, under, revision, hold: None };
+            let waiter = Waiter { module, under, revision, change, hold: None };
             self.waiters.insert((rank, object.uid), waiter);
         }
         Verdict::Wait(hold.unwrap_or_else(turn))
@@ -339,6 +348,7 @@ impl Gate {
         }
         self.dirty = false;
         self.wake = Millis::NEVER;
+        self.watched_since.get_or_insert(now);
         let (rules, now) = (self.rules.clone(), self.ahead.day(now));
         let braked = self.decide(now);
         let mut tally = self.tally(now);
@@ -346,7 +356,7 @@ impl Gate {
         self.release_presumed(&mut tally, now);
         let mut news: Vec<Uid> = std::mem::take(&mut self.stranded).into_iter().collect();
         news.extend(std::mem::take(&mut self.unjudged));
-        let mut granted = Vec::new();
+        let (mut granted, mut deferred) = (Vec::new(), self.deferred(now));
         for ((rank, uid), waiter) in &mut self.waiters {
             let candidate = Candidate {
                 uid: *uid,
@@ -357,7 +367,7 @@ impl Gate {
                 ails: self.ailing.contains_key(uid)
                     || self.recent.get(uid).is_some_and(|recent| recent.holds(now)),
             };
-            match tally.admits(&rules, &candidate, now) {
+            match deferred.remove(uid).map_or_else(|| tally.admits(&rules, &candidate, now), Err) {
                 Ok(()) => {
                     tally.add(&rules, &candidate, now);
                     granted.push((*rank, *uid));

@@ -42,6 +42,8 @@ pub enum On {
     Window,
     /// Its rollout to begin.
     Begin,
+    /// The rollout of an earlier change to end.
+    Earlier,
     /// This stage of its rollout, the first is 1, to pass.
     Stage(usize),
     /// The time between two stages.
@@ -71,7 +73,7 @@ impl On {
             Self::Rate => "ratePerMinute",
             Self::Starts => "startsPerSecond",
             Self::Window => "windows",
-            Self::Begin | Self::Stage(_) | Self::Bake => "canary",
+            Self::Begin | Self::Earlier | Self::Stage(_) | Self::Bake => "canary",
             Self::Pause => "resume",
             Self::MaxFailed => "maxFailed",
             Self::MinHealthy => "minHealthy",

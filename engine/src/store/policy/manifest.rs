@@ -1,5 +1,6 @@
 //! The paths of policies, declared like those of any other kind.
 
+use super::position::{CHANGES_PATH, OUTCOMES};
 use crate::model::{
     manifest::{Extension, Manifest, PathSpec, SeenBy, SetBy, Type},
     resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
@@ -49,6 +50,20 @@ pub fn manifest() -> Manifest {
         .extension(extension)
         .extension(Extension::new(SITE_EXTENSION).kind(POLICY_KIND).path(scope))
         .extension(staged())
+        .extension(newer_position())
+}
+
+/// The paths of a position that need feature level 4.
+fn newer_position() -> Extension {
+    let outcomes = Type::enum_of(OUTCOMES.map(|it| it.1));
+    let paths = [
+        ("/rollout/through", Type::count(), "The latest write that has not restarted it."),
+        (CHANGES_PATH, Type::Texts, "The digests of the plans that it rolls out."),
+        ("/rollout/held", Type::Bool, "Whether an operator has paused it."),
+        ("/rollout/outcome", outcomes, "What has happened to its canaries."),
+    ];
+    let paths = paths.into_iter().map(|(path, of, doc)| decision(path, of).doc(doc));
+    paths.fold(Extension::new(RESOURCE_EXTENSION).kind(POLICY_KIND), Extension::path)
 }
 
 /// The paths that need `scope: all`.

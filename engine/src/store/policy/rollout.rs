@@ -1,56 +1,30 @@
-//! Rollouts: how far a policy with canary stages has gone. The position is Cfg, written by the
-//! leader; this machine says what is to be written next.
+//! Says what the leader is to write next about the rollout of a policy with the default scope.
 //!
 //! | position | what is so | next |
 //! |---|---|---|
 //! | none | a step waits | stage 1, open |
-//! | any | a step waits that was asked for after its base | stage 1, open, anew |
+//! | any | a later write has a step that waits, and so has its own change | it goes on |
+//! | any | only later writes have steps that wait | stage 1, open, anew |
+//! | any | too many canaries have failed, or they have recovered | the same, with that outcome |
+//! | held, failed, abandoned or undone | | it stays |
 //! | open | a step waits, the stage is used up, all begun have arrived | see below |
 //! | ... | the stage bakes | baking |
 //! | ... | the stage pauses | paused |
 //! | ... | neither | the next stage, open |
 //! | baking | a canary has failed or is lost | the same stage, open until it has recovered |
+//! | baking | the leader has not watched all of it | baking, anew |
 //! | baking | the time is over | the next stage, open |
 //! | paused | a person wrote `/resume` | the next stage, open |
 //! | open, past the last stage | | it stays: nothing is held back |
 
 use std::time::Duration;
 
-use super::{Policy, Then};
-use crate::model::{id::Revision, path::Path, state::State, time::Millis, value::Value};
+use super::{Outcome, Policy, Position, Stand, Then};
+use crate::model::{id::Revision, time::Millis};
 
-/// How far a rollout is.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Position {
-    /// The revision of the change that it rolls out.
-    pub base: Revision,
-    /// What the order of its objects is drawn from.
-    pub seed: u64,
-    /// The stage, from 1; one more than there are, when all have passed.
-    pub stage: usize,
-    /// How the stage stands.
-    pub stand: Stand,
-    /// Since when.
-    pub since: Millis,
-    /// What stood at `/resume` when it paused.
-    pub passed: Option<i64>,
-    /// How many had failed when the selection was frozen.
-    pub failed: u32,
-}
-
-/// How a stage stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stand {
-    /// Objects may be begun with.
-    Open,
-    /// Nothing is begun with until a time has passed.
-    Baking,
-    /// Nothing is begun with until a person says so.
-    Paused,
-}
-
-const STANDS: [(Stand, &str); 3] =
-    [(Stand::Open, "OPEN"), (Stand::Baking, "BAKING"), (Stand::Paused, "PAUSED")];
+/// How long after an undo its canaries have to ask for their steps, in milliseconds. Until then no
+/// other rollout begins.
+pub(super) const UNDO_MS: u64 = 30_000;
 
 /// What a rollout goes by.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -61,127 +35,115 @@ pub(super) struct Facts {
     pub(super) begun: u32,
     /// Those of them that have not arrived.
     pub(super) under_way: u32,
-    /// Whether more of them have failed or are lost than the policy allows.
+    /// Whether more of them have failed or are disconnected than the policy allows.
     pub(super) is_broken: bool,
+    /// The same without those that are disconnected for their step.
+    pub(super) has_failed: bool,
+    /// Whether enough of them are known to have converged.
+    pub(super) has_recovered: bool,
     /// Steps that wait for it.
     pub(super) waiting: u32,
-    /// The newest revision among the objects of those steps.
+    /// Those of them that belong to its change, on objects that it has yet to begin with.
+    pub(super) own: u32,
+    /// Those that look the same, but whose objects were written since it last looked.
+    pub(super) repeated: u32,
+    /// Those that belong to another change.
+    pub(super) others: u32,
+    /// The newest revision among the objects of the steps that wait.
     pub(super) newest: Revision,
     pub(super) now: Millis,
+    /// Since when the leader has been watching.
+    pub(super) watched_since: Millis,
 }
 
-impl Stand {
-    /// As it stands in Cfg.
-    pub fn as_str(self) -> &'static str {
-        STANDS.iter().find(|(stand, _)| *stand == self).map_or("", |(_, text)| text)
+fn begin(policy: &Policy, facts: &Facts) -> Position {
+    let earlier = Position::of(policy, facts.now);
+    // Another base, so that the canaries of the earlier rollout do not count.
+    let base = facts.newest.max(earlier.through);
+    let drawn = xxhash_rust::xxh3::xxh3_64(format!("{} {base}", policy.uid).as_bytes());
+    // A correction goes to the same canaries first.
+    let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);
+    Position {
+        base,
+        through: base,
+        seed: if is_correction { earlier.seed } else { drawn },
+        stage: 1,
+        since: facts.now,
+        is_held: earlier.is_held,
+        ..Position::default()
     }
 }
 
-impl Position {
-    /// Reads a position; `None` where there is none.
-    pub(super) fn read(cfg: &State) -> Option<Self> {
-        let number = |path: &str| u64::try_from(cfg.get(path)?.as_int()?).ok();
-        let state = cfg.get("/rollout/state")?.as_str()?;
-        Some(Self {
-            base: Revision::new(number("/rollout/base")?),
-            seed: u64::from_str_radix(cfg.get("/rollout/seed")?.as_str()?, 16).ok()?,
-            stage: number("/rollout/stage").and_then(|stage| usize::try_from(stage).ok())?,
-            stand: STANDS.iter().find(|(_, text)| *text == state)?.0,
-            since: Millis::new(number("/rollout/since")?),
-            passed: cfg.get("/rollout/passed").and_then(Value::as_int),
-            failed: number("/rollout/failed").and_then(|n| u32::try_from(n).ok()).unwrap_or(0),
-        })
-    }
-
-    /// The position as it is written, with what is to be unset.
-    pub(super) fn write(&self) -> (State, Vec<Path>) {
-        let number = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
-        let values = [
-            ("/rollout/base", Some(number(self.base.get()))),
-            ("/rollout/seed", Some(format!("{:016x}", self.seed).into())),
-            ("/rollout/stage", Some(number(self.stage as u64))),
-            ("/rollout/state", Some(self.stand.as_str().into())),
-            ("/rollout/since", Some(number(self.since.get()))),
-            ("/rollout/passed", self.passed.map(Value::Int)),
-            ("/rollout/failed", Some(number(self.failed.into()))),
-        ];
-        let (mut set, mut unset) = (State::new(), Vec::new());
-        for (path, value) in values {
-            let Ok(path) = Path::new(path) else { continue };
-            match value {
-                // The paths are siblings: none is below another.
-                Some(value) => drop(set.set(path, value)),
-                None => unset.push(path),
-            }
+/// Whether a rollout keeps its place although later writes have steps that wait.
+fn continues(position: &Position, facts: &Facts) -> bool {
+    match position.outcome {
+        Some(Outcome::Undone) => {
+            let is_due = facts.now < position.since.after_ms(UNDO_MS) || facts.under_way > 0;
+            facts.own > 0 || is_due && facts.newest <= position.through
         }
-        (set, unset)
-    }
-
-    fn begin(policy: &Policy, facts: &Facts) -> Self {
-        let drawn = format!("{} {}", policy.uid, facts.newest);
-        Self {
-            base: facts.newest,
-            seed: xxhash_rust::xxh3::xxh3_64(drawn.as_bytes()),
-            stage: 1,
-            stand: Stand::Open,
-            since: facts.now,
-            passed: None,
-            failed: 0,
+        Some(Outcome::Outdated) if position.stand != Stand::Paused => false,
+        outcome => {
+            // Otherwise it may have ended long ago, and somebody makes the same change again.
+            let is_under_way = position.stand != Stand::Open
+                || position.is_held
+                || outcome.is_some()
+                || facts.is_broken
+                || facts.under_way > 0;
+            !position.changes.is_empty() && (facts.own > 0 || is_under_way && facts.repeated > 0)
         }
-    }
-
-    /// The position of a policy that has begun no rollout.
-    pub(super) fn none(policy: &Policy, now: Millis) -> Self {
-        let (base, seed) = (Revision::default(), policy.seed());
-        Self { base, seed, stage: 1, stand: Stand::Open, since: now, passed: None, failed: 0 }
-    }
-
-    fn next_stage(&self, now: Millis) -> Self {
-        Self { stage: self.stage + 1, stand: Stand::Open, since: now, ..self.clone() }
     }
 }
 
 /// Where a rollout goes from where it is; `None`: it stays.
 pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
     let Some(position) = &policy.position else {
-        return (facts.waiting > 0).then(|| Position::begin(policy, facts));
+        return (facts.waiting > 0).then(|| begin(policy, facts));
     };
-    if facts.waiting > 0 && facts.newest > position.base {
-        return Some(Position::begin(policy, facts));
+    let is_newer = facts.newest > position.through;
+    let is_due = is_newer || facts.others > 0 || position.outcome == Some(Outcome::Outdated);
+    if facts.waiting > 0 && is_due && !continues(position, facts) {
+        return Some(begin(policy, facts));
     }
-    let stage = policy.limits.canary.get(position.stage.checked_sub(1)?)?;
-    let after = |span: Duration| (facts.now >= position.since.after(span)).then_some(());
+    let stand = if position.stand == Stand::Baking { Stand::Open } else { position.stand };
+    let with = |outcome| Some(Position { outcome, stand, ..position.clone() });
+    let can_fail = position.is_staging(policy) && !position.changes.is_empty();
+    match position.outcome {
+        Some(Outcome::Undone) => None,
+        _ if is_newer => Some(Position { through: facts.newest, ..position.clone() }),
+        Some(Outcome::Abandoned) => None,
+        None if facts.has_failed && can_fail => with(Some(Outcome::Failed)),
+        Some(Outcome::Failed) => with(None).filter(|_| facts.has_recovered),
+        _ => next_stand(policy, position, facts),
+    }
+}
+
+fn next_stand(policy: &Policy, position: &Position, facts: &Facts) -> Option<Position> {
+    let (stage, now) = (policy.limits.canary.get(position.stage.checked_sub(1)?)?, facts.now);
+    let pause = |since| Position { passed: policy.resume, ..position.at(Stand::Paused, since) };
     match (position.stand, stage.then) {
         (Stand::Open, Then::Bake(span)) if facts.is_broken && !span.is_zero() => None,
-        (Stand::Baking, Then::Bake(_)) if facts.is_broken => {
-            Some(Position { stand: Stand::Open, since: facts.now, ..position.clone() })
+        (Stand::Baking, Then::Bake(_)) if facts.is_broken => Some(position.at(Stand::Open, now)),
+        (Stand::Baking, Then::Bake(_)) if position.since < facts.watched_since => {
+            Some(position.at(Stand::Baking, now))
         }
+        _ if position.is_held => None,
         (Stand::Open, then) => {
             let used_up = facts.begun >= stage.most.at_least(facts.total);
             (facts.waiting > 0 && used_up && facts.under_way == 0).then(|| match then {
-                Then::Bake(Duration::ZERO) => position.next_stage(facts.now),
-                Then::Bake(_) => {
-                    Position { stand: Stand::Baking, since: facts.now, ..position.clone() }
-                }
-                Then::Pause => Position {
-                    stand: Stand::Paused,
-                    since: facts.now,
-                    passed: policy.resume,
-                    ..position.clone()
-                },
+                Then::Bake(Duration::ZERO) => position.next_stage(now),
+                Then::Bake(_) => position.at(Stand::Baking, now),
+                Then::Pause => pause(now),
             })
         }
-        (Stand::Baking, Then::Bake(span)) => after(span).map(|()| position.next_stage(facts.now)),
+        (Stand::Baking, Then::Bake(span)) => {
+            (now >= position.since.after(span)).then(|| position.next_stage(now))
+        }
         // The policy was changed meanwhile: what it says now holds.
-        (Stand::Baking, Then::Pause) => {
-            Some(Position { stand: Stand::Paused, passed: policy.resume, ..position.clone() })
-        }
-        (Stand::Paused, Then::Bake(_)) => {
-            Some(Position { stand: Stand::Baking, ..position.clone() })
-        }
+        (Stand::Baking, Then::Pause) => Some(pause(position.since)),
+        (Stand::Paused, Then::Bake(_)) => Some(position.at(Stand::Baking, position.since)),
         (Stand::Paused, Then::Pause) => {
             let resumed = policy.resume.is_some() && policy.resume != position.passed;
-            resumed.then(|| position.next_stage(facts.now))
+            resumed.then(|| position.next_stage(now))
         }
     }
 }
@@ -219,13 +181,13 @@ mod tests {
     fn at(stage: usize, stand: Stand, since: u64) -> Position {
         let since = Millis::new(since);
         let base = Revision::new(5);
-        Position { base, seed: 7, stage, stand, since, passed: None, failed: 0 }
+        Position { base, through: base, seed: 7, stage, stand, since, ..Position::default() }
     }
 
     fn facts(begun: u32, under_way: u32, waiting: u32, now: u64) -> Facts {
         let newest = Revision::new(5);
         let now = Millis::new(now);
-        Facts { total: 100, begun, under_way, is_broken: false, waiting, newest, now }
+        Facts { total: 100, begun, under_way, waiting, newest, now, ..Facts::default() }
     }
 
     /// Each row of the table.
@@ -276,16 +238,5 @@ mod tests {
         let next = advance(&policy("1 pause", Some(old.clone())), &later).unwrap();
         assert_eq!((next.stage, next.stand, next.base), (1, Stand::Open, Revision::new(6)));
         assert_ne!(next.seed, old.seed);
-    }
-
-    #[test]
-    fn a_position_reads_as_it_was_written() {
-        for passed in [None, Some(3)] {
-            let position = Position { passed, failed: 2, ..at(2, Stand::Baking, 77) };
-            let (set, unset) = position.write();
-            assert_eq!(Position::read(&set), Some(position));
-            assert_eq!(unset.len(), usize::from(passed.is_none()));
-        }
-        assert_eq!(Position::read(&State::new()), None);
     }
 }

@@ -216,18 +216,23 @@ impl Check<'_> {
         let Some(position) = &self.policy.position else {
             return Err(self.hold(On::Begin, "its rollout is about to begin".to_owned()));
         };
-        if self.candidate.revision > position.base {
+        if self.candidate.revision > position.through {
             let why = "there is a newer change: its rollout is about to begin";
             return Err(self.hold(On::Begin, why.to_owned()));
         }
-        let Some(stage) = position.stage.checked_sub(1).and_then(|at| canary.get(at)) else {
-            return Ok(());
-        };
         let (ledger, uid) = (self.rules.ledger(), self.candidate.uid);
         let of = self.policy.uid;
         if ledger.has_begun(of, position.base, uid) || self.used.begun.contains(&uid) {
             return Ok(());
         }
+        if position.is_held || position.is_stopped() {
+            let state = if position.is_held { "paused" } else { "stopped" };
+            let why = format!("the rollout is {state}; see `kraken rollout status`");
+            return Err(self.hold(On::Pause, why));
+        }
+        let Some(stage) = position.stage.checked_sub(1).and_then(|at| canary.get(at)) else {
+            return Ok(());
+        };
         let place = format!("stage {} of {}", position.stage, canary.len());
         match position.stand {
             Stand::Paused => {

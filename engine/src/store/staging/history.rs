@@ -60,21 +60,16 @@ pub struct Record {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct History(pub(super) Vector<Record>);
 
-impl History {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Records a write that gives these values to so many nodes.
-    pub(super) fn add<'a>(
-        &mut self,
+impl Record {
+    /// That of a write which gives these values to so many nodes.
+    pub(super) fn new<'a>(
         (revision, write): (Revision, Revision),
         proposal: &Proposal,
         units: impl Iterator<Item = &'a Unit>,
         nodes: usize,
-    ) {
+    ) -> Self {
         let paths: BTreeSet<&str> = units.map(|it| resource_of(&it.0).trim_matches('/')).collect();
-        self.0.push_back(Record {
+        Self {
             revision,
             write,
             at: proposal.at,
@@ -85,10 +80,25 @@ impl History {
             nodes,
             ending: Ending::Open,
             failure: None,
-        });
+        }
+    }
+}
+
+impl History {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, record: Record) {
+        self.0.push_back(record);
         if self.0.len() > RECORDS_MAX {
             self.0.pop_front();
         }
+    }
+
+    /// The write of the newest record, unless that has ended.
+    pub(super) fn open_write(&self) -> Option<Revision> {
+        self.0.last().filter(|it| it.ending == Ending::Open).map(|it| it.write)
     }
 
     /// The record of a write, or of its latest correction.

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Governor, Write, change::older, record::Recorder};
+use super::{Governor, Rollout, Write, change::older, record::Recorder};
 use crate::{
     model::{
         id::{Revision, Uid},
@@ -106,8 +106,11 @@ impl Store {
 
     /// Gives the changes of a policy that is gone to the others that select their waiting nodes.
     fn hand_over(&mut self, governors: &[Governor]) {
-        let is_gone = |uid: &&Uid| governors.iter().all(|it| it.uid != **uid);
-        for uid in self.staging.rollouts.keys().filter(is_gone).copied().collect::<Vec<_>>() {
+        let is_gone = |(uid, rollout): &(&Uid, &Rollout)| {
+            !rollout.changes.is_empty() && governors.iter().all(|it| it.uid != **uid)
+        };
+        for uid in self.staging.rollouts.iter().filter(is_gone).map(|it| *it.0).collect::<Vec<_>>()
+        {
             let Some(gone) = self.staging.rollouts.remove(&uid) else { continue };
             for policy in governors {
                 let mut heir = self.staging.rollouts.remove(&policy.uid).unwrap_or_default();

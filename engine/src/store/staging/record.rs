@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    Ending, Governor, Rollout, StagedChange, Trial, Write,
+    Ending, Governor, Record, Rollout, StagedChange, Trial, Write,
     change::{Kind, Loss, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
@@ -194,14 +194,14 @@ impl<'a> Recorder<'a> {
         let (revisions, proposal) = ((self.store.revision, write), self.write.proposal);
         if self.write.is_urgent && !nodes.is_empty() {
             let units = nodes.values().flat_map(|it| &it.1.touched);
-            rollout.history.add(revisions, proposal, units, nodes.len());
+            rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
             if new.is_empty() {
                 rollout.history.end(write, Ending::Done);
             }
         } else if !new.is_empty() {
             let nodes: BTreeSet<_> = new.iter().flat_map(|it| &it.waiting).collect();
             let units = new.iter().flat_map(|it| it.units.iter());
-            rollout.history.add(revisions, proposal, units, nodes.len());
+            rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
         }
     }
 

@@ -9,6 +9,7 @@ use crate::{
         id::{Name, Revision, Uid},
         object::Object,
         security::{Verb, View},
+        time::Millis,
     },
     store::{Applied, Change, Store, access::forbidden},
 };
@@ -29,11 +30,20 @@ impl Store {
 
     pub(in crate::store) fn pause(
         &mut self,
+        (index, at): (Revision, Millis),
         name: &Name,
         is_paused: bool,
     ) -> Result<Applied, Refusal> {
-        self.set_paused(self.steered(name, "pause or resume")?, is_paused);
-        Ok(self.applied(self.revision, Vec::new()))
+        let uid = self.steered(name, "pause or resume")?;
+        let is_staged = self.governing_objects().any(|it| it.uid == uid);
+        let stepping = self.rules.policy(uid).filter(|_| !is_staged).cloned();
+        let changes = if let Some(policy) = stepping {
+            self.pause_steps((index, at), &policy, is_paused)
+        } else {
+            self.set_paused(uid, is_paused);
+            Vec::new()
+        };
+        Ok(self.applied_if_changed(index, changes))
     }
 
     /// Resuming a rollout that is not paused ends its failures, except those that were reverted.

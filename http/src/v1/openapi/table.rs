@@ -129,6 +129,7 @@ pub(super) const WRITTEN: &[&str] = &[
     "exists",
     "deleting",
     "has_guest",
+    "in_use",
     "precondition_failed",
     "base_moved",
 ];

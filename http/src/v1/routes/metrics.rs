@@ -156,11 +156,13 @@ impl Counts {
 
     /// Adds the rollouts. A node that has converged on its previous state is waiting.
     fn with_rollouts(mut self, store: &Store, seen: &BTreeMap<Uid, Arc<Dsc>>, now: Millis) -> Self {
-        self.rollouts = super::rollouts::surveys(store, seen, now, |it| {
-            let [a, b, c, d] =
-                [&it.updated, &it.in_flight, &it.waiting, &it.skipped].map(BTreeSet::len);
-            (it.policy.name.clone(), it.state(), [a, b, c, d, it.failed.len()])
-        });
+        self.rollouts = super::rollouts::overviews(super::rollouts::facts(store, seen, now))
+            .map(|it| {
+                let [a, b, c, d] =
+                    [&it.updated, &it.in_flight, &it.waiting, &it.skipped].map(BTreeSet::len);
+                (it.policy, it.state, [a, b, c, d, it.failed.len()])
+            })
+            .collect();
         let held = store.of_kind(NODE_KIND).filter(|it| it.cfg.get(inherit::HELD_BY).is_some());
         let phases = held.filter_map(|it| Status::phase_of(seen.get(&it.uid)?));
         let count = phases.filter(|it| *it == PhaseName::Converged).count() as u64;

@@ -7,19 +7,21 @@ use std::{
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{Facts, Survey},
+    decide::staging::{Facts, Overview, RolloutState, may_unguard},
     fleet::Fleet,
     model::{
-        command::{Command, Former, OPS_MAX, Op, Txn},
+        command::{Command, Former, OPS_MAX, Op, Targets, Txn},
         dsc::Dsc,
         id::{Name, Revision, Uid},
+        manifest::NODE_KIND,
+        nodeset,
         object::{Object, ObjectRef},
         security::Operation,
         time::Millis,
     },
     store::{
         ROLLOUT_LEVEL, Store,
-        staging::{Governor, Record, Unundoable},
+        staging::{Ending, Record, Unundoable},
     },
 };
 use kraken_types::view::{
@@ -53,41 +55,85 @@ pub(super) fn routes(handlers: &mut Handlers) {
 
 async fn list(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
+    let list = |facts: Facts<'_>| {
+        let (items, revision) =
+            (overviews(facts).map(|it| view(facts.store, it)), facts.store.revision());
+        let list = List { revision: revision.get(), items: items.collect(), r#continue: None };
+        Ok(with_revision(json(&list)?, revision))
+    };
+    with_facts(&call, list).await?
+}
+
+/// What a member knows without the leader's checks.
+pub(super) fn facts<'a>(
+    store: &'a Store,
+    seen: &'a BTreeMap<Uid, Arc<Dsc>>,
+    now: Millis,
+) -> Facts<'a> {
+    Facts { store, seen, checks: const { &BTreeMap::new() }, now, watched_since: Millis::ZERO }
+}
+
+async fn with_facts<T: Send + 'static>(
+    call: &Call,
+    read: impl FnOnce(Facts<'_>) -> T + Send + 'static,
+) -> Result<T, Problem> {
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     let (seen, now) =
         (call.shared.api.state.read(Fleet::all_dsc).await?, call.shared.api.clock.wall());
-    let list = move || {
-        let items = surveys(&store, &seen, now, view);
-        let list = List { revision: store.revision().get(), items, r#continue: None };
-        Ok(with_revision(json(&list)?, store.revision()))
+    offload(move || read(facts(&store, &seen, now))).await
+}
+
+/// The rollout of each policy that the caller may see.
+pub(super) fn overviews(facts: Facts<'_>) -> impl Iterator<Item = Overview> {
+    let is_shown = move |it: &Overview| {
+        facts.store.staging_policy(&it.policy).is_ok_and(|it| facts.store.shows(it))
     };
-    offload(list).await?
+    Overview::all(facts).into_iter().filter(is_shown)
 }
 
-/// Reads the rollout of each policy that the caller may see.
-pub(super) fn surveys<T>(
-    store: &Store,
-    seen: &BTreeMap<Uid, Arc<Dsc>>,
-    now: Millis,
-    read: impl Fn(&Survey<'_>) -> T,
-) -> Vec<T> {
-    let facts = Facts { store, seen, checks: &BTreeMap::new(), now, watched_since: Millis::ZERO };
-    let is_shown = |it: &&Governor| store.staging_policy(&it.name).is_ok_and(|it| store.shows(it));
-    store.governors().iter().filter(is_shown).map(|it| read(&Survey::of(facts, it))).collect()
-}
-
-fn view(survey: &Survey<'_>) -> RolloutView {
-    RolloutView {
-        policy: survey.policy.name.to_string(),
-        state: format!("{:?}", survey.state()),
-        revision: survey.revision.get(),
-        updated: survey.fold(&survey.updated),
-        in_flight: survey.fold(&survey.in_flight),
-        waiting: survey.fold(&survey.waiting),
-        skipped: survey.fold(&survey.skipped),
-        failed: survey.failed.iter().map(|(node, why)| (node.to_string(), why.clone())).collect(),
-        reason: survey.obstacle(),
+/// The rollout of a policy with the default scope; `None` for one with `scope: all`.
+async fn of_steps(call: &Call, policy: &Object) -> Result<Option<Overview>, Problem> {
+    if policy.cfg.text("/scope") == Some("all") {
+        return Ok(None);
     }
+    let name = policy.key.name.clone();
+    with_facts(call, move |facts| overviews(facts).find(|it| it.policy == name)).await
+}
+
+fn view(store: &Store, overview: Overview) -> RolloutView {
+    let fold = |all: &BTreeSet<Uid>| {
+        nodeset::fold(all.iter().filter_map(|it| store.object(*it)).map(|it| it.key.name.as_str()))
+    };
+    RolloutView {
+        policy: overview.policy.to_string(),
+        scope: (!overview.holds_nodes).then(|| "disruptive".to_owned()),
+        state: format!("{:?}", overview.state),
+        revision: overview.revision.get(),
+        updated: fold(&overview.updated),
+        in_flight: fold(&overview.in_flight),
+        waiting: fold(&overview.waiting),
+        skipped: fold(&overview.skipped),
+        failed: overview.failed.into_iter().map(|(node, why)| (node.to_string(), why)).collect(),
+        reason: overview.reason,
+    }
+}
+
+/// Refuses a write that changes something else, and would also release the disruptive steps that a
+/// policy holds back.
+pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<(), Problem> {
+    if txn.ops.len() < 2 || !call.read(Consistency::Stale, |store| may_unguard(store, txn)).await? {
+        return Ok(());
+    }
+    let txn = txn.clone();
+    let Some(name) = with_facts(call, move |facts| Overview::unguarded_by(facts, &txn)).await?
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "nothing was written, because it would release the disruptive steps that policy {name} holds \
+         back; finish or undo that rollout, or change the policy in a write of its own"
+    );
+    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
 
 /// Such a policy exists only at a feature level at which all members know the commands for it.
@@ -103,14 +149,27 @@ async fn pause(mut call: Call, is_paused: bool) -> Result<Response, Problem> {
     let done = call.propose(Command::Pause { policy: policy.key.name.clone(), is_paused }).await?;
     let left = |store: &Store| store.rollout_obstacle(policy.uid, |_| !is_paused);
     let left = call.read(Consistency::Linearizable, left).await.ok().flatten();
+    let steps = of_steps(&call, &policy).await.ok().flatten().filter(|_| !is_paused);
+    let left = left.or(steps.and_then(|it| it.reason));
     written((done, Vec::from_iter(left)), StatusCode::OK)
 }
 
 async fn retry(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
-    let policy = policy(&call).await?.key.name.clone();
+    let policy = policy(&call).await?;
     check_level(&call, "retrying a rollout").await?;
-    written((call.propose(Command::RetryRollout { policy }).await?, Vec::new()), StatusCode::OK)
+    let is_of_nodes = policy.cfg.text("/kind").is_none_or(|it| it == NODE_KIND);
+    let command = match of_steps(&call, &policy).await?.filter(|it| !it.failed.is_empty()) {
+        Some(it) if is_of_nodes => {
+            Command::Retry { targets: Targets::Names(it.failed.into_keys().collect()) }
+        }
+        Some(_) => {
+            let text = "only nodes can be retried; correct or undo the change".to_owned();
+            return Err(Problem::InUse { text, faults: Vec::new(), more: 0 });
+        }
+        None => Command::RetryRollout { policy: policy.key.name.clone() },
+    };
+    written((call.propose(command).await?, Vec::new()), StatusCode::OK)
 }
 
 /// Refuses what members of an earlier release could not apply.
@@ -125,6 +184,21 @@ pub(super) async fn check_level(call: &Call, what: &str) -> Result<(), Problem> 
 async fn history(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
+    // Only the objects show whether the steps of the latest write are done.
+    let steps = of_steps(&call, &policy).await?;
+    let ending = |record: &Record| match (
+        steps.as_ref().filter(|it| it.revision == record.revision),
+        record.ending,
+    ) {
+        (Some(it), Ending::Open | Ending::Done) => {
+            if it.state == RolloutState::Done {
+                Ending::Done
+            } else {
+                Ending::Open
+            }
+        }
+        (_, ending) => ending,
+    };
     let list = |store: &Store| {
         let view = |it: &Record| RolloutRecordView {
             revision: it.revision.get(),
@@ -135,7 +209,7 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
             paths: it.paths.clone(),
             more_paths: it.more_paths,
             nodes: it.nodes,
-            result: format!("{:?}", it.ending),
+            result: format!("{:?}", ending(it)),
             failure: it.failure.clone(),
         };
         let items = store.rollout_history(policy.uid).map(view).collect();
@@ -160,6 +234,11 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
     })?;
     let taken = |store: &Store| store.undone_records(policy.uid).map(describe_undone).collect();
     options.warnings.extend::<Vec<_>>(call.read(Consistency::Linearizable, taken).await?);
+    if policy.cfg.text("/scope") != Some("all") && txn.ops.is_empty() {
+        let why =
+            "the policy has recorded no write to undo; see `kraken history` and `kraken rollback`";
+        options.warnings.push(why.to_owned());
+    }
     let secret =
         call.read(Consistency::Linearizable, |store| store.undone_secret(policy.uid)).await?;
     if let Some((write, name, version)) = secret {

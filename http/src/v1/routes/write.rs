@@ -148,6 +148,9 @@ impl WriteOptions {
         txn = call.admit_txn(txn).await?;
         halt::check(call, &txn).await?;
         super::images::guard(call, &mut txn).await?;
+        if !self.now {
+            Box::pin(super::rollouts::guard(call, &txn)).await?;
+        }
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;
         }

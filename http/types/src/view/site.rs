@@ -17,6 +17,9 @@ pub const LOG_LINES_MAX: usize = 10_000;
 pub struct RolloutView {
     /// The policy.
     pub policy: String,
+    /// `disruptive` if it holds only disruptive steps; absent with scope all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// Running, Baking, Paused, Scheduled, Stopped or Done.
     pub state: String,
     /// The revision of its latest change.

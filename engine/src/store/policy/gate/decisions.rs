@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ASK_AGAIN_MS, Decision, Gate, Standing};
+use super::{ASK_AGAIN_MS, Decision, Gate, Standing, kinship::Kin};
 use crate::{
     model::{
         command::{Command, Targets},
@@ -11,11 +11,11 @@ use crate::{
         time::Millis,
     },
     store::policy::{
-        Policy, Position,
+        Outcome, Policy, Position,
         ledger::Cover,
         manifest::ENGINE_MODULE,
         recent::Recent,
-        rollout::{Facts, advance, baked_at},
+        rollout::{Facts, UNDO_MS, advance, baked_at},
     },
 };
 
@@ -26,8 +26,10 @@ impl Gate {
         let rules = self.rules.clone();
         let mut braked = BTreeSet::new();
         for policy in rules.policies() {
-            let baked_at = baked_at(policy).map(|at| self.ahead.steady(at));
-            self.wake = self.wake.min(baked_at.unwrap_or(Millis::NEVER));
+            let undone = policy.position.as_ref().filter(|it| it.outcome == Some(Outcome::Undone));
+            let due = undone.map(|it| it.since.after_ms(UNDO_MS)).or_else(|| baked_at(policy));
+            let due = due.filter(|at| *at > now).map(|at| self.ahead.steady(at));
+            self.wake = self.wake.min(due.unwrap_or(Millis::NEVER));
             let decided = match self.brake(policy, now) {
                 Some(brake) => {
                     braked.insert(policy.uid);
@@ -51,13 +53,11 @@ impl Gate {
         braked
     }
 
-    fn roll(&self, policy: &Policy, now: Millis) -> Option<Decision> {
-        if policy.limits.canary.is_empty() {
-            return None;
-        }
+    pub(super) fn facts(&self, policy: &Policy, now: Millis) -> Facts {
         let of = |under: &[Cover]| under.iter().any(|cover| cover.policy == policy.uid);
-        let waiters = self.waiters.values().filter(|waiter| of(&waiter.under));
-        let newest = waiters.clone().map(|waiter| waiter.revision).max();
+        let waiters = self.waiters_of(policy.uid);
+        let kins: Vec<Option<Kin>> = waiters.clone().map(|it| self.kin(policy, it, now)).collect();
+        let of_kin = |kin: Kin| count(kins.iter().filter(|it| **it == Some(kin)).count());
         let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
         let ledger = self.rules.ledger();
         let ours = |uid: &Uid| ledger.has_begun(policy.uid, base, *uid);
@@ -73,28 +73,55 @@ impl Gate {
         let failed = self.recent.iter().filter(|it| it.1.standing == Some(Standing::Failed));
         let broken: BTreeSet<&Uid> =
             failed.map(|it| it.0).chain(&self.silent).filter(|it| ours(it)).collect();
+        let is_rebooting = |uid: &Uid| {
+            self.recent
+                .get(uid)
+                .is_some_and(|it| it.holds(now) && it.standing != Some(Standing::Failed))
+        };
+        let unsettled = self.recent.iter().filter(|it| it.1.standing != Some(Standing::Settled));
+        let unsettled: BTreeSet<&Uid> =
+            unsettled.map(|it| it.0).chain(&self.silent).filter(|it| ours(it)).collect();
         let total = self.rules.total(policy.uid);
-        let allowed = policy.limits.max_failed.map_or(0, |it| it.at_most(total));
         // An operator has thawed the objects after so many failures.
         let accepted = policy.position.as_ref().map_or(0, |it| it.failed);
-        let facts = Facts {
+        let allowed = policy.limits.max_failed.map_or(0, |it| it.at_most(total)).max(accepted);
+        Facts {
             total,
-            is_broken: count(broken.len()) > allowed.max(accepted),
+            is_broken: count(broken.len()) > allowed,
+            has_failed: count(broken.iter().filter(|it| !is_rebooting(it)).count()) > allowed,
+            has_recovered: count(unsettled.len()) <= allowed,
             begun: count(ledger.begun(policy.uid, base)),
             under_way: count(holding.count() + pending.count()),
-            waiting: count(waiters.count()),
-            newest: newest.unwrap_or_default(),
+            waiting: count(kins.len()),
+            own: of_kin(Kin::Own),
+            repeated: of_kin(Kin::Repeated),
+            others: of_kin(Kin::Other),
+            newest: waiters.map(|it| it.1.revision).max().unwrap_or_default(),
             now,
+            watched_since: self.watched_since.map_or(Millis::ZERO, |it| self.ahead.day(it)),
+        }
+    }
+
+    fn roll(&self, policy: &Policy, now: Millis) -> Option<Decision> {
+        policy.limits.canary.first()?;
+        let (old, next) = (policy.position.as_ref(), advance(policy, &self.facts(policy, now)));
+        let new = self.with_changes(policy.uid, next.or_else(|| old.cloned())?);
+        if old == Some(&new) {
+            return None;
+        }
+        let (stage, of) = (new.stage, policy.limits.canary.len());
+        let news = match () {
+            () if old.is_some_and(|it| it.base == new.base && it.through != new.through) => {
+                format!(" goes on as it is after revision {}", new.through)
+            }
+            () if new.outcome == Some(Outcome::Failed) => {
+                " is Stopped; the change has failed".to_owned()
+            }
+            () if stage > of => " has passed its last stage".to_owned(),
+            () => format!(": stage {stage} of {of}, {}", new.stand.as_str()),
         };
-        let position = advance(policy, &facts)?;
-        let (stage, of) = (position.stage, policy.limits.canary.len());
-        let text = if stage > of {
-            format!("the rollout of policy {} has passed its last stage", policy.name)
-        } else {
-            let stand = position.stand.as_str();
-            format!("the rollout of policy {}: stage {stage} of {of}, {stand}", policy.name)
-        };
-        Some(Decision { uid: policy.uid, command: self.write(policy, &position), text })
+        let text = format!("the rollout of policy {}{news}", policy.name);
+        Some(Decision { uid: policy.uid, command: self.write(policy, &new), text })
     }
 
     /// Freezes what a policy covers where too much of it has failed, and says so.
@@ -118,15 +145,14 @@ impl Gate {
             None => Targets::All,
         };
         let freeze = Decision { uid: policy.uid, command: Command::Freeze { targets }, text };
-        let position = policy.position.clone().unwrap_or_else(|| Position::none(policy, now));
-        let noted = Position { failed, ..position };
+        let noted = Position { failed, ..Position::of(policy, now) };
         let text = format!("policy {}: {failed} failures are recorded", policy.name);
         let note = Decision { uid: policy.uid, command: self.write(policy, &noted), text };
         Some(vec![freeze, note])
     }
 
     fn write(&self, policy: &Policy, position: &Position) -> Command {
-        let (set, unset) = position.write();
+        let (set, unset) = position.write(policy.position.as_ref());
         let module = ENGINE_MODULE.to_owned();
         let (term, uid, revision) = (self.term, policy.uid, policy.revision);
         Command::Decide { term, module, uid, revision, set, unset }

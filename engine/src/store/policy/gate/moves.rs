@@ -74,7 +74,10 @@ impl MoveGate {
             _ if cause != Cause::Rollout => {}
             Ok(()) => drop(gate.granted.insert(uid, Grant { module, under, used: true })),
             Err(_) => {
-                drop(gate.waiters.insert((0, uid), Waiter { module, under, revision, hold: None }));
+                drop(gate.waiters.insert(
+                    (0, uid),
+                    Waiter { module, under, revision, change: None, hold: None },
+                ));
             }
         }
         verdict

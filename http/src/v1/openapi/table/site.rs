@@ -87,7 +87,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..read(
             "rollouts.list",
             Path("/v1/rollouts"),
-            "The latest rollout of each policy with scope all.",
+            "The latest rollout of each policy with a canary or scope all.",
             &[found(&[content(JSON, of::<List<RolloutView>>)])],
         )
     },
@@ -108,7 +108,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     steer("rollouts.resume", "/v1/rollouts/{name}/resume", "Continues a paused rollout."),
     Operation {
         takes: &[DRY_RUN, EXPECT, NOW, NOTE, AUTHOR, REQUEST_ID],
-        fails: &[ANY, ASKED, SENT, WRITTEN, NAMED, &["in_use"]],
+        fails: &[ANY, ASKED, SENT, WRITTEN, NAMED],
         ..write(
             "rollouts.undo",
             (Verb::Post, Path("/v1/rollouts/{name}/undo")),

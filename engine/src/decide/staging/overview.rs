@@ -1,0 +1,231 @@
+//! The rollouts of both scopes, as operators see them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{Facts, RolloutState, Survey, trial::is_failing};
+use crate::{
+    model::{
+        command::{Command, Op, Proposal, Target, Txn},
+        id::{Name, Revision, Term, Uid},
+        link::{LINK_PATH, Link},
+        manifest::NODE_KIND,
+        mutation::Lane,
+        object::Object,
+        security::{By, Proof},
+        state::State,
+        status::{PhaseName, Status},
+    },
+    store::{
+        Store,
+        policy::{Outcome, POLICY_KIND, Policy, Position, Stand},
+    },
+};
+
+/// How far the rollout of one policy is.
+#[derive(Debug, Clone)]
+pub struct Overview {
+    /// The name of the policy.
+    pub policy: Name,
+    /// Whether it holds whole nodes, as with `scope: all`, or only their disruptive steps.
+    pub holds_nodes: bool,
+    /// Its state.
+    pub state: RolloutState,
+    /// The revision of the latest change.
+    pub revision: Revision,
+    /// The objects that have converged on the change.
+    pub updated: BTreeSet<Uid>,
+    /// Those that are applying it.
+    pub in_flight: BTreeSet<Uid>,
+    /// Those that wait for it.
+    pub waiting: BTreeSet<Uid>,
+    /// Those that wait for it, and are frozen or disconnected.
+    pub skipped: BTreeSet<Uid>,
+    /// The error of each one that has failed.
+    pub failed: BTreeMap<Name, String>,
+    /// Why it waits for an operator, if it does.
+    pub reason: Option<String>,
+}
+
+impl Overview {
+    /// Those of all policies with stages or `scope: all`.
+    pub fn all(facts: Facts<'_>) -> Vec<Self> {
+        let governors = facts.store.governors();
+        let stepping =
+            facts.store.step_policies().filter(|it| governors.iter().all(|own| own.uid != it.uid));
+        let staged = governors.iter().map(|it| Self::of_survey(Survey::of(facts, it)));
+        staged.chain(stepping.map(|it| Self::of_steps(facts, it))).collect()
+    }
+
+    fn of_survey(survey: Survey<'_>) -> Self {
+        let (policy, state, reason) =
+            (survey.policy.name.clone(), survey.state(), survey.obstacle());
+        let Survey { revision, updated, in_flight, waiting, skipped, failed, .. } = survey;
+        Self {
+            policy,
+            holds_nodes: true,
+            state,
+            revision,
+            updated,
+            in_flight,
+            waiting,
+            skipped,
+            failed,
+            reason,
+        }
+    }
+
+    fn of_steps(facts: Facts<'_>, policy: &Policy) -> Self {
+        let (store, position) = (facts.store, Position::of(policy, facts.now));
+        let (updated, in_flight, waiting, skipped, failed, reason) = <_>::default();
+        let mut this = Self {
+            policy: policy.name.clone(),
+            holds_nodes: false,
+            state: RolloutState::Done,
+            revision: store
+                .rollout_history(policy.uid)
+                .next()
+                .map_or(position.base, |it| it.revision),
+            updated,
+            in_flight,
+            waiting,
+            skipped,
+            failed,
+            reason,
+        };
+        let kind = policy.limits.kind.as_ref().map_or(NODE_KIND, Name::as_str);
+        for object in store.of_kind(kind).filter(|it| policy.covers(it)) {
+            if store.rules().ledger().has_begun(policy.uid, position.base, object.uid) {
+                this.add_canary(facts, object);
+            } else if waits(facts, object, store.pending_write(policy.uid)) {
+                if object.frozen.is_some() { &mut this.skipped } else { &mut this.waiting }
+                    .insert(object.uid);
+            }
+        }
+        // The replacement of a group's member is a step of the group, which its status shows.
+        let is_of_groups = store.of_kind(kind).next().is_some_and(|it| it.owner.is_some());
+        this.judge_steps(facts, policy, &position, is_of_groups && position.stand != Stand::Open);
+        this
+    }
+
+    fn add_canary(&mut self, facts: Facts<'_>, object: &Arc<Object>) {
+        let is_lost = facts.seen.get(&object.uid).is_some_and(|it| {
+            it.value(LINK_PATH) == Some(&Link::Down.as_str().into())
+                && Status::starting(it).is_none()
+        }) && facts.store.intents().values().all(|it| it.uid != object.uid);
+        let error = match facts.status(object) {
+            Some(it) if it.is_converged_at(object.revision) => {
+                return drop(self.updated.insert(object.uid));
+            }
+            Some(it) if is_failing(&it) => it.last_error.or(it.reason).unwrap_or_default(),
+            _ if object.frozen.is_some() => return drop(self.skipped.insert(object.uid)),
+            _ if is_lost => "it disconnected after the change".to_owned(),
+            _ => return drop(self.in_flight.insert(object.uid)),
+        };
+        self.failed.insert(object.key.name.clone(), error);
+    }
+
+    /// `may_wait` says whether steps may wait that the sets do not show.
+    fn judge_steps(
+        &mut self,
+        facts: Facts<'_>,
+        policy: &Policy,
+        position: &Position,
+        may_wait: bool,
+    ) {
+        let has_waiting = may_wait || !self.waiting.is_empty();
+        let is_closed = !policy.limits.windows.is_empty()
+            && !policy.limits.windows.iter().any(|it| it.is_open(facts.now));
+        let change = |what: &str| Some(format!("the change of revision {} {what}", self.revision));
+        (self.state, self.reason) = match (position.outcome, position.stand) {
+            _ if position.failed > 0 && !self.skipped.is_empty() && !has_waiting => (
+                RolloutState::Stopped,
+                change("has failed more often than maxFailed; correct it, and run `kraken thaw`"),
+            ),
+            (Some(Outcome::Failed), _) => {
+                (RolloutState::Stopped, change("has failed; correct, undo or retry it"))
+            }
+            (Some(Outcome::Abandoned), _) if has_waiting => (
+                RolloutState::Stopped,
+                change("has failed on a canary that no longer has it; correct, undo or resume it"),
+            ),
+            _ if position.is_held => {
+                (RolloutState::Paused, Some("an operator has paused it; resume it".to_owned()))
+            }
+            _ if !self.in_flight.is_empty() => (RolloutState::Running, None),
+            _ if !has_waiting && self.failed.is_empty() => (RolloutState::Done, None),
+            _ if !has_waiting => {
+                (RolloutState::Stopped, change("has failed; correct, undo or retry it"))
+            }
+            (_, Stand::Paused) if !is_newer(facts, &self.waiting, position) => {
+                (RolloutState::Paused, change("has reached a pause; resume or undo it"))
+            }
+            (_, Stand::Baking) => (RolloutState::Baking, None),
+            _ if is_closed => (RolloutState::Scheduled, None),
+            _ => (RolloutState::Running, None),
+        };
+    }
+
+    /// The name of a policy with the default scope that holds disruptive steps, and that a write
+    /// would stop doing so together with something else.
+    pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Name> {
+        let (store, next) =
+            (facts.store, Revision::new(facts.store.revision().get().saturating_add(1)));
+        let (mut after, command) = (store.clone(), Command::Txn(txn.clone()));
+        let by = Some(By::new("", Proof::Owner));
+        let proposal =
+            Proposal { request: None, by, author: String::new(), at: facts.now, command };
+        let changes = after.apply(next, Term::default(), &proposal).changes;
+        let is_alone = changes.iter().all(|it| Policy::is(it.object()) && it.before().is_some());
+        let is_unguarded = |policy: &&Policy| {
+            let new = after.rules().policy(policy.uid).filter(|it| !it.limits.canary.is_empty());
+            let is_freed = |uid: &Uid| {
+                after.object(*uid).is_some_and(|node| new.is_none_or(|it| !it.covers(node)))
+            };
+            new.is_none_or(|it| it.limits.selector != policy.limits.selector)
+                && Self::of_steps(facts, policy).waiting.iter().any(is_freed)
+        };
+        store.step_policies().take_while(|_| !is_alone).find(is_unguarded).map(|it| it.name.clone())
+    }
+}
+
+/// Whether a transaction may take the stages from a policy with the default scope.
+pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
+    let is_same = |old: &Object, new: &State| {
+        ["/canary", "/selector", "/scope"].iter().all(|it| old.cfg.get(it) == new.get(it))
+    };
+    let touches = |op: &Op| match op {
+        Op::Put { object, cfg, .. } if object.kind.as_str() == POLICY_KIND => {
+            store.find(object).is_some_and(|it| !is_same(it, cfg))
+        }
+        Op::Delete { object, .. } | Op::Merge { target: Target::One(object), .. } => {
+            object.kind.as_str() == POLICY_KIND
+        }
+        _ => false,
+    };
+    txn.ops.len() > 1 && store.step_policies().next().is_some() && txn.ops.iter().any(touches)
+}
+
+/// Whether the gate has yet to look at the latest write to these objects.
+fn is_newer(facts: Facts<'_>, objects: &BTreeSet<Uid>, position: &Position) -> bool {
+    objects.iter().filter_map(|it| facts.store.object(*it)).any(|it| it.revision > position.through)
+}
+
+/// Whether an object has a disruptive step before it, or may get one from a write since `pending`.
+fn waits(facts: Facts<'_>, object: &Arc<Object>, pending: Option<Revision>) -> bool {
+    let kind = facts.store.catalog().kind(&object.key.kind);
+    let of_leader = facts.seen.get(&object.uid).and_then(|it| Status::of_lane(it, Lane::Quorum));
+    let has_step = of_leader.is_some_and(|it| {
+        let step = it.step.as_deref().and_then(|step| kind?.mutation_of(step));
+        it.phase == PhaseName::Frozen
+            || it.phase == PhaseName::Waiting && step.is_some_and(|it| it.disruptive)
+    });
+    let is_unplanned =
+        |it: Status| it.revision < object.revision || it.phase == PhaseName::InFlight;
+    has_step
+        || pending.is_some_and(|it| it <= object.revision)
+            && facts.reach(object).is_some()
+            && facts.status(object).is_some_and(is_unplanned)
+}

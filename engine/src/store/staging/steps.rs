@@ -1,0 +1,311 @@
+//! Follows the writes under policies with the default scope. Their stages hold disruptive steps and
+//! not nodes, so the leader's gate advances them. History, undo and guards are those of all rollouts.
+//!
+//! | a write that may disrupt objects of the policy | is |
+//! |---|---|
+//! | together with a change or the deletion of that policy | staged as with `scope: all`, by the earlier limits |
+//! | to a canary of a stopped, paused or baking rollout | a correction, and undone with it |
+//! | any other | recorded once the gate begins a rollout for it |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
+
+use super::{
+    Ending, Record, Rollout, Write,
+    advance::rewritten,
+    change::Unit,
+    hold::Moved,
+    undo::{self, Edit, Edits},
+};
+use crate::{
+    model::{
+        command::Command,
+        id::{Revision, Uid},
+        inherit,
+        object::Object,
+        time::Millis,
+    },
+    store::{
+        Change, ROLLOUT_LEVEL, Store,
+        policy::{Limits, Outcome, Policy, Position, Stand},
+    },
+};
+
+/// Most writes that are kept while no rollout has begun for them.
+const PENDING_MAX: usize = 8;
+
+/// The part of a write that may disrupt objects of one policy.
+#[derive(Default)]
+struct Disruption {
+    objects: BTreeSet<Uid>,
+    units: BTreeSet<Unit>,
+}
+
+/// Whether a policy with these limits may let through what it held with those.
+fn loosens(old: &Limits, new: Option<&Limits>) -> bool {
+    new.is_none_or(|new| {
+        (&old.kind, &old.selector, &old.canary) != (&new.kind, &new.selector, &new.canary)
+            || old.max_in_flight.is_some() && old.max_in_flight != new.max_in_flight
+            || !old.windows.is_empty() && old.windows != new.windows
+    })
+}
+
+impl Rollout {
+    /// Makes the writes up to the base of a new position the latest ones.
+    fn begin_steps(&mut self, base: Revision) {
+        for (record, edits) in
+            self.pending.extract_if(.., |it| it.0.revision <= base).collect::<Vec<_>>()
+        {
+            self.edits.insert(record.write, edits);
+            self.add_step_record(record);
+        }
+    }
+
+    fn add_step_record(&mut self, record: Record) {
+        self.history.end_others(|_| false);
+        self.revision = record.revision;
+        self.history.add(record);
+    }
+}
+
+impl Store {
+    /// The policies whose stages apply to disruptive steps.
+    pub(crate) fn step_policies(&self) -> impl Iterator<Item = &Policy> {
+        self.rules
+            .policies()
+            .filter(|it| self.level >= ROLLOUT_LEVEL && !it.limits.canary.is_empty())
+    }
+
+    /// Runs before the rules know of the write, so that the earlier policies govern it.
+    pub(in crate::store) fn follow_steps(&mut self, changes: &mut Vec<Change>, write: &Write<'_>) {
+        let (rules, command) = (self.rules.clone(), &write.proposal.command);
+        let is_decision = matches!(command, Command::Decide { .. });
+        let is_write = command.txn().is_some() || matches!(command, Command::Install(_));
+        if self.level < ROLLOUT_LEVEL || !is_write && !is_decision {
+            return;
+        }
+        for policy in rules.policies().filter(|it| it.limits.slows_steps()) {
+            let own = changes.iter().find(|it| it.object().uid == policy.uid);
+            let after = self.objects.get(&policy.uid).filter(|it| !it.deleting);
+            let after = own.and(after).and_then(|it| Policy::read(it).ok());
+            if is_decision {
+                after.inspect(|it| self.follow_position(policy, it));
+                continue;
+            }
+            let loosened = own
+                .and_then(Change::before)
+                .filter(|_| loosens(&policy.limits, after.as_ref().map(|it| &it.limits)));
+            if loosened.is_none() && policy.limits.canary.is_empty() {
+                continue;
+            }
+            let (loosened, disruption) = (loosened.cloned(), self.disruption(policy, changes));
+            if let Some(before) = loosened.filter(|_| !disruption.objects.is_empty())
+                && self.guard_steps(&before)
+            {
+                continue;
+            }
+            if !policy.limits.canary.is_empty() {
+                self.follow_write(policy, &disruption, changes, write);
+            }
+        }
+    }
+
+    fn disruption(&self, policy: &Policy, changes: &[Change]) -> Disruption {
+        let moved = changes.iter().filter_map(|change| {
+            let (before, after) = (change.before()?.clone(), change.object().clone());
+            let is_meant =
+                before.cfg != after.cfg && (policy.covers(&before) || policy.covers(&after));
+            is_meant.then(|| Moved {
+                previous: before.clone(),
+                before,
+                after,
+                policies: Vec::new(),
+            })
+        });
+        let (moved, mut found, mut known) =
+            (moved.collect::<Vec<_>>(), Disruption::default(), BTreeMap::new());
+        let differences = self.differences(&moved, false);
+        for (Moved { after, .. }, difference) in moved.iter().zip(&differences) {
+            let kind = self.catalog.kind(&after.key.kind);
+            let add = || {
+                let units = difference
+                    .touched
+                    .iter()
+                    .filter(|it| kind.is_some_and(|kind| kind.may_disrupt(&it.0)));
+                units.map(|it| found.units.insert(it.clone())).count() > 0
+            };
+            if *known.entry(Rc::as_ptr(difference)).or_insert_with(add) {
+                found.objects.insert(after.uid);
+            }
+        }
+        found
+    }
+
+    /// Has an earlier version of a policy hold the nodes of this write. Returns whether it can.
+    fn guard_steps(&mut self, before: &Object) -> bool {
+        let mut guard = before.clone();
+        guard.cfg.put("/scope", Some("all".into()));
+        let can_guard = Policy::read(&guard).is_ok();
+        if can_guard {
+            self.staging.sequence += 1;
+            self.staging
+                .rollouts
+                .entry(before.uid)
+                .or_default()
+                .guard
+                .get_or_insert(Arc::new(guard));
+        }
+        can_guard
+    }
+
+    fn follow_position(&mut self, before: &Policy, after: &Policy) {
+        let is_recorded =
+            self.staging.rollouts.get(&after.uid).is_some_and(|it| it.guard.is_none());
+        let Some(new) = after.position.as_ref().filter(|_| is_recorded) else { return };
+        let Some(rollout) = self.staging.rollouts.get_mut(&after.uid) else { return };
+        if before.position.as_ref().is_none_or(|it| it.base != new.base) {
+            rollout.begin_steps(new.base);
+        }
+        match rollout.history.open_write() {
+            Some(write) if new.stage > after.limits.canary.len() => {
+                rollout.history.end(write, Ending::Done)
+            }
+            Some(write) if new.outcome == Some(Outcome::Failed) => {
+                rollout.history.note_failure(write, || format!("it failed in stage {}", new.stage));
+            }
+            _ => {}
+        }
+        self.staging.sequence += 1;
+    }
+
+    /// Records a write, and tells the position what it does to the canaries.
+    fn follow_write(
+        &mut self,
+        policy: &Policy,
+        disruption: &Disruption,
+        changes: &mut Vec<Change>,
+        write: &Write<'_>,
+    ) {
+        let (old, revision) = (Position::of(policy, write.proposal.at), self.revision);
+        if write.undone.is_some_and(|it| it.0 == policy.uid) {
+            let (outcome, since) = (Some(Outcome::Undone), write.proposal.at);
+            let undone = Position {
+                through: revision,
+                stand: Stand::Open,
+                since,
+                is_held: false,
+                outcome,
+                ..old
+            };
+            return self.put_position(revision, policy.uid, &undone, changes);
+        }
+        let is_withdrawn = |change: &&Change| {
+            let object = change.object();
+            let has_left =
+                matches!(change, Change::Removed(_)) || object.deleting || !policy.covers(object);
+            has_left || disruption.objects.contains(&object.uid)
+        };
+        let has_begun =
+            |it: &Change| self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid);
+        let takes_canary =
+            old.is_staging(policy) && changes.iter().filter(is_withdrawn).any(has_begun);
+        let has_failed = old.is_stopped();
+        if !disruption.objects.is_empty() {
+            let corrects = takes_canary && (has_failed || old.stand != Stand::Open);
+            self.record_steps(policy.uid, (disruption, corrects), changes, write);
+        }
+        if takes_canary && !old.changes.is_empty() {
+            let outcome = Some(if has_failed { Outcome::Abandoned } else { Outcome::Outdated });
+            let new = Position { through: revision, outcome, ..old };
+            self.put_position(revision, policy.uid, &new, changes);
+        }
+    }
+
+    fn record_steps(
+        &mut self,
+        policy: Uid,
+        (disruption, corrects): (&Disruption, bool),
+        changes: &[Change],
+        write: &Write<'_>,
+    ) {
+        let (revision, edits) = (self.revision, self.step_edits(disruption, changes));
+        self.staging.sequence += 1;
+        let rollout = self.staging.rollouts.entry(policy).or_default();
+        let corrected = rollout.history.open_write().filter(|_| corrects);
+        let (revisions, count) =
+            ((revision, corrected.unwrap_or(revision)), disruption.objects.len());
+        let record = Record::new(revisions, write.proposal, disruption.units.iter(), count);
+        if let Some(earlier) = corrected {
+            undo::append(rollout.edits.entry(earlier).or_default(), edits);
+            rollout.add_step_record(record);
+        } else {
+            rollout.pending.drain(..rollout.pending.len().saturating_sub(PENDING_MAX - 1));
+            rollout.pending.push((record, edits));
+        }
+    }
+
+    /// The disrupted objects, their profiles, and the programs that a write chooses.
+    fn step_edits(&self, disruption: &Disruption, changes: &[Change]) -> Edits {
+        let disrupted = changes.iter().filter(|it| disruption.objects.contains(&it.object().uid));
+        let versions = disrupted.flat_map(|it| it.before().into_iter().chain([it.object()]));
+        let profiles: BTreeSet<&str> = versions
+            .flat_map(|it| it.cfg.texts(inherit::PROFILES))
+            .filter_map(|it| it.split('@').next())
+            .collect();
+        let is_part = |change: &&Change| {
+            let Object { uid, key, .. } = &**change.object();
+            disruption.objects.contains(uid)
+                || self.is_program(key) && change.before().is_some()
+                || self.catalog.is_profile(&key.kind) && profiles.contains(key.name.as_str())
+        };
+        let edits =
+            changes.iter().filter(is_part).map(|it| (it.object().key.clone(), Edit::of(it)));
+        edits.filter(|it| !it.1.is_empty()).collect()
+    }
+
+    fn put_position(
+        &mut self,
+        index: Revision,
+        policy: Uid,
+        position: &Position,
+        changes: &mut Vec<Change>,
+    ) {
+        let Some(object) = self.objects.get(&policy) else { return };
+        let mut cfg = object.cfg.clone();
+        for (path, value) in position.values() {
+            cfg.put(path, value);
+        }
+        let changed = (cfg != object.cfg).then(|| rewritten(object, index, cfg));
+        self.amend(changes, changed.into_iter().collect());
+    }
+
+    /// Pauses or resumes the rollout of a policy with the default scope. A resume ends one thing:
+    /// the operator's pause, or else a failure, or else the pause of a stage.
+    pub(super) fn pause_steps(
+        &mut self,
+        (index, at): (Revision, Millis),
+        policy: &Policy,
+        is_paused: bool,
+    ) -> Vec<Change> {
+        let old = Position::of(policy, at);
+        let new = match () {
+            () if is_paused || old.is_held => Position { is_held: is_paused, ..old },
+            () if old.is_stopped() => {
+                Position { stand: Stand::Open, outcome: Some(Outcome::Outdated), ..old }
+            }
+            () if old.stand == Stand::Paused => old.next_stage(at),
+            () => return Vec::new(),
+        };
+        let mut changes = Vec::new();
+        self.put_position(index, policy.uid, &new, &mut changes);
+        changes
+    }
+
+    /// The revision of the oldest write for which a policy has yet to begin a rollout.
+    pub(crate) fn pending_write(&self, policy: Uid) -> Option<Revision> {
+        Some(self.staging.rollouts.get(&policy)?.pending.first()?.0.revision)
+    }
+}
