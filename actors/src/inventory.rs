@@ -36,6 +36,8 @@ use crate::{
 const REFRESH: Duration = Duration::from_secs(1);
 /// Most results that are kept.
 const CACHED_MAX: usize = 64;
+/// Most nodes whose addresses are kept after they have left.
+const FORMER_MAX: usize = 16_384;
 
 type Answer = Result<Response, ReachError>;
 
@@ -43,11 +45,21 @@ type Answer = Result<Response, ReachError>;
 struct Cache {
     read_at: Option<Instant>,
     revision: Revision,
+    present: List,
+    /// What nodes are given while they wait for a rollout, by the revision of that list.
+    earlier: BTreeMap<Revision, List>,
+    /// The last addresses of the nodes that have left the list.
+    former: BTreeMap<Name, Vec<String>>,
+    /// By the digest of the template and its variables, and the revision of an earlier list.
+    answers: BTreeMap<(u64, Option<Revision>), Arc<OnceCell<Answer>>>,
+}
+
+/// What `nodes()` returns, in order of name.
+#[derive(Clone, Default, PartialEq)]
+struct List {
     nodes: Arc<[NodeEntry]>,
     /// Those of them whose addresses only an earlier member can have known.
     unknown: Arc<[NodeEntry]>,
-    /// By the digest of the template and its variables.
-    answers: BTreeMap<u64, Arc<OnceCell<Answer>>>,
 }
 
 /// The node list of a member, and what was rendered from it.
@@ -98,25 +110,71 @@ impl Inventory {
         let Some((job, object)) = job.filter(|it| it.digest() == template).zip(object) else {
             return Err(unavailable("the member has another version of this template"));
         };
-        let (nodes, unknown, cell) = {
+        let (list, cell) = {
             let mut cache = self.cache.lock().await;
             self.refresh(&mut cache, state, object.revision).await?;
-            if cache.answers.len() >= CACHED_MAX && !cache.answers.contains_key(&template) {
+            // Read after the list, so that it knows each staged write that the list has.
+            let at = self.read(|store| store.list_revision(node)).await?;
+            if cache.answers.len() >= CACHED_MAX && !cache.answers.contains_key(&(template, at)) {
                 cache.answers.pop_first();
             }
-            (
-                cache.nodes.clone(),
-                cache.unknown.clone(),
-                cache.answers.entry(template).or_default().clone(),
-            )
+            let list = match at {
+                Some(at) => self.earlier(&mut cache, state, at).await?,
+                None => cache.present.clone(),
+            };
+            (list, cache.answers.entry((template, at)).or_default().clone())
         };
-        let work = || task::spawn_blocking(move || answer(job, nodes, &unknown));
+        let work = || task::spawn_blocking(move || answer(job, list.nodes, &list.unknown));
         match cell.get_or_try_init(work).await.map_err(unavailable)?.clone()? {
             Response::Rendered(digest, _) | Response::Nodes(digest, _) if known == Some(digest) => {
                 Ok(Response::Unchanged)
             }
             response => Ok(response),
         }
+    }
+
+    async fn read<T: Send>(&self, look: impl FnOnce(&Store) -> T + Send) -> Result<T, ReachError> {
+        read(&*self.quorum, Consistency::Stale, look).await.map_err(unavailable)
+    }
+
+    /// The list without the staged writes after a revision.
+    async fn earlier(
+        &self,
+        cache: &mut Cache,
+        state: &StateHandle,
+        at: Revision,
+    ) -> Result<List, ReachError> {
+        if let Some(list) = cache.earlier.get(&at) {
+            return Ok(list.clone());
+        }
+        let replaced = self.read(|store| store.entries_at(at)).await?;
+        let kept = cache.present.nodes.iter().filter(|it| !replaced.contains_key(&it.name));
+        let (mut nodes, mut unknown): (Vec<_>, _) =
+            (kept.cloned().collect(), cache.present.unknown.to_vec());
+        let restored = state.read(move |fleet| {
+            let restore = |entry: NodeEntry| {
+                let node = fleet.node(&entry.name);
+                (entry.or_reported(node.and_then(|it| fleet.seen(it.uid))), node.is_none())
+            };
+            replaced.into_values().flatten().map(restore).collect::<Vec<_>>()
+        });
+        for (mut entry, is_gone) in restored.await.map_err(unavailable)? {
+            match cache.former.get(&entry.name) {
+                _ if !is_gone || !entry.addresses.is_empty() => {}
+                Some(addresses) => entry.addresses.clone_from(addresses),
+                None => unknown.push(entry.clone()),
+            }
+            nodes.push(entry);
+        }
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        if cache.earlier.len() >= CACHED_MAX {
+            cache.earlier.pop_first();
+        }
+        Ok(cache
+            .earlier
+            .entry(at)
+            .or_insert(List { nodes: nodes.into(), unknown: unknown.into() })
+            .clone())
     }
 
     /// Reads the list if it is old. A node never gets a list from before its own Cfg.
@@ -132,9 +190,7 @@ impl Inventory {
             }
             sleep_until(read_at + REFRESH).await;
         }
-        let security = |store: &Store| store.security().clone();
-        let security =
-            read(&*self.quorum, Consistency::Stale, security).await.map_err(unavailable)?;
+        let security = self.read(|store| store.security().clone()).await?;
         let since = self.remembers_since;
         let is_older = move |node: &Name| {
             let key = security.nodes.get(node).and_then(|it| security.keys.get(it.key.as_ref()?));
@@ -158,12 +214,27 @@ impl Inventory {
         let (revision, mut nodes, unknown) = entries.await.map_err(unavailable)?;
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         (cache.revision, cache.read_at) = (revision, Some(Instant::now()));
-        let is_same = *cache.nodes == *nodes && *cache.unknown == *unknown;
+        let list = List { nodes: nodes.into(), unknown: unknown.into() };
+        let is_same = cache.present == list;
         cache.answers.retain(|_, cell| is_same && cell.get().is_none_or(Result::is_ok));
         if !is_same {
-            (cache.nodes, cache.unknown) = (nodes.into(), unknown.into());
+            cache.replace(list);
         }
         Ok(())
+    }
+}
+
+impl Cache {
+    fn replace(&mut self, list: List) {
+        let is_gone =
+            |it: &&NodeEntry| list.nodes.binary_search_by(|new| new.name.cmp(&it.name)).is_err();
+        let gone = self.present.nodes.iter().filter(is_gone);
+        self.former.extend(gone.map(|it| (it.name.clone(), it.addresses.clone())));
+        while self.former.len() > FORMER_MAX {
+            self.former.pop_first();
+        }
+        self.present = list;
+        self.earlier.clear();
     }
 }
 

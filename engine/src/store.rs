@@ -347,6 +347,7 @@ impl Store {
                 }
                 if is_advance || matches!(proposal.command, Command::Secure(_)) {
                     self.retain_used_secrets();
+                    self.retain_used_lists();
                 }
                 self.follow_nodes(&applied.changes);
                 if let Outcome::Applied { changed, .. } = &mut applied.outcome

@@ -7,7 +7,7 @@ use crate::model::{
     inherit,
     manifest::NODE_KIND,
     object::Object,
-    template::{self, NodeEntry, NodeQueries},
+    template::{self, NodeEntry},
 };
 
 impl ChangePlan {
@@ -21,16 +21,6 @@ impl ChangePlan {
                 [change.before.as_deref(), after].map(|it| it.map(|it| NodeEntry::of(it, None)));
             changed.extend((old != new).then_some((old, new)));
         }
-        let reads = |source: &str| {
-            NodeQueries::of(source).is_some_and(|queries| {
-                changed.iter().any(|pair| match pair {
-                    (Some(old), Some(new)) if old.addresses == new.addresses => {
-                        queries.depends_on(&old.labels, &new.labels)
-                    }
-                    (old, new) => old.iter().chain(new).any(|it| queries.lists(&it.labels)),
-                })
-            })
-        };
         let (store, mut known, mut found) =
             (&self.scene.store, BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for node in
@@ -40,7 +30,8 @@ impl ChangePlan {
             let own = node.cfg.below("/files/").next().map(|_| node.uid);
             let files = known.entry((node.cfg.get(inherit::PROFILES), own)).or_insert_with(|| {
                 let cfg = &store.effective(node).cfg;
-                let files = template::templates(cfg).filter(|it| reads(it.1));
+                let files =
+                    template::templates(cfg).filter(|it| template::reads_changes(it.1, &changed));
                 files.map(|it| (it.0.to_owned(), it.1.to_owned())).collect::<Vec<_>>()
             });
             for file in files {

@@ -32,6 +32,8 @@ pub const HELD_BY: &str = "/effective/heldBy";
 pub const CONFIRM: &str = "/effective/confirm";
 /// The versions of the secrets in the node's files; see [`Pin`](super::security::Pin).
 pub const SECRETS: &str = "/effective/secrets";
+/// The latest staged write that has changed what the node's templates read through `nodes()`.
+pub const NODES: &str = "/effective/nodes";
 /// Whether the node keeps the settings of its batch scheduler only until it has converged.
 pub const LEAVES_SCHEDULER: &str = "/effective/leavesScheduler";
 /// The resources that are withheld from an agent of an earlier release. No agent can reach this
@@ -42,7 +44,8 @@ pub const REGISTRATION_NOTE: &str = "registered when it first attached";
 
 /// Whether the store maintains a path.
 pub fn is_recorded(path: &Path) -> bool {
-    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY, CONFIRM, SECRETS].contains(&path.as_str())
+    [PROFILES, FORMER, DEPARTURES, CONFLICT, HELD_BY, CONFIRM, SECRETS, NODES]
+        .contains(&path.as_str())
 }
 
 /// The path of a node that a path of a profile sets.
@@ -92,6 +95,11 @@ pub fn manifest() -> Manifest {
             SECRETS,
             Type::Texts,
             "The versions of the secrets in its files.",
+        )))
+        .extension(newer(recorded(
+            NODES,
+            Type::count(),
+            "The latest staged write that has changed its results of nodes().",
         )))
         .extension(newer(recorded(
             LEAVES_SCHEDULER,

@@ -22,7 +22,7 @@ use crate::model::{
 };
 
 /// The key of a file that holds a digest of its template's inputs, then the labels that it may
-/// read and the versions of its secrets. It is part of the file's spec, so the file is
+/// read and the versions of the node list and of its secrets. It is part of the file's spec, so the file is
 /// outdated when an input changes.
 pub const CONTEXT: &str = "context";
 
@@ -41,17 +41,39 @@ impl NodeEntry {
     /// Reads the entry of a node.
     pub fn of(node: &Object, dsc: Option<&Dsc>) -> Self {
         let declared = node.cfg.below("/ipv4/ifaces/").filter(|(path, _)| path.ends_with("/ip/ip"));
-        let mut addresses: Vec<&str> = declared.filter_map(|(_, ip)| ip.as_str()).collect();
-        if addresses.is_empty() {
+        let addresses = declared.filter_map(|(_, ip)| ip.as_str()).map(on_one_line).collect();
+        let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
+        Self { name: node.key.name.clone(), labels: labels.collect(), addresses }.or_reported(dsc)
+    }
+
+    /// The same with the reported addresses, unless it has declared ones.
+    #[must_use]
+    pub fn or_reported(mut self, dsc: Option<&Dsc>) -> Self {
+        if self.addresses.is_empty() {
             // A node must not get arbitrary text into the files of other nodes.
             let reported = dsc.into_iter().flat_map(|dsc| dsc.texts("/host/addresses"));
-            addresses
-                .extend(reported.filter(|it| it.parse::<core::net::Ipv4Addr>().is_ok()).take(16));
+            let valid = reported.filter(|it| it.parse::<core::net::Ipv4Addr>().is_ok());
+            self.addresses.extend(valid.take(16).map(str::to_owned));
         }
-        let addresses = addresses.into_iter().map(on_one_line).collect();
-        let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
-        Self { name: node.key.name.clone(), labels: labels.collect(), addresses }
+        self
     }
+}
+
+/// The entry of a node before and after a write; `None` where it is not listed.
+pub(crate) type EntryChange = (Option<NodeEntry>, Option<NodeEntry>);
+
+/// Whether one of these changes may give a template another result.
+pub(crate) fn reads_changes(source: &str, changes: &[EntryChange]) -> bool {
+    NodeQueries::of(source).is_some_and(|queries| {
+        changes.iter().any(|change| match change {
+            (Some(old), Some(new))
+                if old.addresses == new.addresses || !queries.reads_addresses() =>
+            {
+                queries.depends_on(&old.labels, &new.labels)
+            }
+            (old, new) => old.iter().chain(new).any(|it| queries.lists(&it.labels)),
+        })
+    })
 }
 
 /// Why a template cannot be rendered yet, if it reads the address of one of these nodes.
@@ -160,8 +182,10 @@ pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
         let labels =
             labels.iter().filter(|(label, _)| sources().any(|it| may_read_label(it, label)));
         let labels = labels.map(|(label, value)| format!("{label}={value}").into());
-        added
-            .put(&format!("{prefix}{CONTEXT}"), Some([digest].into_iter().chain(labels).collect()));
+        let list = cfg.count(inherit::NODES).filter(|_| sources().any(|it| mentions(it, "nodes")));
+        let context =
+            [digest].into_iter().chain(labels).chain(list.map(|it| format!("nodes {it}").into()));
+        added.put(&format!("{prefix}{CONTEXT}"), Some(context.collect()));
         for secret in sources().flat_map(secrets) {
             added.put(&format!("{prefix}secrets/{secret}"), Some(secret.as_str().into()));
         }

@@ -63,7 +63,7 @@ const PER_MODULE: &str = "module";
 
 /// The path of the command that a policy runs on its nodes.
 pub(crate) const CHECK_PATH: &str = "/check";
-/// The path that makes the versions of secrets part of a rollout.
+/// The path that makes secrets and the results of `nodes()` part of a rollout.
 pub(crate) const STAGE_INPUTS_PATH: &str = "/stageInputs";
 /// The paths that need `scope: all`.
 const STAGED_PATHS: [&str; 6] =

@@ -11,6 +11,7 @@ mod governor;
 mod history;
 mod hold;
 mod level3;
+mod node_lists;
 mod obstacle;
 mod record;
 mod removals;
@@ -31,9 +32,10 @@ pub(super) use self::write::Write;
 pub use self::{
     governor::Governor,
     history::{Ending, RECORDS_MAX, Record},
+    node_lists::Entries,
     undo::Unundoable,
 };
-use self::{history::History, undo::Edits};
+use self::{history::History, node_lists::NodeLists, undo::Edits};
 use crate::{
     model::{
         command::Refusal,
@@ -57,6 +59,9 @@ pub(crate) struct Staging {
     pub(crate) held: OrdMap<Uid, Arc<Object>>,
     /// By policy.
     pub(crate) rollouts: BTreeMap<Uid, Rollout>,
+    /// What the waiting nodes are given in place of the latest results of `nodes()`.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    node_lists: NodeLists,
     /// Whether the rollouts have the form of feature level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_migrated: bool,

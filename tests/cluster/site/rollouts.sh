@@ -312,6 +312,36 @@ staged_secrets() {
   all_hold six n1 n2 n3
 }
 
+# The nodes list those of another role.
+staged_node_lists() {
+  all_hold() { for node in "${@:2}"; do holds "$node" backends "$1"; done; }
+  kraken apply -f - <<<'{kind: node, name: "b[1-3]", labels: {role: db}}'
+  profile gateway role=app 'files: {backends: {template: "{{ nodes(\"role=db\") | fold }}"}}'
+  staged 'canary: 1 pause, stageInputs: true'
+  says 'on n?1-3?: files/backends changes in stages, through nodes()' kraken label b3 role=typo --plan
+  kraken label b3 role=typo
+  fails Paused kraken rollout status --wait
+  all_hold 'b[1-2]' n1
+  rm "n2/$FILES/backends"
+  soon test -e "n2/$FILES/backends"
+  all_hold 'b[1-3]' n2 n3
+  says 'takes back*nodes/b3' kraken rollout undo
+  converged 'n[1-3]'
+  all_hold 'b[1-3]' n1 n2 n3
+
+  kraken set policy/app canary='1 3s' onFailure=revert "check=[\"sh\", \"-c\", \"! grep -qx b1 $PWD/n?/$FILES/backends\"]"
+  kraken delete 'b[2-3]' --force
+  soon says 'Stopped*n1: reverted' kraken rollout status
+  soon all_hold 'b[1-3]' n1
+  all_hold 'b[1-3]' n2 n3
+  kraken set policy/app check-
+  kraken rollout retry
+  converged 'n[1-3]'
+  all_hold b1 n1 n2 n3
+  kraken label b1 role=other --now
+  soon all_hold '' n1 n2 n3
+}
+
 # A frozen member stands in for a firewall. The policy leaves the return to the node.
 self_return() {
   local member

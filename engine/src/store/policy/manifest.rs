@@ -102,7 +102,7 @@ fn staged() -> Extension {
         .path(path(
             super::STAGE_INPUTS_PATH,
             Type::Bool,
-            "whether a new version of a secret in a file is staged too.",
+            "whether the secrets of files and the results of nodes() are staged too.",
         ))
 }
 

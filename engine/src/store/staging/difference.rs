@@ -74,7 +74,12 @@ impl Store {
             (path.clone(), source(path, is_set), is_set)
         };
         let secrets = Pin::changed(&old.cfg, &new.cfg).filter(|_| !paths.is_empty());
-        secrets.filter_map(secrets::unit).chain(paths.iter().copied().map(unit)).collect()
+        let entries = self.list_units(&old, &new).into_iter().filter(|_| !paths.is_empty());
+        secrets
+            .filter_map(secrets::unit)
+            .chain(entries)
+            .chain(paths.iter().copied().map(unit))
+            .collect()
     }
 
     /// Nodes that have no values of their own and the same profiles share the result.
@@ -112,8 +117,12 @@ impl Store {
             {
                 return find();
             }
-            let layers = [previous, before, after]
-                .map(|it| (layers_of(&it.cfg), it.cfg.get(inherit::SECRETS).cloned()));
+            let layers = [previous, before, after].map(|it| {
+                (
+                    layers_of(&it.cfg),
+                    [inherit::SECRETS, inherit::NODES].map(|path| it.cfg.get(path).cloned()),
+                )
+            });
             known.entry(layers).or_insert_with(find).clone()
         };
         moved.iter().map(of_node).collect()

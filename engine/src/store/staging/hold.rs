@@ -41,7 +41,7 @@ fn alters_guard(change: &Change) -> bool {
 
 impl Store {
     /// Holds the nodes whose effective Cfg a write has changed, and starts their rollouts.
-    pub(in crate::store) fn hold_changes(&mut self, changes: &mut [Change], write: &Write<'_>) {
+    pub(in crate::store) fn hold_changes(&mut self, changes: &mut Vec<Change>, write: &Write<'_>) {
         let is_idle = self.staging.is_unused() && self.staging_policies().next().is_none();
         let is_current = self.level >= ROLLOUT_LEVEL;
         if is_idle && !(is_current && changes.iter().any(alters_guard)) {
@@ -50,6 +50,7 @@ impl Store {
         if is_current {
             self.migrate_rollouts();
             self.keep_guards(changes);
+            self.pin_node_lists(changes, write);
         }
         let (governors, mut moved, mut joined) = (self.governors(), Vec::new(), Vec::new());
         for change in changes.iter_mut() {
@@ -206,7 +207,7 @@ impl Store {
     }
 
     /// An earlier version of a node with what is never held: the present decisions of modules, a
-    /// switch to observe mode, and secrets unless they are staged.
+    /// switch to observe mode, and the inputs of templates unless they are staged.
     pub(super) fn with_decisions(&self, earlier: &Arc<Object>, node: &Object) -> Arc<Object> {
         let (mut updated, schema) = (earlier.clone(), self.catalog.node_schema());
         for (path, _) in earlier.own_values().chain(node.own_values()) {
@@ -217,9 +218,10 @@ impl Store {
                 Arc::make_mut(&mut updated).cfg.put(path.as_str(), value.cloned());
             }
         }
-        let pins = node.cfg.get(inherit::SECRETS);
-        if pins != earlier.cfg.get(inherit::SECRETS) && !self.stages_inputs(node) {
-            Arc::make_mut(&mut updated).cfg.put(inherit::SECRETS, pins.cloned());
+        for path in [inherit::SECRETS, inherit::NODES] {
+            if node.cfg.get(path) != earlier.cfg.get(path) && !self.stages_inputs(node) {
+                Arc::make_mut(&mut updated).cfg.put(path, node.cfg.get(path).cloned());
+            }
         }
         if schema.is_some_and(|it| it.is_observing(&node.cfg) && !it.is_observing(&earlier.cfg)) {
             Arc::make_mut(&mut updated).cfg.put(inherit::MODE, Some(inherit::OBSERVE.into()));

@@ -20,6 +20,7 @@ use super::{
     change::{Kind, Loss, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
+    node_lists::{UNIT_PREFIX, edits_entry},
     undo::{self, Edit, Edits},
 };
 use crate::{
@@ -422,9 +423,12 @@ impl<'a> Recorder<'a> {
             let mut ids = versions.flat_map(|it| it.cfg.texts(inherit::PROFILES));
             sources.contains(name) || ids.any(|it| it.split('@').next() == Some(name.as_str()))
         };
+        let reads_nodes = touched.iter().any(|it| it.0.as_str().starts_with(UNIT_PREFIX));
         let is_part = |change: &&Change| {
             let object = change.object();
             nodes.contains_key(&object.uid)
+                || reads_nodes
+                    && edits_entry(&self.store.staging.node_lists, self.store.revision, change)
                 || object.uid == policy && change.before().is_some()
                 || self.store.catalog.is_profile(&object.key.kind) && is_inherited(&object.key.name)
         };

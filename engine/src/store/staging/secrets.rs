@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Rollout, StagedChange, advance::rewritten, change::Unit};
+use super::{Rollout, StagedChange, advance::rewritten, change::Unit, node_lists::UNIT_PREFIX};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -27,14 +27,17 @@ pub(super) fn unit(name: &str) -> Option<Unit> {
 }
 
 impl Store {
-    /// The policies that stage secrets, also as they were before a write changed them. One that is
-    /// rolling a secret out does so until that is done.
+    /// The policies that stage inputs, also as they were before a write changed them. One that is
+    /// rolling an input out does so until that is done.
     fn input_policies(&self) -> impl Iterator<Item = &Arc<Object>> {
         let is_under_way = |rollout: &Rollout| {
-            rollout
-                .changes
-                .iter()
-                .any(|it| it.is_staged() && rollout.secrets.contains_key(&it.write))
+            let has_list = |it: &StagedChange| {
+                !self.staging.node_lists.is_empty()
+                    && it.units.iter().any(|it| it.0.as_str().starts_with(UNIT_PREFIX))
+            };
+            rollout.changes.iter().any(|it| {
+                it.is_staged() && (rollout.secrets.contains_key(&it.write) || has_list(it))
+            })
         };
         self.governing_objects().filter(move |it| {
             it.cfg.is_true(STAGE_INPUTS_PATH)
@@ -46,7 +49,7 @@ impl Store {
         self.input_policies().next().is_some()
     }
 
-    /// Whether a node keeps the versions of its secrets while it is held.
+    /// Whether a node keeps the inputs of its templates while it is held.
     pub(super) fn stages_inputs(&self, node: &Object) -> bool {
         self.input_policies().any(|it| {
             let live = self.rules.policy(it.uid).filter(|live| live.revision == it.revision);

@@ -8,6 +8,7 @@ use kraken_engine::{
     explain::change::{ChangePlan, DETAILED_NODES_MAX, ObjectChange},
     model::{
         inherit, nodeset,
+        object::Object,
         path::Path,
         resource::{self, fixed},
         schema::Schema,
@@ -36,8 +37,15 @@ const TRIED_TEMPLATES_MAX: usize = 2_000;
 /// Whether a path of a node's effective Cfg is of no interest in a plan. That includes the
 /// tombstone of a resource that is restored, which would read as a removal.
 pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
-    [inherit::FORMER, inherit::DEPARTURES, inherit::HELD_BY, inherit::CONFIRM, inherit::SECRETS]
-        .contains(&path.as_str())
+    [
+        inherit::FORMER,
+        inherit::DEPARTURES,
+        inherit::HELD_BY,
+        inherit::CONFIRM,
+        inherit::SECRETS,
+        inherit::NODES,
+    ]
+    .contains(&path.as_str())
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
             key.starts_with(resource::DERIVED)
                 || resource::is_restored(cfg, prefix) && cfg.get(path.as_str()).is_some()
@@ -109,10 +117,19 @@ fn describe_indirect(before: &Store, plan: &ChangePlan, lines: &mut Moves) {
         let may_differ = nodes.len() > 1
             && ["node", "vars", "facts"].iter().any(|it| template::mentions(source, it));
         if !diff.is_empty() || may_differ || readers.len() > DIFFS_MAX {
-            let names = nodeset::fold(nodes.iter().map(|it| it.key.name.as_str()));
+            let is_staged = |node: &Object| {
+                before
+                    .object(node.uid)
+                    .is_some_and(|it| it.cfg.get(inherit::NODES) != node.cfg.get(inherit::NODES))
+            };
             let verb = if diff.is_empty() { "may change" } else { "changes" };
             let own = lines.entry(first.object.uid).or_default();
-            own.push(format!("on {names}: files/{file} {verb} at once, through nodes()"));
+            for (staged, when) in [(false, "at once"), (true, "in stages")] {
+                let meant = nodes.iter().filter(|it| is_staged(it) == staged);
+                let names = nodeset::fold(meant.map(|it| it.key.name.as_str()));
+                let line = format!("on {names}: files/{file} {verb} {when}, through nodes()");
+                own.extend((!names.is_empty()).then_some(line));
+            }
             own.extend(diff);
         }
     }

@@ -10,6 +10,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_actors::module::{ObjectView, resource::roster::Roster};
 use kraken_engine::model::{
     id::Name,
+    inherit,
     mutex::lock,
     reach::{ReachError, Response},
     state::State,
@@ -32,6 +33,8 @@ pub(super) struct Rendering {
     job: Arc<Job>,
     /// What a member sent for `nodes()`.
     nodes: Option<Response>,
+    /// The staged version of the node list that this was asked for.
+    list: Option<u64>,
     base64: Result<Value, String>,
     at: Instant,
 }
@@ -102,19 +105,26 @@ impl Keeper {
         let facts =
             object.dsc.range::<str, _>((Bound::Included("/host/"), Bound::Excluded("/host0")));
         match Job::new(&self.node, &object.cfg, name.as_str(), facts) {
-            Some(job) => Box::pin(self.render(name, job, age)).await.map(Some),
+            Some(job) => Box::pin(self.render(name, job, (object.cfg.count(inherit::NODES), age)))
+                .await
+                .map(Some),
             None => Ok(base64_of(name, cfg)?.map(Value::from)),
         }
     }
 
-    async fn render(&self, name: &Name, mut job: Job, age: Duration) -> Result<Value, String> {
+    async fn render(
+        &self,
+        name: &Name,
+        mut job: Job,
+        (list, age): (Option<u64>, Duration),
+    ) -> Result<Value, String> {
         job.check_facts()?;
         let named =
             job.secret_names().into_iter().map(|it| (it.to_string(), it.to_string())).collect();
         let secrets =
             crate::runtime::secrets::variables(&named, self.reporter.secrets(), age).await;
         job.secrets = Some(secrets.map_err(|error| error.to_string())?);
-        let last = lock(&self.renderings).get(name).cloned();
+        let last = lock(&self.renderings).get(name).filter(|it| it.list == list).cloned();
         let (digest, job) = (job.digest(), Arc::new(job));
         let known = last.as_ref().filter(|it| it.job.digest() == digest).map(|it| it.nodes.clone());
         let uses_nodes = if let Some(nodes) = &known {
@@ -136,7 +146,7 @@ impl Keeper {
                 _ => job.render(&Arc::default()),
             };
             let base64 = text.map(|text| STANDARD.encode(text).into());
-            Rendering { job, nodes, base64, at: Instant::now() }
+            Rendering { job, nodes, list, base64, at: Instant::now() }
         };
         let rendering = task::spawn_blocking(render).await.map_err(|error| error.to_string())?;
         lock(&self.renderings).insert(name.clone(), rendering.clone());

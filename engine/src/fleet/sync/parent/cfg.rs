@@ -104,7 +104,7 @@ impl Session {
             return object;
         }
         // Its templates would take these for values of the node.
-        for path in [inherit::CONFIRM, inherit::SECRETS] {
+        for path in [inherit::CONFIRM, inherit::SECRETS, inherit::NODES] {
             if object.cfg.get(path).is_some() {
                 Arc::make_mut(&mut object).cfg.put(path, None);
             }

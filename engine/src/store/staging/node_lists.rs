@@ -1,0 +1,202 @@
+//! Stages the results of `nodes()`. A write that changes them also changes the nodes that read them,
+//! and those that wait for it are given the list from before.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
+
+use imbl::OrdMap;
+
+use super::{Write, advance::rewritten, change::Unit};
+use crate::{
+    model::{
+        id::{Name, Revision, Uid},
+        inherit,
+        manifest::NODE_KIND,
+        object::Object,
+        path::Path,
+        security::Proof,
+        state::State,
+        template::{self, EntryChange, NodeEntry},
+        value::Value,
+    },
+    store::{Change, Store},
+};
+
+/// Some entries of the node list as they were; `None` for a node that it did not have.
+pub type Entries = BTreeMap<Name, Option<NodeEntry>>;
+/// For each write that a node has yet to get: the entries that it replaced.
+pub(super) type NodeLists = OrdMap<Revision, Arc<Entries>>;
+
+/// The start of the units that stand for entries. No Cfg has such a path.
+pub(super) const UNIT_PREFIX: &str = "/nodes/";
+/// Most entries of one write that get a unit each.
+const UNITS_MAX: usize = 16;
+
+fn pin(node: &Object) -> Revision {
+    Revision::new(node.cfg.count(inherit::NODES).unwrap_or_default())
+}
+
+/// Whether a write changes the entry of a node that it neither creates nor deletes.
+pub(super) fn edits_entry(lists: &NodeLists, write: Revision, change: &Change) -> bool {
+    let (node, replaced) = (change.object(), lists.get(&write));
+    matches!(change, Change::Put { before: Some(_), .. })
+        && node.key.is_node()
+        && !node.deleting
+        && replaced.is_some_and(|it| it.contains_key(&node.key.name))
+}
+
+impl Store {
+    /// The entry of a node, with the addresses that it is declared to have.
+    fn entry(&self, node: &Arc<Object>) -> Option<NodeEntry> {
+        let profiles = self.profiles.listed(node.cfg.get(inherit::PROFILES));
+        let inherits = profiles.iter().any(|it| it.values.below("/ipv4/").next().is_some());
+        (!node.deleting).then(|| {
+            NodeEntry::of(&if inherits { self.effective(node) } else { node.clone() }, None)
+        })
+    }
+
+    fn changed_entries(&self, changes: &[Change]) -> Vec<EntryChange> {
+        let of_node = |change: &Change| match change {
+            Change::Put { object, before } => {
+                (before.as_ref().and_then(|it| self.entry(it)), self.entry(object))
+            }
+            Change::Removed(object) => (self.entry(object), None),
+        };
+        let nodes = changes.iter().filter(|it| it.object().key.is_node());
+        nodes.map(of_node).filter(|it| it.0 != it.1).collect()
+    }
+
+    /// The nodes whose enforced templates read changed entries, if their policies stage inputs.
+    fn staged_readers(&self, changed: &[EntryChange], changes: &[Change]) -> Vec<&Arc<Object>> {
+        let reads =
+            |cfg: &State| template::templates(cfg).any(|it| template::reads_changes(it.1, changed));
+        let written: BTreeMap<Uid, _> =
+            changes.iter().map(|it| (it.object().uid, it.before())).collect();
+        let mut profiles = BTreeMap::new();
+        let is_reader = |node: &&Arc<Object>| {
+            let before = written.get(&node.uid).copied().unwrap_or(Some(node));
+            self.staging.held.get(&node.uid).or(before).is_some_and(|enforced| {
+                let mut inherits = |id: &str| match profiles.get(id) {
+                    Some(known) => *known,
+                    None => *profiles
+                        .entry(id.to_owned())
+                        .or_insert(self.profiles.version(id).is_some_and(|it| reads(&it.values))),
+                };
+                (reads(&enforced.cfg) || enforced.cfg.texts(inherit::PROFILES).any(&mut inherits))
+                    && self.stages_inputs(node)
+            })
+        };
+        self.of_kind(NODE_KIND).filter(|it| !it.deleting).filter(is_reader).collect()
+    }
+
+    /// Adds the readers of `nodes()` to a write that changes their results. A node that registers
+    /// itself is listed at once, or each one would rewrite the whole fleet.
+    pub(super) fn pin_node_lists(&mut self, changes: &mut Vec<Change>, write: &Write<'_>) {
+        let is_own = write.proposal.by.as_ref().is_some_and(|it| it.proof == Proof::Engine);
+        let schema = self.catalog.node_schema().filter(|_| !is_own && self.stages_any_inputs());
+        if schema.and_then(|it| it.rule_at(&Path::constant(inherit::NODES))).is_none() {
+            return;
+        }
+        let (changed, index) = (self.changed_entries(changes), self.revision);
+        let name = |it: &EntryChange| it.0.as_ref().or(it.1.as_ref()).map(|it| it.name.clone());
+        let replaced: Entries =
+            changed.iter().filter_map(|it| Some((name(it)?, it.0.clone()))).collect();
+        if replaced.is_empty() {
+            return;
+        }
+        self.retain_used_lists();
+        if write.is_urgent {
+            return self.overtake_lists(&replaced);
+        }
+        let readers: Vec<Arc<Object>> =
+            self.staged_readers(&changed, changes).into_iter().cloned().collect();
+        if !readers.is_empty() {
+            self.staging.node_lists.insert(index, Arc::new(replaced));
+        }
+        let (latest, mut is_current) =
+            (i64::try_from(index.get()).ok().map(Value::Int), BTreeMap::new());
+        let repin = |node: &Arc<Object>| {
+            // After an undo, a node that never got the other list has nothing to do.
+            let held = self.staging.held.get(&node.uid).filter(|it| pin(it) != pin(node));
+            let kept = held.filter(|it| {
+                *is_current.entry(pin(it)).or_insert_with(|| self.is_list_current(pin(it)))
+            });
+            let mut cfg = node.cfg.clone();
+            cfg.put(
+                inherit::NODES,
+                kept.map_or(latest.clone(), |it| it.cfg.get(inherit::NODES).cloned()),
+            );
+            rewritten(node, index, cfg)
+        };
+        let readers = readers.iter().map(repin).collect();
+        self.amend(changes, readers);
+    }
+
+    /// Gives the entries of a write with `--now` also to the nodes that wait.
+    fn overtake_lists(&mut self, replaced: &Entries) {
+        let without = |(write, entries): (&Revision, &Arc<Entries>)| {
+            let rest = entries.iter().filter(|it| !replaced.contains_key(it.0));
+            (
+                *write,
+                Arc::new(rest.map(|(name, it)| (name.clone(), it.clone())).collect::<Entries>()),
+            )
+        };
+        if !self.staging.node_lists.is_empty() {
+            self.staging.node_lists = self.staging.node_lists.iter().map(without).collect();
+        }
+    }
+
+    fn is_list_current(&self, since: Revision) -> bool {
+        self.entries_at(since)
+            .iter()
+            .all(|(name, entry)| self.node(name).and_then(|it| self.entry(it)) == *entry)
+    }
+
+    /// The revision of the list that a node is to be given, unless that is the present one.
+    pub fn list_revision(&self, node: &Name) -> Option<Revision> {
+        let node = self.node(node).filter(|_| !self.staging.node_lists.is_empty())?;
+        self.staging.held.get(&node.uid).map(|it| pin(it)).filter(|it| *it != pin(node))
+    }
+
+    /// The entries that staged writes have replaced since a revision.
+    pub fn entries_at(&self, revision: Revision) -> Entries {
+        let later = self.staging.node_lists.range((Bound::Excluded(revision), Bound::Unbounded));
+        // The earliest version of each comes last, and so counts.
+        later.rev().flat_map(|it| it.1.iter()).map(|(name, it)| (name.clone(), it.clone())).fold(
+            Entries::new(),
+            |mut all, (name, it)| {
+                all.insert(name, it);
+                all
+            },
+        )
+    }
+
+    /// The units of the entries in which the lists of two versions of a node differ.
+    pub(super) fn list_units(&self, old: &Object, new: &Object) -> BTreeSet<Unit> {
+        let (from, to) = (pin(old).min(pin(new)), pin(old).max(pin(new)));
+        let between = self.staging.node_lists.iter().filter(|it| from < *it.0 && *it.0 <= to);
+        let names = between.flat_map(|it| it.1.keys().take(UNITS_MAX));
+        names
+            .filter_map(|it| Some((Path::new(format!("{UNIT_PREFIX}{it}")).ok()?, None, true)))
+            .collect()
+    }
+
+    /// Drops the entries that no node is given, nor may be given again by a revert.
+    pub(in crate::store) fn retain_used_lists(&mut self) {
+        if self.staging.node_lists.is_empty() {
+            return;
+        }
+        let is_behind =
+            |it: &&Arc<Object>| self.objects.get(&it.uid).is_some_and(|now| pin(now) != pin(it));
+        let oldest = self.staging.earlier_nodes().filter(is_behind).map(|it| pin(it)).min();
+        let used =
+            self.staging.node_lists.iter().filter(|it| oldest.is_some_and(|oldest| oldest < *it.0));
+        let used: NodeLists = used.map(|(write, it)| (*write, it.clone())).collect();
+        if used.len() < self.staging.node_lists.len() {
+            self.staging.node_lists = used;
+        }
+    }
+}
