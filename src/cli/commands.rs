@@ -44,6 +44,7 @@ mod run;
 mod security;
 mod set;
 pub(crate) mod setup;
+mod side_effects;
 pub(crate) mod sim;
 mod thaw;
 mod top;

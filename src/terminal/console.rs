@@ -17,6 +17,8 @@ use super::{
     printable::{guarded, message, printable},
     risk::{Answer, Risk},
 };
+use nix::unistd::{getpgrp, getpid};
+
 use crate::exit::Failure;
 
 /// How often a spinner moves.
@@ -93,6 +95,13 @@ impl Console {
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer).ok()?;
         (read > 0).then(|| answer.trim().to_owned())
+    }
+
+    /// Whether a person has typed the command at a terminal. A shell gives each such command a
+    /// process group of its own, which the commands of a script do not get.
+    #[expect(clippy::unused_self, reason = "only the console deals with the terminal")]
+    pub(crate) fn is_typed(&self) -> bool {
+        io::stdin().is_terminal() && getpgrp() == getpid()
     }
 
     /// Asks for confirmation, and fails if it is not given. Callers skip this for `--yes`.

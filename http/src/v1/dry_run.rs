@@ -91,7 +91,16 @@ pub(crate) async fn answer(
         resources::describe(&store, &plan, &answered, &mut moves);
         let unrenderable = resources::unrenderable(&plan);
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
-        Ok(Foreseen { moves, plan, declares, unrenderable, warnings, is_urgent: scope.is_urgent })
+        let side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
+        Ok(Foreseen {
+            moves,
+            plan,
+            declares,
+            unrenderable,
+            side_effects,
+            warnings,
+            is_urgent: scope.is_urgent,
+        })
     };
     if media::wanted(&call.headers, &[JSON, NDJSON]) == Some(NDJSON) {
         let (lines, response) = stream::open(call, None).await?;
@@ -126,6 +135,7 @@ struct Foreseen {
     plan: ChangePlan,
     declares: Vec<Declares>,
     unrenderable: Vec<String>,
+    side_effects: Vec<String>,
     warnings: Vec<String>,
     /// Whether the write skips the stages.
     is_urgent: bool,
@@ -254,6 +264,7 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
         writes: plan.writes,
         declares: declares.clone(),
         unrenderable: foreseen.unrenderable.clone(),
+        side_effects: foreseen.side_effects.clone(),
     }
 }
 

@@ -19,6 +19,7 @@ mod rollouts;
 mod scope;
 mod selectors;
 mod settings;
+mod side_effects;
 
 use std::collections::BTreeSet;
 
@@ -61,6 +62,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::redeclared,
     removals::omitted,
     removals::left_behind,
+    side_effects::departures,
     profiles::inherited,
     profiles::not_undone,
     profiles::restored_late,
@@ -150,6 +152,15 @@ fn findings(source: ObjectSource, store: &Store, object: Option<&Object>) -> Vec
 /// The warnings of a write or a plan that leads from one store to the other.
 pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
     Write { scope, before, after, edits: &scope.edits(before, after) }.warnings()
+}
+
+/// Those of them that a person is asked about.
+pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
+    let write = Write { scope, before, after, edits: &scope.edits(before, after) };
+    [side_effects::departures, rollouts::released]
+        .into_iter()
+        .flat_map(|source| Report::collect(|it| source(&write, it)))
+        .collect()
 }
 
 /// The warnings of a rollback about resources that have left before it: those with `onLeave: KEEP`,

@@ -9,7 +9,7 @@ use kraken_types::view::{
     write::Written,
 };
 
-use super::{plan, set::report};
+use super::{plan, set::report, side_effects};
 use crate::{
     cli::manifests::{Manifests, SetArgs},
     exit::Failure,
@@ -31,7 +31,7 @@ pub(crate) struct Args {
     expect: Option<u64>,
     #[command(flatten)]
     set: SetArgs,
-    /// Prune without asking
+    /// Do not ask before pruning, or before something is stopped or removed as a side effect
     #[arg(short, long)]
     yes: bool,
     /// Skip the stages of policies, as in an emergency
@@ -85,6 +85,11 @@ impl Args {
             let plan =
                 client.plan_set(text, &how).await.map_err(named)?.whole().await.map_err(named)?;
             confirm(&plan, self.yes, &mut how, console)?;
+        }
+        // The question about pruning has covered the side effects.
+        if let Some(planner) = side_effects::planner(client, self.yes || how.prune, console) {
+            let plan = side_effects::whole(planner.plan_set(text, &how).await).await;
+            side_effects::confirm(plan, console)?;
         }
         let versions = manifests.versions(client).await;
         let written = client.apply_set(text, &how).await.map_err(named)?;

@@ -107,6 +107,12 @@ impl Args {
                 console.confirm(risk)?;
             }
         }
+        if let Some(planner) = super::side_effects::planner(client, self.yes, console) {
+            super::side_effects::confirm(
+                super::adopt::plan(&planner, &json!({ "ops": operations })).await.ok(),
+                console,
+            )?;
+        }
         match client.txn(&json!({ "ops": operations })).await {
             Ok(written) => {
                 console.print(report(&written))?;

@@ -7,6 +7,7 @@ use serde_json::{Map, Value as Json, json};
 use super::{
     operands::{self, Which},
     set::report,
+    side_effects,
 };
 use crate::{
     cli::{complete, selection::Scope},
@@ -27,6 +28,9 @@ pub(crate) struct Args {
     labels: Vec<String>,
     #[command(flatten)]
     scope: Scope,
+    /// Do not ask before something is stopped or removed as a side effect
+    #[arg(short, long)]
+    yes: bool,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -66,6 +70,9 @@ impl Args {
         let body = json!({ "ops": operations(&which, &labels)? });
         if self.plan {
             return console.print(super::plan::told(&super::adopt::plan(client, &body).await?));
+        }
+        if let Some(planner) = side_effects::planner(client, self.yes, console) {
+            side_effects::confirm(super::adopt::plan(&planner, &body).await.ok(), console)?;
         }
         let written = match &which {
             Which::Nodes(_) => client.txn(&body).await?,

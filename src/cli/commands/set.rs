@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json};
 
 use super::{
     operands::{self, Which},
-    plan,
+    plan, side_effects,
 };
 use crate::{
     cli::{complete, selection::Scope},
@@ -37,6 +37,9 @@ pub(crate) struct Args {
     /// Write only if the desired state is still at this revision
     #[arg(long, value_name = "REVISION")]
     expect: Option<u64>,
+    /// Do not ask before something is stopped or removed as a side effect
+    #[arg(short, long)]
+    yes: bool,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -105,19 +108,25 @@ impl Args {
         let patch = merge_patch(&changes)?;
         changes.iter().filter_map(Change::unquoted).for_each(|told| console.note(told));
         let how = WriteQuery { expect: self.expect, typed: true, ..WriteQuery::default() };
+        let plans = async |client: &Client| match &which {
+            Which::Nodes(nodes) => client.plan_patch_nodes(&nodes.targets(), &patch, &how).await,
+            Which::Object { kind, name } => client.plan_patch(kind, name, &patch, &how).await,
+        };
         if self.plan {
             let plans = match &which {
                 Which::Nodes(nodes) => {
                     objects::somebody(client, nodes).await?;
-                    client.plan_patch_nodes(&nodes.targets(), &patch, &how).await?
+                    plans(client).await?
                 }
                 Which::Object { kind, name } => {
-                    let asked = client.plan_patch(kind, name, &patch, &how);
-                    objects::about(client, (kind, name), asked).await?
+                    objects::about(client, (kind, name), plans(client)).await?
                 }
             };
             let command = "the same without --plan, with";
             return plan::show(plans, Output::default(), command, console, Failure::from).await;
+        }
+        if let Some(planner) = side_effects::planner(client, self.yes, console) {
+            side_effects::confirm(side_effects::whole(plans(&planner).await).await, console)?;
         }
         let written = match &which {
             Which::Nodes(nodes) => client.patch_nodes(&nodes.targets(), &patch, &how).await?,

@@ -389,6 +389,27 @@ innocent_write() {
   soon says Baking kraken rollout status
 }
 
+side_effects() {
+  # typed ANSWER COMMAND: runs it at a terminal.
+  typed() { script --quiet --return --command "$2" /dev/null <<<"$1"; }
+  kraken label n1 role=app
+  app good 'exec sleep 300'
+  converged n1
+  fails 'takes away files/conf, services/app*Continue?*nothing was changed' typed n 'exec kraken label n1 role=typo'
+  fails 'Continue?' typed n 'exec kraken set profile/app selector=role=typo'
+  fails 'Continue?' typed n 'exec kraken delete -k profile app'
+  echo '{kind: profile, name: app, cfg: {selector: role=app}}' >app.yaml
+  fails 'Continue?' typed n 'exec kraken apply -f app.yaml'
+  holds n1 conf good
+  not says Continue typed n 'exec kraken label n1 rack=r1'
+  says 'Continue?*1 object changed' typed y 'exec kraken label n1 role=typo'
+  kraken label n1 role=app
+  converged n1
+  # A script is not asked, even at a terminal.
+  says 'warning: node n1: this takes away files/conf*changed' typed n "exec sh -c 'kraken label n1 role=typo; true'"
+  soon test ! -e "n1/$FILES/conf"
+}
+
 rollout_permissions() {
   local team
   staged 'canary: 1 pause'

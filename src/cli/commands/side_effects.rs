@@ -1,0 +1,30 @@
+//! Asks a person before a write that stops or removes something as a side effect.
+
+use kraken_client::{Client, Error, Plans};
+use kraken_types::view::plan::DryRun;
+
+use crate::{
+    exit::Failure,
+    terminal::{console::Console, risk::Risk},
+};
+
+/// A client for a plan that only serves this question; `None` if nobody is to be asked.
+pub(super) fn planner(client: &Client, yes: bool, console: &Console) -> Option<Client> {
+    // The write repeats the warnings.
+    (!yes && console.is_typed()).then(|| client.clone().on_warning(|_| {}))
+}
+
+/// The whole of a plan. If there is none, the write says what is wrong.
+pub(super) async fn whole(plans: Result<Plans, Error>) -> Option<DryRun> {
+    plans.ok()?.whole().await.ok()
+}
+
+/// Shows the side effects of a plan, and fails unless the person accepts them.
+pub(super) fn confirm(plan: Option<DryRun>, console: &Console) -> Result<(), Failure> {
+    let effects = plan.map(|it| it.outlook.side_effects).unwrap_or_default();
+    if effects.is_empty() {
+        return Ok(());
+    }
+    effects.iter().for_each(|it| console.note(it));
+    console.confirm(Risk::Requested { question: "Continue?" }).map(drop)
+}
