@@ -135,6 +135,9 @@ impl Decider {
         let mut effects = Vec::new();
         for decision in self.gate.decisions() {
             effects.push(Effect::Propose(Box::new(decision.command)));
+            if decision.text.is_empty() {
+                continue;
+            }
             effects.push(Effect::Happened(Happening {
                 kind: EventKind::Rollout,
                 uid: Some(decision.uid),

@@ -21,7 +21,7 @@ const STATES = {
   Done: ['good', 'All connected nodes have the change.'],
   Active: ['', 'Disruptive changes are rolled out in stages.'],
 };
-/** The states of a policy that stages disruptive changes only. Its Cfg does not say when a rollout is done. */
+/** Below feature level 4, only its Cfg shows the rollout of a policy with the default scope. */
 const DISRUPTIVE = { PAUSED: 'Paused', BAKING: 'Baking' };
 
 /** The rollouts of those policies that have stages or scope all. */

@@ -109,7 +109,7 @@ pub struct Decision {
     pub uid: Uid,
     /// What is to be committed.
     pub command: Command,
-    /// In words.
+    /// In words; empty if it is no news.
     pub text: String,
 }
 
@@ -127,6 +127,8 @@ struct Waiter {
 struct Grant {
     module: Name,
     under: Vec<Cover>,
+    /// See [`Ask::change`].
+    change: Option<u64>,
     /// Whether its intent was asked for.
     used: bool,
 }
@@ -388,7 +390,8 @@ impl Gate {
         for key in granted {
             let Some(waiter) = self.waiters.remove(&key) else { continue };
             self.ranks.remove(&key.1);
-            let grant = Grant { module: waiter.module, under: waiter.under, used: false };
+            let Waiter { module, under, change, .. } = waiter;
+            let grant = Grant { module, under, change, used: false };
             self.granted.insert(key.1, grant);
             news.push(key.1);
         }

@@ -30,6 +30,8 @@ pub struct Position {
     pub through: Revision,
     /// The digests of the plans that it rolls out. Without any, each later write restarts it.
     pub changes: BTreeSet<String>,
+    /// Those of them that the canaries of its first stage have got.
+    pub tried: BTreeSet<String>,
     /// Whether an operator has paused it.
     pub is_held: bool,
     /// What has happened to its canaries.
@@ -96,14 +98,17 @@ impl Position {
             failed: cfg.count("/rollout/failed").and_then(|it| it.try_into().ok()).unwrap_or(0),
             through: Revision::new(cfg.count("/rollout/through").unwrap_or(base)),
             changes: cfg.texts(CHANGES_PATH).map(str::to_owned).collect(),
+            tried: cfg.texts("/rollout/tried").map(str::to_owned).collect(),
             is_held: cfg.is_true("/rollout/held"),
             outcome: outcome.map(|it| it.0),
         })
     }
 
     /// Its paths with their values. Those of feature level 4 have none unless that is in use.
-    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 11] {
-        let changes = || self.changes.iter().map(|it| Value::from(it.as_str())).collect();
+    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 12] {
+        let list = |all: &BTreeSet<String>| {
+            all.first().map(|_| all.iter().map(|it| Value::from(it.as_str())).collect())
+        };
         let outcome = OUTCOMES.iter().find(|it| Some(it.0) == self.outcome);
         [
             ("/rollout/base", Some(number(self.base.get()))),
@@ -114,7 +119,8 @@ impl Position {
             ("/rollout/passed", self.passed.map(Value::Int)),
             ("/rollout/failed", Some(number(self.failed.into()))),
             ("/rollout/through", (self.through > self.base).then(|| number(self.through.get()))),
-            (CHANGES_PATH, (!self.changes.is_empty()).then(changes)),
+            (CHANGES_PATH, list(&self.changes)),
+            ("/rollout/tried", list(&self.tried)),
             ("/rollout/held", self.is_held.then(|| true.into())),
             ("/rollout/outcome", outcome.map(|it| it.1.into())),
         ]
@@ -170,12 +176,13 @@ mod tests {
             passed: Some(3),
             through: Revision::new(9),
             changes: ["a".to_owned()].into(),
+            tried: ["a".to_owned()].into(),
             is_held: true,
             outcome: Some(Outcome::Abandoned),
             ..plain.at(Stand::Baking, Millis::new(77))
         };
         for (position, stored, unset) in
-            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 5)]
+            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 6)]
         {
             let written = position.write(stored);
             assert_eq!(

@@ -59,7 +59,8 @@ pub(super) struct Facts {
 fn begin(policy: &Policy, facts: &Facts) -> Position {
     let earlier = Position::of(policy, facts.now);
     // Another base, so that the canaries of the earlier rollout do not count.
-    let base = facts.newest.max(earlier.through);
+    let latest = facts.newest.max(earlier.through);
+    let base = if latest > earlier.base { latest } else { policy.revision };
     let drawn = xxhash_rust::xxh3::xxh3_64(format!("{} {base}", policy.uid).as_bytes());
     // A correction goes to the same canaries first.
     let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);

@@ -56,8 +56,8 @@ impl Gate {
     pub(super) fn facts(&self, policy: &Policy, now: Millis) -> Facts {
         let of = |under: &[Cover]| under.iter().any(|cover| cover.policy == policy.uid);
         let waiters = self.waiters_of(policy.uid);
-        let kins: Vec<Option<Kin>> = waiters.clone().map(|it| self.kin(policy, it, now)).collect();
-        let of_kin = |kin: Kin| count(kins.iter().filter(|it| **it == Some(kin)).count());
+        let kins = self.kins(policy, now);
+        let of_kin = |kin: Kin| count(kins.iter().filter(|it| it.1 == kin).count());
         let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
         let ledger = self.rules.ledger();
         let ours = |uid: &Uid| ledger.has_begun(policy.uid, base, *uid);
@@ -92,7 +92,7 @@ impl Gate {
             has_recovered: count(unsettled.len()) <= allowed,
             begun: count(ledger.begun(policy.uid, base)),
             under_way: count(holding.count() + pending.count()),
-            waiting: count(kins.len()),
+            waiting: count(waiters.clone().count()),
             own: of_kin(Kin::Own),
             repeated: of_kin(Kin::Repeated),
             others: of_kin(Kin::Other),
@@ -105,6 +105,7 @@ impl Gate {
     fn roll(&self, policy: &Policy, now: Millis) -> Option<Decision> {
         policy.limits.canary.first()?;
         let (old, next) = (policy.position.as_ref(), advance(policy, &self.facts(policy, now)));
+        let is_news = next.is_some();
         let new = self.with_changes(policy.uid, next.or_else(|| old.cloned())?);
         if old == Some(&new) {
             return None;
@@ -120,7 +121,11 @@ impl Gate {
             () if stage > of => " has passed its last stage".to_owned(),
             () => format!(": stage {stage} of {of}, {}", new.stand.as_str()),
         };
-        let text = format!("the rollout of policy {}{news}", policy.name);
+        let text = if is_news {
+            format!("the rollout of policy {}{news}", policy.name)
+        } else {
+            String::new()
+        };
         Some(Decision { uid: policy.uid, command: self.write(policy, &new), text })
     }
 

@@ -72,7 +72,9 @@ impl MoveGate {
             .map(|()| tally.add(&gate.rules, &candidate, *now));
         match verdict {
             _ if cause != Cause::Rollout => {}
-            Ok(()) => drop(gate.granted.insert(uid, Grant { module, under, used: true })),
+            Ok(()) => {
+                drop(gate.granted.insert(uid, Grant { module, under, change: None, used: true }))
+            }
             Err(_) => {
                 drop(gate.waiters.insert(
                     (0, uid),
