@@ -242,6 +242,16 @@ async fn secrets_are_pushed_staged_and_undone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_results_of_nodes_are_staged_reverted_and_undone() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "staged_node_lists").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_is_asked_about_side_effects_and_a_script_is_warned() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "side_effects").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn checks_and_urgent_writes_need_permissions() -> Result<()> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 3)).await?;
     cluster.require_security().await?;

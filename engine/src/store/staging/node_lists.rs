@@ -9,7 +9,7 @@ use std::{
 
 use imbl::OrdMap;
 
-use super::{Write, advance::rewritten, change::Unit};
+use super::{StagedChange, Write, advance::rewritten, change::Unit};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -46,6 +46,14 @@ pub(super) fn edits_entry(lists: &NodeLists, write: Revision, change: &Change) -
         && node.key.is_node()
         && !node.deleting
         && replaced.is_some_and(|it| it.contains_key(&node.key.name))
+}
+
+impl StagedChange {
+    /// Whether it changes the results of `nodes()`.
+    pub(super) fn has_list(&self) -> bool {
+        let start = (Path::constant(UNIT_PREFIX.trim_end_matches('/')), None, false);
+        self.units.range(start..).next().is_some_and(|it| it.0.as_str().starts_with(UNIT_PREFIX))
+    }
 }
 
 impl Store {
@@ -155,10 +163,17 @@ impl Store {
             .all(|(name, entry)| self.node(name).and_then(|it| self.entry(it)) == *entry)
     }
 
-    /// The revision of the list that a node is to be given, unless that is the present one.
+    /// The revision of the list that a node is to be given, unless that is the present one. A node
+    /// that has only just begun to read the list gets the proven one.
     pub fn list_revision(&self, node: &Name) -> Option<Revision> {
         let node = self.node(node).filter(|_| !self.staging.node_lists.is_empty())?;
-        self.staging.held.get(&node.uid).map(|it| pin(it)).filter(|it| *it != pin(node))
+        let own = pin(self.staging.held.get(&node.uid).unwrap_or(node));
+        if own != pin(node) {
+            return Some(own);
+        }
+        let open = self.staging.changes().filter(|it| it.is_staged() && it.has_list());
+        let first = open.map(|it| it.write).filter(|it| own < *it).min()?;
+        self.stages_inputs(node).then(|| Revision::new(first.get() - 1))
     }
 
     /// The entries that staged writes have replaced since a revision.

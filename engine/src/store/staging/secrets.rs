@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Rollout, StagedChange, advance::rewritten, change::Unit, node_lists::UNIT_PREFIX};
+use super::{Rollout, StagedChange, advance::rewritten, change::Unit};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -31,12 +31,8 @@ impl Store {
     /// rolling an input out does so until that is done.
     fn input_policies(&self) -> impl Iterator<Item = &Arc<Object>> {
         let is_under_way = |rollout: &Rollout| {
-            let has_list = |it: &StagedChange| {
-                !self.staging.node_lists.is_empty()
-                    && it.units.iter().any(|it| it.0.as_str().starts_with(UNIT_PREFIX))
-            };
             rollout.changes.iter().any(|it| {
-                it.is_staged() && (rollout.secrets.contains_key(&it.write) || has_list(it))
+                it.is_staged() && (rollout.secrets.contains_key(&it.write) || it.has_list())
             })
         };
         self.governing_objects().filter(move |it| {
