@@ -238,10 +238,13 @@ impl Decider {
             self.quorum.note_disruption(subject.object, now);
         }
         let mut standing = machine.standing();
-        if standing == Standing::UnderWay && self.gate.counts(uid) && is_failing(subject) {
+        let fails = self.gate.counts(uid) && is_failing(subject);
+        if standing == Standing::UnderWay && fails {
             standing = Standing::Failed;
         }
-        self.gate.leave(subject.object, standing, flies);
+        let is_rejected = self.gate.is_rejected(subject.object, subject.dsc);
+        let fails = fails || is_rejected && standing == Standing::Settled && self.gate.counts(uid);
+        self.gate.leave(subject.object, standing, (flies, fails));
         let after = machine.flight().map(|flight| flight.attempt.clone());
         // Once its lease is over its goal is another.
         let wake_at = machine.wake_at().min(subject.lease.over_at());

@@ -160,7 +160,7 @@ impl<'a> Budget<'a> {
     }
 }
 
-/// Whether [`next_step`] can have a result before the next write.
+/// Whether [`decide`] can have a result before the next write.
 pub fn is_pending(store: &Store) -> bool {
     store.staging().is_under_way()
         || store.has_profiles() && cleaning(store).next().is_some()
@@ -201,12 +201,7 @@ fn needs_scheduler(facts: Facts<'_>, node: &Arc<Object>) -> bool {
         && batch::is_leaving(&facts.store.effective(node).cfg)
 }
 
-/// What the leader is to write next.
-pub fn next_step(facts: Facts<'_>) -> Option<Advance> {
-    decide(facts, |_| {})
-}
-
-/// The same, and shows each rollout to `observe` first.
+/// What the leader is to write next. It shows each rollout to `observe` first.
 pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Advance> {
     let (store, governors) = (facts.store, facts.store.governors());
     let mut budgets: Vec<_> =

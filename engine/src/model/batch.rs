@@ -87,14 +87,22 @@ pub fn is_out_of_service(node: &Object, dsc: &Dsc) -> bool {
         && !is_parked(&node.cfg)
 }
 
-/// Why the scheduler cannot use a node, by its last report; `None` also without a scheduler.
-pub fn obstacle(dsc: &Dsc) -> Option<String> {
-    let detail = |path| text(dsc, path).map(|it| format!(": {it}")).unwrap_or_default();
-    match (text(dsc, CONTACT)?, text(dsc, STATE)) {
-        ("OK", Some(ACTIVE) | None) => None,
-        ("OK", Some(state)) => Some(format!("its scheduler has it as {state}{}", detail(REASON))),
-        _ => Some(format!("its scheduler does not answer{}", detail(ERROR))),
+/// Whether the last report of a node says that its scheduler cannot use it.
+pub fn is_unusable(dsc: &Dsc) -> bool {
+    text(dsc, CONTACT)
+        .is_some_and(|it| it != "OK" || text(dsc, STATE).is_some_and(|it| it != ACTIVE))
+}
+
+/// Why the scheduler cannot use a node that is to be in service, if it cannot.
+pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
+    if !is_unusable(dsc) || !has_driver(cfg) || is_parked(cfg) || is_leaving(cfg) {
+        return None;
     }
+    let detail = |path| text(dsc, path).map(|it| format!(": {it}")).unwrap_or_default();
+    Some(match text(dsc, STATE).filter(|_| text(dsc, CONTACT) == Some("OK")) {
+        Some(state) => format!("its scheduler has it as {state}{}", detail(REASON)),
+        None => format!("its scheduler does not answer{}", detail(ERROR)),
+    })
 }
 
 /// Why a disruption could kill a job.

@@ -32,7 +32,7 @@ pub const HELD_BY: &str = "/effective/heldBy";
 pub const CONFIRM: &str = "/effective/confirm";
 /// The versions of the secrets in the node's files; see [`Pin`](super::security::Pin).
 pub const SECRETS: &str = "/effective/secrets";
-/// The latest staged write that has changed what the node's templates read through `nodes()`.
+/// The latest staged writes that have changed what the node's templates read through `nodes()`.
 pub const NODES: &str = "/effective/nodes";
 /// Whether the node keeps the settings of its batch scheduler only until it has converged.
 pub const LEAVES_SCHEDULER: &str = "/effective/leavesScheduler";
@@ -98,8 +98,8 @@ pub fn manifest() -> Manifest {
         )))
         .extension(newer(recorded(
             NODES,
-            Type::count(),
-            "The latest staged write that has changed its results of nodes().",
+            Type::Texts,
+            "The latest staged writes that have changed its results of nodes().",
         )))
         .extension(newer(recorded(
             LEAVES_SCHEDULER,

@@ -22,8 +22,8 @@ use crate::model::{
 };
 
 /// The key of a file that holds a digest of its template's inputs, then the labels that it may
-/// read and the versions of the node list and of its secrets. It is part of the file's spec, so the file is
-/// outdated when an input changes.
+/// read and the versions of the node list and of its secrets. It is part of the file's spec, so
+/// the file is outdated when an input changes.
 pub const CONTEXT: &str = "context";
 
 /// What `nodes()` exposes of a node.
@@ -182,7 +182,8 @@ pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
         let labels =
             labels.iter().filter(|(label, _)| sources().any(|it| may_read_label(it, label)));
         let labels = labels.map(|(label, value)| format!("{label}={value}").into());
-        let list = cfg.count(inherit::NODES).filter(|_| sources().any(|it| mentions(it, "nodes")));
+        let list =
+            cfg.texts(inherit::NODES).last().filter(|_| sources().any(|it| mentions(it, "nodes")));
         let context =
             [digest].into_iter().chain(labels).chain(list.map(|it| format!("nodes {it}").into()));
         added.put(&format!("{prefix}{CONTEXT}"), Some(context.collect()));

@@ -228,11 +228,21 @@ impl Store {
         Ok(self.applied(index, changes))
     }
 
+    /// Stores a release. It takes the place of the oldest one that no undo needs.
     fn keep(&mut self, module: &Name, package: &Package) -> Result<(), Refusal> {
+        let key = key_of(module);
+        let mut earlier = self.staging.restorable(&key);
+        earlier.extend(self.keys.get(&key).and_then(|it| self.objects.get(it)).cloned());
+        let is_needed = |package: &Package| {
+            earlier.iter().any(|it| it.cfg.text(RELEASE_PATH) == Some(&package.release))
+        };
         let releases = self.packages.entry(module.clone()).or_default();
         releases.retain(|held| held.release != package.release);
+        if releases.len() >= RELEASES_MAX {
+            let oldest = releases.iter().position(|it| !is_needed(it));
+            releases.remove(oldest.unwrap_or(0));
+        }
         releases.push(Arc::new(package.clone()));
-        releases.drain(..releases.len().saturating_sub(RELEASES_MAX));
         if self.packages.len() > PROGRAMS_MAX {
             return Err(limit("the number of programs", PROGRAMS_MAX));
         }

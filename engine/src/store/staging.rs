@@ -126,6 +126,15 @@ impl Staging {
         self.held.values().chain(self.changes().flat_map(StagedChange::previous_nodes))
     }
 
+    /// The versions of an object that an undo would restore.
+    pub(super) fn restorable(&self, key: &ObjectRef) -> Vec<Arc<Object>> {
+        let edits = self
+            .rollouts
+            .values()
+            .flat_map(|it| it.edits.values().chain(it.pending.iter().map(|it| &it.1)));
+        edits.filter_map(|it| it.get(key)?.before.clone()).collect()
+    }
+
     /// The earlier versions of profiles that a joining node gets.
     pub(super) fn proven_profiles(&self) -> impl Iterator<Item = &str> {
         self.changes().flat_map(|it| it.proven.values().flatten()).map(String::as_str)

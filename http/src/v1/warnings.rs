@@ -157,7 +157,7 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
 /// Those of them that a person is asked about.
 pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
     let write = Write { scope, before, after, edits: &scope.edits(before, after) };
-    [side_effects::departures, rollouts::released]
+    [side_effects::all_departures, rollouts::released]
         .into_iter()
         .flat_map(|source| Report::collect(|it| source(&write, it)))
         .collect()

@@ -25,6 +25,6 @@ pub(super) fn confirm(plan: Option<DryRun>, console: &Console) -> Result<(), Fai
     if effects.is_empty() {
         return Ok(());
     }
-    effects.iter().for_each(|it| console.note(it));
+    console.note(effects.join("\n"));
     console.confirm(Risk::Requested { question: "Continue?" }).map(drop)
 }

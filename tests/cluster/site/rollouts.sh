@@ -325,7 +325,11 @@ staged_node_lists() {
   rm "n2/$FILES/backends"
   soon test -e "n2/$FILES/backends"
   all_hold 'b[1-3]' n2 n3
+  kraken apply -f - <<<'{kind: node, name: b4, labels: {role: db}}'
   says 'takes back*nodes/b3' kraken rollout undo
+  kraken delete b4 --force
+  kraken set policy/app canary='1 1s'
+  kraken rollout resume
   converged 'n[1-3]'
   all_hold 'b[1-3]' n1 n2 n3
 
@@ -391,10 +395,14 @@ innocent_write() {
 
 side_effects() {
   # typed ANSWER COMMAND: runs it at a terminal.
+  # shellcheck disable=SC2329 # fails and says call it
   typed() { script --quiet --return --command "$2" /dev/null <<<"$1"; }
   kraken label n1 role=app
+  local before
+  before=$(revision)
   app good 'exec sleep 300'
   converged n1
+  fails 'takes away files/conf*Continue?' typed n "exec kraken rollback $before --all"
   fails 'takes away files/conf, services/app*Continue?*nothing was changed' typed n 'exec kraken label n1 role=typo'
   fails 'Continue?' typed n 'exec kraken set profile/app selector=role=typo'
   fails 'Continue?' typed n 'exec kraken delete -k profile app'

@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     model::{
-        batch,
         id::Name,
         link::{LINK_PATH, up_link},
         mutation::{From, Instance, relied_on},
@@ -138,8 +137,8 @@ impl Machine {
         }
         let (module, now) = (&mutation.id.module, scope.now);
         let ask = || {
-            let (differs, change) = (differs(subject), digest(plan, subject));
-            Ask { object: subject.object, module, differs, change, now }
+            let (differs, changes) = (differs(subject), digests(plan, subject));
+            Ask { object: subject.object, module, differs, changes, now }
         };
         if mutation.disruptive
             && let Verdict::Wait(hold) = scope.gate.ask(ask())
@@ -379,15 +378,23 @@ fn told_beside<'a>(subject: Subject<'a>, path: &Path, key: &str) -> Option<&'a s
     value_of(subject, &Path::new(format!("{folder}/{key}")).ok()?)?.as_str()
 }
 
-/// The digest of the values that a plan leads to, if policies can store it. Drains are left out, as
-/// all changes have the same.
-fn digest(plan: &Plan, subject: Subject<'_>) -> Option<u64> {
-    let policies = subject.catalog.kind(&Name::constant(POLICY_KIND))?;
-    policies.schema.rule_at(&Path::constant(CHANGES_PATH))?;
-    let changes =
-        plan.steps.iter().flat_map(|it| &it.changes).filter(|it| it.path.as_str() != batch::STATE);
-    let values: BTreeMap<_, _> = changes.map(|it| (it.path.as_str(), &it.to)).collect();
-    Some(xxh3_64(&rmp_serde::to_vec(&values).ok()?))
+/// For each disruptive step of a plan, the digest of the values that it leads to; none if policies
+/// cannot store them. A drain counts only on its own, as all changes have the same.
+fn digests(plan: &Plan, subject: Subject<'_>) -> BTreeSet<u64> {
+    let policies = subject.catalog.kind(&Name::constant(POLICY_KIND));
+    if policies.and_then(|it| it.schema.rule_at(&Path::constant(CHANGES_PATH))).is_none() {
+        return BTreeSet::new();
+    }
+    let disruptive = || plan.steps.iter().filter(|it| it.instance.mutation.disruptive);
+    let digest = |step: &Step| {
+        let values: Vec<_> = step.changes.iter().map(|it| (it.path.as_str(), &it.to)).collect();
+        Some(xxh3_64(&rmp_serde::to_vec(&values).ok()?))
+    };
+    let is_alone = disruptive().count() == 1;
+    disruptive()
+        .filter(|it| is_alone || !drain::is(&it.instance, "Drain"))
+        .filter_map(digest)
+        .collect()
 }
 
 /// Whether something that is seen is not what is asked; what is not known does not differ.

@@ -53,10 +53,22 @@ impl Overview {
     /// Those of all policies with stages or `scope: all`.
     pub fn all(facts: Facts<'_>) -> Vec<Self> {
         let governors = facts.store.governors();
-        let stepping =
-            facts.store.step_policies().filter(|it| governors.iter().all(|own| own.uid != it.uid));
         let staged = governors.iter().map(|it| Self::of_survey(Survey::of(facts, it)));
-        staged.chain(stepping.map(|it| Self::of_steps(facts, it))).collect()
+        let mut all: Vec<Self> = Vec::new();
+        for next in staged.chain(facts.store.step_policies().map(|it| Self::of_steps(facts, it))) {
+            // An earlier version of a policy may still govern, and wait for the present one.
+            match all.iter_mut().find(|it| it.policy == next.policy) {
+                Some(first) if first.state == RolloutState::Done && next.holds_nodes => {
+                    *first = next;
+                }
+                Some(first) if first.reason.is_none() && next.reason.is_some() => {
+                    (first.state, first.reason) = (next.state, next.reason);
+                }
+                Some(_) => {}
+                None => all.push(next),
+            }
+        }
+        all
     }
 
     fn of_survey(survey: Survey<'_>) -> Self {
@@ -98,7 +110,7 @@ impl Overview {
         let kind = policy.limits.kind.as_ref().map_or(NODE_KIND, Name::as_str);
         for object in store.of_kind(kind).filter(|it| policy.covers(it)) {
             if store.rules().ledger().has_begun(policy.uid, position.base, object.uid) {
-                this.add_canary(facts, object);
+                this.add_canary(facts, object, position.is_stopped());
             } else if waits(facts, object, store.pending_write(policy.uid)) {
                 if object.frozen.is_some() { &mut this.skipped } else { &mut this.waiting }
                     .insert(object.uid);
@@ -110,21 +122,35 @@ impl Overview {
         this
     }
 
-    fn add_canary(&mut self, facts: Facts<'_>, object: &Arc<Object>) {
+    fn add_canary(&mut self, facts: Facts<'_>, object: &Arc<Object>, is_stopped: bool) {
         let is_lost = facts.seen.get(&object.uid).is_some_and(|it| {
             it.value(LINK_PATH) == Some(&Link::Down.as_str().into())
                 && Status::starting(it).is_none()
         }) && facts.store.intents().values().all(|it| it.uid != object.uid);
-        let error = match facts.status(object) {
-            Some(it) if it.is_converged_at(object.revision) => {
-                return drop(self.updated.insert(object.uid));
-            }
-            Some(it) if is_failing(&it) => it.last_error.or(it.reason).unwrap_or_default(),
-            _ if object.frozen.is_some() => return drop(self.skipped.insert(object.uid)),
-            _ if is_lost => "it disconnected after the change".to_owned(),
-            _ => return drop(self.in_flight.insert(object.uid)),
-        };
-        self.failed.insert(object.key.name.clone(), error);
+        let status = facts.status(object);
+        let is_held = status
+            .as_ref()
+            .and_then(|it| it.waits_for.as_deref())
+            .is_some_and(|it| it.starts_with("policy "));
+        let rejection = facts.scheduler_obstacle(object).filter(|_| is_stopped);
+        let is_converged = status.as_ref().is_some_and(|it| it.is_converged_at(object.revision));
+        let error =
+            status.filter(is_failing).map(|it| it.last_error.or(it.reason).unwrap_or_default());
+        let error =
+            error.or_else(|| is_lost.then(|| "it disconnected after the change".to_owned()));
+        if let Some(why) = rejection.filter(|_| is_converged) {
+            self.failed.insert(object.key.name.clone(), why);
+        } else if is_converged {
+            self.updated.insert(object.uid);
+        } else if let Some(error) = error {
+            self.failed.insert(object.key.name.clone(), error);
+        } else if object.frozen.is_some() {
+            self.skipped.insert(object.uid);
+        } else if is_held {
+            self.waiting.insert(object.uid);
+        } else {
+            self.in_flight.insert(object.uid);
+        }
     }
 
     /// `may_wait` says whether steps may wait that the sets do not show.

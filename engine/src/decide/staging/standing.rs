@@ -142,7 +142,7 @@ impl Standing {
 
     /// Counts the nodes that a revert has taken it from, while they may still have it.
     fn count_returned(&mut self, facts: &Facts<'_>) {
-        for node in self.change.returned.iter().filter_map(|it| facts.store.object(*it)) {
+        for node in self.change.returned.clone().iter().filter_map(|it| facts.store.object(*it)) {
             let has_arrived =
                 || facts.status(node).is_some_and(|it| it.is_converged_at(node.revision));
             if facts.reach(node).is_none() {

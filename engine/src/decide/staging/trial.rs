@@ -97,9 +97,8 @@ impl Facts<'_> {
 
     /// Why the batch scheduler cannot use a node that is to be in service.
     pub(super) fn scheduler_obstacle(&self, node: &Arc<Object>) -> Option<String> {
-        let why = batch::obstacle(self.seen.get(&node.uid)?)?;
-        let cfg = &self.store.enforced(node).cfg;
-        (batch::has_driver(cfg) && !batch::is_parked(cfg) && !batch::is_leaving(cfg)).then_some(why)
+        let dsc = self.seen.get(&node.uid).filter(|it| batch::is_unusable(it))?;
+        batch::obstacle(&self.store.enforced(node).cfg, dsc)
     }
 
     pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {

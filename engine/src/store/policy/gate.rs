@@ -51,7 +51,7 @@ pub enum Standing {
 }
 
 /// A disruptive step that would go.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Ask<'a> {
     /// The object.
     pub object: &'a Object,
@@ -59,8 +59,9 @@ pub struct Ask<'a> {
     pub module: &'a Name,
     /// Whether something that is seen of it is not what is asked.
     pub differs: bool,
-    /// The digest of its plan, by which a rollout knows its own change. From feature level 4.
-    pub change: Option<u64>,
+    /// The digests of its disruptive steps, by which a rollout knows its own change. From
+    /// feature level 4.
+    pub changes: BTreeSet<u64>,
     /// Now.
     pub now: Millis,
 }
@@ -76,8 +77,10 @@ pub struct Gate {
     granted: BTreeMap<Uid, Grant>,
     /// Objects under policies that are not healthy, whatever else.
     ailing: BTreeMap<Uid, Vec<Cover>>,
-    /// Those of them that are disconnected, and are not to be switched off.
-    silent: BTreeSet<Uid>,
+    /// Those that are disconnected and are not to be switched off, or fail in another way.
+    troubled: BTreeSet<Uid>,
+    /// The nodes that their batch scheduler could not use before they were disrupted.
+    out_before: BTreeSet<Uid>,
     /// The last intent of each object in the ledger.
     recent: BTreeMap<Uid, Recent>,
     lost: Lost,
@@ -95,6 +98,8 @@ pub struct Gate {
     down: bool,
     /// Decisions that were asked for, by policy: which revision it had then, and when.
     proposed: BTreeMap<Uid, (Revision, Millis)>,
+    /// By policy: the base of its rollout, and the steps that this leader has given its canaries.
+    tried: BTreeMap<Uid, (Revision, BTreeSet<u64>)>,
     decisions: Vec<Decision>,
     /// What is written, and what policies say of days, goes by the time of day.
     ahead: Ahead,
@@ -118,8 +123,8 @@ struct Waiter {
     module: Name,
     under: Vec<Cover>,
     revision: Revision,
-    /// See [`Ask::change`].
-    change: Option<u64>,
+    /// See [`Ask::changes`].
+    changes: BTreeSet<u64>,
     hold: Option<Hold>,
 }
 
@@ -127,8 +132,6 @@ struct Waiter {
 struct Grant {
     module: Name,
     under: Vec<Cover>,
-    /// See [`Ask::change`].
-    change: Option<u64>,
     /// Whether its intent was asked for.
     used: bool,
 }
@@ -142,7 +145,8 @@ impl Default for Gate {
             ranks: BTreeMap::new(),
             granted: BTreeMap::new(),
             ailing: BTreeMap::new(),
-            silent: BTreeSet::new(),
+            troubled: BTreeSet::new(),
+            out_before: BTreeSet::new(),
             recent: BTreeMap::new(),
             lost: Lost::default(),
             pace: Pace::default(),
@@ -153,6 +157,7 @@ impl Default for Gate {
             asked: false,
             down: false,
             proposed: BTreeMap::new(),
+            tried: BTreeMap::new(),
             decisions: Vec::new(),
             ahead: Ahead::default(),
             watched_since: None,
@@ -253,8 +258,23 @@ impl Gate {
         }
     }
 
-    /// It was looked at; `flies`: a disruptive attempt of it is under way, or asked for.
-    pub fn leave(&mut self, object: &Object, standing: Standing, flies: bool) {
+    /// Whether the batch scheduler rejects a node after its step. Call it before `leave`.
+    pub fn is_rejected(&mut self, object: &Object, dsc: &Dsc) -> bool {
+        let is_out = batch::obstacle(&object.cfg, dsc).is_some();
+        let is_halfway = self.recent.get(&object.uid).is_some_and(|it| {
+            it.is_out_of_service
+                || it.claim != Claim::Released && it.standing != Some(Standing::Settled)
+        });
+        if self.asked && !is_halfway {
+            self.out_before.remove(&object.uid);
+            self.out_before.extend(is_out.then_some(object.uid));
+        }
+        is_out && !self.out_before.contains(&object.uid)
+    }
+
+    /// It was looked at. `flies` says whether a disruptive attempt of it is under way or asked for,
+    /// and `fails` whether its node fails on a step of its own, or its scheduler rejects it.
+    pub fn leave(&mut self, object: &Object, standing: Standing, (flies, fails): (bool, bool)) {
         let uid = object.uid;
         if !self.asked {
             self.withdraw(uid);
@@ -277,7 +297,8 @@ impl Gate {
         self.dirty |= self.ailing.contains_key(&uid) == under.is_empty();
         let is_silent =
             self.down && !under.is_empty() && object.cfg.text("/physState") != Some("POWER_OFF");
-        self.dirty |= if is_silent { self.silent.insert(uid) } else { self.silent.remove(&uid) };
+        self.dirty |=
+            if is_silent || fails { self.troubled.insert(uid) } else { self.troubled.remove(&uid) };
         if under.is_empty() {
             self.ailing.remove(&uid);
         } else {
@@ -291,7 +312,9 @@ impl Gate {
         self.lost.forget(uid);
         self.dirty |= self.granted.remove(&uid).is_some() || self.ailing.remove(&uid).is_some();
         self.recent.remove(&uid);
-        self.silent.remove(&uid);
+        self.troubled.remove(&uid);
+        self.out_before.remove(&uid);
+        self.tried.remove(&uid);
     }
 
     fn withdraw(&mut self, uid: Uid) {
@@ -303,7 +326,7 @@ impl Gate {
 
     /// May this step go?
     pub fn ask(&mut self, ask: Ask<'_>) -> Verdict {
-        let Ask { object, module, differs, change, now } = ask;
+        let Ask { object, module, differs, changes, now } = ask;
         if let Some(hold) = self.lost.hold(&self.rules, object, differs, now) {
             if hold.on == On::MaxLost {
                 self.stranded.insert(object.uid);
@@ -329,14 +352,14 @@ impl Gate {
         self.ranks.insert(object.uid, rank);
         let held = self.waiters.get(&(rank, object.uid));
         let same = held.filter(|held| {
-            (&held.module, &held.under, held.revision, held.change)
-                == (module, &under, object.revision, change)
+            (&held.module, &held.under, held.revision, &held.changes)
+                == (module, &under, object.revision, &changes)
         });
         let hold = same.and_then(|held| held.hold.clone());
         if same.is_none() {
             self.dirty = true;
             let (module, revision) = (module.clone(), object.revision);
-            let waiter = Waiter { module, under, revision, change, hold: None };
+            let waiter = Waiter { module, under, revision, changes, hold: None };
             self.waiters.insert((rank, object.uid), waiter);
         }
         Verdict::Wait(hold.unwrap_or_else(turn))
@@ -390,8 +413,8 @@ impl Gate {
         for key in granted {
             let Some(waiter) = self.waiters.remove(&key) else { continue };
             self.ranks.remove(&key.1);
-            let Waiter { module, under, change, .. } = waiter;
-            let grant = Grant { module, under, change, used: false };
+            self.note_canary(&waiter);
+            let grant = Grant { module: waiter.module, under: waiter.under, used: false };
             self.granted.insert(key.1, grant);
             news.push(key.1);
         }

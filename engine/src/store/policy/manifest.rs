@@ -58,7 +58,7 @@ fn newer_position() -> Extension {
     let outcomes = Type::enum_of(OUTCOMES.map(|it| it.1));
     let paths = [
         ("/rollout/through", Type::count(), "The latest write that has not restarted it."),
-        (CHANGES_PATH, Type::Texts, "The digests of the plans that it rolls out."),
+        (CHANGES_PATH, Type::Texts, "The digests of the steps that it rolls out."),
         ("/rollout/tried", Type::Texts, "Those of them that its first canaries have got."),
         ("/rollout/held", Type::Bool, "Whether an operator has paused it."),
         ("/rollout/outcome", outcomes, "What has happened to its canaries."),

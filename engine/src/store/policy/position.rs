@@ -28,7 +28,7 @@ pub struct Position {
     pub failed: u32,
     /// The latest write that has not restarted it; `base` at first.
     pub through: Revision,
-    /// The digests of the plans that it rolls out. Without any, each later write restarts it.
+    /// The digests of the steps that it rolls out. Without any, each later write restarts it.
     pub changes: BTreeSet<String>,
     /// Those of them that the canaries of its first stage have got.
     pub tried: BTreeSet<String>,

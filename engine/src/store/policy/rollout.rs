@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | none | a step waits | stage 1, open |
 //! | any | a later write has a step that waits, and so has its own change | it goes on |
+//! | failed, paused, baking, or a canary under way | a later write has a step | it goes on |
 //! | any | only later writes have steps that wait | stage 1, open, anew |
 //! | any | too many canaries have failed, or they have recovered | the same, with that outcome |
 //! | held, failed, abandoned or undone | | it stays |
@@ -22,12 +23,13 @@ use std::time::Duration;
 use super::{Outcome, Policy, Position, Stand, Then};
 use crate::model::{id::Revision, time::Millis};
 
-/// How long after an undo its canaries have to ask for their steps, in milliseconds. Until then no
-/// other rollout begins.
-pub(super) const UNDO_MS: u64 = 30_000;
+/// The least and the most time after an undo in which its canaries ask for their steps, in
+/// milliseconds. Until then no other rollout begins.
+pub(super) const UNDO_MS: [u64; 2] = [3_000, 30_000];
 
 /// What a rollout goes by.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Facts {
     /// The objects that its policy covers.
     pub(super) total: u32,
@@ -47,8 +49,12 @@ pub(super) struct Facts {
     pub(super) own: u32,
     /// Those that look the same, but whose objects were written since it last looked.
     pub(super) repeated: u32,
-    /// Those that belong to another change.
+    /// Those of objects that wait with both its change and another.
+    pub(super) mixed: u32,
+    /// Those and the ones that belong to another change.
     pub(super) others: u32,
+    /// Whether it waits for one of the others, or for the place that such an object holds.
+    pub(super) is_stuck: bool,
     /// The newest revision among the objects of the steps that wait.
     pub(super) newest: Revision,
     pub(super) now: Millis,
@@ -61,7 +67,8 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     // Another base, so that the canaries of the earlier rollout do not count.
     let latest = facts.newest.max(earlier.through);
     let base = if latest > earlier.base { latest } else { policy.revision };
-    let drawn = xxhash_rust::xxh3::xxh3_64(format!("{} {base}", policy.uid).as_bytes());
+    // It does not depend on the revision, so that a plan has the same order as its write.
+    let drawn = xxhash_rust::xxh3::xxh3_64(&earlier.seed.to_le_bytes());
     // A correction goes to the same canaries first.
     let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);
     Position {
@@ -76,21 +83,31 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
 }
 
 /// Whether a rollout keeps its place although later writes have steps that wait.
-fn continues(position: &Position, facts: &Facts) -> bool {
+fn continues(policy: &Policy, position: &Position, facts: &Facts) -> bool {
     match position.outcome {
         Some(Outcome::Undone) => {
-            let is_due = facts.now < position.since.after_ms(UNDO_MS) || facts.under_way > 0;
+            let [is_early, is_recent] = UNDO_MS.map(|it| facts.now < position.since.after_ms(it));
+            let is_due = is_early || is_recent && !facts.has_recovered || facts.under_way > 0;
             facts.own > 0 || is_due && facts.newest <= position.through
         }
         Some(Outcome::Outdated) if position.stand != Stand::Paused => false,
+        Some(Outcome::Failed) => true,
+        None if position.stand != Stand::Open && !position.changes.is_empty() => true,
+        None if facts.is_stuck && !facts.is_broken => false,
         outcome => {
-            // Otherwise it may have ended long ago, and somebody makes the same change again.
-            let is_under_way = position.stand != Stand::Open
-                || position.is_held
-                || outcome.is_some()
-                || facts.is_broken
-                || facts.under_way > 0;
-            !position.changes.is_empty() && (facts.own > 0 || is_under_way && facts.repeated > 0)
+            let is_staging = position.is_staging(policy);
+            let stage = position.stage.checked_sub(1).and_then(|it| policy.limits.canary.get(it));
+            let is_full = stage.is_some_and(|it| facts.begun >= it.most.at_least(facts.total));
+            let is_closed = position.is_held
+                || position.is_stopped()
+                || is_full
+                || position.stand != Stand::Open;
+            // After its stages it may have ended long ago, and the same change is made again.
+            let is_awaited = facts.own > 0
+                || (is_staging || position.is_held) && facts.repeated > 0
+                || is_closed && facts.mixed > 0;
+            !position.changes.is_empty()
+                && (is_awaited || is_staging && outcome.is_none() && facts.under_way > 0)
         }
     }
 }
@@ -102,16 +119,23 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
     };
     let is_newer = facts.newest > position.through;
     let is_due = is_newer || facts.others > 0 || position.outcome == Some(Outcome::Outdated);
-    if facts.waiting > 0 && is_due && !continues(position, facts) {
+    if facts.waiting > 0 && is_due && !continues(policy, position, facts) {
         return Some(begin(policy, facts));
     }
     let stand = if position.stand == Stand::Baking { Stand::Open } else { position.stand };
-    let with = |outcome| Some(Position { outcome, stand, ..position.clone() });
+    let with = |outcome| Some(Position { stand, outcome, ..position.clone() });
     let can_fail = position.is_staging(policy) && !position.changes.is_empty();
     match position.outcome {
         Some(Outcome::Undone) => None,
         _ if is_newer => Some(Position { through: facts.newest, ..position.clone() }),
         Some(Outcome::Abandoned) => None,
+        // Its change was taken back, and its pause must not hold a later one.
+        Some(Outcome::Outdated) if position.stand == Stand::Paused && facts.waiting == 0 => {
+            let [least, most] = UNDO_MS;
+            let is_gone =
+                facts.now >= position.since.after_ms(least).max(facts.watched_since.after_ms(most));
+            is_gone.then(|| position.at(Stand::Open, facts.now))
+        }
         None if facts.has_failed && can_fail => with(Some(Outcome::Failed)),
         Some(Outcome::Failed) => with(None).filter(|_| facts.has_recovered),
         _ => next_stand(policy, position, facts),

@@ -49,7 +49,13 @@ impl Rollout {
     }
 
     /// Starts the trials of a node, for each change that it waits for.
-    fn release(&mut self, index: Revision, held: &Arc<Object>, reverts: bool, is_unusable: bool) {
+    fn release(
+        &mut self,
+        index: Revision,
+        held: &Arc<Object>,
+        policy: &Governor,
+        is_unusable: bool,
+    ) {
         let uid = held.uid;
         let trials = || self.changes.iter().filter_map(|it| it.trials.get(&uid));
         let had_failed = trials().any(|it| it.verdict.failure.is_some());
@@ -83,7 +89,7 @@ impl Rollout {
         }
         for change in self.changes.iter_mut().filter(|it| it.waiting.contains(&uid)) {
             let previous = change.exposed.get(&uid).cloned().flatten();
-            let previous = reverts.then(|| previous.unwrap_or_else(|| held.clone()));
+            let previous = policy.reverts().then(|| previous.unwrap_or_else(|| held.clone()));
             change.stop_waiting(uid);
             change.returned.remove(&uid);
             change.leaving.remove(&uid);
@@ -200,7 +206,7 @@ impl Store {
                 for change in rollout.changes.iter_mut().filter(|_| !covers) {
                     change.stop_waiting(node.uid);
                 }
-                rollout.release(index, held, policy.reverts(), is_unusable);
+                rollout.release(index, held, policy, is_unusable);
             }
         }
     }

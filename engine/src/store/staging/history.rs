@@ -82,6 +82,12 @@ impl Record {
             failure: None,
         }
     }
+
+    /// Whether it may have changed the resource or the path of one of these units.
+    pub(super) fn has_any(&self, units: &BTreeSet<Unit>) -> bool {
+        let mut paths = units.iter().map(|it| resource_of(&it.0).trim_matches('/'));
+        self.more_paths > 0 || paths.any(|path| self.paths.iter().any(|it| it == path))
+    }
 }
 
 impl History {

@@ -11,6 +11,7 @@ use crate::{
         id::{Revision, Uid},
         inherit,
         object::Object,
+        program::module_at,
         schema::Schema,
         value::Value,
     },
@@ -207,13 +208,18 @@ impl Store {
     }
 
     /// An earlier version of a node with what is never held: the present decisions of modules, a
-    /// switch to observe mode, and the inputs of templates unless they are staged.
+    /// switch to observe mode, and the inputs of templates unless they are staged. Of a program,
+    /// only the change from one release to another is held.
     pub(super) fn with_decisions(&self, earlier: &Arc<Object>, node: &Object) -> Arc<Object> {
         let (mut updated, schema) = (earlier.clone(), self.catalog.node_schema());
         for (path, _) in earlier.own_values().chain(node.own_values()) {
-            let value = node.cfg.get(path.as_str());
-            if value != earlier.cfg.get(path.as_str())
-                && schema.is_some_and(|it| it.is_decision(path))
+            let [old, value] = [&**earlier, node].map(|it| it.cfg.get(path.as_str()));
+            let replaces_program = || {
+                self.level >= ROLLOUT_LEVEL
+                    && module_at(path, "program").is_some()
+                    && old.and(value).is_some()
+            };
+            if value != old && schema.is_some_and(|it| it.is_decision(path)) && !replaces_program()
             {
                 Arc::make_mut(&mut updated).cfg.put(path.as_str(), value.cloned());
             }

@@ -1,5 +1,5 @@
-//! Stages the results of `nodes()`. A write that changes them also changes the nodes that read them,
-//! and those that wait for it are given the list from before.
+//! Stages the results of `nodes()`. A write that changes them also changes the nodes that read
+//! them, and those that wait for it are given the list from before.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,9 +34,23 @@ pub(super) type NodeLists = OrdMap<Revision, Arc<Entries>>;
 pub(super) const UNIT_PREFIX: &str = "/nodes/";
 /// Most entries of one write that get a unit each.
 const UNITS_MAX: usize = 16;
+/// Most writes that a node remembers. It needs the first, and the latest ones.
+const PINS_MAX: usize = 32;
 
-fn pin(node: &Object) -> Revision {
-    Revision::new(node.cfg.count(inherit::NODES).unwrap_or_default())
+/// The writes that have changed a node's results, oldest first. The last is its list's version.
+fn pins(node: &Object) -> impl Iterator<Item = Revision> {
+    node.cfg.texts(inherit::NODES).filter_map(|it| it.parse().ok()).map(Revision::new)
+}
+
+/// The writes that an earlier version of a node lacks.
+fn missed<'a>(earlier: &Object, node: &'a Object) -> impl Iterator<Item = Revision> + use<'a> {
+    let latest = pins(earlier).last();
+    pins(node).filter(move |it| Some(*it) > latest)
+}
+
+/// The revision of the list that an earlier version of a node is given, unless that is the latest.
+fn list_of(earlier: &Object, node: &Object) -> Option<Revision> {
+    missed(earlier, node).next().map(|it| Revision::new(it.get() - 1))
 }
 
 /// Whether a write changes the entry of a node that it neither creates nor deletes.
@@ -46,6 +60,12 @@ pub(super) fn edits_entry(lists: &NodeLists, write: Revision, change: &Change) -
         && node.key.is_node()
         && !node.deleting
         && replaced.is_some_and(|it| it.contains_key(&node.key.name))
+}
+
+/// Whether a unit stands for an entry that an earlier write has changed, and this one has not.
+pub(super) fn is_earlier_entry(lists: &NodeLists, write: Revision, unit: &Unit) -> bool {
+    let name = unit.0.as_str().strip_prefix(UNIT_PREFIX).map(Name::constant);
+    name.is_some_and(|name| lists.get(&write).is_none_or(|it| !it.contains_key(&name)))
 }
 
 impl StagedChange {
@@ -61,9 +81,8 @@ impl Store {
     fn entry(&self, node: &Arc<Object>) -> Option<NodeEntry> {
         let profiles = self.profiles.listed(node.cfg.get(inherit::PROFILES));
         let inherits = profiles.iter().any(|it| it.values.below("/ipv4/").next().is_some());
-        (!node.deleting).then(|| {
-            NodeEntry::of(&if inherits { self.effective(node) } else { node.clone() }, None)
-        })
+        let node = if inherits { self.effective(node) } else { node.clone() };
+        (!node.deleting).then(|| NodeEntry::of(&node, None))
     }
 
     fn changed_entries(&self, changes: &[Change]) -> Vec<EntryChange> {
@@ -77,7 +96,7 @@ impl Store {
         nodes.map(of_node).filter(|it| it.0 != it.1).collect()
     }
 
-    /// The nodes whose enforced templates read changed entries, if their policies stage inputs.
+    /// The nodes with `stageInputs` that have or await templates which read changed entries.
     fn staged_readers(&self, changed: &[EntryChange], changes: &[Change]) -> Vec<&Arc<Object>> {
         let reads =
             |cfg: &State| template::templates(cfg).any(|it| template::reads_changes(it.1, changed));
@@ -86,16 +105,18 @@ impl Store {
         let mut profiles = BTreeMap::new();
         let is_reader = |node: &&Arc<Object>| {
             let before = written.get(&node.uid).copied().unwrap_or(Some(node));
-            self.staging.held.get(&node.uid).or(before).is_some_and(|enforced| {
-                let mut inherits = |id: &str| match profiles.get(id) {
-                    Some(known) => *known,
-                    None => *profiles
-                        .entry(id.to_owned())
-                        .or_insert(self.profiles.version(id).is_some_and(|it| reads(&it.values))),
-                };
-                (reads(&enforced.cfg) || enforced.cfg.texts(inherit::PROFILES).any(&mut inherits))
-                    && self.stages_inputs(node)
-            })
+            let mut inherits = |id: &str| {
+                if !profiles.contains_key(id) {
+                    profiles.insert(
+                        id.to_owned(),
+                        self.profiles.version(id).is_some_and(|it| reads(&it.values)),
+                    );
+                }
+                profiles[id]
+            };
+            let mut versions = before.into_iter().chain(self.staging.held.get(&node.uid));
+            versions.any(|it| reads(&it.cfg) || it.cfg.texts(inherit::PROFILES).any(&mut inherits))
+                && self.stages_inputs(node)
         };
         self.of_kind(NODE_KIND).filter(|it| !it.deleting).filter(is_reader).collect()
     }
@@ -124,18 +145,31 @@ impl Store {
         if !readers.is_empty() {
             self.staging.node_lists.insert(index, Arc::new(replaced));
         }
-        let (latest, mut is_current) =
-            (i64::try_from(index.get()).ok().map(Value::Int), BTreeMap::new());
+        let mut is_current = BTreeMap::new();
         let repin = |node: &Arc<Object>| {
             // After an undo, a node that never got the other list has nothing to do.
-            let held = self.staging.held.get(&node.uid).filter(|it| pin(it) != pin(node));
-            let kept = held.filter(|it| {
-                *is_current.entry(pin(it)).or_insert_with(|| self.is_list_current(pin(it)))
+            let kept = self.staging.held.get(&node.uid).filter(|held| {
+                list_of(held, node).is_some_and(|at| {
+                    *is_current.entry(at).or_insert_with(|| self.is_list_current(at))
+                })
             });
+            // A node that has joined since also waits for the changes under way.
+            let proven = self.proven_list(node);
+            let open = self
+                .staging
+                .node_lists
+                .keys()
+                .filter(|it| **it == index || proven.is_some_and(|at| at < **it));
+            let mut all: Vec<Revision> = pins(node).chain(open.copied()).collect();
+            all.retain(|it| self.staging.node_lists.contains_key(it));
+            if all.len() > PINS_MAX {
+                all.remove(1);
+            }
+            let new = || Some(all.iter().map(|it| Value::from(it.to_string())).collect());
             let mut cfg = node.cfg.clone();
             cfg.put(
                 inherit::NODES,
-                kept.map_or(latest.clone(), |it| it.cfg.get(inherit::NODES).cloned()),
+                kept.map_or_else(new, |it| it.cfg.get(inherit::NODES).cloned()),
             );
             rewritten(node, index, cfg)
         };
@@ -167,33 +201,38 @@ impl Store {
     /// that has only just begun to read the list gets the proven one.
     pub fn list_revision(&self, node: &Name) -> Option<Revision> {
         let node = self.node(node).filter(|_| !self.staging.node_lists.is_empty())?;
-        let own = pin(self.staging.held.get(&node.uid).unwrap_or(node));
-        if own != pin(node) {
-            return Some(own);
-        }
+        let own = self.staging.held.get(&node.uid).and_then(|it| list_of(it, node));
+        own.or_else(|| self.proven_list(node))
+    }
+
+    /// The lists from before the changes of `nodes()` that have stages left.
+    fn proven_lists(&self) -> impl Iterator<Item = Revision> {
         let open = self.staging.changes().filter(|it| it.is_staged() && it.has_list());
-        let first = open.map(|it| it.write).filter(|it| own < *it).min()?;
-        self.stages_inputs(node).then(|| Revision::new(first.get() - 1))
+        open.map(|it| Revision::new(it.write.get().saturating_sub(1)))
+    }
+
+    /// The oldest of them that a node has yet to leave.
+    fn proven_list(&self, node: &Object) -> Option<Revision> {
+        let is_behind = |at: &Revision| pins(node).all(|it| it <= *at);
+        self.proven_lists().filter(is_behind).min().filter(|_| self.stages_inputs(node))
     }
 
     /// The entries that staged writes have replaced since a revision.
     pub fn entries_at(&self, revision: Revision) -> Entries {
         let later = self.staging.node_lists.range((Bound::Excluded(revision), Bound::Unbounded));
-        // The earliest version of each comes last, and so counts.
-        later.rev().flat_map(|it| it.1.iter()).map(|(name, it)| (name.clone(), it.clone())).fold(
-            Entries::new(),
-            |mut all, (name, it)| {
-                all.insert(name, it);
-                all
-            },
-        )
+        let mut all = Entries::new();
+        for (name, entry) in later.flat_map(|it| it.1.iter()) {
+            all.entry(name.clone()).or_insert_with(|| entry.clone());
+        }
+        all
     }
 
     /// The units of the entries in which the lists of two versions of a node differ.
     pub(super) fn list_units(&self, old: &Object, new: &Object) -> BTreeSet<Unit> {
-        let (from, to) = (pin(old).min(pin(new)), pin(old).max(pin(new)));
-        let between = self.staging.node_lists.iter().filter(|it| from < *it.0 && *it.0 <= to);
-        let names = between.flat_map(|it| it.1.keys().take(UNITS_MAX));
+        let between = missed(old, new).chain(missed(new, old));
+        let names = between
+            .filter_map(|it| self.staging.node_lists.get(&it))
+            .flat_map(|it| it.keys().take(UNITS_MAX));
         names
             .filter_map(|it| Some((Path::new(format!("{UNIT_PREFIX}{it}")).ok()?, None, true)))
             .collect()
@@ -204,9 +243,8 @@ impl Store {
         if self.staging.node_lists.is_empty() {
             return;
         }
-        let is_behind =
-            |it: &&Arc<Object>| self.objects.get(&it.uid).is_some_and(|now| pin(now) != pin(it));
-        let oldest = self.staging.earlier_nodes().filter(is_behind).map(|it| pin(it)).min();
+        let list = |it: &Arc<Object>| list_of(it, self.objects.get(&it.uid)?);
+        let oldest = self.staging.earlier_nodes().filter_map(list).chain(self.proven_lists()).min();
         let used =
             self.staging.node_lists.iter().filter(|it| oldest.is_some_and(|oldest| oldest < *it.0));
         let used: NodeLists = used.map(|(write, it)| (*write, it.clone())).collect();

@@ -39,6 +39,9 @@ impl Store {
         awaited().next()?;
         let paused =
             || rollout.is_paused.then(|| "an operator has paused it; resume it".to_owned());
-        awaited().find_map(StagedChange::obstacle).or_else(paused)
+        // It names the write that an undo would take back, if that is in the way.
+        let undone = rollout.undone_write();
+        let first = awaited().filter(|it| Some(it.write) == undone);
+        first.chain(awaited()).find_map(StagedChange::obstacle).or_else(paused)
     }
 }

@@ -20,7 +20,8 @@ use super::{
     change::{Kind, Loss, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
-    node_lists::{UNIT_PREFIX, edits_entry},
+    node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
+    secrets,
     undo::{self, Edit, Edits},
 };
 use crate::{
@@ -108,7 +109,10 @@ impl<'a> Recorder<'a> {
         rollout.changes.retain_mut(|old| {
             let had_units = !old.units.is_empty();
             let is_corrected = self.correct(old, &touched, nodes);
-            writes.extend(is_corrected.then_some(old.write));
+            // A write that sets a secret is undone on its own, with that secret's later versions.
+            let secret = rollout.secrets.get(&old.write).map(|it| &it.0);
+            let is_alike = secret == self.write.secret.map(|it| it.0);
+            writes.extend((is_corrected && is_alike).then_some(old.write));
             for change in new.iter_mut().filter(|_| is_corrected) {
                 inherit_from(change, old);
             }
@@ -274,6 +278,14 @@ impl<'a> Recorder<'a> {
                 let is_gained = |unit: &&Unit| match unit.1 {
                     _ if is_context(&unit.0) || !touched.contains(&unit.0) => false,
                     Some(_) => !self.replaces(unit),
+                    None if is_earlier_entry(
+                        &self.store.staging.node_lists,
+                        self.store.revision,
+                        unit,
+                    ) =>
+                    {
+                        true
+                    }
                     None => {
                         !rewrites_all(change, nodes)
                             && self.repeats(change, uids[0], unit.0.as_str())
@@ -334,8 +346,11 @@ impl<'a> Recorder<'a> {
         // A new version of a profile says nothing about nodes that are to lose that profile.
         let is_apart = !old.waiting.is_empty()
             && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
+        // A new template says nothing about the secret or the list of nodes that it reads.
+        let has_input = old.has_list()
+            || old.units.iter().any(|it| it.0.as_str().starts_with(secrets::UNIT_PREFIX));
         let is_replaced = |unit: &Unit| {
-            self.replaces(unit) && !is_apart
+            self.replaces(unit) && !is_apart && !(has_input && is_context(&unit.0))
                 || has_all
                     && !is_context(&unit.0)
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
@@ -343,8 +358,8 @@ impl<'a> Recorder<'a> {
         };
         // Any new value in its profile is a reason to try a reverted change again.
         let has_new_values = |profile: &Name| self.changes_profile(profile, "/node/");
-        let is_retried =
-            !old.reverted.is_empty() && old.units.iter().flat_map(|it| &it.1).any(has_new_values);
+        let mut sources = old.units.iter().filter(|it| !is_context(&it.0)).flat_map(|it| &it.1);
+        let is_retried = !old.reverted.is_empty() && sources.any(has_new_values);
         let rest: BTreeSet<Unit> =
             old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
         let is_corrected = rest.len() < old.units.len() || is_retried;
@@ -429,7 +444,8 @@ impl<'a> Recorder<'a> {
             nodes.contains_key(&object.uid)
                 || reads_nodes
                     && edits_entry(&self.store.staging.node_lists, self.store.revision, change)
-                || object.uid == policy && change.before().is_some()
+                || change.before().is_some()
+                    && (object.uid == policy || self.store.is_program(&object.key))
                 || self.store.catalog.is_profile(&object.key.kind) && is_inherited(&object.key.name)
         };
         let edits =

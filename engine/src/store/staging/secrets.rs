@@ -21,9 +21,12 @@ use crate::{
     store::{Change, Store, policy::STAGE_INPUTS_PATH},
 };
 
-/// The unit that stands for the version of a secret. No Cfg has its path.
+/// The start of the units that stand for secrets. No Cfg has such a path.
+pub(super) const UNIT_PREFIX: &str = "/secret/";
+
+/// The unit that stands for the version of a secret.
 pub(super) fn unit(name: &str) -> Option<Unit> {
-    Some((Path::new(format!("/secret/{name}")).ok()?, None, true))
+    Some((Path::new(format!("{UNIT_PREFIX}{name}")).ok()?, None, true))
 }
 
 impl Store {

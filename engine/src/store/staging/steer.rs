@@ -1,6 +1,6 @@
 //! What an operator does to a rollout without a write: pause, resume and retry.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     model::{
@@ -34,15 +34,15 @@ impl Store {
         name: &Name,
         is_paused: bool,
     ) -> Result<Applied, Refusal> {
-        let uid = self.steered(name, "pause or resume")?;
-        let is_staged = self.governing_objects().any(|it| it.uid == uid);
-        let stepping = self.rules.policy(uid).filter(|_| !is_staged).cloned();
-        let changes = if let Some(policy) = stepping {
-            self.pause_steps((index, at), &policy, is_paused)
-        } else {
+        self.steered(name, "pause or resume")?;
+        let named = self.governing_objects().filter(|it| it.key.name == *name);
+        for uid in named.map(|it| it.uid).collect::<BTreeSet<_>>() {
             self.set_paused(uid, is_paused);
-            Vec::new()
-        };
+        }
+        // The earlier version of a policy may hold its nodes, and the present one their steps.
+        let stepping = self.step_policies().find(|it| it.name == *name).cloned();
+        let changes =
+            stepping.map(|it| self.pause_steps((index, at), &it, is_paused)).unwrap_or_default();
         Ok(self.applied_if_changed(index, changes))
     }
 

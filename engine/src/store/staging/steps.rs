@@ -1,11 +1,14 @@
-//! Follows the writes under policies with the default scope. Their stages hold disruptive steps and
-//! not nodes, so the leader's gate advances them. History, undo and guards are those of all rollouts.
+//! Follows the writes under policies with the default scope. Their stages hold disruptive steps
+//! and not nodes, so the leader's gate advances them. History, undo and guards are those of all
+//! rollouts.
 //!
-//! | a write that may disrupt objects of the policy | is |
-//! |---|---|
-//! | together with a change or the deletion of that policy | staged as with `scope: all`, by the earlier limits |
-//! | to a canary of a stopped, paused or baking rollout | a correction, and undone with it |
-//! | any other | recorded once the gate begins a rollout for it |
+//! A write that may disrupt objects of such a policy is one of these:
+//!
+//! * It also changes that policy, or labels objects out of it. The earlier limits then stage it as
+//!   with `scope: all`.
+//! * It changes the same paths of a canary while the rollout is stopped, paused or baking. It is
+//!   then a correction, and is undone with what it corrects.
+//! * Any other is recorded once the gate begins a rollout for it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,6 +45,8 @@ const PENDING_MAX: usize = 8;
 struct Disruption {
     objects: BTreeSet<Uid>,
     units: BTreeSet<Unit>,
+    /// Whether it also takes one of them out of the policy.
+    has_leavers: bool,
 }
 
 /// Whether a policy with these limits may let through what it held with those.
@@ -95,16 +100,19 @@ impl Store {
                 after.inspect(|it| self.follow_position(policy, it));
                 continue;
             }
-            let loosened = own
-                .and_then(Change::before)
-                .filter(|_| loosens(&policy.limits, after.as_ref().map(|it| &it.limits)));
-            if loosened.is_none() && policy.limits.canary.is_empty() {
+            let is_loosened =
+                own.is_some() && loosens(&policy.limits, after.as_ref().map(|it| &it.limits));
+            let is_leaving = |it: &Change| {
+                it.before().is_some_and(|old| policy.covers(old) && !policy.covers(it.object()))
+            };
+            if policy.limits.canary.is_empty() && !is_loosened && !changes.iter().any(is_leaving) {
                 continue;
             }
-            let (loosened, disruption) = (loosened.cloned(), self.disruption(policy, changes));
-            if let Some(before) = loosened.filter(|_| !disruption.objects.is_empty())
-                && self.guard_steps(&before)
-            {
+            let before = own.and_then(Change::before).or(self.objects.get(&policy.uid)).cloned();
+            let disruption = self.disruption(policy, changes);
+            let needs_guard =
+                disruption.has_leavers || is_loosened && !disruption.objects.is_empty();
+            if before.filter(|_| needs_guard).is_some_and(|it| self.guard_steps(&it)) {
                 continue;
             }
             if !policy.limits.canary.is_empty() {
@@ -139,6 +147,7 @@ impl Store {
             };
             if *known.entry(Rc::as_ptr(difference)).or_insert_with(add) {
                 found.objects.insert(after.uid);
+                found.has_leavers |= !policy.covers(after);
             }
         }
         found
@@ -150,6 +159,7 @@ impl Store {
         guard.cfg.put("/scope", Some("all".into()));
         let can_guard = Policy::read(&guard).is_ok();
         if can_guard {
+            self.migrate_rollouts();
             self.staging.sequence += 1;
             self.staging
                 .rollouts
@@ -171,7 +181,7 @@ impl Store {
         }
         match rollout.history.open_write() {
             Some(write) if new.stage > after.limits.canary.len() => {
-                rollout.history.end(write, Ending::Done)
+                rollout.history.end(write, Ending::Done);
             }
             Some(write) if new.outcome == Some(Outcome::Failed) => {
                 rollout.history.note_failure(write, || format!("it failed in stage {}", new.stage));
@@ -190,8 +200,17 @@ impl Store {
         write: &Write<'_>,
     ) {
         let (old, revision) = (Position::of(policy, write.proposal.at), self.revision);
-        if write.undone.is_some_and(|it| it.0 == policy.uid) {
-            let (outcome, since) = (Some(Outcome::Undone), write.proposal.at);
+        if let Some((_, undone)) = write.undone.filter(|it| it.0 == policy.uid) {
+            // Several objects return at once only to what an earlier rollout has proven.
+            let earlier = self
+                .rollout_history(policy.uid)
+                .find(|it| it.write < undone && it.ending != Ending::Undone);
+            let is_safe = self.rules.ledger().begun(policy.uid, old.base) <= 1
+                || earlier.is_none_or(|it| it.ending == Ending::Done);
+            let (outcome, since) = (
+                Some(if is_safe { Outcome::Undone } else { Outcome::Outdated }),
+                write.proposal.at,
+            );
             let undone = Position {
                 through: revision,
                 stand: Stand::Open,
@@ -202,11 +221,13 @@ impl Store {
             };
             return self.put_position(revision, policy.uid, &undone, changes);
         }
+        let is_replaced =
+            self.rollout_history(policy.uid).next().is_none_or(|it| it.has_any(&disruption.units));
         let is_withdrawn = |change: &&Change| {
             let object = change.object();
             let has_left =
                 matches!(change, Change::Removed(_)) || object.deleting || !policy.covers(object);
-            has_left || disruption.objects.contains(&object.uid)
+            has_left || is_replaced && disruption.objects.contains(&object.uid)
         };
         let has_begun =
             |it: &Change| self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid);
@@ -219,7 +240,7 @@ impl Store {
         }
         if takes_canary && !old.changes.is_empty() {
             let outcome = Some(if has_failed { Outcome::Abandoned } else { Outcome::Outdated });
-            let new = Position { through: revision, outcome, ..old };
+            let new = Position { since: write.proposal.at, through: revision, outcome, ..old };
             self.put_position(revision, policy.uid, &new, changes);
         }
     }
@@ -232,6 +253,7 @@ impl Store {
         write: &Write<'_>,
     ) {
         let (revision, edits) = (self.revision, self.step_edits(disruption, changes));
+        self.migrate_rollouts();
         self.staging.sequence += 1;
         let rollout = self.staging.rollouts.entry(policy).or_default();
         let corrected = rollout.history.open_write().filter(|_| corrects);
@@ -302,6 +324,21 @@ impl Store {
         let mut changes = Vec::new();
         self.put_position(index, policy.uid, &new, &mut changes);
         changes
+    }
+
+    /// The policies with the default scope under which a write may disrupt objects, each with
+    /// whether its rollout waits for an operator.
+    pub fn stepping_for(&self, write: Revision) -> impl Iterator<Item = (&Policy, bool)> {
+        self.step_policies().filter_map(move |policy| {
+            self.staging
+                .rollouts
+                .get(&policy.uid)?
+                .pending
+                .last()
+                .filter(|it| it.0.revision == write)?;
+            let waits = |it: &Position| it.is_held || it.is_stopped() || it.stand == Stand::Paused;
+            Some((policy, policy.position.as_ref().is_some_and(waits)))
+        })
     }
 
     /// The revision of the oldest write for which a policy has yet to begin a rollout.

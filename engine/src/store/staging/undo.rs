@@ -112,10 +112,23 @@ pub(super) fn append(all: &mut Edits, later: Edits) {
 }
 
 impl Rollout {
+    /// Whether an undo has anything to restore of a write. It has not of an undo, or of a new node.
+    fn is_restorable(&self, write: Revision) -> bool {
+        self.edits.get(&write).is_some_and(|it| !it.is_empty()) || self.secrets.contains_key(&write)
+    }
+
     /// The write to undo: the one that has failed, or else is paused, or else the latest.
     pub(super) fn undone_write(&self) -> Option<Revision> {
         let rank = |it: &&StagedChange| {
-            (!it.reverted.is_empty(), it.blame(), it.progress.awaits_resume, it.write)
+            let (blame, is_restorable) = (it.blame(), self.is_restorable(it.write));
+            (
+                !it.reverted.is_empty(),
+                blame.is_some(),
+                is_restorable,
+                blame,
+                it.progress.awaits_resume,
+                it.write,
+            )
         };
         let open =
             self.changes.iter().filter(|it| it.is_staged() || it.is_urgent()).max_by_key(rank);
@@ -126,11 +139,9 @@ impl Rollout {
 impl Store {
     /// The write that the undo of a policy's rollout takes back and its corrections, newest first.
     pub fn undone_records(&self, policy: Uid) -> impl Iterator<Item = &Record> {
-        let write = self.staging.rollouts.get(&policy).and_then(|rollout| {
-            let write = rollout.undone_write()?;
-            let has_edits = rollout.edits.get(&write).is_some_and(|it| !it.is_empty());
-            (has_edits || rollout.secrets.contains_key(&write)).then_some(write)
-        });
+        let rollout = self.staging.rollouts.get(&policy);
+        let write =
+            rollout.and_then(|it| it.undone_write().filter(|write| it.is_restorable(*write)));
         self.rollout_history(policy).filter(move |it| Some(it.write) == write)
     }
 

@@ -1,10 +1,10 @@
 //! Profiles are stored once, and staged rollouts hold nodes as their policy says.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::kit::{Fleet, name, node, state};
 use crate::{
-    decide::staging::{Facts, next_step},
+    decide::staging::{Checked, DueCheck, Facts, decide},
     model::{
         command::{Command, Op, Txn},
         dsc::{Dsc, Observed, Stamp},
@@ -115,19 +115,31 @@ fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
         }
         Some((node.uid, Arc::new(dsc)))
     };
+    let (mut checks, now) = (BTreeMap::new(), Millis::new(hour * 3_600_000));
     loop {
         reload(fleet);
         let seen = fleet.store.of_kind("node").zip(reports.chars()).filter_map(report).collect();
-        let Some(step) = next_step(Facts {
+        let facts = Facts {
             store: &fleet.store,
             seen: &seen,
-            checks: &<_>::default(),
-            now: Millis::new(hour * 3_600_000),
+            checks: &checks,
+            now,
             watched_since: Millis::ZERO,
-        }) else {
-            return enforced(fleet);
         };
-        fleet.try_command(Command::Advance(Box::new(step))).unwrap();
+        // No resource differs at the end of a bake.
+        let mut answers = BTreeMap::new();
+        let answer = |it: &DueCheck| {
+            (
+                it.key,
+                Checked { revision: it.revision, result: Ok(()), comparison: Some((now, None)) },
+            )
+        };
+        match decide(facts, |it| answers.extend(it.checks().map(answer))) {
+            Some(step) => drop(fleet.try_command(Command::Advance(Box::new(step))).unwrap()),
+            None if answers == checks => return enforced(fleet),
+            None => {}
+        }
+        checks = answers;
     }
 }
 

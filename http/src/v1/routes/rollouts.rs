@@ -234,9 +234,9 @@ async fn undo(mut call: Call) -> Result<Response, Problem> {
     })?;
     let taken = |store: &Store| store.undone_records(policy.uid).map(describe_undone).collect();
     options.warnings.extend::<Vec<_>>(call.read(Consistency::Linearizable, taken).await?);
-    if policy.cfg.text("/scope") != Some("all") && txn.ops.is_empty() {
-        let why =
-            "the policy has recorded no write to undo; see `kraken history` and `kraken rollback`";
+    if options.warnings.is_empty() && txn.preconditions.is_empty() {
+        let why = "the rollout has nothing that an undo restores; correct the change with a write, \
+                   or see `kraken rollback`";
         options.warnings.push(why.to_owned());
     }
     let secret =

@@ -17,10 +17,36 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
         let [old, new] = [write.before, write.after].map(|it| it.object(uid));
         old.zip(new).is_some_and(|(old, new)| {
             let has_passed = || write.before.enforced(old).cfg != write.after.enforced(new).cfg;
-            old.revision != new.revision && !(write.scope.is_urgent && has_passed())
+            let is_same = || write.before.effective(old).cfg == write.after.effective(new).cfg;
+            old.revision != new.revision && !(write.scope.is_urgent && (has_passed() || is_same()))
         })
     };
+    let stepping = write.after.stepping_for(write.after.revision());
+    for (policy, waits) in stepping.filter(|it| write.after.object(it.0.uid).is_some()) {
+        let why = if waits {
+            "its rollout waits for an operator"
+        } else {
+            "--now skips only the stages of scope: all"
+        };
+        if waits || write.scope.is_urgent {
+            report.general(format!(
+                "policy {} may hold the disruptive steps of this write: {why}",
+                policy.name
+            ));
+        }
+    }
+    let known: Vec<Uid> = write.before.governors().iter().map(|it| it.uid).collect();
     for policy in write.after.governors() {
+        if !known.contains(&policy.uid)
+            && write.before.object(policy.uid).is_some()
+            && write.after.staging_policies().all(|it| it.uid != policy.uid)
+        {
+            report.general(format!(
+                "this write disrupts nodes and changes how policy {} guards them, so that policy \
+                 stages it as it was; see `kraken rollout status`",
+                policy.name
+            ));
+        }
         if let Some(why) = write.after.rollout_obstacle(policy.uid, is_changed) {
             report.general(format!("policy {} holds back this write: {why}", policy.name));
         }

@@ -21,8 +21,16 @@ fn cleaned_up(write: &Write<'_>, [old, new]: [&Arc<Object>; 2]) -> Option<String
 
 /// Names the resources that leave nodes, as by a label, a selector or a deleted profile.
 pub(super) fn departures(write: &Write<'_>, report: &mut Report) {
+    // That is what an undo is for.
+    if !write.scope.is_undo {
+        all_departures(write, report);
+    }
+}
+
+/// The same for an undo too, whose revision may be mistyped.
+pub(super) fn all_departures(write: &Write<'_>, report: &mut Report) {
     let mut known = BTreeMap::new();
-    for new in write.after.of_kind(NODE_KIND).take_while(|_| !write.scope.is_undo) {
+    for new in write.after.of_kind(NODE_KIND) {
         let departures = new.cfg.get(inherit::DEPARTURES);
         let is_changed = |it: &&Arc<Object>| it.cfg.get(inherit::DEPARTURES) != departures;
         let Some(old) = departures.and_then(|_| write.before.object(new.uid)).filter(is_changed)

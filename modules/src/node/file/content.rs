@@ -34,7 +34,7 @@ pub(super) struct Rendering {
     /// What a member sent for `nodes()`.
     nodes: Option<Response>,
     /// The staged version of the node list that this was asked for.
-    list: Option<u64>,
+    list: Option<Value>,
     base64: Result<Value, String>,
     at: Instant,
 }
@@ -105,9 +105,11 @@ impl Keeper {
         let facts =
             object.dsc.range::<str, _>((Bound::Included("/host/"), Bound::Excluded("/host0")));
         match Job::new(&self.node, &object.cfg, name.as_str(), facts) {
-            Some(job) => Box::pin(self.render(name, job, (object.cfg.count(inherit::NODES), age)))
-                .await
-                .map(Some),
+            Some(job) => {
+                Box::pin(self.render(name, job, (object.cfg.get(inherit::NODES).cloned(), age)))
+                    .await
+                    .map(Some)
+            }
             None => Ok(base64_of(name, cfg)?.map(Value::from)),
         }
     }
@@ -116,7 +118,7 @@ impl Keeper {
         &self,
         name: &Name,
         mut job: Job,
-        (list, age): (Option<u64>, Duration),
+        (list, age): (Option<Value>, Duration),
     ) -> Result<Value, String> {
         job.check_facts()?;
         let named =

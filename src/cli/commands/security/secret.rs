@@ -66,7 +66,7 @@ async fn plan(
         let nodes = secret[field].as_str().filter(|it| !it.is_empty() && !deletes);
         lines.extend(nodes.map(|it| format!("the files on {it} would change {how}")));
     }
-    at.say(lines.join("\n"))
+    lines.iter().flat_map(|it| it.lines()).try_for_each(|it| at.say(it))
 }
 
 impl Verb {

@@ -16,7 +16,7 @@ pub(super) type Foreign = BTreeMap<String, (Value, Option<Value>)>;
 
 /// A list without what Kraken has added, and with what it has taken away.
 fn without_own_changes(original: &Value, left: &Value, now: &Value) -> Value {
-    let [original, left, now] = [original, left, now].map(|it| BTreeSet::from_iter(it.texts()));
+    let [original, left, now] = [original, left, now].map(|it| it.texts().collect::<BTreeSet<_>>());
     let kept = now.into_iter().filter(|it| original.contains(it) || !left.contains(it));
     let all: BTreeSet<&str> = kept.chain(original.difference(&left).copied()).collect();
     all.into_iter().map(Value::from).collect()

@@ -11,7 +11,7 @@ use crate::{
         time::Millis,
     },
     store::policy::{
-        Outcome, Policy, Position,
+        On, Outcome, Policy, Position,
         ledger::Cover,
         manifest::ENGINE_MODULE,
         recent::Recent,
@@ -26,9 +26,16 @@ impl Gate {
         let rules = self.rules.clone();
         let mut braked = BTreeSet::new();
         for policy in rules.policies() {
-            let undone = policy.position.as_ref().filter(|it| it.outcome == Some(Outcome::Undone));
-            let due = undone.map(|it| it.since.after_ms(UNDO_MS)).or_else(|| baked_at(policy));
-            let due = due.filter(|at| *at > now).map(|at| self.ahead.steady(at));
+            let undone = policy
+                .position
+                .as_ref()
+                .filter(|it| matches!(it.outcome, Some(Outcome::Undone | Outcome::Outdated)));
+            let due = undone.into_iter().flat_map(|it| UNDO_MS.map(|ms| it.since.after_ms(ms)));
+            let due = due
+                .chain(baked_at(policy))
+                .filter(|at| *at > now)
+                .min()
+                .map(|at| self.ahead.steady(at));
             self.wake = self.wake.min(due.unwrap_or(Millis::NEVER));
             let decided = match self.brake(policy, now) {
                 Some(brake) => {
@@ -58,6 +65,10 @@ impl Gate {
         let waiters = self.waiters_of(policy.uid);
         let kins = self.kins(policy, now);
         let of_kin = |kin: Kin| count(kins.iter().filter(|it| it.1 == kin).count());
+        let lacks_place = waiters
+            .clone()
+            .filter_map(|it| it.1.hold.as_ref())
+            .any(|it| matches!(it.on, On::MaxInFlight | On::MinHealthy));
         let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
         let ledger = self.rules.ledger();
         let ours = |uid: &Uid| ledger.has_begun(policy.uid, base, *uid);
@@ -72,7 +83,7 @@ impl Gate {
         let pending = self.granted.iter().filter(|(uid, grant)| !ours(uid) && of(&grant.under));
         let failed = self.recent.iter().filter(|it| it.1.standing == Some(Standing::Failed));
         let broken: BTreeSet<&Uid> =
-            failed.map(|it| it.0).chain(&self.silent).filter(|it| ours(it)).collect();
+            failed.map(|it| it.0).chain(&self.troubled).filter(|it| ours(it)).collect();
         let is_rebooting = |uid: &Uid| {
             self.recent
                 .get(uid)
@@ -80,22 +91,26 @@ impl Gate {
         };
         let unsettled = self.recent.iter().filter(|it| it.1.standing != Some(Standing::Settled));
         let unsettled: BTreeSet<&Uid> =
-            unsettled.map(|it| it.0).chain(&self.silent).filter(|it| ours(it)).collect();
+            unsettled.map(|it| it.0).chain(&self.troubled).filter(|it| ours(it)).collect();
         let total = self.rules.total(policy.uid);
         // An operator has thawed the objects after so many failures.
         let accepted = policy.position.as_ref().map_or(0, |it| it.failed);
         let allowed = policy.limits.max_failed.map_or(0, |it| it.at_most(total)).max(accepted);
+        let under_way = count(holding.count() + pending.count());
         Facts {
             total,
             is_broken: count(broken.len()) > allowed,
             has_failed: count(broken.iter().filter(|it| !is_rebooting(it)).count()) > allowed,
             has_recovered: count(unsettled.len()) <= allowed,
             begun: count(ledger.begun(policy.uid, base)),
-            under_way: count(holding.count() + pending.count()),
+            under_way,
             waiting: count(waiters.clone().count()),
             own: of_kin(Kin::Own),
             repeated: of_kin(Kin::Repeated),
-            others: of_kin(Kin::Other),
+            mixed: of_kin(Kin::Mixed),
+            others: count(kins.iter().filter(|it| it.1 >= Kin::Mixed).count()),
+            is_stuck: of_kin(Kin::Interrupted) > 0
+                || lacks_place && under_way == 0 && of_kin(Kin::Stranded) > 0,
             newest: waiters.map(|it| it.1.revision).max().unwrap_or_default(),
             now,
             watched_since: self.watched_since.map_or(Millis::ZERO, |it| self.ahead.day(it)),

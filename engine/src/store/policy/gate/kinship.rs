@@ -10,11 +10,11 @@ use crate::{
     store::policy::{Hold, On, Outcome, Policy, Position, rollout::advance},
 };
 
-/// Most plans by which a rollout knows its change.
+/// Most steps by which a rollout knows its change.
 const CHANGES_MAX: usize = 64;
 
 /// How a step that waits is related to a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kin {
     /// It is part of the change.
     Own,
@@ -22,8 +22,14 @@ pub(super) enum Kin {
     Continued,
     /// It looks like the change, but its object was written since the rollout last looked.
     Repeated,
+    /// Its object also waits with another change, which it must not take along.
+    Mixed,
     /// It is part of another change.
     Other,
+    /// The same, and its object holds a place that the steps of the rollout may need.
+    Stranded,
+    /// The same, and the rollout has begun with its object, and so waits for it.
+    Interrupted,
 }
 
 fn text(change: u64) -> String {
@@ -42,28 +48,39 @@ impl Gate {
         all.filter(move |it| it.1.under.iter().any(|cover| cover.policy == policy))
     }
 
-    /// A position with the digests of the plans that wait for its change, and that its canaries have.
+    /// Adds to a position the digests of its steps that wait, and of those that its canaries have.
     pub(super) fn with_changes(&self, policy: Uid, mut position: Position) -> Position {
         let (base, ledger) = (position.base, self.rules.ledger());
         let own = self
             .waiters_of(policy)
             .filter(|it| it.1.revision <= base && !ledger.has_begun(policy, base, it.0));
-        add(&mut position.changes, own.filter_map(|it| it.1.change));
-        let canaries = self
-            .granted
-            .iter()
-            .filter(|it| position.stage == 1 && ledger.has_begun(policy, base, *it.0));
-        add(&mut position.tried, canaries.filter_map(|it| it.1.change));
+        add(&mut position.changes, own.flat_map(|it| &it.1.changes).copied());
+        let tried = self.tried.get(&policy).filter(|it| it.0 == base);
+        add(&mut position.tried, tried.into_iter().flat_map(|it| &it.1).copied());
         position
     }
 
-    /// After the first stage: the plans that several objects wait with, and that no canary has got.
+    /// Notes the steps of an object that is let through in a first stage.
+    pub(super) fn note_canary(&mut self, waiter: &Waiter) {
+        for policy in waiter.under.iter().filter_map(|it| self.rules.policy(it.policy)) {
+            let Some(position) = policy.position.as_ref().filter(|it| it.stage == 1) else {
+                continue;
+            };
+            let (base, tried) = self.tried.entry(policy.uid).or_default();
+            if std::mem::replace(base, position.base) != position.base {
+                tried.clear();
+            }
+            tried.extend(&waiter.changes);
+        }
+    }
+
+    /// After the first stage: the steps that several objects wait with, and that no canary has got.
     fn untried(&self, policy: Uid, position: &Position) -> BTreeSet<u64> {
         if position.stage == 1 || position.tried.is_empty() {
             return BTreeSet::new();
         }
         let (all, mut seen) =
-            (self.waiters_of(policy).filter_map(|it| it.1.change), BTreeSet::new());
+            (self.waiters_of(policy).flat_map(|it| &it.1.changes).copied(), BTreeSet::new());
         let mut shared: BTreeSet<u64> = all.filter(|it| !seen.insert(*it)).collect();
         shared.retain(|it| !position.tried.contains(&text(*it)));
         shared
@@ -79,12 +96,11 @@ impl Gate {
             let has_begun = self.rules.ledger().has_begun(policy.uid, position.base, uid);
             let (is_old, is_known) =
                 (waiter.revision <= position.base, waiter.revision <= position.through);
-            // A canary that has failed, or is halfway, gets each write at once.
-            let ails = || {
-                self.ailing.contains_key(&uid)
-                    || self.recent.get(&uid).is_some_and(|it| it.holds(now))
-            };
-            let is_same = || waiter.change.is_some_and(|it| position.changes.contains(&text(it)));
+            let holds = self.recent.get(&uid).is_some_and(|it| it.holds(now));
+            let other = if holds { Kin::Stranded } else { Kin::Other };
+            let known =
+                waiter.changes.iter().filter(|it| position.changes.contains(&text(**it))).count();
+            let is_same = known == waiter.changes.len();
             match () {
                 () if position.outcome == Some(Outcome::Undone) => {
                     if has_begun && is_known {
@@ -93,9 +109,15 @@ impl Gate {
                         Kin::Other
                     }
                 }
-                () if has_begun && (is_old || ails()) => Kin::Continued,
-                () if has_begun || !is_old && !is_same() => Kin::Other,
-                () if waiter.change.is_some_and(|it| untried.contains(&it)) => Kin::Other,
+                () if has_begun && (is_old || holds && (is_same || position.stage == 1)) => {
+                    Kin::Continued
+                }
+                // A canary that has failed gets each write at once.
+                () if has_begun && self.ailing.contains_key(&uid) => Kin::Continued,
+                () if !has_begun && !is_old && !is_same && known > 0 => Kin::Mixed,
+                () if has_begun && holds => Kin::Interrupted,
+                () if has_begun || !is_old && !is_same => other,
+                () if !waiter.changes.is_disjoint(&untried) => other,
                 () if is_known => Kin::Own,
                 () => Kin::Repeated,
             }
@@ -122,7 +144,7 @@ impl Gate {
                 )
             };
             let held =
-                self.kins(policy, now).into_iter().filter(|it| restarts || it.1 == Kin::Other);
+                self.kins(policy, now).into_iter().filter(|it| restarts || it.1 >= Kin::Mixed);
             all.extend(held.map(|it| (it.0, Hold::new(policy.name.as_str(), on, why))));
         }
         all

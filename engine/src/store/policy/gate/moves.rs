@@ -2,7 +2,7 @@
 //! closed at once; the member then holds its place until it is well, or gone. A replacement is
 //! counted to the successor, which is what a rollout has to prove.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{Decision, Gate, Grant, Standing, Waiter};
 use crate::{
@@ -73,12 +73,12 @@ impl MoveGate {
         match verdict {
             _ if cause != Cause::Rollout => {}
             Ok(()) => {
-                drop(gate.granted.insert(uid, Grant { module, under, change: None, used: true }))
+                drop(gate.granted.insert(uid, Grant { module, under, used: true }));
             }
             Err(_) => {
                 drop(gate.waiters.insert(
                     (0, uid),
-                    Waiter { module, under, revision, change: None, hold: None },
+                    Waiter { module, under, revision, changes: BTreeSet::new(), hold: None },
                 ));
             }
         }
