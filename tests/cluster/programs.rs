@@ -137,6 +137,72 @@ async fn a_program_is_added_configured_and_removed_while_agents_run() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollout_of_the_default_scope_is_shown_steered_and_undone() -> Result<()> {
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (cluster, shell) = start(&Shape::of(1, 2)).await?;
+    let policy = "{kind: policy, name: slow, labels: {kraken.set: lab}, cfg: {canary: 1 pause}}";
+    cluster.edge()?.apply(policy).await?;
+    shell.run("kraken module add t; kraken wait m1,n1,n2").await?;
+    shell.run("sed -i s/1.0.0/1.1.0/ t/module.yaml; kraken module add t").await?;
+    shell.soon("kraken rollout status", "has reached a pause").await?;
+    shell.run("kraken set m1,n1,n2 vars/note=x").await?;
+    shell.soon("kraken events --type rollout", "goes on as it is").await?;
+    shell.says("kraken module list", "1.0.0 on 2, 1.1.0 on 1").await?;
+    let prune = "echo '{kind: profile, name: p}' | kraken apply -f - --set-name lab --prune --yes";
+    shell.says(&format!("! {prune} 2>&1"), "that policy slow holds back").await?;
+    shell.says("kraken rollout undo 2>&1", "takes back revision").await?;
+    shell.soon("kraken module list", "1.0.0 on 3").await?;
+    shell.says("kraken rollout history", "Undone").await?;
+
+    shell.run("kraken wait m1,n1,n2; kraken rollout pause; kraken module add t").await?;
+    shell.soon("kraken why n1 || true", "the rollout is paused").await?;
+    shell.run("kraken rollout resume").await?;
+    shell.soon("kraken rollout status", "has reached a pause").await?;
+    shell.run("kraken rollout resume; kraken rollout status --wait").await?;
+    shell.says("kraken module list", "1.1.0 on 3").await?;
+    shell.says("kraken rollout history", "Done").await?;
+
+    // This release starts well, and crashes a few seconds later.
+    let crash = "2i import os, threading; threading.Timer(4, os._exit, [1]).start()";
+    shell.run(&format!("sed -i s/1.1.0/1.2.0/ t/module.yaml; sed -i '{crash}' t/main.py")).await?;
+    shell.run("kraken set policy/slow 'canary=1 1h'; kraken module add t").await?;
+    shell.soon("kraken rollout status", "t 1.2.0 keeps crashing").await?;
+    shell.soon("kraken rollout status", "Stopped").await?;
+    shell.run("kraken rollout undo").await?;
+    shell.soon("kraken module list", "1.1.0 on 3").await?;
+    shell.run("kraken wait m1,n1,n2").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_is_staged_with_scope_all_and_the_proven_one_is_kept_for_the_undo() -> Result<()>
+{
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (cluster, shell) = start(&Shape::of(1, 2)).await?;
+    cluster.edge()?.apply("{kind: policy, name: slow, cfg: {scope: all, canary: 1 pause}}").await?;
+    shell.run("kraken module add t; kraken wait m1,n1,n2").await?;
+    for minor in 1..=6 {
+        shell.run(&format!("sed -i s/1.{}.0/1.{minor}.0/ t/module.yaml", minor - 1)).await?;
+        shell.run("kraken module add t").await?;
+    }
+    shell.soon("kraken module list", "1.0.0 on 2, 1.6.0 on 1").await?;
+    shell.soon("kraken rollout status", "has reached a pause").await?;
+    shell.run("kraken rollout undo; kraken wait m1,n1,n2").await?;
+    shell.soon("kraken module list", "1.0.0 on 3").await?;
+
+    shell.run("kraken set policy/slow onFailure=revert").await?;
+    shell.run("sed -i '2i import nothing' t/main.py; kraken module add t").await?;
+    shell.soon("kraken rollout status", "reverted").await?;
+    shell.run("kraken rollout undo; kraken wait m1,n1,n2").await?;
+    shell.says("kraken module list", "1.0.0 on 3").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn versions_go_out_in_stages_and_one_that_crashes_gets_no_further() -> Result<()> {
     if !has_tools()? {
         return Ok(());

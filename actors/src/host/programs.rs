@@ -230,6 +230,19 @@ impl Programs {
         .await
     }
 
+    /// How often a module has been restarted, and why it last failed.
+    pub async fn restarts(&self, name: &Name) -> (u64, Option<String>) {
+        let name = name.clone();
+        self.until(move |host, _| {
+            let own = host.slots.get(&name).map(|it| &it.supervision);
+            Some(
+                own.map(|it| (it.restarts(), it.last_failure().map(str::to_owned)))
+                    .unwrap_or_default(),
+            )
+        })
+        .await
+    }
+
     /// Gives a module a configuration. Failures from before do not count against that.
     pub async fn configure(&self, name: &Name, config: Json) -> Result<(), ConfigureError> {
         let own = name.clone();

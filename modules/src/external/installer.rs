@@ -36,7 +36,10 @@ use kraken_engine::model::{
     value::Value,
 };
 use serde_json::json;
-use tokio::sync::Mutex;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
 pub use self::fetch::Download;
@@ -45,6 +48,10 @@ use crate::external;
 
 /// How long the attempts of a release that is replaced may take to end.
 const DRAIN_MAX: Duration = Duration::from_mins(10);
+/// How long a new release must run without a crash before its crashes no longer count against it.
+const STEADY_TIME: Duration = Duration::from_secs(90);
+/// How often it may crash before that.
+const CRASHES_MAX: u64 = 1;
 
 /// The module.
 pub fn factory(node: Programs, download: Download) -> Factory {
@@ -79,6 +86,8 @@ struct Entry {
     is_hosted: Mutex<bool>,
     /// Ends what is being done for it, when it is removed.
     removed: RefCell<CancellationToken>,
+    /// The error of a new release that keeps crashing.
+    crash_loop: RefCell<Option<String>>,
 }
 
 impl Entry {
@@ -88,6 +97,7 @@ impl Entry {
             shelf,
             is_hosted: Mutex::new(false),
             removed: RefCell::default(),
+            crash_loop: RefCell::default(),
         }
     }
 
@@ -164,8 +174,10 @@ impl Installer {
         let release =
             wanted.map(|_| record.release.as_ref().map_or(NO_RELEASE, |it| &it.name).into());
         // What does not run has no configuration to take.
-        let is_current =
-            record.release.is_none() || record.settings == asked && !record.has_refused;
+        let is_current = record.release.is_none()
+            || record.settings == asked
+                && !record.has_refused
+                && entry.crash_loop.borrow().is_none();
         let configured = if is_current { digest(&node.cfg, module) } else { "other".into() };
         let configured = (wanted.is_some() || !asked.is_empty()).then_some(configured);
         look.saw(
@@ -173,6 +185,30 @@ impl Installer {
             [(path_of(module, "program"), release), (path_of(module, "configured"), configured)],
         )
         .await;
+    }
+
+    /// Reports a release that has just replaced another while it keeps crashing, so that a rollout
+    /// stops. It ends when the release has run steadily, or is replaced.
+    async fn watch(&self, module: &Name) {
+        let entry = self.entry(module);
+        let release = || entry.record.borrow().release.as_ref().map(|it| it.name.clone());
+        let (watched, first) = (release(), self.node.restarts(module).await.0);
+        let (mut last, mut crashed_at) = (first, Instant::now());
+        while crashed_at.elapsed() < STEADY_TIME {
+            sleep(Duration::from_secs(1)).await;
+            let (count, why) = self.node.restarts(module).await;
+            if release() != watched {
+                return;
+            }
+            if std::mem::replace(&mut last, count) < count {
+                crashed_at = Instant::now();
+                entry.crash_loop.replace(why.filter(|_| count > first + CRASHES_MAX));
+                self.look().await;
+            }
+        }
+        if entry.crash_loop.take().is_some() {
+            self.look().await;
+        }
     }
 
     async fn mutate(&self, mutate: &Mutate) -> Result<(), MutateError> {
@@ -198,6 +234,14 @@ impl Installer {
         let next =
             Record { settings: settings(&node.cfg, module), has_refused: false, ..before.clone() };
         let Some(release) = &next.release else { return Ok(()) };
+        if let Some(why) =
+            entry.crash_loop.borrow().clone().filter(|_| next.settings == before.settings)
+        {
+            return Err(MutateError::permanent(format!(
+                "{module} {} keeps crashing: {why}",
+                release.program.version
+            )));
+        }
         let taken =
             self.node.configure(module, json!(release.program.configured(&next.settings))).await;
         entry.record.borrow_mut().has_refused = taken.is_err();
@@ -249,6 +293,7 @@ impl Installer {
         let next = Record { release, settings: settings(cfg, module), since, has_refused: false };
         let could_look = before.release.is_some() && self.node.blindness(module).await.is_none();
         *is_hosted = true;
+        entry.crash_loop.take();
         self.node.set(module, entry.shelf.module_of(&next), DRAIN_MAX).await;
         let crash = self.node.prove(module).await.err();
         let fault = crash.or(self.node.blindness(module).await.filter(|_| could_look));
@@ -276,7 +321,15 @@ impl Handler<Mutate> for Module {
 
     fn handle(&mut self, mutate: Mutate, _: &mut Context<Self>) -> Self::Result {
         let installer = self.0.clone();
-        Box::pin(async move { installer.mutate(&mutate).await })
+        Box::pin(async move {
+            installer.mutate(&mutate).await?;
+            let replaced =
+                mutate.bindings.first().filter(|_| mutate.mutation.as_str() == "Replace");
+            if let Some(module) = replaced.and_then(|it| Name::new(&**it).ok()) {
+                actix::spawn(async move { installer.watch(&module).await });
+            }
+            Ok(())
+        })
     }
 }
 
