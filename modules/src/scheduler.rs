@@ -34,6 +34,8 @@ use crate::{
 /// other.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long after a change of its Cfg a node is asked about at the shorter interval.
+const WATCH_TIME: Duration = Duration::from_secs(30);
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long a resume waits for the controller to reach the node, and how often it asks meanwhile.
 const REACH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,6 +55,8 @@ struct Inner {
     contact_file: PathBuf,
     /// When the node was last found active, and with which settings.
     active: RefCell<Option<(Instant, State)>>,
+    /// Its Cfg, and when it got that, unless it had it at the first poll.
+    changed: RefCell<Option<(State, Option<Instant>)>>,
     /// Whether the agent had no steps of its own left at the last poll.
     is_settled: watch::Sender<bool>,
 }
@@ -101,6 +105,7 @@ impl Module for Scheduler {
             reporter: kit.reporter,
             contact_file,
             active: RefCell::default(),
+            changed: RefCell::default(),
             is_settled: watch::Sender::default(),
         })))
     }
@@ -120,8 +125,11 @@ impl Handler<Poll> for Scheduler {
             let phase = node.dsc.get("/engine/self/phase").and_then(Value::as_str);
             // An agent waits or is stuck on the steps that only the leader can take.
             inner.is_settled.send_replace(matches!(phase, Some("Converged" | "Waiting" | "Stuck")));
+            let is_watched = batch::has_driver(&node.cfg) && inner.is_watched(&node.cfg);
             let is_recent = |(at, settings): &(Instant, State)| {
-                at.elapsed() < ACTIVE_POLL_INTERVAL && *settings == node.cfg.section("/scheduler/")
+                !is_watched
+                    && at.elapsed() < ACTIVE_POLL_INTERVAL
+                    && *settings == node.cfg.section("/scheduler/")
             };
             if !batch::has_driver(&node.cfg) {
                 inner.active.take();
@@ -163,6 +171,16 @@ impl Handler<Mutate> for Scheduler {
 }
 
 impl Inner {
+    /// Whether Cfg has changed a short time ago. A rollout then needs to hear soon of any harm.
+    fn is_watched(&self, cfg: &State) -> bool {
+        let since = self
+            .changed
+            .take()
+            .and_then(|it| if it.0 == *cfg { it.1 } else { Some(Instant::now()) });
+        self.changed.replace(Some((cfg.clone(), since)));
+        since.is_some_and(|it| it.elapsed() < WATCH_TIME)
+    }
+
     /// Asks the controller, and reports its answer.
     async fn observe(&self, node: &ObjectView) -> Result<Status, String> {
         let (look, status) = (self.reporter.look(), Client(node).status().await);
