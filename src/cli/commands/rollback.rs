@@ -23,6 +23,9 @@ pub(crate) struct Args {
     /// A note for the history
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
+    /// Do not ask before resources are stopped or removed
+    #[arg(short, long)]
+    yes: bool,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -41,6 +44,12 @@ impl Args {
             let plans = client.plan_rollback(self.to, &targets, &how).await?;
             let command = "the same without --plan, with";
             return plan::show(plans, Output::default(), command, console, Failure::from).await;
+        }
+        if let Some(planner) = super::side_effects::planner(client, self.yes, console) {
+            let plan =
+                super::side_effects::whole(planner.plan_rollback(self.to, &targets, &how).await)
+                    .await;
+            super::side_effects::confirm(plan, console)?;
         }
         let written = client.rollback(self.to, &targets, &how).await?;
         console.print(report(&written))

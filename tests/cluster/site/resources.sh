@@ -151,7 +151,10 @@ former_files() {
   converged n1
   before=$(revision)
   # Each of these is corrected by a later write, so that Cfg ends as it began.
-  step() { "$@" && converged n1; }
+  step() { "$@" && converged n1 && soon is_cleaned; }
+  # The marks of an undo stay until the leader has seen the node converge.
+  # shellcheck disable=SC2329 # soon calls it
+  is_cleaned() { curl -fsS "$URL/v1/nodes/n1?view=effective" | jq -e '.state | tostring | contains("kraken.undone") | not'; }
   step profile old role=old 'files: {base: {content: ours, mode: "0600"}, dropped: {content: ours}}'
   step profile old role=old 'files: {base: {path: typo, content: ours}}'
   step profile old role=old 'files: {base: {content: ours}}'
