@@ -1,29 +1,40 @@
 //! Staged rollouts under a random operator. The store and the leader's decisions are the real ones;
 //! machines are simple, and are judged by what they run, not by what they report.
 
+mod backup;
+mod inputs;
 mod judge;
 mod machine;
 mod operator;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use kraken_engine::{
     decide::staging::{Checked, DueCheck, Facts, decide},
+    explain::change::{Proposed, plan_change},
     model::{
-        command::{Command, Op, Outcome, Proposal, Txn},
-        id::{Revision, Term, Uid},
+        command::{Command, Op, Txn},
+        id::Uid,
         inherit,
         manifest::Manifest,
+        object::Object,
         resource::{ResourceType, Setting},
-        time::Millis,
     },
-    store::{LEVEL, Store, policy},
+    store::{LEVEL, policy},
 };
 
-use self::{judge::Judge, machine::Machine, operator::Step};
-use crate::chance::Chance;
+use self::{backup::Backup, judge::Judge, machine::Machine, operator::Step};
+use crate::{
+    chance::Chance,
+    log::{Log, millis},
+    shrink::{self, Broken},
+};
 
 /// How long each stage bakes, in seconds.
 const BAKE: u64 = 30;
@@ -32,38 +43,22 @@ const CONFIRM: u64 = 20;
 /// How many nodes there are at first.
 const NODES: usize = 6;
 
-/// A run in which an invariant does not hold.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Broken {
-    /// The seed that repeats it.
-    pub seed: u64,
-    /// The invariant, and how it is broken.
-    pub why: String,
-    /// The fewest of its steps that break one.
-    pub steps: Vec<String>,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the rollouts of seed {} break {}", self.seed, self.why)?;
-        self.steps.iter().try_for_each(|it| write!(f, "\n  {it}"))
-    }
-}
-
 /// The policy of a run.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Rules {
     /// Whether a pause follows the first bake.
     pauses: bool,
     reverts: bool,
     /// Whether it has `confirmWithin`, and a `maxRemoved` of one node.
     guards: bool,
+    /// Whether it has `stageInputs`, and the nodes read a secret and a list of nodes.
+    inputs: bool,
 }
 
 struct World {
     rules: Rules,
-    store: Store,
-    index: u64,
+    log: Log,
     /// In seconds.
     now: u64,
     /// When the leader began to watch. It is blind until then.
@@ -72,6 +67,7 @@ struct World {
     /// The answers to the leader's last questions.
     checks: BTreeMap<(Uid, Uid), Checked>,
     judge: Judge,
+    backup: Option<Backup>,
 }
 
 /// Runs the steps of a seed.
@@ -81,18 +77,10 @@ pub fn check(seed: u64) -> Result<(), Broken> {
         pauses: chance.percent(30),
         reverts: chance.percent(40),
         guards: chance.percent(50),
+        inputs: chance.percent(40),
     };
-    let mut steps: Vec<Step> =
-        (0..chance.between(4, 24)).map(|_| Step::draw(&mut chance)).collect();
-    let Err(mut why) = run(rules, &steps) else { return Ok(()) };
-    for index in (0..steps.len()).rev() {
-        let fewer = [&steps[..index], &steps[index + 1..]].concat();
-        if let Err(still) = run(rules, &fewer) {
-            (why, steps) = (still, fewer);
-        }
-    }
-    let steps = [format!("{rules:?}")].into_iter().chain(steps.iter().map(|it| format!("{it:?}")));
-    Err(Broken { seed, why, steps: steps.collect() })
+    let steps = (0..chance.between(4, 24)).map(|_| Step::draw(&mut chance)).collect();
+    shrink::check((seed, rules), steps, |steps| run(rules, steps))
 }
 
 fn run(rules: Rules, steps: &[Step]) -> Result<(), String> {
@@ -104,26 +92,17 @@ fn run(rules: Rules, steps: &[Step]) -> Result<(), String> {
     world.settle()
 }
 
-fn millis(seconds: u64) -> Millis {
-    Millis::new(crate::BEGINNING_MS + seconds * 1_000)
-}
-
 impl World {
     fn new(rules: Rules) -> Result<Self, String> {
-        let (machines, checks, judge) = <_>::default();
-        let mut world = Self {
-            rules,
-            store: Store::new(),
-            index: 0,
-            now: 0,
-            watched_since: 0,
-            machines,
-            checks,
-            judge,
-        };
-        let things = ResourceType::new("things").setting("version", Setting::text("What runs."));
+        let (log, machines, checks, judge, backup) = <_>::default();
+        let mut world =
+            Self { rules, log, now: 0, watched_since: 0, machines, checks, judge, backup };
+        let things =
+            ResourceType::new("things").setting("version", Setting::text("What runs.").template());
+        let files =
+            ResourceType::new("files").setting("template", Setting::text("A list.").template());
         let manifests: Vec<Manifest> =
-            vec![inherit::manifest(), policy::manifest(), things.manifest()];
+            vec![inherit::manifest(), policy::manifest(), things.manifest(), files.manifest()];
         world.apply(Command::Raise { level: LEVEL })?;
         world.apply(Command::Declare { manifests })?;
         world.set_up()?;
@@ -131,17 +110,35 @@ impl World {
     }
 
     fn apply(&mut self, command: Command) -> Result<(), String> {
-        self.index += 1;
-        let (at, author) = (millis(self.now), String::new());
-        let proposal = Proposal { request: None, author, at, command, by: None };
-        match self.store.apply(Revision::new(self.index), Term::new(1), &proposal).outcome {
-            Outcome::Applied { .. } => Ok(()),
-            Outcome::Refused(why) => Err(why.to_string()),
+        let applied = self.log.apply(command, self.now)?;
+        if let Some(backup) = &mut self.backup {
+            backup.see(&applied.changes, self.log.store.revision());
         }
+        Ok(())
     }
 
+    /// Writes, and checks that the plan of the write has each node that it is to change.
     fn write(&mut self, ops: Vec<Op>) -> Result<(), String> {
-        self.apply(Command::Txn(Txn { ops, ..Txn::default() }))
+        let (store, txn) = (&self.log.store.clone(), Txn { ops, ..Txn::default() });
+        let (dsc, declared, at) = (BTreeMap::new(), <_>::default(), millis(self.now));
+        let plan = plan_change(Proposed { store, dsc, declared, txn: txn.clone(), at }, |_, _| {
+            ControlFlow::Continue(())
+        });
+        self.apply(Command::Txn(txn))?;
+        let plan = plan.map_err(|it| it.to_string())?;
+        let readers = plan.readers().into_values().flatten().map(|it| it.uid);
+        let planned: BTreeSet<Uid> =
+            plan.objects.iter().map(|it| it.object.uid).chain(readers).collect();
+        let is_missed = |old: &&Arc<Object>| {
+            let new = self.log.store.object(old.uid).filter(|_| !planned.contains(&old.uid));
+            new.is_some_and(|new| {
+                inputs::declared(store, old) != inputs::declared(&self.log.store, new)
+            })
+        };
+        store
+            .of_kind("node")
+            .find(is_missed)
+            .map_or(Ok(()), |it| Err(format!("the plan: it leaves out {}", it.key)))
     }
 
     fn answer(&self, due: &DueCheck) -> Option<((Uid, Uid), Checked)> {
@@ -156,17 +153,18 @@ impl World {
         for _ in 0..seconds {
             self.now += 1;
             let is_led = self.now >= self.watched_since;
-            self.machines.retain(|uid, _| self.store.object(*uid).is_some_and(|it| !it.deleting));
-            for node in self.store.of_kind("node").filter(|it| !it.deleting) {
+            self.machines
+                .retain(|uid, _| self.log.store.object(*uid).is_some_and(|it| !it.deleting));
+            for node in self.log.store.of_kind("node").filter(|it| !it.deleting) {
                 let machine = self.machines.entry(node.uid).or_default();
-                machine.work(self.now, is_led.then_some((&self.store, node)));
+                machine.work(self.now, is_led.then_some((&self.log.store, node)));
             }
             self.judge.observe(&self.machines, self.rules, self.now)?;
             let seen =
                 self.machines.iter().map(|(uid, it)| (*uid, Arc::clone(&it.reported))).collect();
             for _ in (0..3).filter(|_| is_led) {
                 let (now, watched_since) = (millis(self.now), millis(self.watched_since));
-                let (store, checks, mut due) = (&self.store, &self.checks, Vec::new());
+                let (store, checks, mut due) = (&self.log.store, &self.checks, Vec::new());
                 let facts = Facts { store, seen: &seen, checks, now, watched_since };
                 let step = decide(facts, |it| due.extend(it.checks().cloned()));
                 self.checks = due.iter().filter_map(|it| self.answer(it)).collect();

@@ -23,6 +23,8 @@ struct Version {
     has_baked: bool,
     /// How often the operator has resumed since it was written.
     resumes: usize,
+    /// How often the operator has had it tried on another canary.
+    retries: usize,
     /// Whether the operator has put it beyond the policy.
     is_exempt: bool,
 }
@@ -45,6 +47,12 @@ impl Judge {
     /// Each resume allows one more canary, in the place of one that has failed.
     pub(super) fn resume(&mut self) {
         self.versions.values_mut().for_each(|it| it.resumes += 1);
+        self.retry();
+    }
+
+    /// The same without ending a pause.
+    pub(super) fn retry(&mut self) {
+        self.versions.values_mut().for_each(|it| it.retries += 1);
     }
 
     /// Ends the checks of all versions so far.
@@ -85,7 +93,7 @@ impl Judge {
                 machines.get(uid).is_some_and(|it| it.is_behind && now < it.down_until)
             };
             let count = version.canaries.iter().filter(|it| !has_missed_a_write(it)).count();
-            if !is_proven && count > 1 + version.resumes {
+            if !is_proven && count > 1 + version.retries {
                 let what = if version.has_baked { "a pause" } else { "bounded exposure" };
                 return Err(format!(
                     "{what}: {count} machines have got version {name} by second {now}"

@@ -18,7 +18,8 @@ use kraken_engine::{
     store::Store,
 };
 
-use super::{BAKE, millis};
+use super::{BAKE, inputs};
+use crate::log::millis;
 
 /// After how many seconds a member notices that a link is lost.
 pub(super) const NOTICE: u64 = 4;
@@ -56,6 +57,10 @@ pub(super) struct Machine {
     /// What the leader has of it.
     pub(super) reported: Arc<Dsc>,
     last: Option<(Status, bool, u64, Option<String>)>,
+    /// What it enforces.
+    cfg: Option<Arc<Object>>,
+    /// The versions that its templates were last given, and those from before it got a mark.
+    inputs: [BTreeSet<String>; 2],
     fallback: Fallback,
     catalog: Option<Arc<Catalog>>,
 }
@@ -89,7 +94,17 @@ impl Machine {
             self.fallback.receive(&enforced, millis(now));
             (self.revision, self.is_frozen) = (node.revision, node.frozen.is_some());
             self.catalog = Some(store.catalog().clone());
-            self.enforce(self.returned().as_ref().unwrap_or(&enforced), now);
+            self.cfg = Some(enforced);
+        }
+        if let Some((store, _)) = parent.filter(|_| self.cut_since.is_none())
+            && let Some(cfg) = self.cfg.clone()
+        {
+            let [latest, proven] = &mut self.inputs;
+            *latest = inputs::served(store, &cfg);
+            if self.fallback.report().is_none() {
+                proven.clone_from(latest);
+            }
+            self.enforce(self.returned().as_ref().unwrap_or(&cfg), now);
         }
         self.confirm(now);
         self.is_behind = parent.map_or(self.is_behind, |it| it.1.revision != self.revision);
@@ -122,8 +137,14 @@ impl Machine {
     }
 
     fn enforce(&mut self, node: &Object, now: u64) {
-        let versions = node.cfg.iter().filter(|it| it.0.as_str().ends_with("/version"));
-        let running = versions.map(|it| it.1.to_string()).collect();
+        let is_version = |path: &str| path.ends_with("/version") && !path.contains("/secrets/");
+        let versions = node.cfg.iter().filter(|it| is_version(it.0.as_str()));
+        let inputs = self.inputs[usize::from(self.returned().is_some())].iter().cloned();
+        let running = versions
+            .map(|it| it.1.to_string())
+            .filter(|it| !it.starts_with('{'))
+            .chain(inputs)
+            .collect();
         if !self.is_frozen && running != self.running {
             (self.running, self.started, self.crashed_at) = (running, now, None);
         }

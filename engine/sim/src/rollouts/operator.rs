@@ -6,10 +6,10 @@ use kraken_engine::{
     decide::staging::is_pending,
     model::{
         command::{Command, Op, Target, Targets},
-        id::{Name, Uid},
+        id::Uid,
         inherit::PROFILE_KIND,
         manifest::NODE_KIND,
-        object::{Labels, ObjectRef},
+        object::ObjectRef,
         path::Path,
         state::State,
     },
@@ -17,7 +17,10 @@ use kraken_engine::{
 };
 
 use super::{BAKE, CONFIRM, NODES, World, machine::Machine};
-use crate::chance::Chance;
+use crate::{
+    chance::Chance,
+    log::{key, label, merge, put, state},
+};
 
 const BEHAVIOURS: [&str; 8] =
     ["good", "good", "good", "good", "fails", "crashes", "seldom", "cuts"];
@@ -38,6 +41,18 @@ pub(super) enum Step {
     /// The same write also takes the stages out of the policy. The next one brings them back.
     Loosen(Edit),
     RenamePolicy,
+    /// A profile has another name for so long.
+    RenameProfile(usize, u64),
+    /// A new version of the secret.
+    Secret(&'static str),
+    /// A new version in a label that all nodes read through `nodes()`.
+    List(&'static str),
+    Backup,
+    /// The profiles are applied as they were at the backup.
+    StaleFolder,
+    /// Nodes and profiles are rolled back to the revision of the backup.
+    Rollback,
+    Restore,
     /// A profile gets a selector that matches nothing for so long.
     Mistype(usize, u64),
     /// A good version of a thing of its own is written for all nodes with `--now`.
@@ -67,7 +82,7 @@ impl Step {
             (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 8)])
         };
         let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
-        match chance.between(0, 28) {
+        match chance.between(0, 38) {
             0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
             7..=11 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
             12 => Self::Prune(edit(chance)),
@@ -86,47 +101,35 @@ impl Step {
             25 => Self::Retry,
             26 => Self::Mistype(node, chance.between(1, 2 * BAKE)),
             27 => Self::Urgent,
+            28 => Self::RenameProfile(node, chance.between(1, 2 * BAKE)),
+            29..=30 => Self::Secret(edit(chance).2),
+            31..=32 => Self::List(edit(chance).2),
+            33..=34 => Self::Backup,
+            35 => Self::StaleFolder,
+            36 => Self::Rollback,
+            37 => Self::Restore,
             _ => Self::LoseLeader(chance.between(1, 2 * BAKE)),
         }
     }
 }
 
-fn key(kind: &'static str, name: &str) -> ObjectRef {
-    ObjectRef::of_fleet(kind, Name::constant(name))
-}
-
-fn state(values: &[(&str, &str)]) -> State {
-    let mut state = State::new();
-    for (path, value) in values {
-        state.put(path, Some((*value).into()));
-    }
-    state
-}
-
-fn merge(object: ObjectRef, values: &[(&str, &str)]) -> Op {
-    Op::Merge { target: Target::One(object), set: state(values), unset: Vec::new() }
-}
-
-fn role(name: &str) -> Labels {
-    [(Name::constant("role"), name.to_owned())].into()
-}
-
 impl World {
     fn new_node(&self, number: u64, name: &str) -> Op {
-        let object = key(NODE_KIND, &format!("n{}", self.index * 10 + number));
-        Op::Put { object, labels: Some(role(name)), owner: None, cfg: State::new() }
+        let object = key(NODE_KIND, &format!("n{}", self.log.index * 10 + number));
+        Op::Put { object, labels: Some(label("role", name)), owner: None, cfg: State::new() }
     }
 
     fn new_policy(&self) -> Op {
         let canary = format!("1 {BAKE}s{}", if self.rules.pauses { ", 1 pause" } else { "" });
         let on_failure = if self.rules.reverts { "revert" } else { "stop" };
         let mut cfg = state(&[("/scope", "all"), ("/canary", &canary), ("/onFailure", on_failure)]);
+        cfg.put("/stageInputs", self.rules.inputs.then(|| true.into()));
         if self.rules.guards {
             cfg.put("/confirmWithin", Some(format!("{CONFIRM}s").into()));
             cfg.put("/maxRemoved", Some(1.into()));
         }
         Op::Put {
-            object: key(POLICY_KIND, &format!("p{}", self.index)),
+            object: key(POLICY_KIND, &format!("p{}", self.log.index)),
             labels: None,
             owner: None,
             cfg,
@@ -134,7 +137,7 @@ impl World {
     }
 
     fn policy(&self) -> ObjectRef {
-        let live = self.store.of_kind(POLICY_KIND).next();
+        let live = self.log.store.of_kind(POLICY_KIND).next();
         live.map_or_else(|| key(POLICY_KIND, "none"), |it| it.key.clone())
     }
 
@@ -160,30 +163,31 @@ impl World {
         ops.extend(self.all_good());
         ops.extend((0..NODES).map(|it| self.new_node(it as u64, ROLES[it % 2])));
         self.write(ops)?;
+        self.set_up_inputs()?;
         self.judge.exempt_all();
         self.write(vec![self.new_policy()])?;
         self.pass(2)
     }
 
-    fn node(&self, number: usize) -> Option<(Uid, ObjectRef)> {
-        let all: Vec<_> = self.store.of_kind(NODE_KIND).filter(|it| !it.deleting).collect();
+    pub(super) fn node(&self, number: usize) -> Option<(Uid, ObjectRef)> {
+        let all: Vec<_> = self.log.store.of_kind(NODE_KIND).filter(|it| !it.deleting).collect();
         all.get(number % all.len().max(1)).map(|it| (it.uid, it.key.clone()))
     }
 
     fn resume(&mut self) -> Result<(), String> {
         self.judge.resume();
-        let mut all = self.store.governors().into_iter();
+        let mut all = self.log.store.governors().into_iter();
         all.try_for_each(|it| self.apply(Command::Pause { policy: it.name, is_paused: false }))
     }
 
     fn retry(&mut self) -> Result<(), String> {
         self.judge.resume();
-        let mut all = self.store.governors().into_iter();
+        let mut all = self.log.store.governors().into_iter();
         all.try_for_each(|it| self.apply(Command::RetryRollout { policy: it.name }))
     }
 
     pub(super) fn take(&mut self, step: &Step) -> Result<(), String> {
-        if !is_pending(&self.store) {
+        if !is_pending(&self.log.store) {
             self.judge.exempt_all();
         }
         let delete = |object| Op::Delete { object, force: true };
@@ -200,7 +204,7 @@ impl World {
             }
             Step::Loosen(edit) => {
                 let (object, unset) = (self.policy(), vec![Path::constant("/canary")]);
-                let cfg = self.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
+                let cfg = self.log.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
                 let loosen =
                     Op::Merge { target: Target::One(object.clone()), set: State::new(), unset };
                 let ops = vec![self.edit(edit), loosen];
@@ -210,6 +214,16 @@ impl World {
             }
             Step::RenamePolicy => self.write(vec![delete(self.policy()), self.new_policy()]),
             Step::Mistype(profile, seconds) => self.mistype(profile, seconds),
+            Step::RenameProfile(profile, seconds) => {
+                self.rename(PROFILES[profile].0, "renamed")?;
+                self.pass(seconds)?;
+                self.rename("renamed", PROFILES[profile].0)
+            }
+            Step::Secret(behaviour) => self.set_secret(behaviour),
+            Step::List(behaviour) => self.set_list(behaviour),
+            Step::Backup | Step::StaleFolder | Step::Rollback | Step::Restore => {
+                self.take_with_backup(step)
+            }
             Step::Urgent => self.urgent(),
             Step::Join(name) => self.write(vec![self.new_node(0, name)]),
             Step::Thaw => self.apply(Command::Thaw { targets: Targets::All }),
@@ -217,8 +231,7 @@ impl World {
             Step::Retry => self.retry(),
             Step::Undo => self.undo(),
             Step::LoseLeader(seconds) => {
-                let bytes = rmp_serde::to_vec_named(&self.store).map_err(|it| it.to_string())?;
-                self.store = rmp_serde::from_slice(&bytes).map_err(|it| it.to_string())?;
+                self.log.fail_over()?;
                 self.watched_since = self.now + seconds;
                 self.pass(seconds)
             }
@@ -231,17 +244,24 @@ impl World {
         }
     }
 
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
+        let object = key(PROFILE_KIND, from);
+        let cfg = self.log.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
+        self.write(vec![Op::Delete { object, force: true }, put(key(PROFILE_KIND, to), cfg)])
+    }
+
     /// With `maxRemoved`, a typo takes the things of a profile from one machine at most.
     fn mistype(&mut self, profile: usize, seconds: u64) -> Result<(), String> {
         let (name, selector) = PROFILES[profile];
         let count =
             |world: &Self| world.machines.values().map(|it| it.running.len()).sum::<usize>();
-        let is_settled = !is_pending(&self.store) && self.machines.values().all(|it| !it.is_behind);
+        let is_settled =
+            !is_pending(&self.log.store) && self.machines.values().all(|it| !it.is_behind);
         let before = count(self);
         self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", "role=nobody")])])?;
         self.pass(seconds)?;
         let lost = before.saturating_sub(count(self));
-        if self.rules.guards && is_settled && lost > 2 {
+        if self.rules.guards && is_settled && lost > if self.rules.inputs { 4 } else { 2 } {
             return Err(format!("maxRemoved: the machines have lost {lost} things"));
         }
         self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", selector)])])
@@ -249,9 +269,11 @@ impl World {
 
     /// An urgent write reaches all connected machines at once. The judge sees what it takes along.
     fn urgent(&mut self) -> Result<(), String> {
-        let (object, version) =
-            (key(PROFILE_KIND, "urgent"), format!("{} urgent good", 1_000 + self.index));
-        let cfg = state(&[("/node/things/urgent/version", &version)]);
+        let (object, version) = (
+            key(PROFILE_KIND, &format!("u{}", self.log.index)),
+            format!("{} urgent good", 1_000 + self.log.index),
+        );
+        let cfg = state(&[(&format!("/node/things/{}/version", object.name), &version)]);
         self.write(vec![Op::Now, Op::Put { object, labels: None, owner: None, cfg }])?;
         self.pass(2)?;
         let is_missed = |it: &&Machine| it.is_at_work() && !it.running.contains(&version);
@@ -270,7 +292,7 @@ impl World {
             }
             Step::Label(_, name) => self.write(vec![Op::Label {
                 target: Target::One(object),
-                set: role(name),
+                set: label("role", name),
                 unset: Vec::new(),
             }]),
             Step::Unset(_) => {
@@ -288,7 +310,7 @@ impl World {
 
     /// The versions in Cfg, each after its number.
     fn declared(&self) -> BTreeSet<(u64, String)> {
-        let values = self.store.objects().flat_map(|it| it.cfg.iter());
+        let values = self.log.store.objects().flat_map(|it| it.cfg.iter());
         let versions =
             values.filter(|it| it.0.as_str().ends_with("/version")).map(|it| it.1.to_string());
         versions.filter_map(|it| Some((it.split(' ').next()?.parse().ok()?, it))).collect()
@@ -297,8 +319,13 @@ impl World {
     /// An undo brings back no version that is newer than one which it takes away.
     fn undo(&mut self) -> Result<(), String> {
         let (before, live) = (self.declared(), self.policy());
-        let policy = self.store.governors().pop().filter(|it| it.name == live.name);
-        let Some(Ok(txn)) = policy.map(|it| self.store.undo_rollout(it.uid)) else { return Ok(()) };
+        let policy = self.log.store.governors().pop().filter(|it| it.name == live.name);
+        let Some(Ok(txn)) = policy.map(|it| self.log.store.undo_rollout(it.uid)) else {
+            return Ok(());
+        };
+        if self.undo_secret(txn.preconditions.is_empty())? {
+            return Ok(());
+        }
         // It may delete or restore the policy, whose own versions this does not follow.
         if txn.preconditions.iter().any(|it| it.object.kind.as_str() == POLICY_KIND) {
             return Ok(());
@@ -321,17 +348,19 @@ impl World {
         self.pass(3 * BAKE)?;
         let ops = self.all_good();
         self.write(ops)?;
+        self.set_secret("good")?;
+        self.set_list("good")?;
         self.machines.values_mut().for_each(|it| it.has_console = true);
         for _ in 0..40 {
             self.pass(BAKE + 5)?;
-            if !is_pending(&self.store) {
+            if !is_pending(&self.log.store) {
                 break;
             }
             self.retry()?;
             self.resume()?;
         }
         match self.machines.values().find(|it| it.is_bad()) {
-            _ if is_pending(&self.store) => {
+            _ if is_pending(&self.log.store) => {
                 Err("progress: a good version does not finish".to_owned())
             }
             Some(it) => Err(format!("progress: a machine still runs {:?}", it.running)),

@@ -11,25 +11,24 @@ use kraken_engine::{
 };
 
 use super::{Rules, Step, World, check};
+use crate::shrink::check_seeds;
 
 #[test]
 fn no_seed_breaks_an_invariant() {
-    let seeds = std::env::var("KRAKEN_ROLLOUT_SEEDS").map_or(300, |it| it.parse().unwrap());
-    let broken: Vec<String> =
-        (0..seeds).filter_map(|it| check(it).err()).take(8).map(|it| it.to_string()).collect();
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+    check_seeds(300, check);
 }
 
 fn set_policy(world: &mut World, path: &str, value: Value) {
     let mut set = State::new();
     set.put(path, Some(value));
-    let target = Target::One(world.store.of_kind("policy").next().unwrap().key.clone());
+    let target = Target::One(world.log.store.of_kind("policy").next().unwrap().key.clone());
     world.write(vec![Op::Merge { target, set, unset: Vec::new() }]).unwrap();
 }
 
 /// How many machines run a version of a behaviour after these steps and three minutes.
 fn running(reverts: bool, steps: &[Step], behaviour: &str) -> usize {
-    let mut world = World::new(Rules { pauses: false, reverts, guards: false }).unwrap();
+    let mut world =
+        World::new(Rules { pauses: false, reverts, guards: false, inputs: false }).unwrap();
     for step in steps.iter().chain([&Step::Wait(180)]) {
         world.take(step).and_then(|()| world.pass(1)).unwrap();
     }
@@ -58,7 +57,8 @@ fn a_bad_version_stays_on_its_canary_or_is_reverted() {
 
 #[test]
 fn an_undo_takes_back_the_failed_write_and_keeps_a_later_one() {
-    let mut world = World::new(Rules { pauses: false, reverts: false, guards: false }).unwrap();
+    let mut world =
+        World::new(Rules { pauses: false, reverts: false, guards: false, inputs: false }).unwrap();
     let edits = [(2, true, "fails"), (2, false, "good")].map(|it| Step::Edit(vec![it]));
     for step in edits.iter().chain(&[Step::Undo]) {
         world.take(step).and_then(|()| world.pass(5)).unwrap();
@@ -70,7 +70,8 @@ fn an_undo_takes_back_the_failed_write_and_keeps_a_later_one() {
 #[test]
 fn a_machine_that_is_cut_off_returns_by_itself_and_stays_there() {
     for reverts in [false, true] {
-        let mut world = World::new(Rules { pauses: false, reverts, guards: true }).unwrap();
+        let mut world =
+            World::new(Rules { pauses: false, reverts, guards: true, inputs: false }).unwrap();
         for step in [Step::Edit(vec![(2, true, "cuts")]), Step::Wait(60)] {
             world.take(&step).unwrap();
         }
@@ -78,17 +79,18 @@ fn a_machine_that_is_cut_off_returns_by_itself_and_stays_there() {
             world.pass(1).unwrap();
             assert!(world.machines.values().all(|it| !it.is_bad() && it.cut_since.is_none()));
         }
-        assert!(is_pending(&world.store));
+        assert!(is_pending(&world.log.store));
     }
 }
 
 #[test]
 fn machines_on_a_proven_version_keep_it_without_a_network() {
-    let mut world = World::new(Rules { pauses: false, reverts: false, guards: true }).unwrap();
+    let mut world =
+        World::new(Rules { pauses: false, reverts: false, guards: true, inputs: false }).unwrap();
     for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(60)] {
         world.take(&step).unwrap();
     }
-    assert!(world.store.objects().all(|it| it.cfg.get(CONFIRM).is_none()));
+    assert!(world.log.store.objects().all(|it| it.cfg.get(CONFIRM).is_none()));
     world.machines.values_mut().for_each(|it| it.down_until = u64::MAX);
     world.pass(120).unwrap();
     assert!(world.machines.values().all(|it| it.running.contains("6 good")));
@@ -96,7 +98,8 @@ fn machines_on_a_proven_version_keep_it_without_a_network() {
 
 #[test]
 fn a_late_failure_reverts_the_healthy_machines_one_by_one() {
-    let mut world = World::new(Rules { pauses: false, reverts: true, guards: false }).unwrap();
+    let mut world =
+        World::new(Rules { pauses: false, reverts: true, guards: false, inputs: false }).unwrap();
     set_policy(&mut world, "/maxInFlight", 1.into());
     set_policy(&mut world, "/canary", "1 30s, 100% 1h".into());
     for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(90), Step::Unplug(0, 600)] {
@@ -116,7 +119,8 @@ fn a_late_failure_reverts_the_healthy_machines_one_by_one() {
 
 #[test]
 fn a_shortened_bake_still_ends_with_a_comparison() {
-    let mut world = World::new(Rules { pauses: false, reverts: false, guards: false }).unwrap();
+    let mut world =
+        World::new(Rules { pauses: false, reverts: false, guards: false, inputs: false }).unwrap();
     set_policy(&mut world, "/canary", "1 1h".into());
     for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(120)] {
         world.take(&step).unwrap();

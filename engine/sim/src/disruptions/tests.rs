@@ -1,0 +1,89 @@
+//! Seeded runs, and what an operator sees of single ones.
+
+use kraken_engine::decide::staging::RolloutState;
+
+use super::{Step, World, check};
+use crate::shrink::check_seeds;
+
+fn running(world: &World, behaviour: &str) -> usize {
+    world
+        .machines
+        .values()
+        .filter(|it| it.image.starts_with(char::is_numeric) && it.image.ends_with(behaviour))
+        .count()
+}
+
+fn edit(behaviour: &'static str) -> Step {
+    Step::Edit(vec![("compute", behaviour)])
+}
+
+#[test]
+fn no_seed_breaks_an_invariant() {
+    check_seeds(60, check);
+}
+
+#[test]
+fn a_bad_image_stays_on_its_canary_whatever_else_is_written() {
+    for behaviour in ["fails", "dies", "misfits"] {
+        for later in [
+            Step::Things,
+            Step::Note("c2"),
+            Step::Flash,
+            Step::Retry,
+            Step::LoseLeader,
+            Step::Prune(("base", "good")),
+        ] {
+            let steps = [edit(behaviour), Step::Wait(50), later, Step::Wait(120)];
+            let world = World::after(false, &steps).unwrap();
+            let state = world.overviews()[0].state;
+            assert_eq!(
+                (running(&world, behaviour), state),
+                (1, RolloutState::Stopped),
+                "{steps:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_pause_outlasts_other_writes_and_an_undo_passes_it() {
+    let paused = [edit("good"), Step::Wait(70), Step::Things, Step::Note("c1"), Step::Wait(70)];
+    let world = World::after(true, &paused).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
+    for (last, count) in [(Step::Undo, 0), (Step::Resume, 4)] {
+        let world = World::after(true, &[&paused[..], &[last, Step::Wait(60)]].concat()).unwrap();
+        assert_eq!(
+            (running(&world, "good"), world.overviews()[0].state),
+            (count, RolloutState::Done)
+        );
+        assert!(world.machines.values().all(|it| it.things.len() == 2 && !it.is_drained));
+    }
+}
+
+#[test]
+fn another_disruptive_change_carries_no_paused_one_along_and_is_not_undone_with_it() {
+    let steps = [edit("good"), Step::Wait(70), Step::Flash, Step::Wait(120)];
+    let mut world = World::after(true, &steps).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
+    world.take(&Step::Undo).and_then(|()| world.pass(60)).unwrap();
+    assert_eq!(running(&world, "good"), 0);
+    assert!(world.log.store.objects().any(|it| it.cfg.get("/node/firmware").is_some()));
+}
+
+#[test]
+fn an_operators_pause_holds_a_later_change_too() {
+    let world = World::after(false, &[Step::Pause, edit("good"), Step::Wait(120)]).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (0, RolloutState::Paused));
+}
+
+#[test]
+fn a_write_that_deletes_the_policy_is_still_staged() {
+    let world = World::after(false, &[Step::Prune(("compute", "dies")), Step::Wait(200)]).unwrap();
+    assert_eq!(running(&world, "dies"), 1);
+}
+
+#[test]
+fn a_new_leader_bakes_again() {
+    let steps = [edit("good"), Step::Wait(30), Step::LoseLeader, Step::Wait(25)];
+    assert_eq!(World::after(false, &steps).unwrap().overviews()[0].state, RolloutState::Baking);
+}
