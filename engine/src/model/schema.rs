@@ -4,6 +4,7 @@
 //! ([`Schema::goal`]), what an observation makes unknown ([`Schema::forgotten_by`]), and what a
 //! reader must not show ([`Schema::is_hidden`]).
 
+mod digests;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -13,8 +14,8 @@ use std::{
     sync::Arc,
 };
 
-use xxhash_rust::xxh3::xxh3_128;
-
+use self::digests::digest;
+pub use self::digests::digest_of;
 use super::workload::nested_path;
 use crate::model::{
     dsc::Dsc,
@@ -475,29 +476,6 @@ impl PathRule {
         });
         segments.collect()
     }
-}
-
-/// The digest of the Cfg values under patterns, for one choice of the leading stars.
-pub fn digest_of(cfg: &State, patterns: &[Pattern], bindings: &Bindings) -> Value {
-    let is_input = |path: &Path| {
-        let mut found = patterns.iter().filter_map(|pattern| pattern.matches(path));
-        found.any(|found| found.starts_with(bindings))
-    };
-    // Only the paths of one resource are read, if the patterns have that form.
-    let top =
-        patterns.first().map(|pattern| format!("/{}/", head(pattern.as_str()))).unwrap_or_default();
-    let is_named =
-        |it: &Pattern| it.as_str().strip_prefix(&top).is_some_and(|it| it.starts_with("*/"));
-    let name = bindings.first().filter(|_| patterns.iter().all(is_named));
-    let section = name.map(|name| cfg.section(&format!("{top}{name}/")));
-    digest(&section.as_ref().unwrap_or(cfg).iter().filter(|(path, _)| is_input(path)).collect())
-}
-
-/// The digest of Cfg paths and their values, in order of path.
-fn digest(inputs: &Inputs<'_>) -> Value {
-    // Plain data always encodes.
-    let bytes = rmp_serde::to_vec(inputs).unwrap_or_default();
-    format!("{:032x}", xxh3_128(&bytes)).into()
 }
 
 fn head(path: &str) -> &str {
