@@ -1,5 +1,6 @@
 //! The module `units`: systemd units, and their restart after a change of their files.
 
+mod boot;
 mod bystanders;
 mod health;
 mod links;
@@ -44,16 +45,20 @@ fn with_hint(why: &str, desired: &Instance) -> Result {
     Err(format!("{why}; see `kraken logs {} {}`", desired.node.key.name, name(desired)).into())
 }
 
-/// Whether the node of an instance is to run a unit; `None` unless it enforces that.
-fn is_to_run(beside: &Instance, unit: &str) -> Option<bool> {
+/// The prefix of the resource with which the node of an instance enforces a unit.
+fn prefix_of(beside: &Instance, unit: &str) -> Option<String> {
     let cfg = &beside.node.cfg;
     names(&beside.node, "units").into_iter().find_map(|key| {
         let prefix = format!("/units/{key}/");
         let name = cfg.text(&format!("{prefix}name")).unwrap_or(key);
         let is_meant = name == unit || unit.strip_suffix(".service") == Some(name);
-        (is_meant && resource::is_enforced(cfg, &prefix))
-            .then(|| cfg.text(&format!("{prefix}state")) != Some("STOP"))
+        (is_meant && resource::is_enforced(cfg, &prefix)).then_some(prefix)
     })
+}
+
+/// Whether the node of an instance is to run a unit; `None` unless it enforces that.
+fn is_to_run(beside: &Instance, unit: &str) -> Option<bool> {
+    Some(beside.node.cfg.text(&(prefix_of(beside, unit)? + "state")) != Some("STOP"))
 }
 
 fn is_declared(beside: &Instance, unit: &str) -> bool {
@@ -173,13 +178,8 @@ impl Units {
             Some(format!("it has the drop-in kraken-{name}.conf"))
         } else if let Some(name) = declared.keys().find(|it| !exists && !found.contains_key(*it)) {
             Some(format!("it lacks the drop-in {name}"))
-        } else if desired.flag("enabled") == Some(true)
-            && desired.is_present
-            && unit.is_never_started()
-        {
-            Some(
-                "nothing starts it at boot; give it an [Install] section with WantedBy=".to_owned(),
-            )
+        } else if let Some(why) = boot::drift(desired, unit).await? {
+            Some(why.to_owned())
         } else if let Some((name, _)) = declared.iter().find(|it| lacks_section(it.1)) {
             Some(format!(
                 "systemd ignores the drop-in {name}; begin it with a section such as [Service]"

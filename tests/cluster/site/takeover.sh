@@ -484,6 +484,19 @@ unit_links() {
   on n1 systemctl restart linked
   undo_to "$before"
   inventory | diff original -
+  cp n1/opt/linked.service n1/etc/systemd/system/fleeting.service
+  on n1 systemctl enable --runtime fleeting
+  says 'enabled until the next boot' kraken set n1 units/fleeting/{state=RUN,enabled=false} --plan
+  have links 'units: {fleeting: {enabled: false}}'
+  says '=disabled' on n1 systemctl show fleeting --property UnitFileState
+  undo_to "$before"
+  says '=enabled-runtime' on n1 systemctl show fleeting --property UnitFileState
+  printf '[Service]\nExecStart=sleep infinity\n' >n1/etc/systemd/system/timed.service
+  printf '[Timer]\nOnActiveSec=1h\n[Install]\nWantedBy=timers.target\n' >n1/etc/systemd/system/timed.timer
+  on n1 systemctl start timed.timer
+  want links 'units: {timed: {enabled: true}}'
+  soon says 'nothing starts it at boot' kraken why n1
+  have links 'units: {timed: {enabled: true}, timed.timer: {enabled: true}}'
   want links 'units: {sshd: {enabled: false}}'
   soon says 'set name: ssh.service' kraken why n1
   on n1 sh -ec 'systemctl stop ssh; systemctl start ssh.socket'

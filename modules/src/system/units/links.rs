@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::runtime::tool;
 
 const DIRECTORY: &str = "/etc/systemd/system";
+/// Has the links that last until the next boot.
+const RUNTIME_DIRECTORY: &str = "/run/systemd/system";
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Links {
@@ -27,7 +29,8 @@ impl Links {
     pub(super) fn of(id: &str) -> Self {
         let entries =
             |path: &Path| path.read_dir().into_iter().flatten().flatten().map(|it| it.path());
-        let all = entries(DIRECTORY.as_ref()).flat_map(|it| entries(&it).chain([it]));
+        let top = entries(DIRECTORY.as_ref()).chain(entries(RUNTIME_DIRECTORY.as_ref()));
+        let all = top.flat_map(|it| entries(&it).chain([it]));
         let mut targets: BTreeMap<_, _> =
             all.filter_map(|path| path.read_link().ok().map(|target| (path, target))).collect();
         targets.retain(|path, to| {
@@ -43,9 +46,17 @@ impl Links {
             .any(|it| *it != self.id && self.targets.contains_key(&Path::new(DIRECTORY).join(it)))
     }
 
+    /// Whether some enable the unit until the next boot.
+    pub(super) fn has_runtime_links(&self) -> bool {
+        let file = Path::new(RUNTIME_DIRECTORY).join(&self.id);
+        self.targets.keys().any(|it| it.starts_with(RUNTIME_DIRECTORY) && *it != file)
+    }
+
     /// Only the link to a unit file that lies elsewhere.
     pub(super) fn into_unit_file(mut self) -> Self {
-        self.targets.retain(|path, _| *path == Path::new(DIRECTORY).join(&self.id));
+        self.targets.retain(|path, _| {
+            [DIRECTORY, RUNTIME_DIRECTORY].iter().any(|it| *path == Path::new(it).join(&self.id))
+        });
         self
     }
 
@@ -61,10 +72,11 @@ impl Links {
         reload_if(!missing.is_empty()).await
     }
 
-    /// Makes these the only links that enable the unit.
+    /// Makes these the only lasting links that enable the unit.
     pub(super) async fn restore(&self) -> Result {
         let (mut others, file) = (Self::of(&self.id).targets, Path::new(DIRECTORY).join(&self.id));
         others.retain(|path, target| *path != file && self.targets.get(path) != Some(target));
+        others.retain(|path, _| path.starts_with(DIRECTORY));
         others.keys().try_for_each(fs::remove_file)?;
         reload_if(!self.create().await? && !others.is_empty()).await.map(drop)
     }

@@ -6,7 +6,7 @@ use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::links::Links;
+use super::{boot::has_unwanted_runtime_links, links::Links};
 use crate::{
     runtime::tool,
     system::{config_file, name},
@@ -42,12 +42,6 @@ impl Unit {
 
     pub(super) fn is_masked(&self) -> bool {
         self.get("UnitFileState").starts_with("masked") || self.get("LoadState") == "masked"
-    }
-
-    /// Whether it cannot be enabled, and no other unit or request brings it up.
-    pub(super) fn is_never_started(&self) -> bool {
-        let causes = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy", "BusName"];
-        self.get("UnitFileState") == "static" && causes.iter().all(|it| self.get(it).is_empty())
     }
 
     /// Whether its mask ends with the next boot.
@@ -142,6 +136,7 @@ impl Unit {
             ("unmask --runtime", unmasks),
             ("enable", differs && enabled == Some(true)),
             ("disable", disables),
+            ("disable --runtime", has_unwanted_runtime_links(desired, self)),
             ("mask", (!self.is_masked() || self.has_runtime_mask()) && masked == Some(true)),
         ];
         Ok(commands.into_iter().filter(|it| it.1).map(|it| it.0).collect())
@@ -222,7 +217,7 @@ pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
     systemctl(command, name).await
 }
 
-fn is_of_type(name: &str, ending: &str) -> bool {
+pub(super) fn is_of_type(name: &str, ending: &str) -> bool {
     name.rsplit('.').next() == Some(ending)
 }
 
