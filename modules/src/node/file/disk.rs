@@ -251,7 +251,8 @@ impl Folder {
                 if !is_directory
                     && fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) =>
             {
-                return Err(Error::InTheWay { path, what: "a folder".to_owned() });
+                let what = "a folder, which only `directory: true` removes".to_owned();
+                return Err(Error::InTheWay { path, what });
             }
             Err(source) => return Err(Error::Io { what: "remove", path, source }),
         }

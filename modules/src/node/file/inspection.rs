@@ -128,6 +128,7 @@ impl Keeper {
         let mut result =
             if target.is_released { Comparison::default() } else { self.compare_declared(target)? };
         result.missing_original = self.folder.missing_original(target);
+        let mut removed = self.folder.removed_by(target);
         for revert in self.folder.reverts(target) {
             let Some(it) = self.folder.restoration(&target.name, &revert)? else {
                 result.warnings.push(unreachable(&revert));
@@ -139,6 +140,7 @@ impl Keeper {
                 Some(&*revert.identity).filter(|_| !it.is_secret),
             );
             if !found.is_equal() {
+                removed.take_if(|path| it.original.is_some() && *path == it.route.path);
                 let is_visible = it.route.path == Path::new(&revert.identity);
                 let which = if is_visible { "" } else { "the file that used to be at " };
                 result.differences.push(format!(
@@ -150,7 +152,7 @@ impl Keeper {
                 result.refreshes |= found.refreshes;
             }
         }
-        if let Some(path) = self.folder.removed_by(target) {
+        if let Some(path) = removed {
             result.differences.push(format!("{} is removed", path.display()));
             result.refreshes = true;
         } else if target.is_released {
@@ -192,6 +194,9 @@ impl Keeper {
         );
         if snapshot::is_special(at) {
             result.differences = vec![snapshot::SPECIAL.to_owned()];
+            result
+                .warnings
+                .extend((!is_present).then(|| "an undo does not bring it back".to_owned()));
         }
         result.differences.extend(no_owner.filter(|_| is_present && found.is_some()));
         result.state =

@@ -255,6 +255,7 @@ impl Folder {
         }
         let record = self.record_of(name, revert, &route);
         let is_ours = record.is_some_and(|it| it.is_intact(&route.path));
+        let was_directory = found.as_ref().map(|it| it.body == Body::Directory);
         if let Some(found) = found.filter(|_| !is_ours) {
             let (name, identity) = (name.to_string(), revert.identity.clone());
             let claim = Claim { name, identity, ..Claim::default() };
@@ -263,7 +264,17 @@ impl Folder {
                 .map_err(Error::Ledger)?;
         }
         let path = PathBuf::from(&revert.identity);
-        original.write(&route.path).map_err(|source| Error::Io { what: "restore", path, source })
+        // A rename replaces neither a directory with a file, nor a file with a directory.
+        let cleared = match (was_directory, original.body == Body::Directory) {
+            (Some(true), false) => fs::remove_dir(&route.path),
+            (Some(false), true) => fs::remove_file(&route.path),
+            _ => Ok(()),
+        };
+        cleared.and_then(|()| original.write(&route.path)).map_err(|source| Error::Io {
+            what: "restore",
+            path,
+            source,
+        })
     }
 
     /// `None` if the file cannot be found.
