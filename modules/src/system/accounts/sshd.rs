@@ -14,6 +14,7 @@ use crate::{runtime::tool, system::config_file};
 
 pub(super) const DEFAULT_FILES: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys2"];
 const FILES: &str = "authorizedkeysfile";
+const KEYS: &str = "pubkeyauthentication";
 const STRICT: &str = "strictmodes";
 
 /// What sshd does for one user.
@@ -25,13 +26,15 @@ pub(super) struct Settings {
     pub(super) is_strict: bool,
     /// Whether it refuses an account with a locked password, as it does without PAM.
     pub(super) checks_lock: bool,
-    /// The most that `PermitRootLogin` allows anywhere. It does not limit other users.
+    /// The most that sshd allows the user anywhere.
     pub(super) login: Login,
 }
 
 /// Which keys sshd accepts, from none to all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Login {
+    /// `PubkeyAuthentication no`.
+    Disabled,
     Refused,
     CommandsOnly,
     Allowed,
@@ -49,6 +52,9 @@ impl Login {
     /// Why sshd refuses one of these keys, if it does.
     pub(super) fn obstacle<'a>(self, mut keys: impl Iterator<Item = &'a str>) -> Option<String> {
         let why = match self {
+            Self::Disabled => {
+                return Some("sshd has PubkeyAuthentication no, so it refuses its keys".to_owned());
+            }
             Self::Refused => "no, so it refuses its keys",
             Self::CommandsOnly if !keys.all(key_line::may_force_command) => {
                 "forced-commands-only, so it refuses its keys without command="
@@ -82,10 +88,20 @@ fn configuration() -> String {
 fn is_usual(configuration: &str) -> bool {
     configuration.lines().filter_map(directive).all(|(keyword, arguments)| match &*keyword {
         FILES => arguments == DEFAULT_FILES || arguments == DEFAULT_FILES[..1],
-        STRICT => arguments == ["yes"],
+        STRICT | KEYS => arguments == ["yes"],
         "include" => arguments.iter().all(|it| it.contains("sshd_config.d/*.conf")),
         _ => true,
     })
+}
+
+/// Whether sshd refuses all keys of a user, from anywhere. `effective` is the output of `sshd -T`.
+fn refuses_keys(configuration: &str, effective: &str) -> bool {
+    let is_origin = |word: &&str| {
+        ["address", "host", "localaddress", "localport", "rdomain"].contains(&&*word.to_lowercase())
+    };
+    let mut matches = configuration.lines().filter_map(directive).filter(|it| it.0 == "match");
+    effective.lines().filter_map(directive).any(|it| it.0 == KEYS && it.1 == ["no"])
+        && !matches.any(|it| it.1.iter().any(is_origin))
 }
 
 impl Settings {
@@ -140,6 +156,9 @@ impl Sshd {
             }
         }
         let effective = Settings::parse(self.0.borrow().get(name).map_or(&text, |it| &it.1), row);
+        if self.0.borrow().get(name).is_some_and(|it| refuses_keys(&text, &it.1)) {
+            return Settings { login: Login::Disabled, ..effective };
+        }
         // A `Match` may let root in from other addresses.
         Settings { login: effective.login.max(Settings::parse(&text, row).login), ..effective }
     }
