@@ -14,7 +14,11 @@ mod sshd;
 mod subordinate;
 mod users;
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::manifest::Type;
@@ -81,6 +85,25 @@ fn former_ids(directory: &Path, extension: &str) -> Vec<i64> {
     let paths = directory.read_dir().into_iter().flatten().flatten().map(|it| it.path());
     let markers = paths.filter(|it| it.extension().is_some_and(|it| it == extension));
     markers.flat_map(config_file::text).flat_map(|it| it.parse()).collect()
+}
+
+/// The file with the id of a removed group. `data` is the directory of either module.
+fn gid_marker(data: &Path, group: &str) -> PathBuf {
+    data.with_file_name("userGroups").join(format!("{group}.gid"))
+}
+
+/// The id that the files of a returning account have, unless another account has or declares it.
+/// `key` is `uid` or `gid`.
+fn former_id(account: &Instance, marker: &Path, key: &str) -> Result<Option<String>> {
+    let (all, top) = if key == "uid" {
+        (table("/etc/passwd", 7)?, "/users/")
+    } else {
+        (table("/etc/group", 4)?, "/userGroups/")
+    };
+    let (id, mut declared) = (config_file::text(marker)?, account.node.cfg.below(top));
+    let is_taken = all.values().any(|it| it[2] == id)
+        || declared.any(|it| it.0.rsplit('/').next() == Some(key) && it.1.to_string() == id);
+    Ok((!id.is_empty() && !is_taken && account.value(key).is_none()).then_some(id))
 }
 
 /// Narrows the range from which a new account gets its ids, so that it takes none that is

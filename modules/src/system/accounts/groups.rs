@@ -13,7 +13,9 @@ use kraken_engine::model::{
 };
 use nix::unistd::{Group, User};
 
-use super::{ID, check_not_root, free_ranges, look_up, obstacles, remote, run, table};
+use super::{
+    ID, check_not_root, former_id, free_ranges, gid_marker, look_up, obstacles, remote, run, table,
+};
 use crate::{
     runtime::tool,
     system::{config_file, observe_alone, validate, values},
@@ -70,14 +72,17 @@ impl Resource for UserGroups {
                 } else {
                     &["groupadd"]
                 };
-                run(command, &[gid, free_ranges(group, &self.0)?].concat(), &group.name).await
+                let former = former_id(group, &gid_marker(&self.0, &group.name), "gid")?;
+                let former = Vec::from_iter(former.map(|it| ("--gid", it)));
+                run(command, &[gid, former, free_ranges(group, &self.0)?].concat(), &group.name)
+                    .await
             }
             (Some(row), true) if gid.iter().any(|it| it.1 != row[2]) => {
                 run(&["groupmod"], &gid, &group.name).await
             }
             (Some(row), false) => {
                 check_not_root(row)?;
-                config_file::write(self.0.join(format!("{}.gid", group.name)), Some(&row[2]))?;
+                config_file::write(gid_marker(&self.0, &group.name), Some(&row[2]))?;
                 run(&["groupdel"], &[], &group.name).await
             }
             _ => Ok(()),
@@ -116,6 +121,18 @@ impl Resource for UserGroups {
         }
         Ok(())
     }
+}
+
+/// Gives the group of a user's name its earlier id. Returns a warning if another group has that.
+pub(super) async fn restore_gid(name: &str, gid: &str) -> Result<Option<String>> {
+    let groups = table("/etc/group", 4)?;
+    if groups.get(name).is_none_or(|it| it[2] == gid) {
+        return Ok(None);
+    }
+    if let Some(other) = groups.values().find(|it| it[2] == gid) {
+        return Ok(Some(format!("the group {name} has a new id, because {} has {gid}", other[0])));
+    }
+    run(&["groupmod"], &[("--gid", gid.to_owned())], name).await.map(|()| None)
 }
 
 /// Whether the node has yet to take a user out of a group. `key` is the user's setting for that.

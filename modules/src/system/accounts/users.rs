@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     Argument, ID, Table, check_not_root,
     creation::Creation,
-    free_ranges,
+    former_id, free_ranges, gid_marker,
+    groups::restore_gid,
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up, obstacles,
     owners::{Ids, Owners},
@@ -242,10 +243,14 @@ impl Users {
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
         config_file::write(self.group_marker(user), (has_group && user.is_enforced).then_some(""))?;
-        if user.text("group").is_none() && has_group {
-            arguments.push(("--gid", user.name.clone()));
+        if user.text("group").is_none() {
+            let former = former_id(user, &gid_marker(&self.locks.0, &user.name), "gid")?;
+            if let Some(gid) = former.clone().filter(|_| !has_group) {
+                run(&["groupadd"], &[("--gid", gid)], &user.name).await?;
+            }
+            arguments.extend((has_group || former.is_some()).then(|| ("--gid", user.name.clone())));
         }
-        arguments.extend(self.former_uid(user)?.map(|it| ("--uid", it)));
+        arguments.extend(former_id(user, &self.uid_marker(user), "uid")?.map(|it| ("--uid", it)));
         let ranges = self.marker(user, subordinate::EXTENSION);
         arguments.extend(subordinate::arguments(&ranges, &user.name));
         // No password matches `*`. With the default `!`, sshd without PAM refuses keys too.
@@ -265,6 +270,13 @@ impl Users {
                 .and(Err(why));
         }
         self.finish_creation(user).await
+    }
+
+    async fn warn(&self, user: &Instance, warnings: impl IntoIterator<Item = String>) {
+        let Some(reporter) = &self.reporter else { return };
+        for warning in warnings {
+            reporter.event(user.node.uid, warning).await;
+        }
     }
 
     fn creation(&self, user: &Instance) -> Creation {
@@ -291,18 +303,6 @@ impl Users {
         self.marker(user, "uid")
     }
 
-    /// The id that the files of a returning user have, unless another user has or declares it.
-    fn former_uid(&self, user: &Instance) -> Result<Option<String>> {
-        let uid = config_file::text(self.uid_marker(user))?;
-        let is_taken = table("/etc/passwd", 7)?.values().any(|it| it[2] == uid)
-            || user
-                .node
-                .cfg
-                .below("/users/")
-                .any(|it| it.0.ends_with("/uid") && it.1.to_string() == uid);
-        Ok((!uid.is_empty() && !is_taken && user.value("uid").is_none()).then_some(uid))
-    }
-
     async fn remove(&self, user: &Instance, row: &[String]) -> Result {
         config_file::write(self.uid_marker(user), Some(&row[2]))?;
         self.creation(user).end()?;
@@ -310,6 +310,9 @@ impl Users {
         let group = || table("/etc/group", 4).map(|mut it| it.remove(&user.name));
         let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
         let kept = group()?.filter(|_| is_declared || self.group_marker(user).exists());
+        if group()?.is_some_and(|it| it[2] == row[3]) {
+            config_file::write(gid_marker(&self.locks.0, &user.name), Some(&row[3]))?;
+        }
         let mut command = vec!["userdel"];
         if user.flag("removeHome") == Some(true) {
             check_own_home(&user.name, &row[5])?;
@@ -471,6 +474,8 @@ impl Resource for Users {
                     run(&["groupadd"], &[("--gid", gid)], &user.name).await?;
                 }
                 self.create(user, "--no-create-home").await?;
+            } else if user.text("group") == Some(&user.name) {
+                self.warn(user, restore_gid(&user.name, &gid).await?).await;
             }
             shadow::restore(&row).await?;
             shadow::make_administrator(&user.name, &administered).await?;
@@ -479,11 +484,7 @@ impl Resource for Users {
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
         let files = saved.get(KEYS).or_else(|| saved.get(EXCLUSIVE));
         if let Some((row, files)) = row_of(user)?.zip(files) {
-            for warning in self.keys.restore(&row, files).await? {
-                if let Some(reporter) = &self.reporter {
-                    reporter.event(user.node.uid, warning).await;
-                }
-            }
+            self.warn(user, self.keys.restore(&row, files).await?).await;
         }
         if user.is_present {
             return changed;
