@@ -3,6 +3,7 @@
 
 mod fstab;
 mod options;
+mod origin;
 
 use std::{
     cell::RefCell,
@@ -23,7 +24,7 @@ use kraken_actors::module::{
 use kraken_engine::model::resource;
 use rustix::fs::{major, minor};
 
-use self::fstab::Entry;
+use self::{fstab::Entry, origin::is_hidden};
 use super::{config_file, validate, values};
 use crate::runtime::{
     mounts::{
@@ -68,20 +69,6 @@ async fn probe<T: Send + 'static>(
     Ok(Mounts::of_process()
         .run(&[Touched::Target(Path::new(path))], PROBE_TIMEOUT, move || work(&own))
         .await?)
-}
-
-/// Whether a later mount lies over a directory above this one.
-fn is_hidden(mount: &Mount, all: &[Mount]) -> bool {
-    let parent = |it: &&Mount| all.iter().find(|other| other.id == it.parent && other.id != it.id);
-    std::iter::successors(Some(mount), parent).take(all.len()).any(|it| {
-        let is_over = |other: &Mount| other.point != it.point && it.point.starts_with(&other.point);
-        all.iter().any(|other| {
-            other.parent == it.parent
-                && other.id != it.parent
-                && other.point.parent().is_some()
-                && is_over(other)
-        })
-    })
 }
 
 /// What is mounted at a path. A mount point itself is not touched, because it may hang.
@@ -397,20 +384,22 @@ impl Resource for MountPoints {
     async fn observe(&self, point: &Instance) -> Result<Actual> {
         let path = &*mount_point(point).await?;
         let (mount, listed) = (mounted(path).await?, fstab::find(&table()?, path));
+        if point.is_present && point.text("device").is_none() {
+            // The original was a bind mount that nothing leads to.
+            let why = "its source is no longer mounted".to_owned();
+            return Ok(Actual::new(mount.is_some(), Values::new()).needed(Some(why)));
+        }
         let mut drift = Vec::from_iter(consequence(point, path, mount.as_ref()).await);
         drift.extend(stacked(point, mount.as_ref()));
         let mut remark = None;
         if listed.is_some() != point.is_present && mount.is_some() == point.is_present {
             drift.push(format!("it is {}in {FSTAB}", if listed.is_some() { "" } else { "not " }));
         }
-        let mut found = listed.clone().or_else(|| {
-            let mount = mount.as_ref().filter(|it| it.root == "/")?;
-            Some(Entry {
-                device: mount.source.clone(),
-                fs_type: mount.fs_type.clone(),
-                options: options::reported(mount),
-            })
-        });
+        let mut found =
+            listed.clone().or_else(|| origin::entry(mount.as_ref()?, &mounts::current().ok()?));
+        if mount.is_some() && found.is_none() && !point.is_present {
+            drift.push("its source is no longer mounted, so no undo brings it back".to_owned());
+        }
         if let Some(mount) = mount.as_ref().filter(|_| point.is_present) {
             probe(path, |path| rustix::fs::statvfs(path).map(drop))
                 .await?
