@@ -62,6 +62,8 @@ struct Listing {
 const REMOVED_WITH: &str = "removedWith";
 /// The saved state of a package that was half installed. An undo need not complete it.
 const INCOMPLETE: &str = "incomplete";
+/// What apt says until dpkg has run again after a crash.
+const INTERRUPTED: &str = "dpkg was interrupted";
 
 #[derive(Default)]
 pub(super) struct Packages {
@@ -159,7 +161,15 @@ async fn dnf_install(words: &[&str], packages: &[&Instance]) -> Result {
 async fn remove(packages: &[&Instance]) -> Result {
     let names: Vec<&str> = packages.iter().map(|it| name(it)).collect();
     if uses_apt() {
-        return apt(&[&["remove"], &names[..]].concat(), packages).await;
+        let command = [&["remove"], &names[..]].concat();
+        return match apt(&command, packages).await {
+            Err(error) if error.to_string().contains(INTERRUPTED) => {
+                // This completes dpkg's journal without the script that may have hung.
+                transaction(&[&["dpkg", "--triggers-only", "--pending"]]).await?;
+                apt(&command, packages).await
+            }
+            result => result,
+        };
     }
     // It fails if another package needs one of these, which dnf would remove too.
     transaction(&[&["rpm", "--erase", "--test", "--allmatches"], &names]).await?;
@@ -266,7 +276,7 @@ impl Packages {
 
     async fn install(&self, packages: &[&Instance]) -> Result {
         let Err(error) = self.try_install(packages).await else { return Ok(()) };
-        let remedy = if error.to_string().contains("dpkg was interrupted") {
+        let remedy = if error.to_string().contains(INTERRUPTED) {
             transaction(&[&["dpkg", "--force-confold", "--configure", "--pending"]]).await
         } else if self.refreshed.get().is_none_or(|at| at.elapsed() > REFRESH_INTERVAL) {
             self.refreshed.set(Some(Instant::now()));
