@@ -4,6 +4,7 @@ mod boot;
 mod bystanders;
 mod health;
 mod links;
+mod overrides;
 mod record;
 mod systemd;
 
@@ -200,7 +201,7 @@ impl Units {
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
-        actual.drift.extend(contradiction(desired, unit));
+        actual.drift.extend(contradiction(desired, unit).or(overrides::drift(unit, &declared)));
         if desired.is_present && exists && actual.drift.is_empty() {
             actual.drift.extend(too_young(desired, unit).or(failed_check(desired).await));
         }
