@@ -6,7 +6,7 @@ use kraken_engine::model::value::Value;
 
 use super::{Core, is_undone};
 use crate::module::resource::{
-    Actual, Instance, Values,
+    Actual, Instance, Saved, Values,
     comparison::is_same,
     ledger::{Revert, STATE},
 };
@@ -51,7 +51,30 @@ impl Core {
         is_undone(target) && self.ledger.existed(&target.identity).is_none()
     }
 
-    /// The settings that are no longer as Kraken left them.
+    /// Whether the module has saved a setting itself.
+    fn has_saved(&self, revert: &Revert, key: &str) -> bool {
+        let number = revert.versions.get(key).copied().or(revert.base());
+        let version = number.and_then(|it| self.ledger.load(&revert.identity, it).ok());
+        let saved = version.and_then(|it| serde_json::from_slice::<Saved>(&it.data).ok());
+        saved.is_some_and(|it| it.contains_key(key))
+    }
+
+    /// Says so if a restored thing still has settings that its original did not have.
+    pub(super) fn leftovers(&self, revert: &Revert, of: &Instance, now: &Actual) -> Option<String> {
+        let is_left = |(key, number): &(&String, &_)| {
+            let original = self.ledger.load(&revert.identity, **number);
+            of.value(key).is_none()
+                && now.settings.as_ref().is_some_and(|it| it.contains_key(*key))
+                && original.is_ok_and(|it| it.exists && !it.settings.contains_key(*key))
+        };
+        let keys: Vec<&str> = revert.versions.iter().filter(is_left).map(|it| &**it.0).collect();
+        (now.exists && !keys.is_empty()).then(|| {
+            format!("{} keeps {}, which its type has not unset", revert.identity, keys.join(", "))
+        })
+    }
+
+    /// The settings that are no longer as Kraken left them. A module merges the lists that it saves
+    /// itself, such as SSH keys, whose file may be hidden by a mount.
     pub(super) async fn changed_by_others(
         &self,
         target: &Instance,
@@ -66,6 +89,7 @@ impl Core {
                 .setting_at(key)
                 .is_some_and(|it| !it.irreversible && !it.parameter && !it.identity)
         });
+        left.retain(|key, value| !matches!(value, Value::List(_)) || !self.has_saved(revert, key));
         let values = target.values.clone().into_iter().chain(left.clone()).collect();
         let now = self
             .observe_one(&Instance { is_present: true, ..target.clone() }.with(values)?)

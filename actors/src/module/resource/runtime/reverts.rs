@@ -129,12 +129,19 @@ impl Core {
             self.reporter.event(of.node.uid, warning).await;
             return Ok(());
         }
+        let report_leftovers = async |now: &Actual| {
+            if let Some(warning) = self.leftovers(revert, &instance, now) {
+                self.reporter.event(of.node.uid, warning).await;
+            }
+        };
         if saved.is_empty() && self.compare(&instance, &Ok(actual.clone())).is_equal() {
+            report_leftovers(&actual).await;
             return Ok(());
         }
         // What a failed attempt has brought back is nobody else's.
         self.ledger.note_removed(&revert.identity, false)?;
         let mut after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
+        report_leftovers(&after).await;
         // What the module has saved itself, it may have merged with later changes by others.
         let own = instance.values.clone().into_iter().filter(|it| saved.contains_key(&it.0));
         after.settings.get_or_insert_default().extend(own);
@@ -150,11 +157,8 @@ impl Core {
     /// Reads what a revert leads to. `of` is the tombstone, or the instance that stays.
     pub(super) async fn target(&self, of: &Instance, revert: &Revert) -> Result<Target, String> {
         let load = |number| {
-            let version = self.ledger.load(&revert.identity, number)?;
-            Ok::<_, String>((
-                serde_json::from_slice::<Saved>(&version.data).unwrap_or_default(),
-                version,
-            ))
+            let version = self.ledger.load(&revert.identity, number);
+            version.map(|it| (serde_json::from_slice::<Saved>(&it.data).unwrap_or_default(), it))
         };
         let (mut saved, base) = revert.base().map(load).transpose()?.unwrap_or_default();
         let mut instance = Instance {
