@@ -1,11 +1,12 @@
 //! Which resources wait for which, and which are restarted after a change of another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use petgraph::{algo::kosaraju_scc, graph::DiGraph};
 
 use super::{
-    NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving, resolve, split,
+    FILE_CONTENTS, NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving,
+    resolve, split,
 };
 use crate::model::{schema::Schema, state::State};
 
@@ -130,6 +131,18 @@ fn is_absent(schema: &Schema, cfg: &State, prefix: &str) -> bool {
     schema.resource_type(prefix).is_some_and(|it| it.is_absent(cfg, prefix))
 }
 
+/// Whether an edge leads from a directory, or a file without content, to an owner that has a home.
+/// The owner may fail until that has its mode, as sshd ignores the keys in a writable home.
+fn may_repair_home(schema: &Schema, cfg: &State, (later, earlier, cause): &Edge) -> bool {
+    let has_content =
+        |key: &&str| *key != "directory" && cfg.get(&[later, *key].concat()).is_some();
+    *cause == Cause::Name
+        && later.starts_with("/files/")
+        && !FILE_CONTENTS.iter().any(has_content)
+        && (schema.resource_type(earlier))
+            .is_some_and(|it| it.settings.values().any(|it| it.usual_parent.is_some()))
+}
+
 /// The order of a node's resources, which has no cycle. A leaving resource that `is_adopted` is
 /// restored and not removed.
 pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) -> Order {
@@ -142,8 +155,15 @@ pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) ->
                 || one.settings.values().any(|it| it.refers_to.contains(&other.name))
         })
     };
-    let mut all = Order::new();
-    for (later, earlier, cause) in references(schema, cfg).into_iter().chain(nesting(schema, cfg)) {
+    let (mut all, references) = (Order::new(), references(schema, cfg));
+    let repairs: BTreeSet<(String, String)> = (references.iter())
+        .filter(|it| may_repair_home(schema, cfg, it))
+        .map(|it| (it.0.clone(), it.1.clone()))
+        .collect();
+    for (later, earlier, cause) in references.into_iter().chain(nesting(schema, cfg)) {
+        let is_repair = cause <= Cause::Name
+            && !repairs.is_empty()
+            && repairs.contains(&(later.clone(), earlier.clone()));
         let leaves = is_leaving(cfg, &later);
         let is_written = cause == Cause::After && !leaves;
         let (resource, on, is_soft) = match (goes(&later), goes(&earlier)) {
@@ -153,7 +173,7 @@ pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) ->
             (true, true) => (earlier, later, true),
             (true, false) if leaves || matches!(cause, Cause::Name | Cause::Watch) => continue,
             (false, true) if cause <= Cause::Name => continue,
-            _ => (later, earlier, leaves),
+            _ => (later, earlier, leaves || is_repair),
         };
         all.entry(resource).or_default().push(Wait { on, is_soft, cause });
     }
