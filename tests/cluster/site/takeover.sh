@@ -485,7 +485,7 @@ unit_links() {
   undo_to "$before"
   inventory | diff original -
   cp n1/opt/linked.service n1/etc/systemd/system/fleeting.service
-  on n1 systemctl enable --runtime fleeting
+  on n1 systemctl enable --now --runtime fleeting
   says 'enabled until the next boot' kraken set n1 units/fleeting/{state=RUN,enabled=false} --plan
   have links 'units: {fleeting: {enabled: false}}'
   says '=disabled' on n1 systemctl show fleeting --property UnitFileState
@@ -790,6 +790,88 @@ difficult_undos() {
   late_undos
   former_resources
   hanging_start
+}
+
+# Things that are removed, and come back in another form.
+second_lives() {
+  local before ids
+  on n1 sh -ec 'mkdir -p /opt/kinds/folder /source /bound; echo 1 >/opt/kinds/file; echo here >/source/f; mount --bind /source /bound
+    groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; mkfifo /opt/pipe'
+  before=$(revision) ids=$(on n1 id carol)
+  says 'an undo does not bring it back' kraken set n1 files/pipe/{path=/opt/pipe,state=ABSENT} --plan
+  have lives 'files: {a: {path: /opt/kinds/file, state: ABSENT}, b: {path: /opt/kinds/folder, directory: true, state: ABSENT}},
+    users: {carol: {state: ABSENT}}, userGroups: {project: {state: ABSENT}}, mounts: {b: {path: /bound, state: ABSENT}}'
+  [[ ! -e n1/opt/kinds/file ]] && not on n1 test -e /bound/f
+  have lives 'files: {a: {path: /opt/kinds/file, directory: true}, b: {path: /opt/kinds/folder, link: file}},
+    users: {carol: {}}, userGroups: {project: {}}'
+  [[ $(on n1 id carol) = "$ids" ]]
+  says :2500: on n1 getent group project
+  undo_to "$before"
+  [[ $(<n1/opt/kinds/file) = 1 && -d n1/opt/kinds/folder && ! -L n1/opt/kinds/folder ]]
+  says here on n1 cat /bound/f
+
+  have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
+  have lives 'mounts: {h: {path: /home/carol, device: tmpfs, type: tmpfs}}'
+  undo_to "$before"
+  not grep -r ssh-ed25519 n1/home/carol
+
+  have lives 'users: {carol: {state: ABSENT}}'
+  on n1 groupadd --gid "$(stat -c %g n1/home/carol)" other
+  have lives 'users: {carol: {}}'
+  on n1 groupdel other
+  undo_to "$before"
+  [[ $(on n1 id carol) = "$ids" ]]
+
+  on n1 sh -ec 'mount --mkdir -t tmpfs gone /gone; mkdir /gone/d; mount --mkdir --bind /gone/d /orphan; umount /gone'
+  says 'no undo brings it back' kraken set n1 mounts/o/{path=/orphan,state=ABSENT} --plan
+  have lives 'mounts: {o: {path: /orphan, state: ABSENT}}'
+  undo_to "$before"
+  says '/orphan is not restored' kraken events n1
+
+  on n1 chmod 777 /home/carol
+  have lives "users: {carol: {authorizedKeys: [$(key new)]}}, files: {h: {path: /home/carol, directory: true, owner: carol, mode: '0700'}}"
+  logs_in new 22 carol
+  undo_to "$before"
+  on n1 mkdir -m 777 /opt/open
+  have lives 'files: {o: {path: /opt/open, directory: true, state: ABSENT}}'
+  have lives 'files: {o: {path: /opt/open, content: x, mode: "0600"}}'
+  undo_to "$before"
+  [[ -d n1/opt/open ]]
+
+  printf 'Match User carol\nPubkeyAuthentication no\n' >n1/etc/ssh/sshd_config.d/zz.conf
+  says 'PubkeyAuthentication no' kraken set n1 "users/carol/authorizedKeys=[\"$(<n1/root/new.pub)\"]" --plan
+  rm n1/etc/ssh/sshd_config.d/zz.conf
+  printf '[Service]\nExecStart=sleep infinity\n' >n1/etc/systemd/system/edited.service
+  printf '[Service]\nEnvironment=B=hand\n' | install -Dm644 /dev/stdin n1/etc/systemd/system/edited.service.d/override.conf
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nEnvironment=B=ours"}}}'
+  soon says 'override.conf overrides Environment=B' kraken why n1
+  undo_to "$before"
+}
+
+# The agent dies while a script of a package runs, and the installation is undone.
+interrupted_package() {
+  local before
+  on n1 sh -ec 'mkdir -p /slow/hangs/DEBIAN; cd /slow
+    printf "Package: hangs\nVersion: 1\nArchitecture: all\nMaintainer: root\nDescription: Hangs.\n" >hangs/DEBIAN/control
+    printf "#!/bin/sh\ntouch /slow/begun; exec sleep 600\n" >hangs/DEBIAN/postinst; chmod +x hangs/DEBIAN/postinst
+    dpkg-deb --build hangs; { cat hangs/DEBIAN/control; echo Filename: ./hangs.deb; stat -c "Size: %s" hangs.deb
+      echo "SHA256: $(sha256sum <hangs.deb | cut -c-64)"; } >Packages
+    echo "deb [trusted=yes] file:/slow ./" >/etc/apt/sources.list.d/slow.list; apt-get -qq update'
+  before=$(revision)
+  want hangs 'packages: {hangs: {}}'
+  soon test -e n1/slow/begun
+  on n1 sh -c 'systemctl kill --signal STOP kraken-agent'
+  kraken rollback "$before" --all
+  printf '#!/bin/sh\nexit 1\n' >n1/var/lib/dpkg/info/hangs.postinst
+  on n1 systemctl kill --signal KILL kraken-agent
+  converged n1
+  not says 'half-configured' on n1 dpkg-query --status hangs
+}
+
+returning_things() {
+  set_up_by_hand
+  second_lives
+  interrupted_package
 }
 
 unusual_server() {
