@@ -74,6 +74,8 @@ struct Slot {
     folder: Folder,
     secrets: Secrets,
     desired: Mutex<DesiredSpec>,
+    /// Fires when `desired` changes or is removed, and ends a check of the earlier one.
+    outdated: Mutex<CancellationToken>,
     /// The node, whose files say which secrets the output may contain.
     node: Mutex<Arc<ObjectView>>,
     /// A look at it waits or runs: another would find no more.
@@ -191,9 +193,11 @@ impl Runner {
         };
         let Ok(mut known) = slot.known.try_lock() else { return };
         for _ in 0..CHANGES_MAX {
+            let outdated = lock(&slot.outdated).clone();
             let desired = slot.desired();
             tokio::select! {
                 () = check(slot, &desired, &mut known) => {}
+                () = outdated.cancelled() => {}
                 () = self.ending.cancelled() => return,
             }
             self.report(slot, uid, &desired, &mut known).await;
@@ -210,6 +214,7 @@ impl Runner {
         gone.extend(lock(&self.slots).keys().cloned());
         for name in gone.difference(asked) {
             let slot = lock(&self.slots).get(name).cloned();
+            slot.as_deref().inspect(|it| it.outdate());
             // What still runs reports when it ends, and is forgotten with the look after.
             let Ok(_known) = slot.as_ref().map(|slot| slot.known.try_lock()).transpose() else {
                 continue;
@@ -312,7 +317,10 @@ impl Runner {
         let desired = reader.read(&object.cfg);
         let mut slots = lock(&self.slots);
         if let Some(slot) = slots.get(name.as_str()) {
-            *lock(&slot.desired) = desired;
+            let earlier = std::mem::replace(&mut *lock(&slot.desired), desired.clone());
+            if earlier != desired {
+                slot.outdate();
+            }
             *lock(&slot.node) = object.clone();
             return slot.clone();
         }
@@ -329,6 +337,7 @@ impl Runner {
             folder,
             secrets: self.reporter.secrets().clone(),
             desired: Mutex::new(desired),
+            outdated: Mutex::default(),
             node: Mutex::new(object.clone()),
             is_looked_at: AtomicBool::new(false),
             known: tokio::sync::Mutex::new(known),
@@ -349,6 +358,10 @@ impl ExecState {
 impl Slot {
     fn desired(&self) -> DesiredSpec {
         lock(&self.desired).clone()
+    }
+
+    fn outdate(&self) {
+        std::mem::take(&mut *lock(&self.outdated)).cancel();
     }
 }
 

@@ -207,6 +207,18 @@ fn with_a_check_drift_is_seen_and_done_again() {
 }
 
 #[test]
+fn a_check_that_hangs_is_ended_by_a_new_version() {
+    run(async {
+        let mut world = World::new(Some("echo $$ >pid; exec sleep 600"), "true").await;
+        // The poll gives up waiting, and the check goes on.
+        world.look().await;
+        world.set("check", script("true"));
+        world.look().await;
+        until_dead(&world.text("pid")).await;
+    });
+}
+
+#[test]
 fn what_a_check_finds_done_is_not_applied() {
     run(async {
         let mut world = World::new(Some("true"), "touch made").await;
