@@ -4,7 +4,8 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, BufRead as _, ErrorKind, IsTerminal, Write},
+    fs::File,
+    io::{self, BufRead, BufReader, ErrorKind, IsTerminal, Write},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -17,7 +18,7 @@ use super::{
     printable::{guarded, message, printable},
     risk::{Answer, Risk},
 };
-use nix::unistd::{getpgrp, getpid};
+use nix::unistd::{getpgid, getpgrp, getpid, getppid, tcgetpgrp};
 
 use crate::exit::Failure;
 
@@ -84,24 +85,30 @@ impl Console {
     /// Asks a person, and waits for the answer: a line without its end, nothing where there is
     /// nobody to ask.
     pub(crate) fn ask(&self, question: &str) -> Option<String> {
-        if !io::stdin().is_terminal() {
-            return None;
-        }
+        io::stdin().is_terminal().then(|| self.read_answer(question, io::stdin().lock()))?
+    }
+
+    fn read_answer(&self, question: &str, mut input: impl BufRead) -> Option<String> {
         {
             let mut inner = self.inner();
             drop(write!(inner.notes, "{question} "));
             drop(inner.notes.flush());
         }
         let mut answer = String::new();
-        let read = io::stdin().lock().read_line(&mut answer).ok()?;
+        let read = input.read_line(&mut answer).ok()?;
         (read > 0).then(|| answer.trim().to_owned())
     }
 
-    /// Whether a person has typed the command at a terminal. A shell gives each such command a
-    /// process group of its own, which the commands of a script do not get.
+    /// Whether a person has typed the command at a terminal.
     #[expect(clippy::unused_self, reason = "only the console deals with the terminal")]
     pub(crate) fn is_typed(&self) -> bool {
-        io::stdin().is_terminal() && getpgrp() == getpid()
+        typed_at().is_some()
+    }
+
+    /// Asks the person who has typed the command, even if its standard input is a file or a pipe.
+    pub(crate) fn confirm_typed(&self, risk: Risk) -> Result<Answer, Failure> {
+        let ask = |it| self.read_answer(&risk.prompt(), BufReader::new(it)).unwrap_or_default();
+        risk.decide(typed_at().map(ask).as_deref())
     }
 
     /// Asks for confirmation, and fails if it is not given. Callers skip this for `--yes`.
@@ -173,6 +180,14 @@ impl Console {
         self.inner().bar.clone_from(&bar);
         Progress { console: self.clone(), bar, last: String::new() }
     }
+}
+
+/// The terminal at which a person has typed the command. A shell gives each such command line a
+/// process group of its own, which the commands of a script do not get.
+fn typed_at() -> Option<File> {
+    let (terminal, group) = (File::open("/dev/tty").ok()?, getpgrp());
+    let is_job = group == getpid() || getpgid(Some(getppid())).is_ok_and(|it| it != group);
+    (is_job && tcgetpgrp(&terminal) == Ok(group)).then_some(terminal)
 }
 
 /// How many columns and lines the terminal has to which data goes, where it says so.

@@ -26,5 +26,5 @@ pub(super) fn confirm(plan: Option<DryRun>, console: &Console) -> Result<(), Fai
         return Ok(());
     }
     console.note(effects.join("\n"));
-    console.confirm(Risk::Requested { question: "Continue?" }).map(drop)
+    console.confirm_typed(Risk::Requested { question: "Continue?" }).map(drop)
 }
