@@ -283,8 +283,15 @@ impl Shared {
         let note = match &proposal.command {
             Command::Txn(txn) => txn.note.clone(),
             Command::Packed(packed) => packed.txn.note.clone(),
-            Command::Mark | Command::Raise { .. } | Command::Pause { .. } => return,
-            Command::Secure(_) | Command::RetryRollout { .. } if changes.is_empty() => return,
+            Command::Mark | Command::Raise { .. } => return,
+            Command::Secure(_) | Command::RetryRollout { .. } | Command::Pause { .. }
+                if changes.is_empty() =>
+            {
+                return;
+            }
+            Command::Pause { is_paused, .. } => {
+                Some(format!("{} a rollout", if *is_paused { "pauses" } else { "resumes" }))
+            }
             Command::Secure(operation) => {
                 operation.written_secret().map(|it| format!("sets the secret {it}"))
             }
