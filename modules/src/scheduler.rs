@@ -34,7 +34,7 @@ use crate::{
 /// other.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// How long after a change of its Cfg a node is asked about at the shorter interval.
+/// How long after a change of its Cfg, or a resume, a node is asked about at the shorter interval.
 const WATCH_TIME: Duration = Duration::from_secs(30);
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long a resume waits for the controller to reach the node, and how often it asks meanwhile.
@@ -55,7 +55,7 @@ struct Inner {
     contact_file: PathBuf,
     /// When the node was last found active, and with which settings.
     active: RefCell<Option<(Instant, State)>>,
-    /// Its Cfg, and when it got that, unless it had it at the first poll.
+    /// Its Cfg, and when it got that or was resumed, if that was after the first poll.
     changed: RefCell<Option<(State, Option<Instant>)>>,
     /// Whether the agent had no steps of its own left at the last poll.
     is_settled: watch::Sender<bool>,
@@ -158,7 +158,10 @@ impl Handler<Mutate> for Scheduler {
                 if ask.mutation.as_str() == "Drain" {
                     inner.drain(&ask.object).await
                 } else {
-                    inner.resume(&ask.object).await
+                    let resumed = inner.resume(&ask.object).await;
+                    // A bake begins now, also after a reboot or long after the change of Cfg.
+                    inner.changed.replace(Some((ask.object.cfg.clone(), Some(Instant::now()))));
+                    resumed
                 }
             };
             ask.cancel
