@@ -109,6 +109,10 @@ impl Store {
         let name = operation.written_secret().or(deleted);
         if let Some(name) = name.filter(|_| self.stages_any_inputs()) {
             let replaced = self.security.secrets.get(name).cloned();
+            // A version that was undone must not pass for the last one of a deleted secret.
+            if let Some(last) = deleted.and(replaced.as_ref()).map(|it| it.version) {
+                next.retain_other_versions(|other, version| other != name || version <= last);
+            }
             next.other_versions.extend(replaced.map(|it| ((name.clone(), it.version), it)));
         }
         self.security = Arc::new(next);
