@@ -11,10 +11,8 @@ use std::{
 
 use kraken_engine::{
     model::{
-        dsc::Dsc,
         id::{Name, Revision},
         reach::{ReachError, Response},
-        status::{PhaseName, Status},
         template::NodeEntry,
         time::{Millis, whole_ms},
     },
@@ -78,12 +76,6 @@ fn digest(value: &impl Hash) -> u64 {
 
 fn unavailable(why: impl ToString) -> ReachError {
     ReachError::Unavailable(why.to_string())
-}
-
-/// Whether a node has reported since this member began, so that it may really have no address.
-fn has_reported(dsc: &Dsc) -> bool {
-    dsc.section("/host/").next().is_some()
-        || Status::of(dsc).is_some_and(|it| it.phase == PhaseName::Converged)
 }
 
 impl Inventory {
@@ -201,10 +193,7 @@ impl Inventory {
             for node in fleet.objects().filter(|it| it.key.is_node() && !it.deleting) {
                 let dsc = fleet.seen(node.uid);
                 let entry = NodeEntry::of(node, dsc);
-                if entry.addresses.is_empty()
-                    && is_older(&entry.name)
-                    && !dsc.is_some_and(has_reported)
-                {
+                if entry.may_lack_addresses(dsc) && is_older(&entry.name) {
                     unknown.push(entry.clone());
                 }
                 nodes.push(entry);

@@ -18,6 +18,7 @@ use crate::model::{
     schema::Schema,
     security::Pin,
     state::State,
+    status::{PhaseName, Status},
     value::Value,
 };
 
@@ -56,6 +57,15 @@ impl NodeEntry {
             self.addresses.extend(valid.take(16).map(str::to_owned));
         }
         self
+    }
+
+    /// Whether it lacks addresses that its node may have reported to an earlier member.
+    pub fn may_lack_addresses(&self, dsc: Option<&Dsc>) -> bool {
+        let has_reported = |dsc: &Dsc| {
+            dsc.section("/host/").next().is_some()
+                || Status::of(dsc).is_some_and(|it| it.phase == PhaseName::Converged)
+        };
+        self.addresses.is_empty() && !dsc.is_some_and(has_reported)
     }
 }
 
