@@ -243,7 +243,11 @@ impl Decider {
             standing = Standing::Failed;
         }
         let is_rejected = self.gate.is_rejected(subject.object, subject.dsc);
-        let fails = fails || is_rejected && standing == Standing::Settled && self.gate.counts(uid);
+        let is_settled = standing == Standing::Settled && self.gate.counts(uid);
+        // After its disruptive steps, the first failure of any other step ends its bake.
+        let has_relapsed = (is_settled || self.gate.has_converged(uid))
+            && own_status(subject).is_some_and(|it| it.attempts > 0);
+        let fails = fails || has_relapsed || is_rejected && is_settled;
         self.gate.leave(subject.object, standing, (flies, fails));
         let after = machine.flight().map(|flight| flight.attempt.clone());
         // Once its lease is over its goal is another.
@@ -269,12 +273,15 @@ impl Decider {
     }
 }
 
+/// What the node that hosts an object says of its present revision.
+fn own_status(subject: Subject<'_>) -> Option<Status> {
+    Status::of_lane(subject.dsc, Lane::Itself).filter(|it| it.revision >= subject.object.revision)
+}
+
 /// Whether the node that hosts an object has failed with it: somebody must act, or it has tried in
 /// vain so often that more than luck is missing, and goes on trying.
 fn is_failing(subject: Subject<'_>) -> bool {
-    let said = Status::of_lane(subject.dsc, Lane::Itself);
-    let said = said.filter(|said| said.revision >= subject.object.revision);
-    said.is_some_and(|said| match said.phase {
+    own_status(subject).is_some_and(|said| match said.phase {
         PhaseName::Quarantined | PhaseName::Stuck => true,
         PhaseName::BackingOff | PhaseName::InFlight => {
             let kind = subject.catalog.kind(&subject.object.key.kind);

@@ -99,7 +99,7 @@ pub struct Gate {
     /// Decisions that were asked for, by policy: which revision it had then, and when.
     proposed: BTreeMap<Uid, (Revision, Millis)>,
     /// By policy: the base of its rollout, and the steps that this leader has given its canaries.
-    tried: BTreeMap<Uid, (Revision, BTreeSet<u64>)>,
+    tried: BTreeMap<Uid, (Revision, BTreeSet<(Uid, u64)>)>,
     decisions: Vec<Decision>,
     /// What is written, and what policies say of days, goes by the time of day.
     ahead: Ahead,
@@ -242,13 +242,21 @@ impl Gate {
         self.recent.contains_key(&uid)
     }
 
+    /// Whether an object has converged since its last intent.
+    pub(crate) fn has_converged(&self, uid: Uid) -> bool {
+        let recent = self.recent.get(&uid);
+        recent
+            .is_some_and(|it| it.claim == Claim::Released || it.standing == Some(Standing::Settled))
+    }
+
     /// An object is about to be looked at.
     pub fn enter(&mut self, object: &Object, dsc: &Dsc) {
         self.asked = false;
         let was = self.lost.is_down(object.uid);
         self.down = self.lost.note(object, dsc, &self.rules.covering(object));
         self.dirty |= was && !self.down && !self.stranded.is_empty();
-        let is_out = batch::is_out_of_service(object, dsc);
+        let is_out = batch::is_out_of_service(object, dsc)
+            && !self.recent.get(&object.uid).is_some_and(|it| it.has_left_scheduler(object));
         if is_out && !self.recent.contains_key(&object.uid) {
             self.recent
                 .insert(object.uid, Recent::expired(object.uid, self.rules.covering(object)));
@@ -290,6 +298,7 @@ impl Gate {
             if recent.standing.replace(standing) == Some(Standing::Settled) {
                 recent.claim = Claim::Released;
             }
+            recent.is_out_of_service &= !recent.has_left_scheduler(object);
             self.dirty = true;
         }
         let ails = self.down || standing == Standing::Failed;
@@ -413,7 +422,7 @@ impl Gate {
         for key in granted {
             let Some(waiter) = self.waiters.remove(&key) else { continue };
             self.ranks.remove(&key.1);
-            self.note_canary(&waiter);
+            self.note_canary(key.1, &waiter);
             let grant = Grant { module: waiter.module, under: waiter.under, used: false };
             self.granted.insert(key.1, grant);
             news.push(key.1);

@@ -10,6 +10,7 @@ use crate::{
     model::{
         batch,
         id::{AttemptId, Name, Uid},
+        object::Object,
         time::Millis,
     },
     store::policy::ledger::Cover,
@@ -55,6 +56,12 @@ impl Recent {
             is_out_of_service: false,
             claim: Claim::Released,
         }
+    }
+
+    /// Whether its node has converged on a write that takes it out of its batch scheduler. Nothing
+    /// resumes such a node, so it holds no place for being drained.
+    pub(super) fn has_left_scheduler(&self, node: &Object) -> bool {
+        self.standing == Some(Standing::Settled) && batch::is_leaving(&node.cfg)
     }
 
     /// Whether the object holds a place: its attempt is open, or it has not arrived since.

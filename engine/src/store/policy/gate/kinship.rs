@@ -55,13 +55,18 @@ impl Gate {
             .waiters_of(policy)
             .filter(|it| it.1.revision <= base && !ledger.has_begun(policy, base, it.0));
         add(&mut position.changes, own.flat_map(|it| &it.1.changes).copied());
-        let tried = self.tried.get(&policy).filter(|it| it.0 == base);
-        add(&mut position.tried, tried.into_iter().flat_map(|it| &it.1).copied());
+        let stored = self.rules.policy(policy).and_then(|it| it.position.as_ref());
+        let is_first = stored.is_some_and(|it| it.stage == 1);
+        let granted = self.tried.get(&policy).filter(|it| it.0 == base && is_first);
+        // Another object may have taken the place of one that was let through.
+        let tried = granted.into_iter().flat_map(|it| &it.1);
+        let tried = tried.filter(|it| ledger.has_begun(policy, base, it.0));
+        add(&mut position.tried, tried.map(|it| it.1));
         position
     }
 
     /// Notes the steps of an object that is let through in a first stage.
-    pub(super) fn note_canary(&mut self, waiter: &Waiter) {
+    pub(super) fn note_canary(&mut self, uid: Uid, waiter: &Waiter) {
         for policy in waiter.under.iter().filter_map(|it| self.rules.policy(it.policy)) {
             let Some(position) = policy.position.as_ref().filter(|it| it.stage == 1) else {
                 continue;
@@ -70,7 +75,7 @@ impl Gate {
             if std::mem::replace(base, position.base) != position.base {
                 tried.clear();
             }
-            tried.extend(&waiter.changes);
+            tried.extend(waiter.changes.iter().map(|it| (uid, *it)));
         }
     }
 
@@ -101,6 +106,7 @@ impl Gate {
             let known =
                 waiter.changes.iter().filter(|it| position.changes.contains(&text(**it))).count();
             let is_same = known == waiter.changes.len();
+            let is_tried = waiter.changes.is_disjoint(&untried);
             match () {
                 () if position.outcome == Some(Outcome::Undone) => {
                     if has_begun && is_known {
@@ -109,7 +115,9 @@ impl Gate {
                         Kin::Other
                     }
                 }
-                () if has_begun && (is_old || holds && (is_same || position.stage == 1)) => {
+                () if has_begun
+                    && (is_old || holds && (is_same && is_tried || position.stage == 1)) =>
+                {
                     Kin::Continued
                 }
                 // A canary that has failed gets each write at once.
@@ -117,7 +125,7 @@ impl Gate {
                 () if !has_begun && !is_old && !is_same && known > 0 => Kin::Mixed,
                 () if has_begun && holds => Kin::Interrupted,
                 () if has_begun || !is_old && !is_same => other,
-                () if !waiter.changes.is_disjoint(&untried) => other,
+                () if !is_tried => other,
                 () if is_known => Kin::Own,
                 () => Kin::Repeated,
             }
