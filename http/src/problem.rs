@@ -121,7 +121,10 @@ pub enum Problem {
         found: u64,
     },
     /// Stored objects would not fit what is declared.
-    #[error("{text}; change or delete these objects first")]
+    #[error(
+        "{text}{}",
+        if faults.is_empty() { "" } else { "; change or delete these objects first" }
+    )]
     InUse {
         /// What would not fit.
         text: String,

@@ -237,6 +237,27 @@ async fn a_good_write_is_not_blamed_after_the_bad_one_is_undone() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_operator_chooses_which_of_two_suspect_writes_is_undone() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "two_suspects").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_label_releases_no_node_that_got_it_during_a_pause() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "new_selector").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_repair_of_a_crash_loop_is_not_blamed_for_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "repaired_crash_loop").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_of_disruptive_steps_outlasts_labels_and_other_undos() -> Result<()> {
+    let more = "[modules.sim]\n".to_owned();
+    on_a_fleet(Shape { more, ..Shape::of(1, 0) }, "disruptive_steps").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn secrets_are_pushed_staged_and_undone() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "staged_secrets").await
 }
@@ -321,6 +342,11 @@ async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_key_files_unit_links_and_hidden_files_are_given_back() -> Result<()> {
     on_machines("unusual_server").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn things_that_were_removed_or_interrupted_are_restored() -> Result<()> {
+    on_machines("returning_things").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 //! machines are simple, and are judged by what they run, not by what they report.
 
 mod backup;
+mod hosts;
 mod inputs;
 mod judge;
 mod machine;
@@ -20,7 +21,7 @@ use kraken_engine::{
     explain::change::{Proposed, plan_change},
     model::{
         command::{Command, Op, Txn},
-        id::Uid,
+        id::{Revision, Uid},
         inherit,
         manifest::Manifest,
         object::Object,
@@ -29,7 +30,7 @@ use kraken_engine::{
     store::{LEVEL, policy},
 };
 
-use self::{backup::Backup, judge::Judge, machine::Machine, operator::Step};
+use self::{backup::Backup, hosts::Hosts, judge::Judge, machine::Machine, operator::Step};
 use crate::{
     chance::Chance,
     log::{Log, millis},
@@ -67,7 +68,10 @@ struct World {
     /// The answers to the leader's last questions.
     checks: BTreeMap<(Uid, Uid), Checked>,
     judge: Judge,
+    hosts: Hosts,
     backup: Option<Backup>,
+    /// The writes that have brought back earlier versions.
+    returns: BTreeSet<Revision>,
 }
 
 /// Runs the steps of a seed.
@@ -94,9 +98,19 @@ fn run(rules: Rules, steps: &[Step]) -> Result<(), String> {
 
 impl World {
     fn new(rules: Rules) -> Result<Self, String> {
-        let (log, machines, checks, judge, backup) = <_>::default();
-        let mut world =
-            Self { rules, log, now: 0, watched_since: 0, machines, checks, judge, backup };
+        let (log, machines, checks, judge, hosts, backup, returns) = <_>::default();
+        let mut world = Self {
+            rules,
+            log,
+            now: 0,
+            watched_since: 0,
+            machines,
+            checks,
+            judge,
+            hosts,
+            backup,
+            returns,
+        };
         let things =
             ResourceType::new("things").setting("version", Setting::text("What runs.").template());
         let files =
@@ -160,6 +174,7 @@ impl World {
                 machine.work(self.now, is_led.then_some((&self.log.store, node)));
             }
             self.judge.observe(&self.machines, self.rules, self.now)?;
+            self.hosts.render(&self.log.store, &self.machines)?;
             let seen =
                 self.machines.iter().map(|(uid, it)| (*uid, Arc::clone(&it.reported))).collect();
             for _ in (0..3).filter(|_| is_led) {

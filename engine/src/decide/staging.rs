@@ -11,6 +11,7 @@
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
 mod check;
+mod guard;
 mod overview;
 mod standing;
 mod survey;
@@ -20,7 +21,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 pub use self::{
     check::{Checked, DueCheck},
-    overview::{Overview, may_unguard},
+    guard::{Unguarded, may_unguard, unguarded_by},
+    overview::Overview,
     survey::{RolloutState, Survey},
     trial::Facts,
 };
@@ -233,11 +235,16 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     if !advance.steps.iter().any(Step::is_final) {
         advance.release = releases(&facts, budgets);
         let nodes = advance.release.iter().filter_map(|it| store.object(*it));
-        let is_unusable = |it: &&Arc<Object>| {
-            store.staging().is_migrated && facts.scheduler_obstacle(it).is_some()
-        };
-        advance.unusable = nodes.filter(is_unusable).map(|it| it.uid).collect();
-        advance.unusable.sort();
+        let mut nodes: Vec<_> = nodes.filter(|_| store.staging().is_migrated).collect();
+        nodes.sort_by_key(|it| it.uid);
+        for node in nodes {
+            // One that is in a crash loop may be in the middle of its next attempt.
+            let is_failing = facts
+                .status(node)
+                .is_some_and(|it| it.phase == PhaseName::InFlight || trial::is_failing(&it));
+            advance.failing.extend(is_failing.then_some(node.uid));
+            advance.unusable.extend(facts.scheduler_obstacle(node).map(|_| node.uid));
+        }
     }
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
 }

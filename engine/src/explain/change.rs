@@ -280,7 +280,7 @@ fn answer(scene: &Scene, object: &Object, planner: &mut Planner) -> Option<Answe
 /// When the policies, as they would be, let each object be disrupted. What is frozen waits for a
 /// person, and what nothing disrupts does not wait.
 fn foresee(scene: &Scene, objects: &[ObjectChange], at: Millis) -> Forecast {
-    let rules = scene.store.rules();
+    let rules = &scene.store.rules_with_stages();
     let mut jobs = Vec::new();
     let mut others_ms = 0;
     for change in objects.iter().filter(|change| change.object.frozen.is_none()) {
@@ -289,7 +289,15 @@ fn foresee(scene: &Scene, objects: &[ObjectChange], at: Millis) -> Forecast {
         match disruptive {
             Some(step) => {
                 let module = step.instance.mutation.id.module.clone();
-                jobs.push(Job::new(rules, &change.object, module, plan.cost_ms));
+                let mut job = Job::new(rules, &change.object, module, plan.cost_ms);
+                // A node that is labelled out of its policy is still held by it.
+                let is_held = change.object.cfg.get(inherit::HELD_BY).is_some();
+                if let Some(old) =
+                    change.before.as_ref().filter(|_| is_held && job.under.is_empty())
+                {
+                    job.under = rules.covering(old);
+                }
+                jobs.push(job);
             }
             None => others_ms = others_ms.max(plan.cost_ms),
         }

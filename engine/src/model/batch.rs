@@ -100,7 +100,7 @@ pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
     }
     let detail = |path| text(dsc, path).map(|it| format!(": {it}")).unwrap_or_default();
     Some(match text(dsc, STATE).filter(|_| text(dsc, CONTACT) == Some("OK")) {
-        Some(state) => format!("its scheduler has it as {state}{}", detail(REASON)),
+        Some(state) => format!("its scheduler reports it as {state}{}", detail(REASON)),
         None => format!("its scheduler does not answer{}", detail(ERROR)),
     })
 }

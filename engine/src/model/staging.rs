@@ -17,6 +17,9 @@ pub struct Advance {
     /// From feature level 4: those of them that their batch scheduler already cannot use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unusable: Vec<Uid>,
+    /// From feature level 4: those of them that are already failing, or repairing something.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing: Vec<Uid>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
     /// Below feature level 4: the new progress of rollouts, by policy.

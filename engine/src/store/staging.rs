@@ -18,17 +18,21 @@ mod removals;
 mod secrets;
 mod steer;
 mod steps;
+mod suspects;
 mod undo;
 mod urgent;
 mod write;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::change::{StagedChange, Trial};
 pub(super) use self::write::Write;
+pub(crate) use self::{
+    change::{StagedChange, Trial},
+    hold::changes_only_policies,
+};
 pub use self::{
     governor::Governor,
     history::{Ending, RECORDS_MAX, Record},
@@ -145,15 +149,18 @@ impl Staging {
         self.rollouts.retain(|policy, rollout| {
             let limits = rules.policy(*policy).map(|it| &it.limits);
             let has_steps = limits.is_some_and(|it| !it.canary.is_empty());
-            let stepping = rollout.history.open_write().filter(|_| has_steps);
+            let stepping: Vec<_> = rollout.history.open_writes().filter(|_| has_steps).collect();
             let Rollout { changes, edits, guard, history, secrets, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| {
-                stepping == Some(*write) || changes.iter().any(|it| it.write == *write)
+                stepping.contains(write) || changes.iter().any(|it| it.write == *write)
             };
             history.end_others(is_open);
             let latest = edits.keys().rfind(|it| !is_open(it)).copied();
-            edits.retain(|write, _| is_open(write) || Some(*write) == latest);
+            // The undo of a later write leaves this one to be undone.
+            let kept = edits.iter().rfind(|it| !is_open(it.0) && !it.1.is_empty()).map(|it| *it.0);
+            let kept = kept.filter(|_| latest.is_some_and(|it| !secrets.contains_key(&it)));
+            edits.retain(|write, _| is_open(write) || [latest, kept].contains(&Some(*write)));
             secrets.retain(|write, _| edits.contains_key(write));
             guard.take_if(|_| changes.is_empty());
             guard.is_some() || has_steps || limits.is_some_and(|it| it.staged.is_some())
@@ -182,9 +189,20 @@ impl Store {
         governors.iter().filter_map(within).min()
     }
 
-    /// The latest writes that a policy has rolled out, newest first.
+    /// The latest writes that a policy has rolled out or has yet to, newest first.
     pub fn rollout_history(&self, policy: Uid) -> impl Iterator<Item = &Record> {
-        self.staging.rollouts.get(&policy).into_iter().flat_map(|it| it.history.0.iter().rev())
+        let rollout = self.staging.rollouts.get(&policy).into_iter();
+        let all =
+            rollout.flat_map(|it| it.history.0.iter().chain(it.pending.iter().map(|it| &it.0)));
+        let mut all: Vec<&Record> = all.collect();
+        all.sort_by_key(|it| Reverse(it.revision));
+        all.into_iter().take(RECORDS_MAX)
+    }
+
+    /// The write whose steps a policy with the default scope rolls out, or did last.
+    pub(crate) fn stepping_record(&self, policy: Uid) -> Option<&Record> {
+        let history = &self.staging.rollouts.get(&policy)?.history;
+        history.open_record().or(history.0.last())
     }
 
     fn tidy_rollouts(&mut self) {

@@ -64,6 +64,9 @@ enum Action {
     Undo {
         #[command(flatten)]
         target: Target,
+        /// Take back this write of `kraken rollout history` instead
+        #[arg(long)]
+        revision: Option<u64>,
         /// Show the plan, and change nothing
         #[arg(long)]
         plan: bool,
@@ -106,8 +109,15 @@ impl Args {
             Action::Retry(target) => (target, "retry"),
             Action::Pause(target) => (target, "pause"),
             Action::Resume(target) => (target, "resume"),
-            Action::Undo { target, plan } => {
-                (target, if plan { "undo?dryRun=plan" } else { "undo" })
+            Action::Undo { target, revision, plan } => {
+                return undo(
+                    &target.rollout(client).await?.policy,
+                    revision,
+                    plan,
+                    client,
+                    console,
+                )
+                .await;
             }
         };
         let RolloutView { policy, state, failed, .. } = target.rollout(client).await?;
@@ -122,11 +132,27 @@ impl Args {
                 format!("policy {policy} has no failed change to retry")
             }
             "pause" | "resume" => format!("the rollout of policy {policy} is {action}d"),
-            "retry" => format!("the failed changes of policy {policy} are tried again"),
-            "undo" => super::set::report(&response.json()?),
-            _ => super::plan::told(&response.json::<DryRun>()?),
+            _ => format!("the failed changes of policy {policy} are tried again"),
         })
     }
+}
+
+async fn undo(
+    policy: &str,
+    revision: Option<u64>,
+    plans: bool,
+    client: &Client,
+    console: &Console,
+) -> Result<(), Failure> {
+    let query = [revision.map(|it| format!("revision={it}")), plans.then(|| "dryRun=plan".into())];
+    let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
+    let path = format!("/v1/rollouts/{policy}/undo?{query}");
+    let response = client.send(Call::new(Method::POST, path.trim_end_matches('?'))).await?;
+    console.print(if plans {
+        super::plan::told(&response.json::<DryRun>()?)
+    } else {
+        super::set::report(&response.json()?)
+    })
 }
 
 async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutView>, Failure> {

@@ -310,9 +310,97 @@ staged_secrets() {
   kraken rollout undo
   converged 'n[1-3]'
   all_hold six n1 n2 n3
+  kraken secret delete db
+  printf eight | kraken secret set db
+  soon all_hold eight n1
+  kraken rollout undo
+  soon all_hold six n1
 }
 
 # The nodes list those of another role.
+# The canary gets two writes together, and the earlier one fails the check.
+two_suspects() {
+  local bad
+  staged "canary: 1 2s, onFailure: revert, check: [test, '!', -e, $PWD/n1/$FILES/bad]"
+  kraken rollout pause
+  profile bad role=app 'files: {bad: {content: x}}'
+  bad=$(revision)
+  profile other role=app 'files: {other: {content: good}}'
+  kraken rollout resume
+  soon says "reverted after it failed on n1, which also had the change of revision $bad" kraken rollout status
+  says "takes back*files/other*--revision $bad" kraken rollout undo --plan
+  exits 4 'revision 1 is neither under way' kraken rollout undo --revision 1
+  says 'takes back*files/bad' kraken rollout undo --revision "$bad"
+  converged 'n[1-3]'
+  holds n3 other good
+  [[ ! -e n1/$FILES/bad ]]
+}
+
+# A label that the nodes get during a pause comes to select them, and is then mistyped.
+new_selector() {
+  staged 'canary: 1 pause'
+  app bad 'exec sleep 300'
+  soon holds n1 conf bad
+  kraken label 'n[1-3]' tier=x
+  kraken set policy/app selector=tier=x
+  kraken label 'n[2-3]' tier=typo
+  fails 'Paused*waiting: *n?2-3' kraken rollout status --wait
+  others_hold good
+}
+
+# All nodes are in a crash loop, and a write ends it.
+repaired_crash_loop() {
+  local script="grep -q bad $PWD/\${node.name}/$FILES/conf && { sleep 2; exit 1; }; exec sleep 300"
+  kraken label 'n[1-3]' role=app
+  profile app role=app "files: {conf: {content: bad, notify: [services/app]}}, services: {app: {command: sh, args: [-c, '$script']}}"
+  soon eval "[[ \$(kraken get nodes 'n[1-3]' | grep -c BackingOff) = 3 ]]"
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 3s, onFailure: revert}}'
+  kraken set profile/app node/files/conf/content=fixed
+  kraken rollout status --wait
+  others_hold fixed
+}
+
+# A policy with the default scope, on simulated machines.
+disruptive_steps() {
+  # shellcheck disable=SC2329 # soon calls it
+  are_off() { [[ $(kraken get nodes -l role=sim -o json | jq '[.. | .dsc? | objects | select(.physState == "POWER_OFF")] | length') = "$1" ]]; }
+  local second
+  kraken apply -f - <<<'{kind: node, name: "s[1-6]", labels: {role: sim}, cfg: {physState: POWER_ON}}'
+  converged 's[1-6]'
+  kraken apply -f - <<<'{kind: policy, name: sim, cfg: {selector: role=sim, canary: 1 pause}}'
+  kraken set 's[1-3]' physState=POWER_OFF
+  soon says Paused kraken rollout status
+  says 'policy sim may hold' kraken set 's[4-6]' physState=POWER_OFF
+  second=$(curl -fsS "$URL/v1/rollouts/sim/history" | jq -e '.items | select(length == 2)[0].revision')
+  soon exits 4 'would release the disruptive steps' kraken label 's[1-6]' role=typo --plan
+  exits 4 'would release' kraken set policy/sim scope=all
+  says 'this write releases' kraken delete -k policy sim --plan
+  kraken rollout undo --revision "$second"
+  converged 's[4-6]'
+  soon says Paused kraken rollout status
+  are_off 1
+  kraken rollout undo
+  converged 's[1-6]'
+  are_off 0
+  says 'Undone*Undone' kraken rollout history
+  says 'nothing to change' kraken rollout undo
+
+  kraken set 's[1-6]' physState=POWER_OFF
+  soon says Paused kraken rollout status
+  kraken rollout resume
+  soon says 'resumes a rollout' kraken history
+  converged 's[1-6]'
+  kraken set 's[1-6]' physState=POWER_ON
+  converged 's[1-6]'
+
+  kraken set 's[1-6]' physState=POWER_OFF --now
+  converged 's[1-6]'
+  are_off 6
+  kraken set 's[1-6]' physState=POWER_ON
+  converged 's[1-6]'
+  says 'pause' kraken plan -f - <<<'{kind: node, name: "s[1-6]", labels: {role: typo}, cfg: {physState: POWER_OFF}}'
+}
+
 staged_node_lists() {
   all_hold() { for node in "${@:2}"; do holds "$node" backends "$1"; done; }
   kraken apply -f - <<<'{kind: node, name: "b[1-3]", labels: {role: db}}'
@@ -338,6 +426,7 @@ staged_node_lists() {
   soon says 'Stopped*n1: reverted' kraken rollout status
   soon all_hold 'b[1-3]' n1
   all_hold 'b[1-3]' n2 n3
+  exits 4 'neither adds nor deletes a node' kraken rollout undo
   kraken set policy/app check-
   kraken rollout retry
   converged 'n[1-3]'
@@ -408,6 +497,7 @@ side_effects() {
   fails 'Continue?' typed n 'exec kraken delete -k profile app'
   echo '{kind: profile, name: app, cfg: {selector: role=app}}' >app.yaml
   fails 'Continue?' typed n 'exec kraken apply -f app.yaml'
+  fails 'Continue?' typed n 'exec kraken apply -f - <app.yaml'
   holds n1 conf good
   not says Continue typed n 'exec kraken label n1 rack=r1'
   says 'Continue?*1 object changed' typed y 'exec kraken label n1 role=typo'

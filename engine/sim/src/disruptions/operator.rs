@@ -1,10 +1,10 @@
 //! What an operator does, and what must hold at the end.
 
 use kraken_engine::{
-    decide::staging::{Overview, RolloutState},
+    decide::staging::{Overview, RolloutState, unguarded_by},
     model::{
         batch::DRIVER,
-        command::{Command, Op, Targets, Txn},
+        command::{Command, Op, Target, Targets, Txn},
         id::Name,
         inherit::PROFILE_KIND,
         manifest::NODE_KIND,
@@ -33,6 +33,10 @@ type Edit = (&'static str, &'static str);
 pub(super) enum Step {
     Wait(u64),
     Edit(Vec<Edit>),
+    /// A good image with `--now`.
+    Urgent(&'static str),
+    /// A node is labelled out of the policy and its profile for so long.
+    Relabel(&'static str, u64),
     /// The same write also deletes the policy. The next one brings it back.
     Prune(Edit),
     /// The profile `compute` selects nothing for so long.
@@ -58,7 +62,7 @@ impl Step {
             chance.pick(all).copied().unwrap_or_default()
         };
         let edit = |chance: &mut Chance| (pick(chance, &PROFILES), pick(chance, &BEHAVIOURS));
-        match chance.between(0, 22) {
+        match chance.between(0, 24) {
             0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
             7..=10 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
             11 => Self::Prune(edit(chance)),
@@ -71,6 +75,8 @@ impl Step {
             19 => Self::Retry,
             20 => Self::Undo,
             21 => Self::Flash,
+            22 => Self::Urgent(pick(chance, &PROFILES)),
+            23 => Self::Relabel(pick(chance, &NODES[..4]), chance.between(1, 2 * BAKE)),
             _ => Self::LoseLeader,
         }
     }
@@ -78,6 +84,11 @@ impl Step {
 
 fn policy() -> ObjectRef {
     key(POLICY_KIND, "p")
+}
+
+fn set_role(node: &str, role: &str) -> Op {
+    let (target, set) = (Target::One(key(NODE_KIND, node)), label("role", role));
+    Op::Label { target, set, unset: Vec::new() }
 }
 
 impl World {
@@ -103,7 +114,7 @@ impl World {
 
     fn new_policy(&self) -> Op {
         let canary = format!("1 {BAKE}s{}", if self.pauses { ", 1 pause" } else { "" });
-        put(policy(), state(&[("/canary", &canary)]))
+        put(policy(), state(&[("/canary", &canary), ("/selector", "role!=typo")]))
     }
 
     pub(super) fn set_up(&mut self) -> Result<(), String> {
@@ -163,7 +174,7 @@ impl World {
     fn prune(&mut self, edit: Edit) -> Result<(), String> {
         let ops = vec![self.edit(edit), Op::Delete { object: policy(), force: true }];
         let txn = Txn { ops, ..Txn::default() };
-        if Overview::unguarded_by(self.facts(&self.seen()), &txn).is_some() {
+        if unguarded_by(self.facts(&self.seen()), &txn).is_some() {
             return Ok(());
         }
         self.apply(Command::Txn(txn))?;
@@ -171,9 +182,20 @@ impl World {
         self.write(vec![self.new_policy()])
     }
 
+    /// A label has a typo for so long, unless that is refused.
+    fn relabel(&mut self, node: &str, seconds: u64) -> Result<(), String> {
+        let txn = |role| Txn { ops: vec![set_role(node, role)], ..Txn::default() };
+        if unguarded_by(self.facts(&self.seen()), &txn("typo")).is_some() {
+            return Ok(());
+        }
+        self.apply(Command::Txn(txn("typo")))?;
+        self.pass(seconds)?;
+        self.apply(Command::Txn(txn("c")))
+    }
+
     pub(super) fn take(&mut self, step: &Step) -> Result<(), String> {
         // These may take an image from a canary before it fails, or bring one back.
-        if matches!(step, Step::Mistype(_) | Step::Own(_) | Step::Undo) {
+        if matches!(step, Step::Mistype(_) | Step::Relabel(..) | Step::Own(_) | Step::Undo) {
             self.images.values_mut().for_each(|it| it.retries += 1);
         }
         let select = |it| vec![merge(key(PROFILE_KIND, "compute"), &[("/selector", it)])];
@@ -183,6 +205,12 @@ impl World {
                 let ops = edits.iter().map(|it| self.edit(*it)).collect();
                 self.write(ops)
             }
+            Step::Urgent(profile) => {
+                let image = format!("{} urgent good", self.log.index);
+                let edit = merge(key(PROFILE_KIND, profile), &[("/node/image", &image)]);
+                self.write(vec![Op::Now, edit])
+            }
+            Step::Relabel(node, seconds) => self.relabel(node, seconds),
             Step::Prune(edit) => self.prune(edit),
             Step::Mistype(seconds) => {
                 self.write(select("role=typo"))?;
@@ -218,6 +246,7 @@ impl World {
     pub(super) fn settle(mut self) -> Result<(), String> {
         let mut ops = Vec::from(PROFILES.map(|it| self.edit((it, "good"))));
         ops.push(merge(key(PROFILE_KIND, "compute"), &[("/selector", "role=c")]));
+        ops.extend(NODES.map(|it| set_role(it, &it[..1])));
         self.write(ops)?;
         self.machines.values_mut().for_each(|it| it.has_console = true);
         for _ in 0..24 {

@@ -1,6 +1,6 @@
 //! Seeded runs, and what an operator sees of single ones.
 
-use kraken_engine::decide::staging::RolloutState;
+use kraken_engine::{decide::staging::RolloutState, model::command::Command};
 
 use super::{Step, World, check};
 use crate::shrink::check_seeds;
@@ -86,4 +86,49 @@ fn a_write_that_deletes_the_policy_is_still_staged() {
 fn a_new_leader_bakes_again() {
     let steps = [edit("good"), Step::Wait(30), Step::LoseLeader, Step::Wait(25)];
     assert_eq!(World::after(false, &steps).unwrap().overviews()[0].state, RolloutState::Baking);
+}
+
+#[test]
+fn a_drained_node_that_has_left_its_scheduler_holds_up_no_rollout() {
+    let prune = Step::Prune(("base", "good"));
+    let steps = [prune, edit("fails"), Step::Wait(44), Step::Pause, Step::Mistype(22)];
+    World::after(true, &steps).unwrap().settle().unwrap();
+}
+
+#[test]
+fn an_urgent_write_skips_the_stages_but_takes_no_other_change_along() {
+    let urgent = [Step::Urgent("compute"), Step::Wait(40)];
+    assert_eq!(running(&World::after(true, &urgent).unwrap(), "urgent good"), 4);
+    let corrects = [&[edit("fails"), Step::Wait(50)], &urgent[..]].concat();
+    assert_eq!(running(&World::after(true, &corrects).unwrap(), "urgent good"), 4);
+    let other = [edit("dies"), Step::Wait(50), Step::Urgent("base"), Step::Wait(120)];
+    assert_eq!(running(&World::after(true, &other).unwrap(), "dies"), 1);
+}
+
+#[test]
+fn a_label_does_not_take_a_waiting_node_past_a_pause() {
+    let paused = [edit("good"), Step::Wait(70)];
+    let mut world = World::after(true, &paused).unwrap();
+    let is_waiting = |name: &&str| {
+        world.machines.values().any(|it| it.name.as_str() == *name && it.image == "compute good")
+    };
+    let node = ["c1", "c2"].into_iter().find(is_waiting).unwrap();
+    world.take(&Step::Relabel(node, 30)).and_then(|()| world.pass(30)).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
+}
+
+#[test]
+fn a_write_that_waits_behind_a_pause_is_in_the_history_and_can_be_undone() {
+    let steps = [edit("good"), Step::Wait(70), Step::Edit(vec![("base", "dies")]), Step::Wait(5)];
+    let mut world = World::after(true, &steps).unwrap();
+    let store = world.log.store.clone();
+    let policy = store.of_kind("policy").next().unwrap().uid;
+    let history: Vec<_> = store.rollout_history(policy).map(|it| it.revision).collect();
+    assert_eq!(history.len(), 2);
+    let txn = store.undo_write(policy, store.undoable_write(policy, history[0])).unwrap();
+    world.apply(Command::Txn(txn)).and_then(|()| world.pass(60)).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
+    world.take(&Step::Resume).and_then(|()| world.pass(120)).unwrap();
+    assert_eq!((running(&world, "good"), running(&world, "dies")), (4, 0));
+    assert_eq!(world.log.store.undoable_write(policy, history[1]), Some(history[1]));
 }

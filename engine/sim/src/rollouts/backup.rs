@@ -38,6 +38,7 @@ impl World {
         };
         // A version that comes back may get another canary.
         self.judge.retry();
+        self.returns.insert(Revision::new(self.log.index + 1));
         match step {
             Step::StaleFolder => {
                 let profiles = backup.store.of_kind(PROFILE_KIND);
@@ -49,6 +50,7 @@ impl World {
             }
             _ => {
                 self.log.index += 1;
+                self.hosts.replace_member();
                 self.log.store = backup
                     .store
                     .clone()

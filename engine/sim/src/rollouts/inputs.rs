@@ -8,7 +8,7 @@ use std::{
 use kraken_engine::{
     model::{
         command::{Command, Op, Target},
-        id::Name,
+        id::{Name, Revision, Uid},
         inherit::PROFILE_KIND,
         manifest::NODE_KIND,
         object::Object,
@@ -112,10 +112,13 @@ impl World {
     }
 
     /// Restores the secret that an undo takes back. Returns whether that completes the undo.
-    pub(super) fn undo_secret(&mut self, is_all: bool) -> Result<bool, String> {
-        let policy = self.log.store.governors().pop().map(|it| it.uid);
-        let undone = policy.and_then(|it| Some((it, self.log.store.undone_secret(it)?)));
-        let Some((policy, (write, name, version))) = undone else { return Ok(false) };
+    pub(super) fn undo_secret(
+        &mut self,
+        (policy, write): (Uid, Revision),
+        is_all: bool,
+    ) -> Result<bool, String> {
+        let undone = self.log.store.undone_secret(policy, write);
+        let Some((_, name, version)) = undone else { return Ok(false) };
         self.secure(Operation::RestoreSecret {
             name,
             version,

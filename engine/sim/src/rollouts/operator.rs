@@ -68,6 +68,8 @@ pub(super) enum Step {
     Resume,
     Retry,
     Undo,
+    /// The same for the second write in the history.
+    UndoEarlier,
     Unplug(usize, u64),
     /// There is no leader for so long, and the next one starts from a snapshot.
     LoseLeader(u64),
@@ -82,7 +84,7 @@ impl Step {
             (number(chance, 3), chance.percent(50), BEHAVIOURS[number(chance, 8)])
         };
         let (node, role) = (number(chance, 3), ROLES[number(chance, 3)]);
-        match chance.between(0, 38) {
+        match chance.between(0, 39) {
             0..=6 => Self::Wait(chance.between(1, 2 * BAKE)),
             7..=11 => Self::Edit((0..chance.between(1, 2)).map(|_| edit(chance)).collect()),
             12 => Self::Prune(edit(chance)),
@@ -108,6 +110,7 @@ impl Step {
             35 => Self::StaleFolder,
             36 => Self::Rollback,
             37 => Self::Restore,
+            38 => Self::UndoEarlier,
             _ => Self::LoseLeader(chance.between(1, 2 * BAKE)),
         }
     }
@@ -229,9 +232,10 @@ impl World {
             Step::Thaw => self.apply(Command::Thaw { targets: Targets::All }),
             Step::Resume => self.resume(),
             Step::Retry => self.retry(),
-            Step::Undo => self.undo(),
+            Step::Undo | Step::UndoEarlier => self.undo(matches!(step, Step::UndoEarlier)),
             Step::LoseLeader(seconds) => {
                 self.log.fail_over()?;
+                self.hosts.replace_member();
                 self.watched_since = self.now + seconds;
                 self.pass(seconds)
             }
@@ -316,14 +320,18 @@ impl World {
         versions.filter_map(|it| Some((it.split(' ').next()?.parse().ok()?, it))).collect()
     }
 
-    /// An undo brings back no version that is newer than one which it takes away.
-    fn undo(&mut self) -> Result<(), String> {
-        let (before, live) = (self.declared(), self.policy());
-        let policy = self.log.store.governors().pop().filter(|it| it.name == live.name);
-        let Some(Ok(txn)) = policy.map(|it| self.log.store.undo_rollout(it.uid)) else {
-            return Ok(());
+    /// An undo brings back no version that is newer than one which it takes away, unless its
+    /// write had brought back an older one.
+    fn undo(&mut self, is_earlier: bool) -> Result<(), String> {
+        let (before, live, store) = (self.declared(), self.policy(), &self.log.store);
+        let policy = store.governors().pop().filter(|it| it.name == live.name).map(|it| it.uid);
+        let write = |policy| match store.rollout_history(policy).nth(1).filter(|_| is_earlier) {
+            Some(record) => store.undoable_write(policy, record.revision),
+            None => store.undone_write(policy),
         };
-        if self.undo_secret(txn.preconditions.is_empty())? {
+        let Some(undone) = policy.and_then(|it| Some((it, write(it)?))) else { return Ok(()) };
+        let Ok(txn) = store.undo_write(undone.0, Some(undone.1)) else { return Ok(()) };
+        if self.undo_secret(undone, txn.preconditions.is_empty())? {
             return Ok(());
         }
         // It may delete or restore the policy, whose own versions this does not follow.
@@ -333,7 +341,7 @@ impl World {
         self.apply(Command::Txn(txn))?;
         let after = self.declared();
         let (gone, back) = (before.difference(&after).max(), after.difference(&before).max());
-        if gone.is_some() && back > gone {
+        if gone.is_some() && back > gone && !self.returns.contains(&undone.1) {
             return Err(format!("exact undo: it has replaced {gone:?} by {back:?}"));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Seeded runs, and the sequences that reviews have found.
 
 use kraken_engine::{
-    decide::staging::is_pending,
+    decide::staging::{Facts, Overview, RolloutState, is_pending},
     model::{
         command::{Op, Target},
         inherit::CONFIRM,
@@ -11,7 +11,7 @@ use kraken_engine::{
 };
 
 use super::{Rules, Step, World, check};
-use crate::shrink::check_seeds;
+use crate::{log::millis, shrink::check_seeds};
 
 #[test]
 fn no_seed_breaks_an_invariant() {
@@ -136,4 +136,36 @@ fn a_shortened_bake_still_ends_with_a_comparison() {
 fn a_relabelled_canary_keeps_its_place_until_it_has_given_the_version_up() {
     let steps = [Step::Edit(vec![(0, true, "seldom")]), Step::Label(0, "db"), Step::Freeze(0)];
     assert_eq!(running(false, &steps, "seldom"), 1);
+}
+
+#[test]
+fn of_two_writes_that_fail_together_either_can_be_undone_and_the_other_goes_on() {
+    for reverts in [false, true] {
+        for (order, undo) in
+            [(["good", "fails"], Step::Undo), (["fails", "good"], Step::UndoEarlier)]
+        {
+            let mut world = World::new(Rules { reverts, ..Rules::default() }).unwrap();
+            let edits = [(2, true, order[0]), (2, false, order[1])].map(|it| Step::Edit(vec![it]));
+            for step in edits.iter().chain(&[Step::Wait(10)]) {
+                world.take(step).unwrap();
+            }
+            let policy = world.log.store.governors()[0].uid;
+            let reason = world.log.store.rollout_obstacle(policy, |_| true).unwrap();
+            assert!(reason.contains("which also had the change of revision"), "{reason}");
+            world.take(&undo).and_then(|()| world.pass(120)).unwrap();
+            let good = if order[0] == "good" { "6 good" } else { "7 good" };
+            assert!(world.machines.values().all(|it| !it.is_bad() && it.running.contains(good)));
+        }
+    }
+}
+
+#[test]
+fn a_pause_is_not_done_while_a_new_leader_knows_no_link() {
+    let mut world = World::new(Rules { pauses: true, ..Rules::default() }).unwrap();
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(60)] {
+        world.take(&step).unwrap();
+    }
+    let (store, seen, now) = (&world.log.store, &<_>::default(), millis(world.now));
+    let facts = Facts { store, seen, checks: &world.checks, now, watched_since: now };
+    assert_eq!(Overview::all(facts)[0].state, RolloutState::Paused);
 }

@@ -8,20 +8,14 @@ use std::{
 use super::{Facts, RolloutState, Survey, trial::is_failing};
 use crate::{
     model::{
-        command::{Command, Op, Proposal, Target, Txn},
-        id::{Name, Revision, Term, Uid},
+        id::{Name, Revision, Uid},
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
         mutation::Lane,
         object::Object,
-        security::{By, Proof},
-        state::State,
         status::{PhaseName, Status},
     },
-    store::{
-        Store,
-        policy::{Outcome, POLICY_KIND, Policy, Position, Stand},
-    },
+    store::policy::{Outcome, Policy, Position, Stand},
 };
 
 /// How far the rollout of one policy is.
@@ -89,17 +83,14 @@ impl Overview {
         }
     }
 
-    fn of_steps(facts: Facts<'_>, policy: &Policy) -> Self {
+    pub(super) fn of_steps(facts: Facts<'_>, policy: &Policy) -> Self {
         let (store, position) = (facts.store, Position::of(policy, facts.now));
         let (updated, in_flight, waiting, skipped, failed, reason) = <_>::default();
         let mut this = Self {
             policy: policy.name.clone(),
             holds_nodes: false,
             state: RolloutState::Done,
-            revision: store
-                .rollout_history(policy.uid)
-                .next()
-                .map_or(position.base, |it| it.revision),
+            revision: store.stepping_record(policy.uid).map_or(position.base, |it| it.revision),
             updated,
             in_flight,
             waiting,
@@ -193,45 +184,6 @@ impl Overview {
             _ => (RolloutState::Running, None),
         };
     }
-
-    /// The name of a policy with the default scope that holds disruptive steps, and that a write
-    /// would stop doing so together with something else.
-    pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Name> {
-        let (store, next) =
-            (facts.store, Revision::new(facts.store.revision().get().saturating_add(1)));
-        let (mut after, command) = (store.clone(), Command::Txn(txn.clone()));
-        let by = Some(By::new("", Proof::Owner));
-        let proposal =
-            Proposal { request: None, by, author: String::new(), at: facts.now, command };
-        let changes = after.apply(next, Term::default(), &proposal).changes;
-        let is_alone = changes.iter().all(|it| Policy::is(it.object()) && it.before().is_some());
-        let is_unguarded = |policy: &&Policy| {
-            let new = after.rules().policy(policy.uid).filter(|it| !it.limits.canary.is_empty());
-            let is_freed = |uid: &Uid| {
-                after.object(*uid).is_some_and(|node| new.is_none_or(|it| !it.covers(node)))
-            };
-            new.is_none_or(|it| it.limits.selector != policy.limits.selector)
-                && Self::of_steps(facts, policy).waiting.iter().any(is_freed)
-        };
-        store.step_policies().take_while(|_| !is_alone).find(is_unguarded).map(|it| it.name.clone())
-    }
-}
-
-/// Whether a transaction may take the stages from a policy with the default scope.
-pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
-    let is_same = |old: &Object, new: &State| {
-        ["/canary", "/selector", "/scope"].iter().all(|it| old.cfg.get(it) == new.get(it))
-    };
-    let touches = |op: &Op| match op {
-        Op::Put { object, cfg, .. } if object.kind.as_str() == POLICY_KIND => {
-            store.find(object).is_some_and(|it| !is_same(it, cfg))
-        }
-        Op::Delete { object, .. } | Op::Merge { target: Target::One(object), .. } => {
-            object.kind.as_str() == POLICY_KIND
-        }
-        _ => false,
-    };
-    txn.ops.len() > 1 && store.step_policies().next().is_some() && txn.ops.iter().any(touches)
 }
 
 /// Whether the gate has yet to look at the latest write to these objects.

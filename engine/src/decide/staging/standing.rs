@@ -103,6 +103,10 @@ impl Standing {
         health = facts.with_comparison(key, health, old, bake);
         let verdict = facts.judge(old, &health, (bake, is_due), policy.deadline());
         let mut verdict = Verdict { check, ..verdict };
+        // The attempts between its failures do not prolong the time that it has to recover.
+        if trial.was_failing && matches!(health, Health::Pending(_)) {
+            verdict.lost_since = old.lost_since;
+        }
         // A later write has mended what another change broke. This one still has its bake to pass.
         if matches!(health, Health::Converged(it) if it.revision > trial.revision)
             && self.change.has_foreign_failure(trial)

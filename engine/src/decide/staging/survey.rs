@@ -131,6 +131,9 @@ impl<'a> Survey<'a> {
         let is_admitted = |node: &Uid| self.changes_of(*node).all(|it| it.admits(&self.facts));
         let is_moving = |it: &Standing| it.next_progress() != it.change.progress;
         let is_undone = |node: &Uid| self.changes_of(*node).all(|it| it.change.is_exempt());
+        // After an election, no node may be known to be connected for a moment.
+        let is_paused_unseen =
+            |it: &Standing| it.change.progress.awaits_resume && it.healthy.is_empty();
         if self.stops(|_| true) {
             RolloutState::Stopped
         } else if self.is_paused {
@@ -144,10 +147,10 @@ impl<'a> Survey<'a> {
             RolloutState::Running
         } else if self.changes.iter().any(|it| it.is_baking) {
             RolloutState::Baking
-        } else if self.waiting.is_empty() {
-            RolloutState::Done
-        } else {
+        } else if !self.waiting.is_empty() || self.changes.iter().any(is_paused_unseen) {
             RolloutState::Paused
+        } else {
+            RolloutState::Done
         }
     }
 
@@ -183,7 +186,7 @@ impl<'a> Survey<'a> {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
             (it.change.is_staged() && can_revert)
-                .then_some((it.change.blame()?, usize::MAX - index))
+                .then_some(((it.change.blame()?, it.change.write), usize::MAX - index))
         });
         let reverted =
             blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());

@@ -3,6 +3,7 @@
 //! | the node is | it has failed |
 //! |---|---|
 //! | failing a step, stuck or quarantined | at once |
+//! | ... as it was before the change | after [`LOST_MS`] |
 //! | disconnected, and not being powered or rebooted | after [`LOST_MS`] |
 //! | converged, but its batch scheduler can no longer use it | after [`LOST_MS`] |
 //! | not converged, and not waiting for jobs or a policy | after the policy's `deadline` |
@@ -57,7 +58,8 @@ pub(super) enum Health {
     Converged(Steady),
     /// The error, and the step that has it.
     Failing(String, Option<String>),
-    /// It is disconnected, or its batch scheduler cannot use it. The text is for when that lasts.
+    /// It is disconnected, its batch scheduler cannot use it, or it still fails as it did before
+    /// the change. The text is for when that lasts.
     Lost(String),
     /// It is at work.
     Pending(Option<String>),
@@ -124,6 +126,9 @@ impl Facts<'_> {
                     asked_at: Millis::ZERO,
                 })
             }
+            Some(it) if is_failing(&it) && is_recovering(trial) => {
+                Health::Lost(it.last_error.or(it.reason).unwrap_or_default())
+            }
             Some(it) if is_failing(&it) => {
                 Health::Failing(it.last_error.or(it.reason).unwrap_or_default(), it.step)
             }
@@ -176,11 +181,8 @@ impl Facts<'_> {
                         .is_some_and(|it| (it.session, it.revision) == (now.session, now.revision))
             }
             Health::Failing(why, step) => {
-                let key = step.as_deref().and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
-                next.culprit = next.culprit.or(key.map(str::to_owned));
-                let unnamed = step.as_ref().filter(|_| key.is_some_and(|it| !why.contains(it)));
-                next.failure =
-                    Some(unnamed.map_or_else(|| why.clone(), |it| format!("{why} ({it})")));
+                let (failure, culprit) = explain(why, step.as_deref());
+                (next.failure, next.culprit) = (Some(failure), next.culprit.or(culprit));
                 false
             }
             Health::Lost(why) => {
@@ -220,6 +222,18 @@ impl Facts<'_> {
         }
         next
     }
+}
+
+/// Whether a node was failing before the change, and has neither converged nor failed on it yet.
+fn is_recovering(Trial { was_failing, verdict, .. }: &Trial) -> bool {
+    *was_failing && verdict.steady.is_none() && verdict.failure.is_none()
+}
+
+/// The error of a step, naming its resource, and the name of that resource.
+fn explain(why: &str, step: Option<&str>) -> (String, Option<String>) {
+    let key = step.and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
+    let unnamed = step.filter(|_| key.is_some_and(|it| !why.contains(it)));
+    (unnamed.map_or_else(|| why.to_owned(), |it| format!("{why} ({it})")), key.map(str::to_owned))
 }
 
 pub(super) fn is_failing(status: &Status) -> bool {

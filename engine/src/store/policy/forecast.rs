@@ -143,8 +143,12 @@ impl Run {
 
     fn queue(&mut self, jobs: Vec<Job>) {
         let mut queues: BTreeMap<Alike, Vec<(u64, Job)>> = BTreeMap::new();
-        for job in jobs {
-            let place = self.rules.rank(job.uid, &job.under);
+        for (index, job) in (0..).zip(jobs) {
+            // Held nodes are released by name, which is the order of the jobs.
+            let mut policies = job.under.iter().filter_map(|it| self.rules.policy(it.policy));
+            let is_held =
+                policies.any(|it| it.limits.staged.is_some() && !it.limits.canary.is_empty());
+            let place = if is_held { index } else { self.rules.rank(job.uid, &job.under) };
             let queue = queues.entry((job.under.clone(), job.module.clone())).or_default();
             queue.push((place, job));
         }

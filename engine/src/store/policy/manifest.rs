@@ -61,6 +61,7 @@ fn newer_position() -> Extension {
         (CHANGES_PATH, Type::Texts, "The digests of the steps that it rolls out."),
         ("/rollout/tried", Type::Texts, "Those of them that its first canaries have got."),
         ("/rollout/held", Type::Bool, "Whether an operator has paused it."),
+        ("/rollout/urgent", Type::count(), "A write that is to skip the stages."),
         ("/rollout/outcome", outcomes, "What has happened to its canaries."),
     ];
     let paths = paths.into_iter().map(|(path, of, doc)| decision(path, of).doc(doc));

@@ -34,6 +34,8 @@ pub struct Position {
     pub tried: BTreeSet<String>,
     /// Whether an operator has paused it.
     pub is_held: bool,
+    /// A write with `--now` that the gate has yet to look at.
+    pub urgent: Option<Revision>,
     /// What has happened to its canaries.
     pub outcome: Option<Outcome>,
 }
@@ -100,12 +102,13 @@ impl Position {
             changes: cfg.texts(CHANGES_PATH).map(str::to_owned).collect(),
             tried: cfg.texts("/rollout/tried").map(str::to_owned).collect(),
             is_held: cfg.is_true("/rollout/held"),
+            urgent: cfg.count("/rollout/urgent").map(Revision::new),
             outcome: outcome.map(|it| it.0),
         })
     }
 
     /// Its paths with their values. Those of feature level 4 have none unless that is in use.
-    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 12] {
+    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 13] {
         let list = |all: &BTreeSet<String>| {
             all.first().map(|_| all.iter().map(|it| Value::from(it.as_str())).collect())
         };
@@ -122,6 +125,7 @@ impl Position {
             (CHANGES_PATH, list(&self.changes)),
             ("/rollout/tried", list(&self.tried)),
             ("/rollout/held", self.is_held.then(|| true.into())),
+            ("/rollout/urgent", self.urgent.map(|it| number(it.get()))),
             ("/rollout/outcome", outcome.map(|it| it.1.into())),
         ]
     }
@@ -178,11 +182,12 @@ mod tests {
             changes: ["a".to_owned()].into(),
             tried: ["a".to_owned()].into(),
             is_held: true,
+            urgent: Some(Revision::new(10)),
             outcome: Some(Outcome::Abandoned),
             ..plain.at(Stand::Baking, Millis::new(77))
         };
         for (position, stored, unset) in
-            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 6)]
+            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 7)]
         {
             let written = position.write(stored);
             assert_eq!(

@@ -6,6 +6,7 @@
 //! | any | a later write has a step that waits, and so has its own change | it goes on |
 //! | failed, paused, baking, or a canary under way | a later write has a step | it goes on |
 //! | any | only later writes have steps that wait | stage 1, open, anew |
+//! | ... | the only one of them has `--now` | past the last stage, anew |
 //! | any | too many canaries have failed, or they have recovered | the same, with that outcome |
 //! | held, failed, abandoned or undone | | it stays |
 //! | open | a step waits, the stage is used up, all begun have arrived | see below |
@@ -71,11 +72,15 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     let drawn = xxhash_rust::xxh3::xxh3_64(&earlier.seed.to_le_bytes());
     // A correction goes to the same canaries first.
     let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);
+    // A write with `--now` takes no step of an earlier change past the stages.
+    let is_urgent = earlier.urgent.is_some_and(|it| it <= facts.newest)
+        && facts.own + facts.mixed == 0
+        && (facts.repeated == 0 || !is_correction);
     Position {
         base,
         through: base,
         seed: if is_correction { earlier.seed } else { drawn },
-        stage: 1,
+        stage: if is_urgent { policy.limits.canary.len() + 1 } else { 1 },
         since: facts.now,
         is_held: earlier.is_held,
         ..Position::default()
@@ -121,6 +126,9 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
     let is_due = is_newer || facts.others > 0 || position.outcome == Some(Outcome::Outdated);
     if facts.waiting > 0 && is_due && !continues(policy, position, facts) {
         return Some(begin(policy, facts));
+    }
+    if position.urgent.is_some_and(|it| it <= facts.newest) {
+        return Some(Position { urgent: None, ..position.clone() });
     }
     let stand = if position.stand == Stand::Baking { Stand::Open } else { position.stand };
     let with = |outcome| Some(Position { stand, outcome, ..position.clone() });

@@ -135,6 +135,14 @@ impl Rules {
         self.policies.insert(policy.uid, policy);
     }
 
+    /// The same for one that covers so many objects.
+    pub(crate) fn assume(&mut self, policy: Policy, total: u32) {
+        if self.total(policy.uid) != total {
+            self.members.insert(policy.uid, [(Vec::new(), total)].into());
+        }
+        self.take_policy(policy);
+    }
+
     /// Forgets an object; true where it was a policy.
     pub(crate) fn remove(&mut self, uid: Uid) -> bool {
         self.ledger.remove(uid);

@@ -54,7 +54,7 @@ impl Rollout {
         index: Revision,
         held: &Arc<Object>,
         policy: &Governor,
-        is_unusable: bool,
+        (is_unusable, is_failing): (bool, bool),
     ) {
         let uid = held.uid;
         let trials = || self.changes.iter().filter_map(|it| it.trials.get(&uid));
@@ -66,6 +66,8 @@ impl Rollout {
                 .changes
                 .iter()
                 .all(|it| !it.exposed.contains_key(&uid) && !it.returned.contains(&uid));
+        let is_exposed = self.changes.iter().any(|it| it.exposed.contains_key(&uid));
+        let was_failing = is_failing && !had_failed && !is_exposed;
         self.tolerated.remove(&held.key.name);
         // A revert must not bring back an unproven change that it loses now.
         let lost = self
@@ -96,6 +98,7 @@ impl Rollout {
             let trial = Trial {
                 had_failed,
                 was_unusable,
+                was_failing,
                 previous,
                 ..Trial::new(index, held.key.name.clone())
             };
@@ -132,8 +135,9 @@ impl Store {
         for uid in &advance.release {
             let held = self.staging.held.remove(uid);
             let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
-            let is_unusable = advance.unusable.binary_search(uid).is_ok();
-            self.release_node(index, (&held, &node), &governors, is_unusable);
+            let is_in = |all: &[Uid]| all.binary_search(uid).is_ok();
+            let troubles = (is_in(&advance.unusable), is_in(&advance.failing));
+            self.release_node(index, (&held, &node), &governors, troubles);
             let mut cfg = node.cfg.filtered(|it| it.as_str() != inherit::HELD_BY);
             Mark::renew(&mut cfg, index, self.confirm_within_ms(*uid, &governors));
             touched.insert(*uid, Some(rewritten(&node, index, cfg)));
@@ -194,7 +198,7 @@ impl Store {
         index: Revision,
         (held, node): (&Arc<Object>, &Object),
         governors: &[Governor],
-        is_unusable: bool,
+        troubles: (bool, bool),
     ) {
         for policy in governors {
             let covers = policy.covers(held) || policy.covers(node);
@@ -206,7 +210,7 @@ impl Store {
                 for change in rollout.changes.iter_mut().filter(|_| !covers) {
                     change.stop_waiting(node.uid);
                 }
-                rollout.release(index, held, policy, is_unusable);
+                rollout.release(index, held, policy, troubles);
             }
         }
     }
@@ -221,8 +225,10 @@ impl Store {
     ) {
         let Some(policy) = governors.iter().find(|it| it.uid == step.policy) else { return };
         let Some(rollout) = self.staging.rollouts.get_mut(&step.policy) else { return };
+        let suspects = rollout.changes.get(step.change).map(|it| rollout.suspects(it));
         let Some(change) = rollout.changes.get_mut(step.change) else { return };
         if step.reverts {
+            change.suspects = suspects.unwrap_or_default();
             rollout.history.end(change.write, Ending::Reverted);
             let trials = change.trials.values();
             let failures =

@@ -54,6 +54,9 @@ pub(crate) struct StagedChange {
     pub(crate) progress: RolloutProgress,
     /// The errors for which its nodes have returned to their previous state, by node.
     pub(crate) reverted: BTreeMap<Name, String>,
+    /// Once it is reverted: the other writes that may have caused its failure.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) suspects: BTreeSet<Revision>,
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
     /// The canaries that a write has taken it from, each with its release, until they have that.
@@ -65,6 +68,7 @@ pub(crate) struct StagedChange {
 
 /// A node that has a change.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Trial {
     /// The revision at which it was released.
     pub(crate) revision: Revision,
@@ -77,6 +81,9 @@ pub(crate) struct Trial {
     /// Whether its batch scheduler could not use it before, which is then no fault of the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_unusable: bool,
+    /// Whether it was failing on its proven state, and so needs time to recover on the change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_failing: bool,
     /// Whether it loses the change when it is next released.
     pub(super) loss: Option<Loss>,
     /// With `onFailure: revert`: what it enforced before.
@@ -99,8 +106,19 @@ pub(super) fn older<'a>(one: Option<&'a str>, other: Option<&'a str>) -> Option<
 
 impl Trial {
     pub(super) fn new(revision: Revision, name: Name) -> Self {
-        let (verdict, is_final, had_failed, was_unusable, loss, previous) = <_>::default();
-        Self { revision, name, verdict, is_final, had_failed, was_unusable, loss, previous }
+        let (verdict, is_final, had_failed, was_unusable, was_failing, loss, previous) =
+            <_>::default();
+        Self {
+            revision,
+            name,
+            verdict,
+            is_final,
+            had_failed,
+            was_unusable,
+            was_failing,
+            loss,
+            previous,
+        }
     }
 }
 

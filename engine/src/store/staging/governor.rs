@@ -1,7 +1,7 @@
 //! The limits that govern a rollout: those of its policy, and those that the policy had before a
 //! write changed or deleted it together with something else.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::StagedChange;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     },
     store::{
         Store,
-        policy::{Policy, Stage},
+        policy::{Limits, Policy, Rules, Stage},
     },
 };
 
@@ -91,6 +91,24 @@ impl Governor {
 }
 
 impl Store {
+    /// The rules for a forecast of the latest write. The stages that hold its nodes count as stages
+    /// of their disruptive steps.
+    pub(crate) fn rules_with_stages(&self) -> Arc<Rules> {
+        let mut rules = self.rules.clone();
+        for governor in self.governors() {
+            let is_staged = self.staging.rollouts.get(&governor.uid).is_some_and(|it| {
+                it.revision == self.revision
+                    && it.changes.last().is_some_and(StagedChange::is_staged)
+            });
+            let Some(policy) = governor.versions.last().filter(|_| is_staged) else { continue };
+            let total = governor.total(self).max(1);
+            let limits = Limits { canary: governor.stages(total), ..policy.limits.clone() };
+            let policy = Policy { limits, position: None, ..policy.clone() };
+            Arc::make_mut(&mut rules).assume(policy, total);
+        }
+        rules
+    }
+
     /// The policies with `scope: all`, and the deleted ones whose rollout is under way.
     pub fn governors(&self) -> Vec<Governor> {
         let guards = self.staging.rollouts.values().filter_map(|it| it.guard.as_deref());

@@ -83,6 +83,12 @@ impl Record {
         }
     }
 
+    /// Whether two writes may have changed the same resource or path.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.more_paths + other.more_paths > 0
+            || self.paths.iter().any(|it| other.paths.contains(it))
+    }
+
     /// Whether it may have changed the resource or the path of one of these units.
     pub(super) fn has_any(&self, units: &BTreeSet<Unit>) -> bool {
         let mut paths = units.iter().map(|it| resource_of(&it.0).trim_matches('/'));
@@ -102,9 +108,26 @@ impl History {
         }
     }
 
-    /// The write of the newest record, unless that has ended.
+    /// The newest record that is not undone, unless it has ended.
+    pub(super) fn open_record(&self) -> Option<&Record> {
+        let newest = self.0.iter().rev().find(|it| it.ending != Ending::Undone);
+        newest.filter(|it| it.ending == Ending::Open)
+    }
+
+    /// The write of that record.
     pub(super) fn open_write(&self) -> Option<Revision> {
-        self.0.last().filter(|it| it.ending == Ending::Open).map(|it| it.write)
+        self.open_record().map(|it| it.write)
+    }
+
+    /// The writes that have not ended.
+    pub(super) fn open_writes(&self) -> impl Iterator<Item = Revision> {
+        self.0.iter().filter(|it| it.ending == Ending::Open).map(|it| it.write)
+    }
+
+    pub(super) fn end_all(&mut self, ending: Ending) {
+        for write in self.open_writes().collect::<Vec<_>>() {
+            self.end(write, ending);
+        }
     }
 
     /// The record of a write, or of its latest correction.

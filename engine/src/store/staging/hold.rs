@@ -40,6 +40,11 @@ fn alters_guard(change: &Change) -> bool {
     })
 }
 
+/// Whether a write does nothing but change or delete policies.
+pub(crate) fn changes_only_policies(changes: &[Change]) -> bool {
+    changes.iter().all(|it| Policy::is(it.object()) && it.before().is_some())
+}
+
 impl Store {
     /// Holds the nodes whose effective Cfg a write has changed, and starts their rollouts.
     pub(in crate::store) fn hold_changes(&mut self, changes: &mut Vec<Change>, write: &Write<'_>) {
@@ -52,6 +57,7 @@ impl Store {
             self.migrate_rollouts();
             self.keep_guards(changes);
             self.pin_node_lists(changes, write);
+            write.undone.inspect(|it| self.acquit(*it));
         }
         let (governors, mut moved, mut joined) = (self.governors(), Vec::new(), Vec::new());
         for change in changes.iter_mut() {
@@ -98,7 +104,7 @@ impl Store {
     /// A write cannot remove its own guard: a policy that changes together with something else goes
     /// on governing as it was. One that changes in a write of its own does not.
     fn keep_guards(&mut self, changes: &[Change]) {
-        let is_alone = changes.iter().all(|it| Policy::is(it.object()) && it.before().is_some());
+        let is_alone = changes_only_policies(changes);
         for before in changes.iter().filter(|it| alters_guard(it)).filter_map(Change::before) {
             self.staging.sequence += 1;
             let guard = &mut self.staging.rollouts.entry(before.uid).or_default().guard;
@@ -170,6 +176,22 @@ impl Store {
         (cfg != node.cfg).then(|| Arc::new(node.with_cfg(cfg)))
     }
 
+    /// Keeps a node under a policy that selects it by labels which it has got while it was held,
+    /// and now loses.
+    fn keep_selected(&mut self, before: &Object, after: &Object, governors: &[Governor]) {
+        for policy in governors.iter().filter(|it| it.covers(before) && !it.covers(after)) {
+            let Some(held) = self.staging.held.get_mut(&after.uid) else { return };
+            let labels = before.labels.keys().chain(after.labels.keys());
+            for label in labels.filter(|it| before.labels.get(*it) != after.labels.get(*it)) {
+                if !policy.covers(held) {
+                    let labels = &mut Arc::make_mut(held).labels;
+                    labels.remove(label);
+                    labels.extend(before.labels.get(label).map(|it| (label.clone(), it.clone())));
+                }
+            }
+        }
+    }
+
     /// Holds a changed node, or ends its hold. `None` if its desired state is the same as before.
     fn hold(
         &mut self,
@@ -177,6 +199,7 @@ impl Store {
         node: &mut Arc<Object>,
         governors: &[Governor],
     ) -> Option<Moved> {
+        self.keep_selected(before, node, governors);
         let held = self.staging.held.get(&node.uid);
         let covers = |it: &&Governor| it.covers(held.unwrap_or(before)) || it.covers(node);
         let policies: Vec<&Governor> = governors.iter().filter(covers).collect();

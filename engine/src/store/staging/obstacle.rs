@@ -1,6 +1,6 @@
 //! Why a rollout waits for an operator, as far as the store knows it.
 
-use super::StagedChange;
+use super::{Rollout, StagedChange};
 use crate::{
     model::{
         id::{Name, Uid},
@@ -10,19 +10,24 @@ use crate::{
 };
 
 impl StagedChange {
-    fn obstacle(&self) -> Option<String> {
+    fn obstacle(&self, rollout: &Rollout) -> Option<String> {
+        let suspects: Vec<_> = rollout.suspects(self).iter().map(ToString::to_string).collect();
+        let beside = match &*suspects {
+            [] => String::new(),
+            all => format!(", which also had the change of revision {}", all.join(" and ")),
+        };
         let failed = self.trials.values().filter(|it| it.verdict.failure.is_some());
         let failed = nodeset::fold(failed.map(|it| it.name.as_str()));
         let what = if !self.reverted.is_empty() {
             let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
-            format!("was reverted after it failed on {nodes}; correct, undo or retry it")
+            format!("was reverted after it failed on {nodes}{beside}; correct, undo or retry it")
         } else if self.removes > 0 {
             let count = self.removes;
             format!("takes resources from {count} nodes, more than maxRemoved; resume or undo it")
         } else if self.progress.awaits_resume {
             "has reached a pause; resume or undo it".to_owned()
         } else if !failed.is_empty() {
-            format!("has failed on {failed}; correct, undo or retry it")
+            format!("has failed on {failed}{beside}; correct, undo or retry it")
         } else {
             return None;
         };
@@ -40,8 +45,8 @@ impl Store {
         let paused =
             || rollout.is_paused.then(|| "an operator has paused it; resume it".to_owned());
         // It names the write that an undo would take back, if that is in the way.
-        let undone = rollout.undone_write();
+        let undone = self.undone_write(policy);
         let first = awaited().filter(|it| Some(it.write) == undone);
-        first.chain(awaited()).find_map(StagedChange::obstacle).or_else(paused)
+        first.chain(awaited()).find_map(|it| it.obstacle(rollout)).or_else(paused)
     }
 }

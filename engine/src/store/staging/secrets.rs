@@ -144,9 +144,8 @@ impl Store {
     }
 
     /// The secret that the undo of a policy's rollout restores, with its version.
-    pub fn undone_secret(&self, policy: Uid) -> Option<(Revision, Name, u64)> {
+    pub fn undone_secret(&self, policy: Uid, write: Revision) -> Option<(Revision, Name, u64)> {
         let rollout = self.staging.rollouts.get(&policy)?;
-        let write = rollout.undone_write()?;
         rollout.secrets.get(&write).map(|it| (write, it.0.clone(), it.1))
     }
 

@@ -39,6 +39,8 @@ use crate::{
 
 /// Most writes that are kept while no rollout has begun for them.
 const PENDING_MAX: usize = 8;
+/// The most time that the gate takes to begin the rollout of a write, in milliseconds.
+const BEGIN_MS: u64 = 60_000;
 
 /// The part of a write that may disrupt objects of one policy.
 #[derive(Default)]
@@ -59,20 +61,29 @@ fn loosens(old: &Limits, new: Option<&Limits>) -> bool {
 }
 
 impl Rollout {
-    /// Makes the writes up to the base of a new position the latest ones.
-    fn begin_steps(&mut self, base: Revision) {
-        for (record, edits) in
-            self.pending.extract_if(.., |it| it.0.revision <= base).collect::<Vec<_>>()
-        {
+    /// Makes the writes up to the base of a new position the latest ones. `earlier` is what has
+    /// become of those before them; `None` if they are rolled out again.
+    fn begin_steps(&mut self, base: Revision, earlier: Option<Ending>) {
+        let begun: Vec<_> = self.pending.extract_if(.., |it| it.0.revision <= base).collect();
+        earlier.filter(|_| !begun.is_empty()).inspect(|it| self.history.end_all(*it));
+        for (record, edits) in begun {
             self.edits.insert(record.write, edits);
             self.add_step_record(record);
         }
     }
 
     fn add_step_record(&mut self, record: Record) {
-        self.history.end_others(|_| false);
         self.revision = record.revision;
         self.history.add(record);
+    }
+
+    /// Notes the undo of a write. Returns whether the position is that of its rollout.
+    fn undo_steps(&mut self, write: Revision) -> bool {
+        let Some(index) = self.pending.iter().position(|it| it.0.write == write) else {
+            return self.history.open_write().is_none_or(|it| it == write);
+        };
+        self.history.add(Record { ending: Ending::Undone, ..self.pending.remove(index).0 });
+        false
     }
 }
 
@@ -177,11 +188,17 @@ impl Store {
         let Some(new) = after.position.as_ref().filter(|_| is_recorded) else { return };
         let Some(rollout) = self.staging.rollouts.get_mut(&after.uid) else { return };
         if before.position.as_ref().is_none_or(|it| it.base != new.base) {
-            rollout.begin_steps(new.base);
+            let old = before.position.clone().unwrap_or_default();
+            let earlier = match old.outcome {
+                Some(Outcome::Undone) => None,
+                None if self.rules.ledger().begun(before.uid, old.base) > 0 => Some(Ending::Done),
+                _ => Some(Ending::Replaced),
+            };
+            rollout.begin_steps(new.base, earlier);
         }
         match rollout.history.open_write() {
-            Some(write) if new.stage > after.limits.canary.len() => {
-                rollout.history.end(write, Ending::Done);
+            Some(_) if new.stage > after.limits.canary.len() => {
+                rollout.history.end_all(Ending::Done);
             }
             Some(write) if new.outcome == Some(Outcome::Failed) => {
                 rollout.history.note_failure(write, || format!("it failed in stage {}", new.stage));
@@ -189,6 +206,51 @@ impl Store {
             _ => {}
         }
         self.staging.sequence += 1;
+    }
+
+    /// The position after the undo of its write, which makes these changes.
+    fn undone_position(
+        &self,
+        policy: &Policy,
+        (undone, at): (Revision, Millis),
+        changes: &[Change],
+    ) -> Position {
+        let old = Position::of(policy, at);
+        // A canary that a later write has changed gets that too, and so becomes its canary.
+        let is_mixed = self.pending_write(policy.uid).is_some_and(|pending| {
+            changes.iter().filter_map(Change::before).any(|it| {
+                it.revision >= pending
+                    && self.rules.ledger().has_begun(policy.uid, old.base, it.uid)
+            })
+        });
+        // Objects return at once to what an earlier rollout has proven. A single one also does if
+        // that rollout has changed something else.
+        let record = self.rollout_history(policy.uid).find(|it| it.write == undone);
+        let is_single = self.rules.ledger().begun(policy.uid, old.base) <= 1;
+        let mut records = self.rollout_history(policy.uid);
+        let earlier = records.find(|it| it.write < undone && it.ending != Ending::Undone);
+        let is_safe = earlier.is_none_or(|earlier| {
+            earlier.ending == Ending::Done
+                || is_single && record.is_none_or(|it| !it.overlaps(earlier))
+        });
+        let is_safe = is_safe && !is_mixed && old.outcome != Some(Outcome::Undone);
+        let outcome = Some(if is_safe { Outcome::Undone } else { Outcome::Outdated });
+        let (through, stand) = (self.revision, Stand::Open);
+        Position { through, stand, since: at, is_held: false, urgent: None, outcome, ..old }
+    }
+
+    /// Whether a write replaces all those whose steps the gate may not have seen yet.
+    fn is_only_change(
+        &self,
+        policy: Uid,
+        disruption: &Disruption,
+        (changes, at): (&[Change], Millis),
+    ) -> bool {
+        let own = self.step_edits(disruption, changes);
+        let pending = self.staging.rollouts.get(&policy).into_iter().flat_map(|it| &it.pending);
+        pending.filter(|it| at <= it.0.at.after_ms(BEGIN_MS)).all(|(record, edits)| {
+            record.has_any(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
+        })
     }
 
     /// Records a write, and tells the position what it does to the canaries.
@@ -199,30 +261,18 @@ impl Store {
         changes: &mut Vec<Change>,
         write: &Write<'_>,
     ) {
-        let (old, revision) = (Position::of(policy, write.proposal.at), self.revision);
-        if let Some((_, undone)) = write.undone.filter(|it| it.0 == policy.uid) {
-            // Several objects return at once only to what an earlier rollout has proven.
-            let earlier = self
-                .rollout_history(policy.uid)
-                .find(|it| it.write < undone && it.ending != Ending::Undone);
-            let is_safe = self.rules.ledger().begun(policy.uid, old.base) <= 1
-                || earlier.is_none_or(|it| it.ending == Ending::Done);
-            let (outcome, since) = (
-                Some(if is_safe { Outcome::Undone } else { Outcome::Outdated }),
-                write.proposal.at,
-            );
-            let undone = Position {
-                through: revision,
-                stand: Stand::Open,
-                since,
-                is_held: false,
-                outcome,
-                ..old
-            };
-            return self.put_position(revision, policy.uid, &undone, changes);
+        let (at, revision) = (write.proposal.at, self.revision);
+        let undone = write.undone.filter(|it| it.0 == policy.uid).map(|it| it.1);
+        let is_urgent =
+            write.is_urgent && self.is_only_change(policy.uid, disruption, (changes, at));
+        let rollout = self.staging.rollouts.get_mut(&policy.uid);
+        if let Some(undone) = undone.filter(|it| rollout.is_none_or(|all| all.undo_steps(*it))) {
+            let new = self.undone_position(policy, (undone, at), changes);
+            return self.put_position(revision, policy.uid, &new, changes);
         }
+        let old = Position::of(policy, at);
         let is_replaced =
-            self.rollout_history(policy.uid).next().is_none_or(|it| it.has_any(&disruption.units));
+            self.stepping_record(policy.uid).is_none_or(|it| it.has_any(&disruption.units));
         let is_withdrawn = |change: &&Change| {
             let object = change.object();
             let has_left =
@@ -233,14 +283,19 @@ impl Store {
             |it: &Change| self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid);
         let takes_canary =
             old.is_staging(policy) && changes.iter().filter(is_withdrawn).any(has_begun);
-        let has_failed = old.is_stopped();
+        let (has_failed, mut new) = (old.is_stopped(), old.clone());
         if !disruption.objects.is_empty() {
+            new.urgent = is_urgent.then_some(revision);
+        }
+        if !disruption.objects.is_empty() && undone.is_none() {
             let corrects = takes_canary && (has_failed || old.stand != Stand::Open);
             self.record_steps(policy.uid, (disruption, corrects), changes, write);
         }
         if takes_canary && !old.changes.is_empty() {
             let outcome = Some(if has_failed { Outcome::Abandoned } else { Outcome::Outdated });
-            let new = Position { since: write.proposal.at, through: revision, outcome, ..old };
+            new = Position { since: at, through: revision, outcome, ..new };
+        }
+        if new != old {
             self.put_position(revision, policy.uid, &new, changes);
         }
     }
@@ -262,6 +317,7 @@ impl Store {
         let record = Record::new(revisions, write.proposal, disruption.units.iter(), count);
         if let Some(earlier) = corrected {
             undo::append(rollout.edits.entry(earlier).or_default(), edits);
+            rollout.history.end(earlier, Ending::Replaced);
             rollout.add_step_record(record);
         } else {
             rollout.pending.drain(..rollout.pending.len().saturating_sub(PENDING_MAX - 1));

@@ -16,6 +16,7 @@ use crate::{
     store::{
         Change, Store,
         history::{Past, Unrestorable, rollback},
+        policy::Stand,
     },
 };
 
@@ -112,13 +113,24 @@ pub(super) fn append(all: &mut Edits, later: Edits) {
 }
 
 impl Rollout {
-    /// Whether an undo has anything to restore of a write. It has not of an undo, or of a new node.
-    fn is_restorable(&self, write: Revision) -> bool {
-        self.edits.get(&write).is_some_and(|it| !it.is_empty()) || self.secrets.contains_key(&write)
+    fn edits_of(&self, write: Revision) -> Option<&Edits> {
+        let pending = || self.pending.iter().find(|it| it.0.write == write).map(|it| &it.1);
+        self.edits.get(&write).or_else(pending)
     }
 
-    /// The write to undo: the one that has failed, or else is paused, or else the latest.
-    pub(super) fn undone_write(&self) -> Option<Revision> {
+    /// Whether an undo has anything to restore of a write. It has not of an undo, or of a node that
+    /// was added or deleted.
+    fn is_restorable(&self, write: Revision) -> bool {
+        let restores = |(key, edit): (&ObjectRef, &Edit)| {
+            !key.is_node() || edit.before.is_some() && edit.after.is_some()
+        };
+        self.edits_of(write).is_some_and(|it| it.iter().any(restores))
+            || self.secrets.contains_key(&write)
+    }
+
+    /// Of the writes that hold nodes: the one that has failed, or else is paused, or else the
+    /// latest.
+    fn staged_write(&self) -> Option<Revision> {
         let rank = |it: &&StagedChange| {
             let (blame, is_restorable) = (it.blame(), self.is_restorable(it.write));
             (
@@ -130,26 +142,50 @@ impl Rollout {
                 it.write,
             )
         };
-        let open =
-            self.changes.iter().filter(|it| it.is_staged() || it.is_urgent()).max_by_key(rank);
-        open.map(|it| it.write).or(self.edits.keys().next_back().copied())
+        let open = self.changes.iter().filter(|it| it.is_staged() || it.is_urgent());
+        open.max_by_key(rank).map(|it| it.write)
     }
 }
 
 impl Store {
-    /// The write that the undo of a policy's rollout takes back and its corrections, newest first.
-    pub fn undone_records(&self, policy: Uid) -> impl Iterator<Item = &Record> {
-        let rollout = self.staging.rollouts.get(&policy);
-        let write =
-            rollout.and_then(|it| it.undone_write().filter(|write| it.is_restorable(*write)));
-        self.rollout_history(policy).filter(move |it| Some(it.write) == write)
+    /// The write that an undo takes back unless another is named: the one that has failed, or else
+    /// is paused, or else the latest.
+    pub fn undone_write(&self, policy: Uid) -> Option<Revision> {
+        let rollout = self.staging.rollouts.get(&policy)?;
+        let position = self.rules.policy(policy).and_then(|it| it.position.as_ref());
+        let waits = position
+            .is_some_and(|it| it.is_stopped() || it.stand == Stand::Paused || it.failed > 0);
+        let open = rollout.history.open_write().filter(|it| rollout.is_restorable(*it));
+        // A second undo does not go on to the writes that were rolled out together with the first.
+        let is_latest =
+            rollout.history.open_record().is_some_and(|it| it.revision == rollout.revision);
+        let latest = open.filter(|_| is_latest).max(rollout.pending.last().map(|it| it.0.write));
+        let done = rollout.edits.keys().next_back().copied();
+        rollout.staged_write().or(open.filter(|_| waits)).or(latest).or(done)
     }
 
-    /// The transaction that takes back the latest rollout of a policy. Deleted nodes stay deleted.
+    /// The write of a revision in the history of a policy, if an undo can take it back.
+    pub fn undoable_write(&self, policy: Uid, revision: Revision) -> Option<Revision> {
+        let write = self.rollout_history(policy).find(|it| it.revision == revision)?.write;
+        self.staging.rollouts.get(&policy)?.is_restorable(write).then_some(write)
+    }
+
+    /// The records of a write and its corrections, newest first, if an undo restores anything.
+    pub fn undone_records(&self, policy: Uid, write: Revision) -> impl Iterator<Item = &Record> {
+        let restores = self.staging.rollouts.get(&policy).is_some_and(|it| it.is_restorable(write));
+        self.rollout_history(policy).filter(move |it| restores && it.write == write)
+    }
+
+    /// The transaction that takes back the [write](Self::undone_write) of a policy's rollout.
     pub fn undo_rollout(&self, policy: Uid) -> Result<Txn, Unundoable> {
+        self.undo_write(policy, self.undone_write(policy))
+    }
+
+    /// The transaction that takes back one write. Deleted nodes stay deleted. Feature level 3 has
+    /// no record of writes.
+    pub fn undo_write(&self, policy: Uid, write: Option<Revision>) -> Result<Txn, Unundoable> {
         let rollout = self.staging.rollouts.get(&policy).cloned().unwrap_or_default();
-        let write = rollout.undone_write();
-        let edits = write.and_then(|it| rollout.edits.get(&it).cloned());
+        let edits = write.and_then(|it| rollout.edits_of(it).cloned());
         let edits = edits.unwrap_or_else(|| self.edits_level_3(&rollout));
         let mut targets = Vec::new();
         for (key, Edit { before, after }) in &edits {

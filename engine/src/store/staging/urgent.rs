@@ -22,7 +22,9 @@ fn profiles_of(node: &Object) -> BTreeMap<&str, &str> {
 impl Store {
     /// Refuses a caller who may not resume all rollouts.
     pub(in crate::store) fn permit_urgency(&self, view: &View) -> Result<(), Refusal> {
-        self.governing_objects().try_for_each(|it| permit_resume(view, it, "skip the stages of"))
+        let stepping = self.step_policies().filter_map(|it| self.objects.get(&it.uid));
+        let mut all = self.governing_objects().chain(stepping);
+        all.try_for_each(|it| permit_resume(view, it, "skip the stages of"))
     }
 
     /// Does the write to what a node enforces while it is held, and to what a revert gives it.

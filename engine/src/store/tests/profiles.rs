@@ -100,6 +100,7 @@ fn a_node_that_registers_into_a_conflict_joins_without_that_resource() {
 }
 
 /// Advances until nothing moves. Nodes report `c` converged, `f` failed, `i` in flight, or nothing.
+/// One with `b` is converged while it is held, and then broken by the change.
 fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
     let report = |(node, report): (&Arc<Object>, char)| {
         let phases = [('c', "Converged"), ('f', "Stuck"), ('i', "InFlight")];
@@ -118,7 +119,12 @@ fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
     let (mut checks, now) = (BTreeMap::new(), Millis::new(hour * 3_600_000));
     loop {
         reload(fleet);
-        let seen = fleet.store.of_kind("node").zip(reports.chars()).filter_map(report).collect();
+        let nodes = fleet.store.of_kind("node").zip(reports.chars()).map(|(node, it)| match it {
+            'b' if fleet.store.staging().held.contains_key(&node.uid) => (node, 'c'),
+            'b' => (node, 'f'),
+            _ => (node, it),
+        });
+        let seen = nodes.filter_map(report).collect();
         let facts = Facts {
             store: &fleet.store,
             seen: &seen,
@@ -164,7 +170,8 @@ fn a_policy_limits_which_nodes_have_a_change() {
         (&[("/maxInFlight", "50%")], "ciii", "1110", "1110"),
         (&[("/windows", "daily 01:00-03:00 UTC")], "cccc", "0000", "1111"),
         (&tolerant, "fccc", "1000", "1000"),
-        (&tolerant, "cffc", "1110", "1110"),
+        (&tolerant, "cbbc", "1110", "1110"),
+        (&tolerant, "cffc", "1100", "1110"),
     ] {
         let mut fleet = staged(limits);
         assert_eq!(

@@ -205,6 +205,11 @@ pub(super) const NOW: Parameter = Parameter::query(
     Form::Flag,
     "Skips the stages of policies. It needs the permission to resume their rollouts.",
 );
+pub(super) const UNDONE: Parameter = Parameter::query(
+    "revision",
+    Form::Number,
+    "The write to take back. By default the one that has failed, or is paused, or the latest.",
+);
 pub(super) const NODES_OF: Parameter = Parameter::query(
     "nodesOf",
     Form::Text,

@@ -1,5 +1,7 @@
 //! Shows and steers staged rollouts.
 
+mod undo;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -7,21 +9,20 @@ use std::{
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{Facts, Overview, RolloutState, may_unguard},
+    decide::staging::{Facts, Overview, RolloutState, may_unguard, unguarded_by},
     fleet::Fleet,
     model::{
-        command::{Command, Former, OPS_MAX, Op, Targets, Txn},
+        command::{Command, Targets, Txn},
         dsc::Dsc,
         id::{Name, Revision, Uid},
         manifest::NODE_KIND,
         nodeset,
-        object::{Object, ObjectRef},
-        security::Operation,
+        object::Object,
         time::Millis,
     },
     store::{
         ROLLOUT_LEVEL, Store,
-        staging::{Ending, Record, Unundoable},
+        staging::{Ending, Record},
     },
 };
 use kraken_types::view::{
@@ -30,14 +31,10 @@ use kraken_types::view::{
 };
 use warp::{http::StatusCode, reply::Response};
 
-use super::{
-    Handlers,
-    history::Time,
-    write::{WriteOptions, written},
-};
+use super::{Handlers, write::written};
 use crate::{
     problem::Problem,
-    request::call::{Call, Done},
+    request::call::Call,
     wire::{
         offload::offload,
         reply::{json, with_revision},
@@ -50,7 +47,7 @@ pub(super) fn routes(handlers: &mut Handlers) {
     handlers.write("rollouts.resume", |call, _| pause(call, false));
     handlers.read("rollouts.history", history);
     handlers.write("rollouts.retry", |call, _| retry(call));
-    handlers.write("rollouts.undo", |call, _| undo(call));
+    handlers.write("rollouts.undo", |call, _| undo::undo(call));
 }
 
 async fn list(mut call: Call) -> Result<Response, Problem> {
@@ -118,20 +115,23 @@ fn view(store: &Store, overview: Overview) -> RolloutView {
     }
 }
 
-/// Refuses a write that changes something else, and would also release the disruptive steps that a
-/// policy holds back.
-pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<(), Problem> {
-    if txn.ops.len() < 2 || !call.read(Consistency::Stale, |store| may_unguard(store, txn)).await? {
-        return Ok(());
+/// Refuses a write that would release the disruptive steps which a policy holds back. One that only
+/// deletes or loosens policies gets a warning instead.
+pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<Option<String>, Problem> {
+    if !call.read(Consistency::Stale, |store| may_unguard(store, txn)).await? {
+        return Ok(None);
     }
     let txn = txn.clone();
-    let Some(name) = with_facts(call, move |facts| Overview::unguarded_by(facts, &txn)).await?
-    else {
-        return Ok(());
+    let Some(found) = with_facts(call, move |facts| unguarded_by(facts, &txn)).await? else {
+        return Ok(None);
     };
+    let steps = format!("the disruptive steps that policy {} holds back", found.policy);
+    if found.is_meant {
+        return Ok(Some(format!("this write releases {steps}")));
+    }
     let text = format!(
-        "nothing was written, because it would release the disruptive steps that policy {name} holds \
-         back; finish or undo that rollout, or change the policy in a write of its own"
+        "nothing was written, because it would release {steps}; finish or undo that rollout first, \
+         delete the policy in a write of its own, or add --now"
     );
     Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
@@ -186,16 +186,12 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
     let policy = policy(&call).await?;
     // Only the objects show whether the steps of the latest write are done.
     let steps = of_steps(&call, &policy).await?;
-    let ending = |record: &Record| match (
-        steps.as_ref().filter(|it| it.revision == record.revision),
-        record.ending,
-    ) {
-        (Some(it), Ending::Open | Ending::Done) => {
-            if it.state == RolloutState::Done {
-                Ending::Done
-            } else {
-                Ending::Open
-            }
+    let ending = |record: &Record| match (&steps, record.ending) {
+        (Some(it), Ending::Open) if it.state == RolloutState::Done => Ending::Done,
+        (Some(it), Ending::Done)
+            if it.state != RolloutState::Done && it.revision == record.revision =>
+        {
+            Ending::Open
         }
         (_, ending) => ending,
     };
@@ -217,81 +213,4 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
     };
     let list = call.read(Consistency::Linearizable, list).await?;
     Ok(with_revision(json(&list)?, Revision::new(list.revision)))
-}
-
-async fn undo(mut call: Call) -> Result<Response, Problem> {
-    let mut options = WriteOptions::take(&mut call)?;
-    std::mem::take(&mut call.query).done()?;
-    let policy = policy(&call).await?;
-    let txn = call.read(Consistency::Linearizable, |store| store.undo_rollout(policy.uid)).await?;
-    let mut txn = txn.map_err(|error| match error {
-        Unundoable::TooMany(_) => {
-            Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 }
-        }
-        Unundoable::Conflict { .. } => {
-            Problem::InUse { text: error.to_string(), faults: Vec::new(), more: 0 }
-        }
-    })?;
-    let taken = |store: &Store| store.undone_records(policy.uid).map(describe_undone).collect();
-    options.warnings.extend::<Vec<_>>(call.read(Consistency::Linearizable, taken).await?);
-    if options.warnings.is_empty() && txn.preconditions.is_empty() {
-        let why = "the rollout has nothing that an undo restores; correct the change with a write, \
-                   or see `kraken rollback`";
-        options.warnings.push(why.to_owned());
-    }
-    let secret =
-        call.read(Consistency::Linearizable, |store| store.undone_secret(policy.uid)).await?;
-    if let Some((write, name, version)) = secret {
-        // An undo that also has objects to restore is completed by their transaction.
-        let rollout = txn.preconditions.is_empty().then_some((policy.uid, write));
-        options.check_expected(&call).await?;
-        options.warnings.push(format!("the secret {name} returns to version {version}"));
-        if !options.is_dry() {
-            let restore = Operation::RestoreSecret { name, version, rollout };
-            let before = call.read(Consistency::Linearizable, Store::revision).await?;
-            call.shared.api.registrar.change(&call.caller.by, restore).await?;
-            if rollout.is_some() {
-                let done = |after: &Store| {
-                    let changed = after.objects().filter(|it| it.revision > before).count();
-                    Done {
-                        revision: after.revision(),
-                        epoch: after.epoch(),
-                        changed,
-                        created: false,
-                    }
-                };
-                return options
-                    .written(call.read(Consistency::Linearizable, done).await?, StatusCode::OK);
-            }
-        }
-    }
-    let written = txn.preconditions.iter().map(|it| it.object.clone()).collect();
-    if let Some(Op::Undo { to: Some(to), former, .. }) = txn.ops.last_mut() {
-        *former = dropped_since(&call, *to, written).await?;
-    }
-    let note = options.note().is_none().then(|| format!("undoes the rollout of {}", policy.key));
-    options.write(&call, Txn { note, ..txn }, StatusCode::OK).await
-}
-
-fn describe_undone(Record { revision, author, paths, more_paths, .. }: &Record) -> String {
-    let more = if *more_paths > 0 { format!(" and {more_paths} more") } else { String::new() };
-    format!("this takes back revision {revision} by {author}: {}{more}", paths.join(", "))
-}
-
-/// The resources that these objects have declared and dropped again since a revision. Beyond the
-/// history there are none, which must not prevent an undo.
-async fn dropped_since(
-    call: &Call,
-    to: Revision,
-    written: BTreeSet<ObjectRef>,
-) -> Result<Vec<Former>, Problem> {
-    let Ok(time) = Time::since(to, Consistency::Linearizable, call).await else {
-        return Ok(Vec::new());
-    };
-    let find = move |time: Time| {
-        let wanted = |it: &Object| written.contains(&it.key);
-        let (past, interim) = time.interim(to, wanted)?;
-        Ok(interim.former(&past, &time.store, wanted).0)
-    };
-    time.offload(find).await?
 }

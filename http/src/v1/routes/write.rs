@@ -149,7 +149,7 @@ impl WriteOptions {
         halt::check(call, &txn).await?;
         super::images::guard(call, &mut txn).await?;
         if !self.now {
-            Box::pin(super::rollouts::guard(call, &txn)).await?;
+            self.warnings.extend(Box::pin(super::rollouts::guard(call, &txn)).await?);
         }
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;

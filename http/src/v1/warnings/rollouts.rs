@@ -26,9 +26,10 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
         let why = if waits {
             "its rollout waits for an operator"
         } else {
-            "--now skips only the stages of scope: all"
+            "--now skips no stage while another write waits for its rollout"
         };
-        if waits || write.scope.is_urgent {
+        let skips = policy.position.as_ref().is_some_and(|it| it.urgent.is_some());
+        if waits || write.scope.is_urgent && !skips {
             report.general(format!(
                 "policy {} may hold the disruptive steps of this write: {why}",
                 policy.name
@@ -42,8 +43,8 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
             && write.after.staging_policies().all(|it| it.uid != policy.uid)
         {
             report.general(format!(
-                "this write disrupts nodes and changes how policy {} guards them, so that policy \
-                 stages it as it was; see `kraken rollout status`",
+                "this write disrupts nodes and changes how policy {} guards them, so the \
+                 earlier version of that policy stages it; see `kraken rollout status`",
                 policy.name
             ));
         }

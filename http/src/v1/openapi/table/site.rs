@@ -20,7 +20,7 @@ use crate::{
     v1::openapi::{
         parameter::{
             ALL_NODES, AUTHOR, DRY_RUN, EXPECT, FILE, FOLLOW, LINES, NAMES, NOTE, NOW, REQUEST_ID,
-            RESOURCE, SAVED_VERSION, SELECTOR, SERVICE,
+            RESOURCE, SAVED_VERSION, SELECTOR, SERVICE, UNDONE,
         },
         table::objects::{content, found},
     },
@@ -107,7 +107,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     steer("rollouts.pause", "/v1/rollouts/{name}/pause", "Starts no further node of a policy."),
     steer("rollouts.resume", "/v1/rollouts/{name}/resume", "Continues a paused rollout."),
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOW, NOTE, AUTHOR, REQUEST_ID],
+        takes: &[UNDONE, DRY_RUN, EXPECT, NOW, NOTE, AUTHOR, REQUEST_ID],
         fails: &[ANY, ASKED, SENT, WRITTEN, NAMED],
         ..write(
             "rollouts.undo",

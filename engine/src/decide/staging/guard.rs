@@ -1,0 +1,99 @@
+//! Finds the writes that would release the disruptive steps which a policy with the default scope
+//! holds back. Such steps are in Cfg already, so no earlier version of the policy can hold them.
+
+use std::cell::LazyCell;
+
+use super::{Facts, Overview};
+use crate::{
+    model::{
+        command::{Command, Op, Proposal, Target, Txn},
+        id::{Name, Revision, Term, Uid},
+        object::Object,
+        security::{By, Proof},
+        state::State,
+    },
+    store::{
+        Change, Store,
+        policy::{POLICY_KIND, Policy},
+        staging::changes_only_policies,
+    },
+};
+
+/// Whether a policy may hold steps for a stage or a pause.
+fn is_staging(store: &Store, policy: &Policy) -> bool {
+    policy.position.as_ref().is_some_and(|it| it.is_held || it.is_staging(policy))
+        || store.pending_write(policy.uid).is_some()
+}
+
+/// Whether it is worth asking [`unguarded_by`] about a transaction.
+pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
+    let is_same = |old: &Object, new: &State| {
+        ["/canary", "/selector", "/scope"].iter().all(|it| old.cfg.get(it) == new.get(it))
+    };
+    let changes_policy = |op: &Op| match op {
+        Op::Put { object, cfg, .. } if object.kind.as_str() == POLICY_KIND => {
+            store.find(object).is_some_and(|it| !is_same(it, cfg))
+        }
+        Op::Delete { object, .. } | Op::Merge { target: Target::One(object), .. } => {
+            object.kind.as_str() == POLICY_KIND
+        }
+        Op::Merge { target: Target::Matching { kind, .. }, .. } => kind.as_str() == POLICY_KIND,
+        _ => false,
+    };
+    let relabels = |op: &Op| match op {
+        Op::Put { object, labels: Some(labels), .. } => {
+            store.find(object).is_some_and(|it| it.labels != *labels)
+        }
+        op => matches!(op, Op::Label { .. }),
+    };
+    store.step_policies().next().is_some() && txn.ops.iter().any(changes_policy)
+        || store.step_policies().any(|it| is_staging(store, it)) && txn.ops.iter().any(relabels)
+}
+
+/// A policy whose waiting steps a write would release.
+#[derive(Debug, Clone)]
+pub struct Unguarded {
+    /// Its name.
+    pub policy: Name,
+    /// Whether the write does nothing but delete or loosen policies.
+    pub is_meant: bool,
+}
+
+/// Says so if a write would release waiting steps, by a label or by a change of their policy.
+pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
+    let (store, next) =
+        (facts.store, Revision::new(facts.store.revision().get().saturating_add(1)));
+    let (mut after, command) = (store.clone(), Command::Txn(txn.clone()));
+    let by = Some(By::new("", Proof::Owner));
+    let proposal = Proposal { request: None, by, author: String::new(), at: facts.now, command };
+    let changes = after.apply(next, Term::default(), &proposal).changes;
+    let is_unguarded = |policy: &&Policy| {
+        let new = after.rules().policy(policy.uid).filter(|it| !it.limits.canary.is_empty());
+        let is_freed = |uid: &Uid| {
+            after.object(*uid).is_some_and(|node| new.is_none_or(|it| !it.covers(node)))
+        };
+        let leaves =
+            |it: &&Change| it.before().is_some_and(|old| policy.covers(old) && is_freed(&old.uid));
+        let mut leavers = changes.iter().filter(leaves).filter(|_| is_staging(store, policy));
+        let waiting = LazyCell::new(|| {
+            let Overview { mut waiting, in_flight, .. } = Overview::of_steps(facts, policy);
+            // One that is at work may have a later write before it.
+            let pending = store.pending_write(policy.uid);
+            let is_behind = |uid: &Uid| {
+                store.object(*uid).zip(pending).is_some_and(|(it, write)| write <= it.revision)
+            };
+            waiting.extend(in_flight.into_iter().filter(is_behind));
+            waiting
+        });
+        // The policy would hold all its nodes for this write, and so keep a correction from them.
+        let is_held = |uid: &Uid| after.staging().held.contains_key(uid) && !waiting.is_empty();
+        new.is_none_or(|it| it.limits.selector != policy.limits.selector)
+            && waiting.iter().any(is_freed)
+            || leavers.any(|it| waiting.contains(&it.object().uid) || is_held(&it.object().uid))
+    };
+    let policy = store.step_policies().find(is_unguarded)?;
+    // `scope: all` holds only the changes that come after it.
+    let is_tightened = after.staging_policies().any(|it| it.uid == policy.uid);
+    let is_meant = changes_only_policies(&changes) && !is_tightened;
+    Some(Unguarded { policy: policy.name.clone(), is_meant })
+}

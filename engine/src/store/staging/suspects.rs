@@ -1,0 +1,51 @@
+//! A node gets its changes together. If its error names no resource, any of them may be the cause.
+
+use std::collections::BTreeSet;
+
+use super::{Rollout, StagedChange};
+use crate::{
+    model::id::{Revision, Uid},
+    store::Store,
+};
+
+impl Rollout {
+    /// The other writes that may have caused the failure of a change.
+    pub(super) fn suspects(&self, failed: &StagedChange) -> BTreeSet<Revision> {
+        let is_unexplained =
+            |it: &StagedChange| it.reverted.is_empty() && it.blame().is_some_and(|it| !it.0);
+        let has_failed = |change: &StagedChange, node: &Uid| {
+            change.trials.get(node).is_some_and(|it| it.verdict.failure.is_some())
+        };
+        let is_suspect = |it: &&StagedChange| {
+            if !failed.reverted.is_empty() {
+                return failed.suspects.contains(&it.write);
+            }
+            is_unexplained(failed)
+                && is_unexplained(it)
+                && it.trials.keys().any(|node| has_failed(it, node) && has_failed(failed, node))
+        };
+        let others = self.changes.iter().filter(|it| it.is_staged() && it.write != failed.write);
+        others.filter(is_suspect).map(|it| it.write).collect()
+    }
+}
+
+impl Store {
+    /// The other writes that may have caused the failure of one.
+    pub fn suspects_beside(&self, policy: Uid, write: Revision) -> BTreeSet<Revision> {
+        let Some(rollout) = self.staging.rollouts.get(&policy) else { return BTreeSet::new() };
+        let own = rollout.changes.iter().filter(|it| it.write == write);
+        own.flat_map(|it| rollout.suspects(it)).collect()
+    }
+
+    /// Starts the changes again that were reverted for a failure which an undo attributes to
+    /// another write.
+    pub(super) fn acquit(&mut self, (policy, undone): (Uid, Revision)) {
+        let Some(rollout) = self.staging.rollouts.get_mut(&policy) else { return };
+        for change in &mut rollout.changes {
+            if change.suspects.remove(&undone) {
+                change.reverted.clear();
+                rollout.history.reopen(change.write);
+            }
+        }
+    }
+}

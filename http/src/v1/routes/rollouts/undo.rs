@@ -1,0 +1,147 @@
+//! Takes back one write of a rollout.
+
+use std::collections::BTreeSet;
+
+use kraken_actors::quorum::Consistency;
+use kraken_engine::{
+    decide::staging::{Overview, RolloutState},
+    model::{
+        command::{Former, OPS_MAX, Op, Txn},
+        id::{Revision, Uid},
+        object::{Object, ObjectRef},
+        security::Operation,
+    },
+    store::{
+        Store,
+        staging::{Record, Unundoable},
+    },
+};
+use warp::{http::StatusCode, reply::Response};
+
+use super::{overviews, policy, with_facts};
+use crate::{
+    problem::Problem,
+    request::call::{Call, Done},
+    v1::routes::{history::Time, write::WriteOptions},
+};
+
+fn conflict(text: String) -> Problem {
+    Problem::InUse { text, faults: Vec::new(), more: 0 }
+}
+
+/// The write of the revision that the caller names, or else the one that is in the way.
+fn choose(
+    store: &Store,
+    policy: Uid,
+    named: Option<Revision>,
+    overview: Option<&Overview>,
+) -> Result<Option<Revision>, Problem> {
+    if let Some(revision) = named {
+        return store.undoable_write(policy, revision).map(Some).ok_or_else(|| {
+            conflict(format!(
+                "nothing was undone, because revision {revision} is neither under way nor the \
+                 latest write of this policy, or has nothing to restore; see `kraken rollout \
+                 history` and `kraken rollback`"
+            ))
+        });
+    }
+    // After the last stage, only the objects show that the steps of a write have failed.
+    let failed = overview.filter(|it| !it.holds_nodes && it.state == RolloutState::Stopped);
+    let failed = failed.and_then(|it| store.undoable_write(policy, it.revision));
+    Ok(failed.or_else(|| store.undone_write(policy)))
+}
+
+/// Names the write that is taken back, and those that may have caused its failure instead.
+fn describe(store: &Store, policy: Uid, write: Revision, is_named: bool) -> Vec<String> {
+    let suspects =
+        store.suspects_beside(policy, write).into_iter().filter(|_| !is_named).map(|it| {
+            format!(
+                "revision {it} may be the cause too; --revision {it} takes back that one instead"
+            )
+        });
+    let taken: Vec<String> = store.undone_records(policy, write).map(describe_undone).collect();
+    if taken.is_empty() { taken } else { taken.into_iter().chain(suspects).collect() }
+}
+
+pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
+    let mut options = WriteOptions::take(&mut call)?;
+    let named = call.query.number::<u64>("revision")?.map(Revision::new);
+    std::mem::take(&mut call.query).done()?;
+    let policy = policy(&call).await?;
+    let name = policy.key.name.clone();
+    let overview = with_facts(&call, move |it| overviews(it).find(|it| it.policy == name)).await?;
+    let read = |store: &Store| {
+        let write = choose(store, policy.uid, named, overview.as_ref())?;
+        let txn = store.undo_write(policy.uid, write).map_err(|error| match error {
+            Unundoable::TooMany(_) => {
+                Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 }
+            }
+            Unundoable::Conflict { .. } => conflict(error.to_string()),
+        })?;
+        let taken = write.map(|it| describe(store, policy.uid, it, named.is_some()));
+        let secret = write.and_then(|it| store.undone_secret(policy.uid, it));
+        Ok::<_, Problem>((txn, taken.unwrap_or_default(), secret))
+    };
+    let (mut txn, taken, secret) = call.read(Consistency::Linearizable, read).await??;
+    if taken.is_empty() && txn.preconditions.is_empty() {
+        let why = "the rollout has nothing that an undo restores, and an undo neither adds nor \
+                   deletes a node; correct the change with a write, or see `kraken rollback`";
+        if overview.is_some_and(|it| it.reason.is_some() && !it.waiting.is_empty()) {
+            return Err(conflict(why.to_owned()));
+        }
+        options.warnings.push(why.to_owned());
+    }
+    options.warnings.extend(taken);
+    if let Some((write, name, version)) = secret {
+        // An undo that also has objects to restore is completed by their transaction.
+        let rollout = txn.preconditions.is_empty().then_some((policy.uid, write));
+        options.check_expected(&call).await?;
+        options.warnings.push(format!("the secret {name} returns to version {version}"));
+        if !options.is_dry() {
+            let done = restore(&call, Operation::RestoreSecret { name, version, rollout }).await?;
+            if rollout.is_some() {
+                return options.written(done, StatusCode::OK);
+            }
+        }
+    }
+    let written = txn.preconditions.iter().map(|it| it.object.clone()).collect();
+    if let Some(Op::Undo { to: Some(to), former, .. }) = txn.ops.last_mut() {
+        *former = dropped_since(&call, *to, written).await?;
+    }
+    let note = options.note().is_none().then(|| format!("undoes the rollout of {}", policy.key));
+    options.write(&call, Txn { note, ..txn }, StatusCode::OK).await
+}
+
+/// Brings back an earlier version of a secret.
+async fn restore(call: &Call, operation: Operation) -> Result<Done, Problem> {
+    let before = call.read(Consistency::Linearizable, Store::revision).await?;
+    call.shared.api.registrar.change(&call.caller.by, operation).await?;
+    let done = |after: &Store| {
+        let changed = after.objects().filter(|it| it.revision > before).count();
+        Done { revision: after.revision(), epoch: after.epoch(), changed, created: false }
+    };
+    call.read(Consistency::Linearizable, done).await
+}
+
+fn describe_undone(Record { revision, author, paths, more_paths, .. }: &Record) -> String {
+    let more = if *more_paths > 0 { format!(" and {more_paths} more") } else { String::new() };
+    format!("this takes back revision {revision} by {author}: {}{more}", paths.join(", "))
+}
+
+/// The resources that these objects have declared and dropped again since a revision. Beyond the
+/// history there are none, which must not prevent an undo.
+async fn dropped_since(
+    call: &Call,
+    to: Revision,
+    written: BTreeSet<ObjectRef>,
+) -> Result<Vec<Former>, Problem> {
+    let Ok(time) = Time::since(to, Consistency::Linearizable, call).await else {
+        return Ok(Vec::new());
+    };
+    let find = move |time: Time| {
+        let wanted = |it: &Object| written.contains(&it.key);
+        let (past, interim) = time.interim(to, wanted)?;
+        Ok(interim.former(&past, &time.store, wanted).0)
+    };
+    time.offload(find).await?
+}
