@@ -103,6 +103,9 @@ fn an_urgent_write_skips_the_stages_but_takes_no_other_change_along() {
     assert_eq!(running(&World::after(true, &corrects).unwrap(), "urgent good"), 4);
     let other = [edit("dies"), Step::Wait(50), Step::Urgent("base"), Step::Wait(120)];
     assert_eq!(running(&World::after(true, &other).unwrap(), "dies"), 1);
+    let both = Step::Edit(vec![("compute", "good"), ("base", "dies")]);
+    let replaces_one = [both, Step::Wait(58), Step::Urgent("compute"), Step::Wait(120)];
+    assert!(running(&World::after(true, &replaces_one).unwrap(), "dies") <= 1);
 }
 
 #[test]

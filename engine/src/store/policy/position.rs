@@ -34,7 +34,7 @@ pub struct Position {
     pub tried: BTreeSet<String>,
     /// Whether an operator has paused it.
     pub is_held: bool,
-    /// A write with `--now` that the gate has yet to look at.
+    /// A write with `--now`. It waits for its rollout if it is after `base`.
     pub urgent: Option<Revision>,
     /// What has happened to its canaries.
     pub outcome: Option<Outcome>,
@@ -154,6 +154,11 @@ impl Position {
 
     pub(crate) fn next_stage(&self, now: Millis) -> Self {
         Self { stage: self.stage + 1, ..self.at(Stand::Open, now) }
+    }
+
+    /// The write with `--now` for which it has skipped its stages. No earlier step is part of it.
+    pub(crate) fn skipped_for(&self) -> Option<Revision> {
+        self.urgent.filter(|it| *it <= self.base)
     }
 
     /// Whether a failure keeps it from beginning with further objects.

@@ -63,6 +63,11 @@ pub(super) struct Facts {
     pub(super) watched_since: Millis,
 }
 
+/// Whether steps wait of a write with `--now` for which no rollout has begun.
+fn has_urgent_steps(position: &Position, facts: &Facts) -> bool {
+    position.urgent.is_some_and(|it| position.base < it && it <= facts.newest)
+}
+
 fn begin(policy: &Policy, facts: &Facts) -> Position {
     let earlier = Position::of(policy, facts.now);
     // Another base, so that the canaries of the earlier rollout do not count.
@@ -73,7 +78,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     // A correction goes to the same canaries first.
     let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);
     // A write with `--now` takes no step of an earlier change past the stages.
-    let is_urgent = earlier.urgent.is_some_and(|it| it <= facts.newest)
+    let is_urgent = has_urgent_steps(&earlier, facts)
         && facts.own + facts.mixed == 0
         && (facts.repeated == 0 || !is_correction);
     Position {
@@ -83,6 +88,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
         stage: if is_urgent { policy.limits.canary.len() + 1 } else { 1 },
         since: facts.now,
         is_held: earlier.is_held,
+        urgent: earlier.urgent.filter(|_| is_urgent),
         ..Position::default()
     }
 }
@@ -127,7 +133,7 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
     if facts.waiting > 0 && is_due && !continues(policy, position, facts) {
         return Some(begin(policy, facts));
     }
-    if position.urgent.is_some_and(|it| it <= facts.newest) {
+    if has_urgent_steps(position, facts) {
         return Some(Position { urgent: None, ..position.clone() });
     }
     let stand = if position.stand == Stand::Baking { Stand::Open } else { position.stand };

@@ -239,16 +239,18 @@ impl Store {
         Position { through, stand, since: at, is_held: false, urgent: None, outcome, ..old }
     }
 
-    /// Whether a write replaces all those whose steps the gate may not have seen yet.
+    /// Whether a write replaces all those that may have steps, and no rollout yet.
     fn is_only_change(
         &self,
-        policy: Uid,
+        policy: &Policy,
         disruption: &Disruption,
         (changes, at): (&[Change], Millis),
     ) -> bool {
         let own = self.step_edits(disruption, changes);
-        let pending = self.staging.rollouts.get(&policy).into_iter().flat_map(|it| &it.pending);
-        pending.filter(|it| at <= it.0.at.after_ms(BEGIN_MS)).all(|(record, edits)| {
+        let pending = self.staging.rollouts.get(&policy.uid).into_iter().flat_map(|it| &it.pending);
+        let through = Position::of(policy, at).through;
+        let may_have_steps = |it: &Record| it.revision <= through || at <= it.at.after_ms(BEGIN_MS);
+        pending.filter(|it| may_have_steps(&it.0)).all(|(record, edits)| {
             record.has_any(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
         })
     }
@@ -263,8 +265,7 @@ impl Store {
     ) {
         let (at, revision) = (write.proposal.at, self.revision);
         let undone = write.undone.filter(|it| it.0 == policy.uid).map(|it| it.1);
-        let is_urgent =
-            write.is_urgent && self.is_only_change(policy.uid, disruption, (changes, at));
+        let is_urgent = write.is_urgent && self.is_only_change(policy, disruption, (changes, at));
         let rollout = self.staging.rollouts.get_mut(&policy.uid);
         if let Some(undone) = undone.filter(|it| rollout.is_none_or(|all| all.undo_steps(*it))) {
             let new = self.undone_position(policy, (undone, at), changes);
@@ -285,7 +286,7 @@ impl Store {
             old.is_staging(policy) && changes.iter().filter(is_withdrawn).any(has_begun);
         let (has_failed, mut new) = (old.is_stopped(), old.clone());
         if !disruption.objects.is_empty() {
-            new.urgent = is_urgent.then_some(revision);
+            new.urgent = is_urgent.then_some(revision).or(old.skipped_for());
         }
         if !disruption.objects.is_empty() && undone.is_none() {
             let corrects = takes_canary && (has_failed || old.stand != Stand::Open);

@@ -28,7 +28,7 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
         } else {
             "--now skips no stage while another write waits for its rollout"
         };
-        let skips = policy.position.as_ref().is_some_and(|it| it.urgent.is_some());
+        let skips = policy.position.as_ref().is_some_and(|it| it.urgent > Some(it.base));
         if waits || write.scope.is_urgent && !skips {
             report.general(format!(
                 "policy {} may hold the disruptive steps of this write: {why}",

@@ -51,9 +51,10 @@ impl Gate {
     /// Adds to a position the digests of its steps that wait, and of those that its canaries have.
     pub(super) fn with_changes(&self, policy: Uid, mut position: Position) -> Position {
         let (base, ledger) = (position.base, self.rules.ledger());
-        let own = self
-            .waiters_of(policy)
-            .filter(|it| it.1.revision <= base && !ledger.has_begun(policy, base, it.0));
+        let first = position.skipped_for().unwrap_or_default();
+        let own = self.waiters_of(policy).filter(|it| {
+            (first..=base).contains(&it.1.revision) && !ledger.has_begun(policy, base, it.0)
+        });
         add(&mut position.changes, own.flat_map(|it| &it.1.changes).copied());
         let stored = self.rules.policy(policy).and_then(|it| it.position.as_ref());
         let is_first = stored.is_some_and(|it| it.stage == 1);
@@ -115,6 +116,7 @@ impl Gate {
                         Kin::Other
                     }
                 }
+                () if position.skipped_for().is_some_and(|it| waiter.revision < it) => other,
                 () if has_begun
                     && (is_old || holds && (is_same && is_tried || position.stage == 1)) =>
                 {
