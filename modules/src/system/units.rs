@@ -2,6 +2,7 @@
 
 mod boot;
 mod bystanders;
+mod directives;
 mod health;
 mod links;
 mod overrides;
@@ -24,6 +25,7 @@ use kraken_engine::model::{
 
 use self::{
     bystanders::{excluded_by, stopped_by},
+    directives::Directives,
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
     record::{Inputs, Record, Records},
@@ -33,6 +35,7 @@ use super::{config_file, name, observe_alone, validate, values};
 
 pub(super) struct Units {
     records: Records,
+    directives: Directives,
 }
 
 fn command(how: Refresh) -> &'static str {
@@ -102,13 +105,6 @@ fn remark(desired: &Instance, unit: &Unit, has_drop_ins: bool) -> Option<&'stati
     }
 }
 
-fn lacks_section(drop_in: &str) -> bool {
-    let mut lines = drop_in.lines().map(|it| it.trim_start_matches([' ', '\t', '\u{feff}']));
-    lines
-        .find(|it| !it.is_empty() && !it.starts_with(['#', ';']))
-        .is_some_and(|it| !it.starts_with('['))
-}
-
 /// Whether a unit differs from `STOP`. A timer's job may run to its end.
 async fn needs_stop(unit: &Unit) -> Result<bool> {
     Ok(!unit.is_stopped() && !unit.is_timed_job().await?)
@@ -126,7 +122,7 @@ async fn stop_and_load(desired: &Instance) -> Result<Unit> {
 impl Units {
     /// `data` is the module's directory.
     pub(super) fn new(data: PathBuf) -> Self {
-        Self { records: Records::new(data) }
+        Self { records: Records::new(data), directives: Directives::default() }
     }
 
     pub(super) fn declaration() -> ResourceType {
@@ -181,10 +177,8 @@ impl Units {
             Some(format!("it lacks the drop-in {name}"))
         } else if let Some(why) = boot::drift(desired, unit).await? {
             Some(why.to_owned())
-        } else if let Some((name, _)) = declared.iter().find(|it| lacks_section(it.1)) {
-            Some(format!(
-                "systemd ignores the drop-in {name}; begin it with a section such as [Service]"
-            ))
+        } else if let Some(why) = self.directives.drift(unit.get("Id"), &declared).await {
+            Some(why)
         } else if unit.has_runtime_mask() && desired.flag("masked") == Some(true) {
             Some("it is masked only until the next boot".to_owned())
         } else if unit.get("NeedDaemonReload") == "yes" && unit.get("LoadState") == "loaded" {
