@@ -1,12 +1,39 @@
-//! Predicts, for plans, why the shadow tools would refuse an account.
+//! Says why an account cannot be changed as declared, for plans and before a change.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt as _, path::Path};
 
 use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
 use nix::unistd::Group;
 
-use super::{Table, look_up, table, users::missing_shell};
+use super::{Table, look_up, table};
+use crate::runtime::mounts;
+
+/// Says so if a shell does not exist, unless that is meant to keep the user out.
+pub(super) fn missing_shell(shell: &str) -> Option<String> {
+    let runs = Path::new(shell).metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
+    (!denies_login(shell) && !shell.is_empty() && !runs)
+        .then(|| format!("the shell {shell} does not exist as a program, so it cannot log in"))
+}
+
+pub(super) fn denies_login(shell: &str) -> bool {
+    ["/nologin", "/false", "/nonexistent", "/dev/null"].iter().any(|it| shell.ends_with(it))
+}
+
+/// Refuses a home directory that contains another user's home, or a mount point.
+pub(super) fn check_own_home(name: &str, home: &str) -> Result {
+    let Ok(real) = Path::new(home).canonicalize() else { return Ok(()) };
+    let is_inside = |path: &Path| path.starts_with(home) || path.starts_with(&real);
+    let mut users = table("/etc/passwd", 7)?.into_values();
+    let user = users.find(|it| it[0] != name && is_inside(it[5].as_ref()));
+    let all = mounts::current()?;
+    let other = match (user, all.iter().find(|it| is_inside(&it.point))) {
+        (Some(user), _) => format!("the home of {}", user[0]),
+        (_, Some(mount)) => format!("the mount point {}", mount.point.display()),
+        _ => return Ok(()),
+    };
+    Err(format!("{home} contains {other}; unset removeHome").into())
+}
 
 /// Whether the node is to have a resource, or is to be without it.
 fn declares(beside: &Instance, prefix: &str) -> Option<bool> {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -25,16 +24,14 @@ use super::{
     former_id, free_ranges, gid_marker,
     groups::restore_gid,
     keys::{self, EXCLUSIVE, KEYS, Keys},
-    look_up, obstacles,
+    look_up,
+    obstacles::{self, check_own_home, denies_login, missing_shell},
     owners::{Ids, Owners},
     remote, run,
     shadow::{self, Locks},
     subordinate, table,
 };
-use crate::{
-    runtime::mounts,
-    system::{config_file, observe_alone, validate, values},
-};
+use crate::system::{config_file, observe_alone, validate, values};
 
 /// Each setting with its option of `useradd` and `usermod`.
 const OPTIONS: [(&str, &str); 6] = [
@@ -122,32 +119,6 @@ fn revocations(user: &Instance, (actual, leaves_group): &(Values, bool)) -> Vec<
         _ => false,
     });
     all
-}
-
-/// Says so if a shell does not exist, unless that is meant to keep the user out.
-pub(super) fn missing_shell(shell: &str) -> Option<String> {
-    let runs = Path::new(shell).metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
-    (!denies_login(shell) && !shell.is_empty() && !runs)
-        .then(|| format!("the shell {shell} does not exist as a program, so it cannot log in"))
-}
-
-fn denies_login(shell: &str) -> bool {
-    ["/nologin", "/false", "/nonexistent", "/dev/null"].iter().any(|it| shell.ends_with(it))
-}
-
-/// Refuses a home directory that contains another user's home, or a mount point.
-fn check_own_home(name: &str, home: &str) -> Result {
-    let Ok(real) = Path::new(home).canonicalize() else { return Ok(()) };
-    let is_inside = |path: &Path| path.starts_with(home) || path.starts_with(&real);
-    let mut users = table("/etc/passwd", 7)?.into_values();
-    let user = users.find(|it| it[0] != name && is_inside(it[5].as_ref()));
-    let all = mounts::current()?;
-    let other = match (user, all.iter().find(|it| is_inside(&it.point))) {
-        (Some(user), _) => format!("the home of {}", user[0]),
-        (_, Some(mount)) => format!("the mount point {}", mount.point.display()),
-        _ => return Ok(()),
-    };
-    Err(format!("{home} contains {other}; unset removeHome").into())
 }
 
 impl Users {
