@@ -69,6 +69,11 @@ impl Location {
         (&self.mount, self.volume) == (&other.mount, other.volume)
     }
 
+    /// The entry that its mount hides. `None` on the root file system.
+    pub(crate) fn beneath(&self) -> Option<Self> {
+        Some(Self { path: self.path.clone(), ..Self::of(Path::new(&self.mount).parent()?) })
+    }
+
     /// Its form in the ledger.
     pub(crate) fn key(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

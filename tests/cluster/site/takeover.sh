@@ -815,6 +815,13 @@ second_lives() {
   undo_to "$before"
   not grep -r ssh-ed25519 n1/home/carol
 
+  have lives 'users: {keyed: {}}'
+  on n1 install -D -o keyed /root/new.pub /home/keyed/.ssh/authorized_keys
+  have lives 'mounts: {h: {path: /home/keyed, device: tmpfs, type: tmpfs}}'
+  says 'given it a key' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  on n1 id keyed
+
   have lives 'users: {carol: {state: ABSENT}}'
   on n1 groupadd --gid "$(stat -c %g n1/home/carol)" other
   have lives 'users: {carol: {}}'

@@ -55,6 +55,16 @@ impl KeyFiles {
         self.files.iter().map(KeyFile::bytes).collect()
     }
 
+    /// The locations of the files that a mount hides at the same paths.
+    pub(super) fn beneath(&self) -> Option<Self> {
+        let beneath = |it: &KeyFile| {
+            let location = Location::from_key(&it.location, &it.path).beneath()?.key();
+            Some(KeyFile { path: it.path.clone(), location, ..KeyFile::default() })
+        };
+        let files: Vec<KeyFile> = self.files.iter().filter_map(beneath).collect();
+        (!files.is_empty()).then_some(Self { mode: None, files })
+    }
+
     fn location(&self) -> &str {
         &self.files[0].location
     }

@@ -128,6 +128,17 @@ impl Home {
         .await
     }
 
+    /// The same for the key files that a mount hides.
+    pub(super) async fn beneath(
+        &self,
+        visible: KeyFiles,
+    ) -> Result<Option<(Self, Vec<Route>)>, String> {
+        match self.run(move |_| Ok(visible.beneath())).await? {
+            Some(hidden) => self.at(&hidden).await,
+            None => Ok(None),
+        }
+    }
+
     /// Runs `work` on a thread that ends afterwards.
     async fn run<T: Send + 'static>(
         &self,

@@ -177,10 +177,16 @@ impl Keys {
         Ok(())
     }
 
-    /// Whether somebody has added keys by hand.
+    /// Whether somebody has added keys by hand, also to a home that a mount hides.
     pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
-        let files = self.home(row).await?.read().await?.0;
-        Ok(files.contents().into_iter().any(has_other_keys))
+        let has_others = |it: &KeyFiles| it.contents().into_iter().any(has_other_keys);
+        let home = self.home(row).await?;
+        let visible = home.read().await?.0;
+        if has_others(&visible) {
+            return Ok(true);
+        }
+        let Some((hidden, _routes)) = home.beneath(visible).await? else { return Ok(false) };
+        Ok(has_others(&hidden.read().await?.0))
     }
 
     /// Writes the declared keys. Without any, it only removes the block.
