@@ -796,19 +796,20 @@ difficult_undos() {
 second_lives() {
   local before ids
   on n1 sh -ec 'mkdir -p /opt/kinds/folder /source /bound; echo 1 >/opt/kinds/file; echo here >/source/f; mount --bind /source /bound
-    groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; mkfifo /opt/pipe'
+    groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; useradd -g users erin; mkfifo /opt/pipe'
   before=$(revision) ids=$(on n1 id carol)
   says 'an undo does not bring it back' kraken set n1 files/pipe/{path=/opt/pipe,state=ABSENT} --plan
   have lives 'files: {a: {path: /opt/kinds/file, state: ABSENT}, b: {path: /opt/kinds/folder, directory: true, state: ABSENT}},
-    users: {carol: {state: ABSENT}}, userGroups: {project: {state: ABSENT}}, mounts: {b: {path: /bound, state: ABSENT}}'
+    users: {carol: {state: ABSENT}, erin: {state: ABSENT}}, userGroups: {project: {state: ABSENT}}, mounts: {b: {path: /bound, state: ABSENT}}'
   [[ ! -e n1/opt/kinds/file ]] && not on n1 test -e /bound/f
   have lives 'files: {a: {path: /opt/kinds/file, directory: true}, b: {path: /opt/kinds/folder, link: file}},
-    users: {carol: {}}, userGroups: {project: {}}'
+    users: {carol: {}, erin: {}}, userGroups: {project: {}}'
   [[ $(on n1 id carol) = "$ids" ]]
   says :2500: on n1 getent group project
   undo_to "$before"
   [[ $(<n1/opt/kinds/file) = 1 && -d n1/opt/kinds/folder && ! -L n1/opt/kinds/folder ]]
   says here on n1 cat /bound/f
+  not on n1 getent group erin
 
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
   have lives 'mounts: {h: {path: /home/carol, device: tmpfs, type: tmpfs}}'

@@ -135,6 +135,18 @@ pub(super) async fn restore_gid(name: &str, gid: &str) -> Result<Option<String>>
     run(&["groupmod"], &[("--gid", gid.to_owned())], name).await.map(|()| None)
 }
 
+/// Removes the group of a user's name, unless it is declared or has a member.
+pub(super) async fn remove_if_unused(user: &Instance) -> Result {
+    let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
+    let users = table("/etc/passwd", 7)?;
+    let is_unused =
+        |row: &Vec<String>| row[3].is_empty() && users.values().all(|it| it[3] != row[2]);
+    if !is_declared && table("/etc/group", 4)?.get(&user.name).is_some_and(is_unused) {
+        run(&["groupdel"], &[], &user.name).await?;
+    }
+    Ok(())
+}
+
 /// Whether the node has yet to take a user out of a group. `key` is the user's setting for that.
 fn loses_member(group: &Instance, row: &[String], user: &str, key: &str) -> bool {
     let (cfg, prefix) = (&group.node.cfg, format!("/users/{user}/"));

@@ -22,7 +22,7 @@ use super::{
     Argument, ID, Table, check_not_root,
     creation::Creation,
     former_id, free_ranges, gid_marker,
-    groups::restore_gid,
+    groups::{remove_if_unused, restore_gid},
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up,
     obstacles::{self, check_own_home, denies_login, missing_shell},
@@ -435,8 +435,13 @@ impl Resource for Users {
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
+        let mut has_new_group = false;
         if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
             let Removed(gid, row, administered) = serde_json::from_str(removed)?;
+            // It was declared again after its removal, and `useradd` has given it a group.
+            let own = table("/etc/group", 4)?.remove(&user.name).filter(|it| it[2] != gid);
+            has_new_group = own.zip(row_of(user)?).is_some_and(|it| it.0[2] == it.1[3])
+                && !self.group_marker(user).exists();
             if row_of(user)?.is_none() {
                 // `userdel` has removed the group of the user's name.
                 if user.text("group") == Some(&user.name)
@@ -458,7 +463,8 @@ impl Resource for Users {
             self.warn(user, self.keys.restore(&row, files).await?).await;
         }
         if user.is_present {
-            return changed;
+            changed?;
+            return if has_new_group { remove_if_unused(user).await } else { Ok(()) };
         }
         // Its home stays, and may be another user's too.
         self.keys.write(user, true).await.and(self.change(user).await)
