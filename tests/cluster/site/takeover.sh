@@ -853,7 +853,21 @@ second_lives() {
   printf '[Service]\nEnvironment=B=hand\n' | install -Dm644 /dev/stdin n1/etc/systemd/system/edited.service.d/override.conf
   want lives 'units: {edited: {dropIns: {b: "[Service]\nEnvironment=B=ours"}}}'
   soon says 'override.conf overrides Environment=B' kraken why n1
+  want lives 'units: {edited: {dropIns: {b: "[Servce]\nNice=1"}}}'
+  soon says 'has no section' kraken why n1
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nNise=1"}}}'
+  soon says 'no setting Nise' kraken why n1
   undo_to "$before"
+
+  # A daemon that was restarted for a file is restarted again when the file is restored.
+  echo old >n1/etc/read.conf
+  printf '[Service]\nExecStart=sh -c "cp /etc/read.conf /opt/read; exec sleep infinity"\n' >n1/etc/systemd/system/reader.service
+  on n1 systemctl start reader
+  have lives 'files: {r: {path: /etc/read.conf, content: new, notify: [units/reader]}}, units: {reader: {}}'
+  have lives 'files: {r: {path: /etc/read.conf, content: new}}'
+  [[ $(<n1/opt/read) = new ]]
+  undo_to "$before"
+  [[ $(<n1/opt/read) = old ]]
 }
 
 # The agent dies while a script of a package runs, and the installation is undone.

@@ -151,6 +151,13 @@ impl Transition<'_> {
                 let tombstone = source.starting_with(prefix);
                 values.extend(tombstone.map(|(path, it)| (path.to_string(), it.clone())));
                 values.insert(mark, self.tombstone_mark(prefix));
+            } else if values.contains_key(&[prefix, LEAVING].concat()) {
+                // Its earlier versions may have restarted what the present one does not name.
+                for path in NOTIFY_KEYS.map(|it| [prefix, it.0].concat()) {
+                    let own = values.get(&path).into_iter().flat_map(Value::texts);
+                    let all = joined(own.chain(source.texts(&path)));
+                    values.extend(all.map(|it| (path, it)));
+                }
             }
         }
     }
@@ -280,14 +287,17 @@ impl Transition<'_> {
         for (key, refresh) in NOTIFY_KEYS.into_iter().filter(|_| of.is_declared()) {
             let all = followers.get(prefix).into_iter().flatten();
             let is_meant = |it: &&(String, Refresh)| it.1 == refresh;
-            let names: BTreeSet<&str> =
-                all.filter(is_meant).map(|it| it.0.trim_matches('/')).collect();
-            values.extend(
-                (!names.is_empty()).then(|| (key, names.into_iter().map(Value::from).collect())),
-            );
+            let names = joined(all.filter(is_meant).map(|it| it.0.trim_matches('/')));
+            values.extend(names.map(|it| (key, it)));
         }
         values
     }
+}
+
+/// A list with each name once; `None` for an empty one.
+fn joined<'a>(names: impl Iterator<Item = &'a str>) -> Option<Value> {
+    let names: BTreeSet<&str> = names.collect();
+    (!names.is_empty()).then(|| names.into_iter().map(Value::from).collect())
 }
 
 fn identity_keys(of: &ResourceType) -> impl Iterator<Item = &str> {
@@ -321,25 +331,25 @@ pub fn outlines(schema: &Schema, cfg: &State) -> State {
         let keys = keys.chain((of.is_absent(cfg, prefix) && !of.process).then_some("state"));
         all.put(&format!("{prefix}{UNDONE}"), Some(keys.map(Value::from).collect()));
         for path in NOTIFY_KEYS.map(|it| [prefix, it.0].concat()) {
-            let names: BTreeSet<&str> = cfg.texts(&path).chain(tombstones.texts(&path)).collect();
-            all.put(
-                &path,
-                (!names.is_empty()).then(|| names.into_iter().map(Value::from).collect()),
-            );
+            all.put(&path, joined(cfg.texts(&path).chain(tombstones.texts(&path))));
         }
     }
     all
 }
 
-/// Adds later outlines to earlier ones. A resource keeps the settings that it had before.
+/// Adds later outlines to earlier ones. A resource keeps its earlier settings and followers.
 pub fn add_outlines(all: &mut State, later: &State) {
     for prefix in prefixes(later) {
-        let mark = format!("{prefix}{UNDONE}");
-        let keys: BTreeSet<&str> = all.texts(&mark).chain(later.texts(&mark)).collect();
-        let keys = keys.into_iter().map(Value::from).collect();
+        let [mark, restart, reload] = [UNDONE, NOTIFY_KEYS[0].0, NOTIFY_KEYS[1].0].map(|key| {
+            let path = [prefix, key].concat();
+            let names = joined(all.texts(&path).chain(later.texts(&path)));
+            (path, names)
+        });
         all.put(prefix.trim_end_matches('/'), None);
         all.put_all(&later.section(prefix));
-        all.put(&mark, Some(keys));
+        all.put(&mark.0, Some(mark.1.unwrap_or_else(|| Value::from_iter([]))));
+        all.put(&restart.0, restart.1);
+        all.put(&reload.0, reload.1);
     }
 }
 
