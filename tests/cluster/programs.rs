@@ -249,6 +249,25 @@ async fn versions_go_out_in_stages_and_one_that_crashes_gets_no_further() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_reports_a_setting_that_its_type_cannot_unset() -> Result<()> {
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (cluster, shell) = start(&Shape::of(1, 0)).await?;
+    // An empty file has no text, and this type leaves a text that is not declared.
+    shell.run("kraken module new r --resource --lang python").await?;
+    shell
+        .run(r#"sed -i 's/{"text": text, /{**({"text": text} if text else {}), /' r/main.py"#)
+        .await?;
+    shell.run("kraken module add r; kraken set m1 r/one/mode='\"0600\"'; kraken wait m1").await?;
+    let before = cluster.edge()?.cluster().await?.revision;
+    shell.run("kraken set m1 r/one/text=new; kraken wait m1").await?;
+    shell.run(&format!("kraken rollback {before} --all; kraken wait m1")).await?;
+    shell.soon("kraken events m1", "one keeps text; to unset a setting").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_program_from_elsewhere_runs_only_with_its_checksum() -> Result<()> {
     if !has_tools()? {
         return Ok(());

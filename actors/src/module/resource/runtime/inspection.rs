@@ -90,15 +90,8 @@ impl Core {
 
     /// Names the settings that a revert takes away, as the original did not have them.
     fn unset(&self, revert: &Revert, target: &Instance, actual: &Actual) -> Vec<String> {
-        let is_unset = |key: &&String| {
-            target.value(key).is_none()
-                && actual.settings.as_ref().is_some_and(|it| it.contains_key(*key))
-                && !self.ledger.is_untouched(&revert.identity, key)
-        };
-        revert
-            .versions
-            .keys()
-            .filter(is_unset)
+        Self::surplus(revert, target, actual)
+            .filter(|key| !self.ledger.is_untouched(&revert.identity, key))
             .map(|key| format!("{key} is set, should be unset"))
             .collect()
     }

@@ -59,17 +59,30 @@ impl Core {
         saved.is_some_and(|it| it.contains_key(key))
     }
 
+    /// The settings that a thing has, and that a revert takes away.
+    pub(super) fn surplus<'a>(
+        revert: &'a Revert,
+        target: &Instance,
+        now: &Actual,
+    ) -> impl Iterator<Item = &'a str> {
+        let is_set = |key: &str| now.settings.as_ref().is_some_and(|it| it.contains_key(key));
+        let keys = revert.versions.keys().map(String::as_str);
+        keys.filter(move |key| target.value(key).is_none() && is_set(key))
+    }
+
     /// Says so if a restored thing still has settings that its original did not have.
     pub(super) fn leftovers(&self, revert: &Revert, of: &Instance, now: &Actual) -> Option<String> {
-        let is_left = |(key, number): &(&String, &_)| {
-            let original = self.ledger.load(&revert.identity, **number);
-            of.value(key).is_none()
-                && now.settings.as_ref().is_some_and(|it| it.contains_key(*key))
-                && original.is_ok_and(|it| it.exists && !it.settings.contains_key(*key))
+        let is_new = |key: &&str| {
+            let original = self.ledger.load(&revert.identity, revert.versions[*key]);
+            original.is_ok_and(|it| it.exists && !it.settings.contains_key(*key))
         };
-        let keys: Vec<&str> = revert.versions.iter().filter(is_left).map(|it| &**it.0).collect();
+        let keys: Vec<&str> = Self::surplus(revert, of, now).filter(is_new).collect();
         (now.exists && !keys.is_empty()).then(|| {
-            format!("{} keeps {}, which its type has not unset", revert.identity, keys.join(", "))
+            format!(
+                "{} keeps {}; to unset a setting, its type needs `save` and `restore`",
+                revert.identity,
+                keys.join(", ")
+            )
         })
     }
 
