@@ -67,6 +67,18 @@ async fn killed_process_is_seen_started_again_and_on_record() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_has_ended_for_good_says_what_to_do() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    let service = "{state: RUN, command: sleep, args: ['1'], restart: ON_FAILURE}";
+    let node = format!("{{kind: node, name: m1, cfg: {{services: {{once: {service}}}}}}}");
+    cluster.edge()?.apply(&node).await?;
+    let shell = cluster.shell()?;
+    shell.soon("kraken why m1 || true", "does not start it again; set its state to STOP").await?;
+    shell.run("kraken set m1 services/once/state=STOP; kraken wait m1").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leaves_heal_while_all_members_are_away() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 2)).await?;
     cluster.edge()?.apply(&web("n[1-2]")).await?;

@@ -369,7 +369,16 @@ pub(super) fn stuck(no_plan: &NoPlan, subject: Subject<'_>) -> String {
         _ => &[],
     };
     let told = hindered.iter().find_map(|unmet| told_beside(subject, &unmet.path, "error"));
-    told.map_or_else(|| no_plan.to_string(), |told| format!("{told}; {no_plan}"))
+    let mut held = hindered.iter().filter(|it| it.path.as_str().ends_with("/held"));
+    match (told, held.find_map(|it| Some((it, told_beside(subject, &it.path, "exit")?)))) {
+        (Some(error), _) => format!("{error}; {no_plan}"),
+        (None, Some((unmet, exit))) => format!(
+            "{} has ended ({exit}), and its `restart` setting does not start it again; set its \
+             state to STOP, or use `execs` for a command that ends",
+            unmet.path.as_str().trim_end_matches("/held").trim_start_matches('/')
+        ),
+        (None, None) => no_plan.to_string(),
+    }
 }
 
 /// The text at a key beside a path.
