@@ -261,7 +261,10 @@ impl World {
                 machine.name
             ));
         }
-        let Some(image) = self.images.get_mut(&machine.image) else { return Ok(()) };
+        // No policy covers a node with a mistyped label.
+        let is_covered = !node.labels.values().any(|it| it == "typo");
+        let image = self.images.get_mut(&machine.image).filter(|_| is_covered);
+        let Some(image) = image else { return Ok(()) };
         image.canaries.extend((was_healthy && !image.canaries.contains(&uid)).then_some(uid));
         let (count, is_proven) =
             (image.canaries.len(), image.has_baked && (!self.pauses || image.resumes > 0));

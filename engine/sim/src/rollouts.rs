@@ -53,7 +53,7 @@ struct Rules {
     reverts: bool,
     /// Whether it has `confirmWithin`, and a `maxRemoved` of one node.
     guards: bool,
-    /// Whether it has `stageInputs`, and the nodes read a secret and a list of nodes.
+    /// Whether it has `stageInputs`, and the nodes read a secret beside the list of nodes.
     inputs: bool,
 }
 
@@ -72,6 +72,8 @@ struct World {
     backup: Option<Backup>,
     /// The writes that have brought back earlier versions.
     returns: BTreeSet<Revision>,
+    /// For each version: the writes that have put it into an object.
+    written: BTreeMap<String, BTreeSet<Revision>>,
 }
 
 /// Runs the steps of a seed.
@@ -98,7 +100,7 @@ fn run(rules: Rules, steps: &[Step]) -> Result<(), String> {
 
 impl World {
     fn new(rules: Rules) -> Result<Self, String> {
-        let (log, machines, checks, judge, hosts, backup, returns) = <_>::default();
+        let (log, machines, checks, judge, hosts, backup, returns, written) = <_>::default();
         let mut world = Self {
             rules,
             log,
@@ -110,6 +112,7 @@ impl World {
             hosts,
             backup,
             returns,
+            written,
         };
         let things =
             ResourceType::new("things").setting("version", Setting::text("What runs.").template());
@@ -125,8 +128,17 @@ impl World {
 
     fn apply(&mut self, command: Command) -> Result<(), String> {
         let applied = self.log.apply(command, self.now)?;
+        let revision = self.log.store.revision();
+        for change in &applied.changes {
+            for (path, value) in change.object().cfg.iter() {
+                let old = change.before().and_then(|it| it.cfg.get(path.as_str()));
+                if path.as_str().ends_with("/version") && old != Some(value) {
+                    self.written.entry(value.to_string()).or_default().insert(revision);
+                }
+            }
+        }
         if let Some(backup) = &mut self.backup {
-            backup.see(&applied.changes, self.log.store.revision());
+            backup.see(&applied.changes, revision);
         }
         Ok(())
     }

@@ -65,8 +65,11 @@ impl World {
     }
 
     pub(super) fn set_up_inputs(&mut self) -> Result<(), String> {
+        let set =
+            |(path, source)| merge(key(PROFILE_KIND, "base"), &[(&format!("/node{path}"), source)]);
+        self.set_list("good")?;
         if !self.rules.inputs {
-            return Ok(());
+            return self.write(vec![set(TEMPLATES[1])]);
         }
         let (replaces, ca, sealed_key, former, secrets) = <_>::default();
         self.secure(Operation::Ca(NewCa {
@@ -78,9 +81,6 @@ impl World {
             secrets,
         }))?;
         self.set_secret("good")?;
-        self.set_list("good")?;
-        let set =
-            |(path, source)| merge(key(PROFILE_KIND, "base"), &[(&format!("/node{path}"), source)]);
         self.write(TEMPLATES.map(set).into())
     }
 
@@ -101,11 +101,14 @@ impl World {
             .of_kind(NODE_KIND)
             .filter(|it| it.labels.contains_key(&Name::constant(NAME)));
         let mut nodes: Vec<_> = known.map(|it| it.key.clone()).collect();
-        nodes.extend(self.node(1).filter(|_| nodes.is_empty() && self.rules.inputs).map(|it| it.1));
+        nodes.extend(self.node(1).filter(|_| nodes.is_empty()).map(|it| it.1));
         if nodes.is_empty() {
             return Ok(());
         }
-        let set = label(NAME, &self.judge.version(behaviour));
+        // Without `stageInputs`, it reaches all machines at once.
+        let unstaged = format!("{} unstaged good", 2_000 + self.log.index);
+        let version = if self.rules.inputs { self.judge.version(behaviour) } else { unstaged };
+        let set = label(NAME, &version);
         let op =
             |node| Op::Label { target: Target::One(node), set: set.clone(), unset: Vec::new() };
         self.write(nodes.into_iter().map(op).collect())

@@ -6,7 +6,7 @@ use kraken_engine::{
     decide::staging::is_pending,
     model::{
         command::{Command, Op, Target, Targets},
-        id::Uid,
+        id::{Revision, Uid},
         inherit::PROFILE_KIND,
         manifest::NODE_KIND,
         object::ObjectRef,
@@ -265,7 +265,7 @@ impl World {
         self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", "role=nobody")])])?;
         self.pass(seconds)?;
         let lost = before.saturating_sub(count(self));
-        if self.rules.guards && is_settled && lost > if self.rules.inputs { 4 } else { 2 } {
+        if self.rules.guards && is_settled && lost > if self.rules.inputs { 4 } else { 3 } {
             return Err(format!("maxRemoved: the machines have lost {lost} things"));
         }
         self.write(vec![merge(key(PROFILE_KIND, name), &[("/selector", selector)])])
@@ -279,9 +279,13 @@ impl World {
         );
         let cfg = state(&[(&format!("/node/things/{}/version", object.name), &version)]);
         self.write(vec![Op::Now, Op::Put { object, labels: None, owner: None, cfg }])?;
-        self.pass(2)?;
+        self.pass(1)?;
+        // The leader has yet to hear of one that reconnects later.
+        let connected = self.machines.iter().filter(|it| it.1.cut_since.is_none());
+        let connected: BTreeSet<Uid> = connected.map(|it| *it.0).collect();
+        self.pass(1)?;
         let is_missed = |it: &&Machine| it.is_at_work() && !it.running.contains(&version);
-        match self.machines.values().find(is_missed) {
+        match connected.iter().filter_map(|it| self.machines.get(it)).find(is_missed) {
             Some(it) => Err(format!("urgency: a machine runs only {:?}", it.running)),
             None => Ok(()),
         }
@@ -320,8 +324,8 @@ impl World {
         versions.filter_map(|it| Some((it.split(' ').next()?.parse().ok()?, it))).collect()
     }
 
-    /// An undo brings back no version that is newer than one which it takes away, unless its
-    /// write had brought back an older one.
+    /// An undo takes away only what its write and the corrections of that have written. It brings
+    /// back no newer version, unless one of them had brought back an older one.
     fn undo(&mut self, is_earlier: bool) -> Result<(), String> {
         let (before, live, store) = (self.declared(), self.policy(), &self.log.store);
         let policy = store.governors().pop().filter(|it| it.name == live.name).map(|it| it.uid);
@@ -330,6 +334,8 @@ impl World {
             None => store.undone_write(policy),
         };
         let Some(undone) = policy.and_then(|it| Some((it, write(it)?))) else { return Ok(()) };
+        let records = store.undone_records(undone.0, undone.1).map(|it| it.revision);
+        let writes: BTreeSet<Revision> = records.collect();
         let Ok(txn) = store.undo_write(undone.0, Some(undone.1)) else { return Ok(()) };
         if self.undo_secret(undone, txn.preconditions.is_empty())? {
             return Ok(());
@@ -341,7 +347,15 @@ impl World {
         self.apply(Command::Txn(txn))?;
         let after = self.declared();
         let (gone, back) = (before.difference(&after).max(), after.difference(&before).max());
-        if gone.is_some() && back > gone && !self.returns.contains(&undone.1) {
+        // A policy that has taken over a rollout has no records of it.
+        let is_foreign = |it: &&(u64, String)| {
+            writes.contains(&undone.1) && self.written[&it.1].is_disjoint(&writes)
+        };
+        if let Some(it) = before.difference(&after).find(is_foreign) {
+            return Err(format!("exact undo: it has taken away {it:?} of another write"));
+        }
+        let has_returned = writes.iter().chain([&undone.1]).any(|it| self.returns.contains(it));
+        if gone.is_some() && back > gone && !has_returned {
             return Err(format!("exact undo: it has replaced {gone:?} by {back:?}"));
         }
         Ok(())
