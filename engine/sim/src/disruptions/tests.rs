@@ -135,3 +135,14 @@ fn a_write_that_waits_behind_a_pause_is_in_the_history_and_can_be_undone() {
     assert_eq!((running(&world, "good"), running(&world, "dies")), (4, 0));
     assert_eq!(world.log.store.undoable_write(policy, history[1]), Some(history[1]));
 }
+
+#[test]
+fn a_change_whose_steps_the_quorum_guard_holds_keeps_its_bake_and_its_pause() {
+    let members = Step::Edit(vec![("base", "good")]);
+    let steps = [members, edit("good"), Step::Wait(25), edit("dies"), Step::Wait(90)];
+    let world = World::after(true, &steps).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
+    let members = Step::Edit(vec![("base", "fails")]);
+    let steps = [members, Step::Wait(10), Step::Own("m3"), Step::LoseLeader, Step::Wait(120)];
+    assert!(running(&World::after(false, &steps).unwrap(), "fails") <= 1);
+}

@@ -125,21 +125,25 @@ impl Machine {
         if let Some(hold) = Self::jobs_hold(instance, subject) {
             return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
         }
-        if mutation.disruptive
-            && let Some(path) = self.unseen(instance, subject, scope.now)
-        {
-            self.ask_for_a_look(scope);
-            let until = scope.now.after_ms(SERVICE_RETRY_MS);
-            return wait(Waiting::Look { step, path }, until);
-        }
-        if let Some(hold) = quorum_hold(instance, subject, scope) {
-            return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
-        }
         let (module, now) = (&mutation.id.module, scope.now);
         let ask = || {
             let (differs, changes) = (differs(subject), digests(plan, subject));
             Ask { object: subject.object, module, differs, changes, now }
         };
+        if mutation.disruptive
+            && let Some(path) = self.unseen(instance, subject, scope.now)
+        {
+            if up_link(subject.dsc).is_some() {
+                scope.gate.park(ask());
+            }
+            self.ask_for_a_look(scope);
+            let until = scope.now.after_ms(SERVICE_RETRY_MS);
+            return wait(Waiting::Look { step, path }, until);
+        }
+        if let Some(hold) = quorum_hold(instance, subject, scope) {
+            scope.gate.park(ask());
+            return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
+        }
         if mutation.disruptive
             && let Verdict::Wait(hold) = scope.gate.ask(ask())
         {

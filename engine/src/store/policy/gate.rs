@@ -9,6 +9,7 @@
 mod decisions;
 mod kinship;
 pub(super) mod moves;
+mod parking;
 mod places;
 
 use std::{
@@ -94,6 +95,8 @@ pub struct Gate {
     wake: Millis,
     /// Whether the object that is being looked at has asked.
     asked: bool,
+    /// Its step that something else holds back.
+    parked: Option<Waiter>,
     /// Whether its link is down.
     down: bool,
     /// Decisions that were asked for, by policy: which revision it had then, and when.
@@ -118,7 +121,7 @@ pub struct Decision {
     pub text: String,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct Waiter {
     module: Name,
     under: Vec<Cover>,
@@ -126,6 +129,8 @@ struct Waiter {
     /// See [`Ask::changes`].
     changes: BTreeSet<u64>,
     hold: Option<Hold>,
+    /// Whether something other than a policy holds it back.
+    is_parked: bool,
 }
 
 #[derive(Debug)]
@@ -155,6 +160,7 @@ impl Default for Gate {
             dirty: false,
             wake: Millis::NEVER,
             asked: false,
+            parked: None,
             down: false,
             proposed: BTreeMap::new(),
             tried: BTreeMap::new(),
@@ -251,7 +257,7 @@ impl Gate {
 
     /// An object is about to be looked at.
     pub fn enter(&mut self, object: &Object, dsc: &Dsc) {
-        self.asked = false;
+        (self.asked, self.parked) = (false, None);
         let was = self.lost.is_down(object.uid);
         self.down = self.lost.note(object, dsc, &self.rules.covering(object));
         self.dirty |= was && !self.down && !self.stranded.is_empty();
@@ -285,7 +291,7 @@ impl Gate {
     pub fn leave(&mut self, object: &Object, standing: Standing, (flies, fails): (bool, bool)) {
         let uid = object.uid;
         if !self.asked {
-            self.withdraw(uid);
+            self.wait_parked(uid);
         }
         if flies {
             self.granted.entry(uid).and_modify(|grant| grant.used = true);
@@ -363,12 +369,13 @@ impl Gate {
         let same = held.filter(|held| {
             (&held.module, &held.under, held.revision, &held.changes)
                 == (module, &under, object.revision, &changes)
+                && !held.is_parked
         });
         let hold = same.and_then(|held| held.hold.clone());
         if same.is_none() {
             self.dirty = true;
             let (module, revision) = (module.clone(), object.revision);
-            let waiter = Waiter { module, under, revision, changes, hold: None };
+            let waiter = Waiter { module, under, revision, changes, hold: None, is_parked: false };
             self.waiters.insert((rank, object.uid), waiter);
         }
         Verdict::Wait(hold.unwrap_or_else(turn))
@@ -391,7 +398,7 @@ impl Gate {
         let mut news: Vec<Uid> = std::mem::take(&mut self.stranded).into_iter().collect();
         news.extend(std::mem::take(&mut self.unjudged));
         let (mut granted, mut deferred) = (Vec::new(), self.deferred(now));
-        for ((rank, uid), waiter) in &mut self.waiters {
+        for ((rank, uid), waiter) in self.waiters.iter_mut().filter(|it| !it.1.is_parked) {
             let candidate = Candidate {
                 uid: *uid,
                 revision: waiter.revision,

@@ -50,6 +50,8 @@ pub(super) struct Facts {
     pub(super) own: u32,
     /// Those that look the same, but whose objects were written since it last looked.
     pub(super) repeated: u32,
+    /// Those of both kinds that something other than a policy holds back.
+    pub(super) parked: u32,
     /// Those of objects that wait with both its change and another.
     pub(super) mixed: u32,
     /// Those and the ones that belong to another change.
@@ -117,6 +119,8 @@ fn continues(policy: &Policy, position: &Position, facts: &Facts) -> bool {
             let is_awaited = facts.own > 0
                 || (is_staging || position.is_held) && facts.repeated > 0
                 || is_closed && facts.mixed > 0;
+            // A member that stays down must not hold up all other changes.
+            let is_awaited = is_awaited && (is_closed || facts.own + facts.repeated > facts.parked);
             !position.changes.is_empty()
                 && (is_awaited || is_staging && outcome.is_none() && facts.under_way > 0)
         }

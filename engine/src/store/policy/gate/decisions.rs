@@ -65,6 +65,10 @@ impl Gate {
         let waiters = self.waiters_of(policy.uid);
         let kins = self.kins(policy, now);
         let of_kin = |kin: Kin| count(kins.iter().filter(|it| it.1 == kin).count());
+        let is_parked = |(uid, kin): &(Uid, Kin)| {
+            let waiter = self.ranks.get(uid).and_then(|rank| self.waiters.get(&(*rank, *uid)));
+            matches!(kin, Kin::Own | Kin::Repeated) && waiter.is_some_and(|it| it.is_parked)
+        };
         let lacks_place = waiters
             .clone()
             .filter_map(|it| it.1.hold.as_ref())
@@ -107,6 +111,7 @@ impl Gate {
             waiting: count(waiters.clone().count()),
             own: of_kin(Kin::Own),
             repeated: of_kin(Kin::Repeated),
+            parked: count(kins.iter().filter(|it| is_parked(it)).count()),
             mixed: of_kin(Kin::Mixed),
             others: count(kins.iter().filter(|it| it.1 >= Kin::Mixed).count()),
             is_stuck: of_kin(Kin::Interrupted) > 0

@@ -78,7 +78,14 @@ impl MoveGate {
             Err(_) => {
                 drop(gate.waiters.insert(
                     (0, uid),
-                    Waiter { module, under, revision, changes: BTreeSet::new(), hold: None },
+                    Waiter {
+                        module,
+                        under,
+                        revision,
+                        changes: BTreeSet::new(),
+                        hold: None,
+                        is_parked: false,
+                    },
                 ));
             }
         }
