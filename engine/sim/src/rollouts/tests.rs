@@ -169,3 +169,23 @@ fn a_pause_is_not_done_while_a_new_leader_knows_no_link() {
     let facts = Facts { store, seen, checks: &world.checks, now, watched_since: now };
     assert_eq!(Overview::all(facts)[0].state, RolloutState::Paused);
 }
+
+#[test]
+fn a_selector_that_is_mistyped_for_a_while_passes_no_pause() {
+    let mut world = World::new(Rules { pauses: true, guards: true, ..Rules::default() }).unwrap();
+    let edit = Step::Edit(vec![(2, false, "good")]);
+    for step in [edit, Step::Wait(9), Step::Mistype(2, 22), Step::Wait(90)] {
+        world.take(&step).and_then(|()| world.pass(1)).unwrap();
+    }
+    assert_eq!(world.machines.values().filter(|it| it.running.contains("6 good")).count(), 1);
+}
+
+#[test]
+fn a_revert_brings_back_no_write_that_was_undone() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let [first, second] = [(2, true, "good"), (0, true, "seldom")].map(|it| Step::Edit(vec![it]));
+    for step in [first, second, Step::UndoEarlier, Step::Wait(120)] {
+        world.take(&step).and_then(|()| world.pass(1)).unwrap();
+    }
+    assert!(world.machines.values().all(|it| !it.is_bad() && !it.running.contains("6 good")));
+}

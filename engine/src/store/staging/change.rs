@@ -178,6 +178,28 @@ impl StagedChange {
         self.units.range((path.clone(), None, false)..).next().is_some_and(|it| it.0 == *path)
     }
 
+    /// Has more nodes wait for it. While none did, it has passed its pauses without stopping.
+    pub(super) fn add_waiting(&mut self, nodes: &[Uid]) {
+        if self.waiting.is_empty() {
+            self.progress.stage = 0;
+        }
+        self.waiting.extend(nodes.iter().copied());
+    }
+
+    /// Keeps a joining node and a revert from bringing back a change that has ended. The versions
+    /// from before this one may have that.
+    pub(super) fn outlive(&mut self, ended: &Self) {
+        self.inherit_proven(ended);
+        for (uid, earlier) in ended.revertible() {
+            let tried = self.trials.get_mut(&uid).map(|it| &mut it.previous);
+            for previous in tried.into_iter().chain(self.exposed.get_mut(&uid)).flatten() {
+                if earlier.revision < previous.revision {
+                    *previous = earlier.clone();
+                }
+            }
+        }
+    }
+
     pub(super) fn stop_waiting(&mut self, node: Uid) {
         self.waiting.remove(&node);
         self.exposed.remove(&node);

@@ -121,9 +121,8 @@ impl<'a> Recorder<'a> {
             !ends
         });
         self.mark_losses(&mut rollout.changes, nodes);
-        // A later version of a profile has all that an earlier one has.
         for old in &ended {
-            rollout.changes.iter_mut().for_each(|it| it.inherit_proven(old));
+            rollout.changes.iter_mut().for_each(|it| it.outlive(old));
         }
         let edits = self.edits(policy, &touched, nodes);
         self.start(rollout, (new, nodes), (&writes, undone.is_some()), (edits, &ended))
@@ -297,7 +296,7 @@ impl<'a> Recorder<'a> {
                 // One that has the change already is losing it.
                 let is_tried = uids.iter().any(|it| change.trials.contains_key(it));
                 if change.is_staged() && !gained.is_empty() && !is_tried {
-                    change.waiting.extend(uids.iter().copied());
+                    change.add_waiting(&uids);
                     new.retain(|it| change.kind == Kind::Whole || !gained.contains(&it));
                 } else if shared.is_empty() {
                     for uid in &uids {
