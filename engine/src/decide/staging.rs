@@ -30,7 +30,6 @@ use crate::{
     model::{
         batch,
         confirmation::Confirmation,
-        dsc::Dsc,
         id::{Revision, Uid},
         inherit,
         manifest::NODE_KIND,
@@ -193,14 +192,28 @@ fn cleaning(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
     store.objects().filter(move |it| has_work(it) && !is_held(it))
 }
 
-/// Whether a node that leaves its batch scheduler may still have a disruptive step before it.
-fn needs_scheduler(facts: Facts<'_>, node: &Arc<Object>) -> bool {
-    let is_at_work = |dsc: &Arc<Dsc>| {
-        dsc.value(batch::CONTACT).is_some()
-            && !Status::of(dsc).is_some_and(|it| it.is_converged_at(node.revision))
-    };
-    facts.seen.get(&node.uid).is_some_and(is_at_work)
-        && batch::is_leaving(&facts.store.effective(node).cfg)
+/// Ends the clean-up of the nodes that have converged. One that has lost its batch scheduler keeps
+/// those settings while it may have a disruptive step before it, or jobs.
+fn cleanups(facts: Facts<'_>) -> Advance {
+    let (store, mut advance) = (facts.store, Advance::default());
+    for node in cleaning(store) {
+        let Some(dsc) = facts.seen.get(&node.uid) else { continue };
+        let is_done = |it: Option<Status>| it.is_some_and(|it| it.is_converged_at(node.revision));
+        if !is_done(Status::of_lane(dsc, Lane::Itself)) {
+            continue;
+        }
+        if dsc.value(batch::CONTACT).is_some() && batch::is_leaving(&store.effective(node).cfg) {
+            let is_scheduled = batch::is_scheduled(dsc);
+            if !is_done(Status::of(dsc))
+                || is_scheduled && store.scheduler_departures(node).is_none()
+            {
+                continue;
+            }
+            advance.scheduled.extend(is_scheduled.then_some(node.uid));
+        }
+        advance.cleaned.push((node.uid, node.revision));
+    }
+    advance
 }
 
 /// What the leader is to write next. It shows each rollout to `observe` first.
@@ -209,16 +222,11 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     let mut budgets: Vec<_> =
         governors.iter().map(|it| Budget::new(Survey::of(facts, it))).collect();
     budgets.iter().map(|it| &it.survey).for_each(observe);
-    let is_clean = |node: &&Arc<Object>| {
-        let status = facts.seen.get(&node.uid).and_then(|dsc| Status::of_lane(dsc, Lane::Itself));
-        status.is_some_and(|it| it.is_converged_at(node.revision)) && !needs_scheduler(facts, node)
-    };
     let mut advance = Advance {
         sequence: store.staging().sequence,
-        cleaned: cleaning(store).filter(is_clean).map(|it| (it.uid, it.revision)).collect(),
         steps: budgets.iter_mut().flat_map(Budget::steps).collect(),
         confirmed: confirmed(facts, &governors),
-        ..Advance::default()
+        ..cleanups(facts)
     };
     if !store.staging().is_migrated {
         let is_news = |it: &Step| {

@@ -49,12 +49,18 @@ pub fn is_enabled(schema: &Schema, cfg: &State) -> bool {
     has_driver(cfg) && schema.is_built_in(MODULE)
 }
 
-/// Whether a node has its settings only because they guard the write that took them away.
+/// Whether a node has its settings only because they guard its jobs after a write took them away.
 pub fn is_leaving(cfg: &State) -> bool {
     cfg.is_true(inherit::LEAVES_SCHEDULER)
 }
 
-/// The inherited settings that a node keeps until it has converged on a write that takes them away.
+/// Whether the scheduler answers, and says that a node has jobs or may get one.
+pub fn is_scheduled(dsc: &Dsc) -> bool {
+    text(dsc, CONTACT) == Some("OK") && Risk::of(dsc).is_some()
+}
+
+/// The inherited settings that a node keeps after a write that takes them away: until it has
+/// converged on that write, and is no longer [scheduled](is_scheduled).
 /// `after` gives what it inherits from then on.
 pub(crate) fn departures(before: &State, after: impl FnOnce() -> Arc<State>) -> State {
     if !has_driver(before) || after().get(DRIVER).is_some() {

@@ -22,6 +22,9 @@ pub struct Advance {
     pub failing: Vec<Uid>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
+    /// From feature level 4: those of them that keep the settings of their former batch scheduler.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scheduled: Vec<Uid>,
     /// Below feature level 4: the new progress of rollouts, by policy.
     pub progress: Vec<(Uid, RolloutProgress)>,
     /// From feature level 4: what has become of each change.

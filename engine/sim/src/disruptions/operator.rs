@@ -92,7 +92,7 @@ fn set_role(node: &str, role: &str) -> Op {
 }
 
 impl World {
-    fn write(&mut self, ops: Vec<Op>) -> Result<(), String> {
+    pub(super) fn write(&mut self, ops: Vec<Op>) -> Result<(), String> {
         self.apply(Command::Txn(Txn { ops, ..Txn::default() }))
     }
 

@@ -146,3 +146,14 @@ fn a_change_whose_steps_the_quorum_guard_holds_keeps_its_bake_and_its_pause() {
     let steps = [members, Step::Wait(10), Step::Own("m3"), Step::LoseLeader, Step::Wait(120)];
     assert!(running(&World::after(false, &steps).unwrap(), "fails") <= 1);
 }
+
+#[test]
+fn a_node_that_has_lost_its_scheduler_is_drained_for_a_later_write() {
+    let mut world = World::after(false, &[Step::Own("c3"), Step::Wait(60)]).unwrap();
+    let typo = crate::log::merge(crate::log::key("profile", "compute"), &[("/selector", "role=x")]);
+    world.write(vec![typo]).and_then(|()| world.pass(200)).unwrap();
+    world.take(&Step::Own("c3")).and_then(|()| world.pass(60)).unwrap();
+    let c3 = world.machines.values().find(|it| it.name.as_str() == "c3").unwrap();
+    assert!(c3.is_drained && c3.image.ends_with(".1 good"), "{}", c3.image);
+    assert!(!kraken_engine::decide::staging::is_pending(&world.log.store));
+}

@@ -17,6 +17,7 @@ use crate::{
         value::Value,
     },
     store::{
+        Store,
         part::Part,
         profiles::{Layers, NO_LAYERS, Profile, Profiles, assign::Fault, layers_of},
     },
@@ -37,6 +38,31 @@ pub(super) struct Departures<'a> {
 /// A node's layers and whether it is in observe mode, as enforced, stored and written; and the
 /// indexes of its former resources.
 type Key = ([(Layers, bool); 3], Vec<usize>);
+
+/// Stores departures, and returns their id.
+fn store(profiles: &mut Part<Profiles>, values: State) -> Option<Value> {
+    Some(values).filter(|it| !it.is_empty()).map(|values| {
+        // Plain data always encodes.
+        let id = format!("@{:032x}", xxh3_128(&rmp_serde::to_vec(&values).unwrap_or_default()));
+        profiles.versions.insert(id.clone(), Arc::new(Profile::of_departures(values)));
+        Value::from_iter([id.into()])
+    })
+}
+
+impl Store {
+    /// The departures of a node without its tombstones and marks, unless that is all it has.
+    pub(crate) fn scheduler_departures(&self, node: &Object) -> Option<State> {
+        let all = &self.profiles.listed(node.cfg.get(inherit::DEPARTURES)).first().copied()?.values;
+        let kept = batch::departures(all, Arc::default);
+        (kept != *all || node.cfg.get(inherit::FORMER).is_some()).then_some(kept)
+    }
+
+    /// Gives those departures to the cleaned Cfg of a node.
+    pub(in crate::store) fn keep_scheduler(&mut self, node: Uid, cleaned: &mut State) {
+        let kept = self.objects.get(&node).and_then(|it| self.scheduler_departures(it));
+        cleaned.put(inherit::DEPARTURES, kept.and_then(|it| store(&mut self.profiles, it)));
+    }
+}
 
 impl<'a> Departures<'a> {
     pub(super) fn new(schema: &'a Schema, revision: Revision, ops: &'a [Op]) -> Self {
@@ -121,12 +147,7 @@ impl<'a> Departures<'a> {
         let mut values = transition.departures();
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
-        let id = Some(values).filter(|it| !it.is_empty()).map(|values| {
-            // Plain data always encodes.
-            let id = format!("@{:032x}", xxh3_128(&rmp_serde::to_vec(&values).unwrap_or_default()));
-            profiles.versions.insert(id.clone(), Arc::new(Profile::of_departures(values)));
-            Value::from_iter([id.into()])
-        });
+        let id = store(profiles, values);
         self.known.extend(is_plain.then(|| (key, id.clone())));
         Ok(id)
     }

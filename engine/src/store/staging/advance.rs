@@ -124,6 +124,11 @@ impl Store {
             &[inherit::FORMER, inherit::DEPARTURES],
             &mut touched,
         );
+        for uid in &advance.scheduled {
+            if let Some(Some(node)) = touched.get_mut(uid) {
+                self.keep_scheduler(*uid, &mut node.cfg);
+            }
+        }
         for uid in self.drop_paths(index, &advance.confirmed, &[inherit::CONFIRM], &mut touched) {
             if let Some(held) = self.staging.held.get_mut(&uid) {
                 Arc::make_mut(held).cfg.put(inherit::CONFIRM, None);
