@@ -268,6 +268,11 @@ async fn the_results_of_nodes_are_staged_reverted_and_undone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_results_of_nodes_do_not_fail_the_bake_of_another_change() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "growing_fleet").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_person_is_asked_about_side_effects_and_a_script_is_warned() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "side_effects").await
 }

@@ -56,6 +56,7 @@ mod flight;
 mod in_flight;
 mod jobs;
 mod observing;
+mod rendering;
 mod resources;
 #[cfg(test)]
 mod tests;

@@ -435,6 +435,22 @@ staged_node_lists() {
   soon all_hold '' n1 n2 n3
 }
 
+# Nodes are added while the canary of another change bakes.
+growing_fleet() {
+  local node
+  profile gateway role=app 'files: {backends: {template: "{{ nodes(\"role=db\") | fold }}", notify: [services/proxy]}},
+    services: {proxy: {command: sleep, args: ["300"]}}'
+  staged 'canary: 1 25s, onFailure: revert'
+  app new 'exec sleep 300'
+  soon says Baking kraken rollout status
+  for node in 1 2 3; do
+    kraken apply -f - <<<"{kind: node, name: b$node, labels: {role: db}}"
+    soon grep -q "$node" "n1/$FILES/backends"
+  done
+  kraken rollout status --wait
+  others_hold new
+}
+
 # A frozen member stands in for a firewall. The policy leaves the return to the node.
 self_return() {
   local member

@@ -155,6 +155,13 @@ impl Counts {
         relapsed
     }
 
+    /// Lets the steps that succeeded until a time be wanted again without a relapse.
+    pub(super) fn forget_successes(&mut self, until: Millis) {
+        for (_, count) in &mut self.0 {
+            count.succeeded_at.take_if(|at| *at <= until);
+        }
+    }
+
     /// Counts a success that did not last as a failure, after those before it that did not.
     pub(super) fn relapse(&mut self, failure: &Failure<'_>) {
         let count = self.of(failure.step);

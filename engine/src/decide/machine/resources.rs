@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Attempted, Machine, Phase, Scope, tombstones};
+use super::{Attempted, Machine, Phase, Scope, rendering::Renderings, tombstones};
 use crate::{
     model::{
         dsc::Dsc,
@@ -78,6 +78,7 @@ pub(super) struct Resources {
     /// Whether a resource waits for the end of another's attempt.
     has_waiting: bool,
     pub(super) wake: Millis,
+    pub(super) renderings: Renderings,
 }
 
 /// Which status is shown for the node: the lowest.
@@ -324,6 +325,10 @@ impl Resources {
         let mut machine =
             resource.machine.take().unwrap_or_else(|| Box::new(Machine::new(subject.object.uid)));
         if has_news || answer.is_some() || machine.wake_at() <= scope.now {
+            if resource.has_converged && before.0.is_none() {
+                self.renderings.note(prefix, subject.dsc, scope.now);
+            }
+            machine.counts.forget_successes(self.renderings.at);
             machine.blocked = blocker.map(|it| (prefix.to_string(), it)).into_iter().collect();
             let object = &subject.object.with_cfg(resource.task(prefix));
             match answer {

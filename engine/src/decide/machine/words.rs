@@ -55,6 +55,10 @@ impl Machine {
             self.since = self.phase_start(&status, scope.now);
             status.since = self.since;
         }
+        if let Some(resources) = &mut self.resources {
+            self.since = resources.renderings.since(&status);
+            status.since = self.since;
+        }
         let said = status.by_day(scope.gate.ahead());
         if self.published.as_ref() == Some(&status) && said.stands_in(subject.dsc, scope.lane) {
             return;
