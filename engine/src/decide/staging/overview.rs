@@ -68,7 +68,17 @@ impl Overview {
     fn of_survey(survey: Survey<'_>) -> Self {
         let (policy, state, reason) =
             (survey.policy.name.clone(), survey.state(), survey.obstacle());
-        let Survey { revision, updated, in_flight, waiting, skipped, failed, .. } = survey;
+        let Survey {
+            facts, revision, mut updated, in_flight, waiting, skipped, mut failed, ..
+        } = survey;
+        // A node may fail after its change is done.
+        updated.retain(|uid| {
+            let Some(node) = facts.store.object(*uid) else { return true };
+            let Some(status) = facts.status(node).filter(is_failing) else { return true };
+            let error = status.last_error.or(status.reason).unwrap_or_default();
+            failed.insert(node.key.name.clone(), error);
+            false
+        });
         Self {
             policy,
             holds_nodes: true,
@@ -83,7 +93,8 @@ impl Overview {
         }
     }
 
-    pub(super) fn of_steps(facts: Facts<'_>, policy: &Policy) -> Self {
+    /// That of a policy with the default scope.
+    pub fn of_steps(facts: Facts<'_>, policy: &Policy) -> Self {
         let (store, position) = (facts.store, Position::of(policy, facts.now));
         let (updated, in_flight, waiting, skipped, failed, reason) = <_>::default();
         let mut this = Self {
