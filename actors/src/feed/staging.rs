@@ -1,6 +1,7 @@
 //! Advances staged rollouts while this member leads, and records their transitions as events.
 
 mod checks;
+mod steps;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,7 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::checks::Checks;
+use self::{checks::Checks, steps::Steps};
 use crate::{
     feed::FeedOptions,
     quorum::{Consistency, read},
@@ -42,6 +43,7 @@ struct Watch {
     idle_at: Option<Revision>,
     /// For each rollout that is not done: its revision, and the text of its last event.
     reported: BTreeMap<Uid, (Revision, String)>,
+    steps: Steps,
     checks: Checks,
 }
 
@@ -53,8 +55,8 @@ pub(super) async fn run(options: FeedOptions) {
         watch.take_if(|it| it.term != leadership.term);
         if leadership.is_me && leadership.is_ready {
             let watch = watch.get_or_insert_with(|| {
-                let (term, (reported, checks)) = (leadership.term, <_>::default());
-                Watch { term, since: now, last: now, idle_at: None, reported, checks }
+                let (term, (reported, steps, checks)) = (leadership.term, <_>::default());
+                Watch { term, since: now, last: now, idle_at: None, reported, steps, checks }
             });
             step(&options, watch).await;
         }
@@ -87,7 +89,8 @@ fn transition(
 async fn step(options: &FeedOptions, watch: &mut Watch) -> Option<()> {
     let FeedOptions { quorum, state, clock, node, .. } = options;
     let pending = |store: &Store| {
-        if watch.idle_at != Some(store.revision()) && is_pending(store) {
+        if watch.idle_at != Some(store.revision()) && is_pending(store) || watch.steps.is_due(store)
+        {
             return Some(store.clone());
         }
         // The end of a rollout has yet to be reported.
@@ -100,7 +103,7 @@ async fn step(options: &FeedOptions, watch: &mut Watch) -> Option<()> {
         watch.since = at;
     }
     let (watched_since, mut reported) = (watch.since.min(at), watch.reported.clone());
-    let checks = watch.checks.results();
+    let (checks, mut steps) = (watch.checks.results(), watch.steps.clone());
     let work = move || {
         let facts = Facts { store: &store, seen: &seen, checks: &checks, now: at, watched_since };
         let (mut policies, mut events, mut due) = (Vec::new(), Vec::new(), Vec::new());
@@ -110,10 +113,11 @@ async fn step(options: &FeedOptions, watch: &mut Watch) -> Option<()> {
             events.extend(transition(&mut reported, it));
         });
         reported.retain(|uid, _| policies.contains(uid));
-        (advance, events, reported, due)
+        events.extend(steps.transitions(facts));
+        (advance, events, (reported, steps), due)
     };
     let (advance, events, reported, due) = task::spawn_blocking(work).await.ok()?;
-    watch.reported = reported;
+    (watch.reported, watch.steps) = reported;
     watch.checks.run(&options.shell, due);
     for event in events {
         tracing::info!("{}", event.text);

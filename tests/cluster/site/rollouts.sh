@@ -390,6 +390,7 @@ disruptive_steps() {
   kraken rollout resume
   soon says 'resumes a rollout' kraken history
   converged 's[1-6]'
+  soon says 'PAUSED*is Done*PAUSED*is Done' kraken events --type rollout
   kraken set 's[1-6]' physState=POWER_ON
   converged 's[1-6]'
 

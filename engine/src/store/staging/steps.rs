@@ -89,7 +89,7 @@ impl Rollout {
 
 impl Store {
     /// The policies whose stages apply to disruptive steps.
-    pub(crate) fn step_policies(&self) -> impl Iterator<Item = &Policy> {
+    pub fn step_policies(&self) -> impl Iterator<Item = &Policy> {
         self.rules
             .policies()
             .filter(|it| self.level >= ROLLOUT_LEVEL && !it.limits.canary.is_empty())

@@ -1,0 +1,56 @@
+//! Reports when a rollout with the default scope goes on or ends. The gate reports its stages and
+//! its failures.
+
+use std::collections::BTreeMap;
+
+use kraken_engine::{
+    decide::staging::{Facts, Overview, RolloutState},
+    model::{
+        event::{EventKind, Happening},
+        id::{Revision, Uid},
+    },
+    store::{Store, policy::Policy},
+};
+
+/// For each policy, when it was last looked at: its revision, and the state and the revision of its
+/// rollout.
+#[derive(Clone, Default)]
+pub(super) struct Steps(BTreeMap<Uid, (Revision, RolloutState, Revision)>);
+
+/// Whether a rollout stays in a state until its policy's position is written.
+fn rests(state: RolloutState) -> bool {
+    matches!(state, RolloutState::Done | RolloutState::Paused | RolloutState::Stopped)
+}
+
+impl Steps {
+    fn may_have_moved(&self, policy: &Policy) -> bool {
+        let known = self.0.get(&policy.uid);
+        known.is_none_or(|(revision, state, _)| *revision != policy.revision || !rests(*state))
+    }
+
+    /// Whether [`transitions`](Self::transitions) may have a result.
+    pub(super) fn is_due(&self, store: &Store) -> bool {
+        store.step_policies().any(|it| self.may_have_moved(it))
+    }
+
+    pub(super) fn transitions(&mut self, facts: Facts<'_>) -> Vec<Happening> {
+        self.0.retain(|uid, _| facts.store.step_policies().any(|it| it.uid == *uid));
+        let due: Vec<&Policy> =
+            facts.store.step_policies().filter(|it| self.may_have_moved(it)).collect();
+        let transition = |policy: &Policy| {
+            let Overview { state, revision, .. } = Overview::of_steps(facts, policy);
+            let (_, old, earlier) =
+                self.0.insert(policy.uid, (policy.revision, state, revision))?;
+            let goes_on = rests(old) && old != RolloutState::Done && !rests(state);
+            let ends = state == RolloutState::Done && (old, earlier) != (state, revision);
+            (goes_on || ends).then(|| Happening {
+                kind: EventKind::Rollout,
+                uid: Some(policy.uid),
+                revision: Some(revision),
+                attempt: None,
+                text: format!("the rollout of policy {} is {state:?}", policy.name),
+            })
+        };
+        due.into_iter().filter_map(transition).collect()
+    }
+}
