@@ -143,6 +143,13 @@ impl History {
         }
     }
 
+    /// Notes that a write is undone together with an earlier one from now on.
+    pub(super) fn merge(&mut self, write: Revision, earlier: Revision) {
+        for record in self.0.iter_mut().filter(|it| it.write == write) {
+            record.write = earlier;
+        }
+    }
+
     pub(super) fn note_failure(&mut self, write: Revision, failure: impl FnOnce() -> String) {
         if let Some(record) = self.latest(write) {
             record.failure.get_or_insert_with(failure);
