@@ -108,6 +108,7 @@ impl Gate {
                 waiter.changes.iter().filter(|it| position.changes.contains(&text(**it))).count();
             let is_same = known == waiter.changes.len();
             let is_tried = waiter.changes.is_disjoint(&untried);
+            let has_tried = waiter.changes.iter().any(|it| position.tried.contains(&text(*it)));
             match () {
                 () if position.outcome == Some(Outcome::Undone) => {
                     if has_begun && is_known {
@@ -127,6 +128,7 @@ impl Gate {
                 () if !has_begun && !is_old && !is_same && known > 0 => Kin::Mixed,
                 () if has_begun && holds => Kin::Interrupted,
                 () if has_begun || !is_old && !is_same => other,
+                () if !is_tried && !holds && has_tried => Kin::Mixed,
                 () if !is_tried => other,
                 () if is_known => Kin::Own,
                 () => Kin::Repeated,
