@@ -189,3 +189,11 @@ fn a_revert_brings_back_no_write_that_was_undone() {
     }
     assert!(world.machines.values().all(|it| !it.is_bad() && !it.running.contains("6 good")));
 }
+
+#[test]
+fn a_correction_gives_waiting_nodes_no_list_that_was_undone() {
+    let rules = Rules { pauses: true, reverts: true, guards: true, inputs: true };
+    let edit = Step::Edit(vec![(0, true, "good")]);
+    super::run(rules, &[Step::Secret("seldom"), Step::List("good"), edit, Step::UndoEarlier])
+        .unwrap();
+}

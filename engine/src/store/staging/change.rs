@@ -44,6 +44,9 @@ pub(crate) struct StagedChange {
     pub(super) units: Arc<BTreeSet<Unit>>,
     /// For each profile that it changes: the version from before, if there was one.
     pub(super) proven: BTreeMap<Name, Option<String>>,
+    /// If it changes the results of `nodes()`: the revision of the list from before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) proven_list: Option<Revision>,
     /// The held nodes that have yet to get it.
     pub(crate) waiting: OrdSet<Uid>,
     /// The nodes that have it.
@@ -217,8 +220,9 @@ impl StagedChange {
         }
     }
 
-    /// Takes the proven versions of its profiles from another change, where those are older.
+    /// Takes the proven versions of its profiles and its list from another change, if older.
     pub(super) fn inherit_proven(&mut self, earlier: &Self) {
+        self.inherit_list(earlier);
         for (profile, version) in &mut self.proven {
             if let Some(other) = earlier.proven.get(profile) {
                 *version = older(version.as_deref(), other.as_deref()).map(str::to_owned);
@@ -259,6 +263,7 @@ impl StagedChange {
         for (profile, version) in other.proven {
             self.proven.entry(profile).or_insert(version);
         }
+        self.proven_list = self.proven_list.into_iter().chain(other.proven_list).min();
         self.trials.extend(other.trials);
         for node in self.trials.keys().copied().collect::<Vec<_>>() {
             self.withdraw(node);

@@ -69,6 +69,16 @@ pub(super) fn is_earlier_entry(lists: &NodeLists, write: Revision, unit: &Unit) 
 }
 
 impl StagedChange {
+    /// Notes the list from before the write that makes this change.
+    pub(super) fn note_list(&mut self, write: Revision) {
+        self.proven_list = self.has_list().then(|| Revision::new(write.get().saturating_sub(1)));
+    }
+
+    /// Takes the proven list of another change, if that is older.
+    pub(super) fn inherit_list(&mut self, earlier: &Self) {
+        self.proven_list = self.proven_list.map(|it| it.min(earlier.proven_list.unwrap_or(it)));
+    }
+
     /// Whether it changes the results of `nodes()`.
     pub(super) fn has_list(&self) -> bool {
         let start = (Path::constant(UNIT_PREFIX.trim_end_matches('/')), None, false);
@@ -208,7 +218,7 @@ impl Store {
     /// The lists from before the changes of `nodes()` that have stages left.
     fn proven_lists(&self) -> impl Iterator<Item = Revision> {
         let open = self.staging.changes().filter(|it| it.is_staged() && it.has_list());
-        open.map(|it| Revision::new(it.write.get().saturating_sub(1)))
+        open.filter_map(|it| it.proven_list)
     }
 
     /// The oldest of them that a node has yet to leave.

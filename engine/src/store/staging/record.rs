@@ -104,6 +104,7 @@ impl<'a> Recorder<'a> {
         let (mut new, mut writes) = (distinct(&alike), BTreeSet::from_iter(undone));
         for change in &mut new {
             change.proven = self.proven(change, nodes);
+            change.note_list(self.store.revision);
         }
         let touched: BTreeSet<&Unit> = nodes.values().flat_map(|it| &it.1.touched).collect();
         rollout.changes.retain_mut(|old| {
@@ -123,6 +124,7 @@ impl<'a> Recorder<'a> {
         self.mark_losses(&mut rollout.changes, nodes);
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
+            new.iter_mut().for_each(|it| it.inherit_list(old));
         }
         let edits = self.edits(policy, &touched, nodes);
         self.start(rollout, (new, nodes), (&writes, undone.is_some()), (edits, &ended))
