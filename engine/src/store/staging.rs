@@ -11,6 +11,7 @@ mod governor;
 mod history;
 mod hold;
 mod level3;
+mod losses;
 mod node_lists;
 mod obstacle;
 mod record;
