@@ -21,12 +21,10 @@ impl Store {
             let indexes = (0..changes.len()).filter(|it| is_tried(&changes[*it]));
             for index in indexes.collect::<Vec<_>>() {
                 let old = &mut changes[index];
-                let lost = difference
-                    .touched
-                    .iter()
-                    .map(|it| &it.0)
-                    .filter(|it| old.has_path(it) && !is_context(it));
-                let lost: BTreeSet<&str> = lost.map(resource_of).collect();
+                // Without its template, it proves nothing about a secret or a list of nodes.
+                let is_lost = |it: &&Unit| old.has_path(&it.0) && !(is_context(&it.0) && it.2);
+                let lost = difference.touched.iter().filter(is_lost);
+                let lost: BTreeSet<&str> = lost.map(|it| resource_of(&it.0)).collect();
                 if lost.is_empty() {
                     continue;
                 }
