@@ -100,6 +100,9 @@ impl Store {
         let (rules, command) = (self.rules.clone(), &write.proposal.command);
         let is_decision = matches!(command, Command::Decide { .. });
         let is_write = command.txn().is_some() || matches!(command, Command::Install(_));
+        if matches!(command, Command::Advance(_)) {
+            return self.follow_releases(changes);
+        }
         if self.level < ROLLOUT_LEVEL || !is_write && !is_decision {
             return;
         }
@@ -128,6 +131,24 @@ impl Store {
             }
             if !policy.limits.canary.is_empty() {
                 self.follow_write(policy, &disruption, changes, write);
+            }
+        }
+    }
+
+    /// Keeps a failure whose canary gets a write that an earlier version of its policy has held.
+    fn follow_releases(&mut self, changes: &mut Vec<Change>) {
+        let is_held = |it: &Object| it.cfg.get(inherit::HELD_BY).is_some();
+        for policy in self.rules.clone().policies() {
+            let failed = policy.position.as_ref().filter(|it| it.outcome == Some(Outcome::Failed));
+            let guard = self.staging.rollouts.get(&policy.uid).and_then(|it| it.guard.as_ref());
+            let Some(old) = guard.and(failed) else { continue };
+            let takes_canary = |it: &Change| {
+                it.before().is_some_and(|old| is_held(old) && !is_held(it.object()))
+                    && self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid)
+            };
+            if changes.iter().any(takes_canary) {
+                let new = Position { outcome: Some(Outcome::Abandoned), ..old.clone() };
+                self.put_position(self.revision, policy.uid, &new, changes);
             }
         }
     }
