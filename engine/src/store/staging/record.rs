@@ -176,7 +176,7 @@ impl<'a> Recorder<'a> {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }
-        self.add_record(rollout, write, &new, nodes);
+        self.add_record(rollout, (write, !writes.is_empty() && !is_undo), &new, nodes);
         for change in new.iter_mut().filter(|it| it.is_staged() && !writes.is_empty()) {
             adopt_canaries(change, nodes, revision);
         }
@@ -190,19 +190,20 @@ impl<'a> Recorder<'a> {
         write
     }
 
-    /// Adds the write to the history. An urgent one has already reached the nodes that are held.
+    /// Adds the write to the history. An urgent one has already reached the nodes that are held,
+    /// and a correction is undone with its write even if no node waits for it.
     fn add_record(
         &self,
         rollout: &mut Rollout,
-        write: Revision,
+        (write, corrects): (Revision, bool),
         new: &[StagedChange],
         nodes: &Nodes<'_>,
     ) {
         let (revisions, proposal) = ((self.store.revision, write), self.write.proposal);
-        if self.write.is_urgent && !nodes.is_empty() {
+        if (self.write.is_urgent || corrects && new.is_empty()) && !nodes.is_empty() {
             let units = nodes.values().flat_map(|it| &it.1.touched);
             rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
-            if new.is_empty() {
+            if new.is_empty() && self.write.is_urgent {
                 rollout.history.end(write, Ending::Done);
             }
         } else if !new.is_empty() {
