@@ -854,9 +854,11 @@ second_lives() {
   want lives 'units: {edited: {dropIns: {b: "[Service]\nEnvironment=B=ours"}}}'
   soon says 'override.conf overrides Environment=B' kraken why n1
   want lives 'units: {edited: {dropIns: {b: "[Servce]\nNice=1"}}}'
-  soon says 'has no section' kraken why n1
+  soon says 'line 1: Unknown section' kraken why n1
   want lives 'units: {edited: {dropIns: {b: "[Service]\nNise=1"}}}'
-  soon says 'no setting Nise' kraken why n1
+  soon says 'line 2: Unknown key*Nise' kraken why n1
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=allways"}}}'
+  soon says 'line 2: *allways' kraken why n1
   undo_to "$before"
 
   # A daemon that was restarted for a file is restarted again when the file is restored.
