@@ -816,12 +816,13 @@ second_lives() {
   undo_to "$before"
   not grep -r ssh-ed25519 n1/home/carol
 
-  have lives 'users: {keyed: {}}'
-  on n1 install -D -o keyed /root/new.pub /home/keyed/.ssh/authorized_keys
+  have lives "users: {keyed: {authorizedKeys: [$(key new)]}}"
+  cat n1/root/old.pub >>n1/home/keyed/.ssh/authorized_keys
   have lives 'mounts: {h: {path: /home/keyed, device: tmpfs, type: tmpfs}}'
   says 'given it a key' kraken rollback "$before" --all --plan
   undo_to "$before"
-  on n1 id keyed
+  logs_in old 22 keyed
+  not logs_in new 22 keyed
 
   have lives 'users: {carol: {state: ABSENT}}'
   on n1 groupadd --gid "$(stat -c %g n1/home/carol)" other

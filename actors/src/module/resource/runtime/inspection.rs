@@ -109,7 +109,9 @@ impl Core {
             let Target { instance, actual, is_secret, saved, refusal } =
                 self.target(of, &revert).await?;
             if refusal.is_some() {
-                result.warnings.extend(refusal);
+                let lists = self.spared_lists(&instance, &actual, saved).into_keys();
+                let lists = lists.map(|key| format!("it loses what Kraken has added to {key}"));
+                result.warnings.extend(refusal.into_iter().chain(lists));
                 continue;
             }
             let now = self.driver.save(&instance).await?;

@@ -117,6 +117,16 @@ impl Core {
             .collect())
     }
 
+    /// What is still restored of a thing that is spared from its removal: the lists that its module
+    /// merges, such as SSH keys.
+    pub(super) fn spared_lists(&self, target: &Instance, now: &Actual, mut saved: Saved) -> Saved {
+        let is_spared =
+            now.exists && !target.is_present && !self.ledger.is_removed(&target.identity);
+        let left = self.ledger.left(&target.identity).filter(|_| is_spared).unwrap_or_default();
+        saved.retain(|key, _| matches!(left.get(key), Some(Value::List(_))));
+        saved
+    }
+
     /// Why a thing stays as it is, if it does. It may be another one of the same name.
     pub(super) fn refusal(
         &self,
