@@ -222,7 +222,7 @@ impl StagedChange {
 
     /// Takes the proven versions of its profiles and its list from another change, if older.
     pub(super) fn inherit_proven(&mut self, earlier: &Self) {
-        self.inherit_list(earlier);
+        self.proven_list = self.proven_list.map(|it| it.min(earlier.proven_list.unwrap_or(it)));
         for (profile, version) in &mut self.proven {
             if let Some(other) = earlier.proven.get(profile) {
                 *version = older(version.as_deref(), other.as_deref()).map(str::to_owned);

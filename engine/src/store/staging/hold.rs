@@ -93,7 +93,9 @@ impl Store {
             }
         }
         if is_current {
+            let lists = self.proven_lists().collect();
             Recorder::new(self, changes, write).record(&moved, &joined, &governors);
+            self.keep_proven_list(lists);
             self.hand_over(&governors);
             self.tidy_rollouts();
         } else {

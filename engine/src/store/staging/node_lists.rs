@@ -74,11 +74,6 @@ impl StagedChange {
         self.proven_list = self.has_list().then(|| Revision::new(write.get().saturating_sub(1)));
     }
 
-    /// Takes the proven list of another change, if that is older.
-    pub(super) fn inherit_list(&mut self, earlier: &Self) {
-        self.proven_list = self.proven_list.map(|it| it.min(earlier.proven_list.unwrap_or(it)));
-    }
-
     /// Whether it changes the results of `nodes()`.
     pub(super) fn has_list(&self) -> bool {
         let start = (Path::constant(UNIT_PREFIX.trim_end_matches('/')), None, false);
@@ -216,9 +211,22 @@ impl Store {
     }
 
     /// The lists from before the changes of `nodes()` that have stages left.
-    fn proven_lists(&self) -> impl Iterator<Item = Revision> {
+    pub(super) fn proven_lists(&self) -> impl Iterator<Item = Revision> {
         let open = self.staging.changes().filter(|it| it.is_staged() && it.has_list());
         open.filter_map(|it| it.proven_list)
+    }
+
+    /// Gives the changes of the latest write the oldest of the lists from `before` it that no
+    /// change has any more. The list in between was never proven.
+    pub(super) fn keep_proven_list(&mut self, mut before: BTreeSet<Revision>) {
+        for list in self.proven_lists() {
+            before.remove(&list);
+        }
+        let own = Revision::new(self.revision.get().saturating_sub(1));
+        let Some(oldest) = before.first() else { return };
+        for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
+            change.proven_list = change.proven_list.map(|it| if it == own { *oldest } else { it });
+        }
     }
 
     /// The oldest of them that a node has yet to leave.

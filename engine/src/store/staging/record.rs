@@ -124,7 +124,6 @@ impl<'a> Recorder<'a> {
         self.store.mark_losses(&mut rollout.changes, nodes);
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
-            new.iter_mut().for_each(|it| it.inherit_list(old));
         }
         let edits = self.edits(policy, &touched, nodes);
         self.start(rollout, (new, nodes), (&writes, undone.is_some()), (edits, &ended))
@@ -177,7 +176,7 @@ impl<'a> Recorder<'a> {
             }
         }
         self.add_record(rollout, (write, !writes.is_empty() && !is_undo), &new, nodes);
-        for change in new.iter_mut().filter(|it| it.is_staged() && !writes.is_empty()) {
+        for change in new.iter_mut().filter(|it| it.is_staged()) {
             adopt_canaries(change, nodes, revision);
         }
         rollout.changes.extend(new);
@@ -432,7 +431,7 @@ fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
     new.inherit_proven(old);
 }
 
-/// Counts the nodes that still enforce what a correction brings back as its canaries. They may have
+/// Counts the nodes that still enforce what a write brings back as its canaries. They may have
 /// got it in a rollout that never passed its stages.
 fn adopt_canaries(change: &mut StagedChange, nodes: &Nodes<'_>, revision: Revision) {
     if change.waiting.iter().all(|it| change.exposed.contains_key(it)) {
