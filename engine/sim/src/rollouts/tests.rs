@@ -197,3 +197,16 @@ fn a_correction_gives_waiting_nodes_no_list_that_was_undone() {
     super::run(rules, &[Step::Secret("seldom"), Step::List("good"), edit, Step::UndoEarlier])
         .unwrap();
 }
+
+#[test]
+fn a_revert_heals_a_canary_that_has_got_another_write_and_a_correction_goes_on() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let [bad, other, fix] =
+        [(2, true, "crashes"), (0, true, "good"), (2, true, "good")].map(|it| Step::Edit(vec![it]));
+    for step in [bad, Step::Wait(3), other, Step::Wait(90)] {
+        world.take(&step).unwrap();
+    }
+    assert!(world.machines.values().all(|it| !it.is_bad()));
+    world.take(&fix).and_then(|()| world.pass(180)).unwrap();
+    assert!(!is_pending(&world.log.store));
+}

@@ -185,8 +185,11 @@ impl<'a> Survey<'a> {
         let blamed = self.changes.iter().enumerate().filter_map(|(index, it)| {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
-            (it.change.is_staged() && can_revert)
-                .then_some(((it.change.blame()?, it.change.write), usize::MAX - index))
+            // A write that an undo cannot take back, such as a new node, is blamed last.
+            let ((is_named, revision), write) = (it.change.blame()?, it.change.write);
+            let rank =
+                (is_named, self.facts.store.can_undo(self.policy.uid, write), revision, write);
+            (it.change.is_staged() && can_revert).then_some((rank, usize::MAX - index))
         });
         let reverted =
             blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());

@@ -241,7 +241,9 @@ impl Store {
             (change.reverted, change.progress) = (failures.collect(), <_>::default());
         }
         let returning = change.revertible().filter(|it| step.returns.binary_search(&it.0).is_ok());
-        for (uid, previous) in returning.map(|it| (it.0, it.1.clone())).collect::<Vec<_>>() {
+        let returning: Vec<_> = returning.map(|it| (it.0, it.1.clone())).collect();
+        let before_suspects = |(uid, previous)| (uid, rollout.before_failures(uid, previous));
+        for (uid, previous) in returning.into_iter().map(before_suspects).collect::<Vec<_>>() {
             let Some(node) = self.objects.get(&uid).cloned() else { continue };
             // It also loses the other changes that it has got since.
             let is_later = |it: &Trial| it.revision > previous.revision && !it.is_final;

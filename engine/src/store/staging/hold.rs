@@ -57,7 +57,6 @@ impl Store {
             self.migrate_rollouts();
             self.keep_guards(changes);
             self.pin_node_lists(changes, write);
-            write.undone.inspect(|it| self.acquit(*it));
         }
         let (governors, mut moved, mut joined) = (self.governors(), Vec::new(), Vec::new());
         for change in changes.iter_mut() {

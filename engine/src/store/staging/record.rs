@@ -157,6 +157,7 @@ impl<'a> Recorder<'a> {
         for earlier in writes {
             rollout.history.end(*earlier, if is_undo { Ending::Undone } else { Ending::Replaced });
             rollout.history.merge(*earlier, write);
+            rollout.acquit(*earlier);
         }
         for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
             change.write = write;

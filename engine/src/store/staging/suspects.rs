@@ -1,14 +1,40 @@
 //! A node gets its changes together. If its error names no resource, any of them may be the cause.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{Rollout, StagedChange};
 use crate::{
-    model::id::{Revision, Uid},
+    model::{
+        id::{Revision, Uid},
+        object::Object,
+    },
     store::Store,
 };
 
 impl Rollout {
+    /// The state to which a node returns: from before all changes with which it has failed.
+    pub(super) fn before_failures(&self, node: Uid, previous: Arc<Object>) -> Arc<Object> {
+        let trials =
+            self.changes.iter().filter(|it| it.is_staged()).filter_map(|it| it.trials.get(&node));
+        let failed = trials.filter(|it| it.verdict.failure.is_some() && !it.is_final);
+        let all = failed.filter_map(|it| it.previous.as_ref());
+        all.filter(|it| it.revision < previous.revision)
+            .min_by_key(|it| it.revision)
+            .cloned()
+            .unwrap_or(previous)
+    }
+
+    /// Starts the changes again that were reverted for a failure which an undo or a correction
+    /// attributes to another write.
+    pub(super) fn acquit(&mut self, guilty: Revision) {
+        for change in &mut self.changes {
+            if change.suspects.remove(&guilty) {
+                change.reverted.clear();
+                self.history.reopen(change.write);
+            }
+        }
+    }
+
     /// The other writes that may have caused the failure of a change.
     pub(super) fn suspects(&self, failed: &StagedChange) -> BTreeSet<Revision> {
         let is_unexplained =
@@ -37,15 +63,8 @@ impl Store {
         own.flat_map(|it| rollout.suspects(it)).collect()
     }
 
-    /// Starts the changes again that were reverted for a failure which an undo attributes to
-    /// another write.
-    pub(super) fn acquit(&mut self, (policy, undone): (Uid, Revision)) {
-        let Some(rollout) = self.staging.rollouts.get_mut(&policy) else { return };
-        for change in &mut rollout.changes {
-            if change.suspects.remove(&undone) {
-                change.reverted.clear();
-                rollout.history.reopen(change.write);
-            }
-        }
+    /// Whether an undo has anything to restore of a write.
+    pub(crate) fn can_undo(&self, policy: Uid, write: Revision) -> bool {
+        self.staging.rollouts.get(&policy).is_some_and(|it| it.is_restorable(write))
     }
 }

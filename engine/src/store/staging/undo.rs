@@ -120,7 +120,7 @@ impl Rollout {
 
     /// Whether an undo has anything to restore of a write. It has not of an undo, or of a node that
     /// was added or deleted.
-    fn is_restorable(&self, write: Revision) -> bool {
+    pub(super) fn is_restorable(&self, write: Revision) -> bool {
         let restores = |(key, edit): (&ObjectRef, &Edit)| {
             !key.is_node() || edit.before.is_some() && edit.after.is_some()
         };
@@ -167,12 +167,12 @@ impl Store {
     /// The write of a revision in the history of a policy, if an undo can take it back.
     pub fn undoable_write(&self, policy: Uid, revision: Revision) -> Option<Revision> {
         let write = self.rollout_history(policy).find(|it| it.revision == revision)?.write;
-        self.staging.rollouts.get(&policy)?.is_restorable(write).then_some(write)
+        self.can_undo(policy, write).then_some(write)
     }
 
     /// The records of a write and its corrections, newest first, if an undo restores anything.
     pub fn undone_records(&self, policy: Uid, write: Revision) -> impl Iterator<Item = &Record> {
-        let restores = self.staging.rollouts.get(&policy).is_some_and(|it| it.is_restorable(write));
+        let restores = self.can_undo(policy, write);
         self.rollout_history(policy).filter(move |it| restores && it.write == write)
     }
 
