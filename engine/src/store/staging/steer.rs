@@ -46,7 +46,7 @@ impl Store {
         Ok(self.applied_if_changed(index, changes))
     }
 
-    /// Resuming a rollout that is not paused ends its failures, except those that were reverted.
+    /// Resuming a rollout that is not paused ends its failures, except those that lead to a revert.
     pub(super) fn set_paused(&mut self, policy: Uid, is_paused: bool) {
         self.staging.sequence += 1;
         let rollout = self.staging.rollouts.entry(policy).or_default();
@@ -55,7 +55,8 @@ impl Store {
         let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
         for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
             (change.progress.awaits_resume, change.removes) = (false, 0);
-            if !was_paused && !awaits && change.reverted.is_empty() {
+            let is_reverting = change.blame().is_some() && change.revertible().next().is_some();
+            if !was_paused && !awaits && change.reverted.is_empty() && !is_reverting {
                 change.forget_failures();
             }
         }
