@@ -177,6 +177,25 @@ async fn a_rollout_of_the_default_scope_is_shown_steered_and_undone() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failure_stands_when_its_canary_is_labelled_out_of_the_policy() -> Result<()> {
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (cluster, shell) = start(&Shape::of(1, 2)).await?;
+    shell.run("kraken label m1,n1,n2 role=t; kraken module add t; kraken wait m1,n1,n2").await?;
+    let policy = "{kind: policy, name: slow, cfg: {selector: role=t, canary: 1 2s}}";
+    cluster.edge()?.apply(policy).await?;
+    let release = "s/1.0.0/1.1.0/; s/^program:/&\\n  on: role=t/; /^  on:/d";
+    shell.run(&format!("sed -i '{release}' t/module.yaml")).await?;
+    shell.run("sed -i '2i import nothing' t/main.py; kraken module add t").await?;
+    shell.soon("kraken rollout status", "Stopped").await?;
+    let canary = "$(kraken rollout status | grep -o 'failed: *[mn][12]' | tail -c3)";
+    shell.run(&format!("kraken label {canary} role=out --now")).await?;
+    shell.soon("kraken rollout status", "on a canary that no longer has it").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_release_is_staged_with_scope_all_and_the_proven_one_is_kept_for_the_undo() -> Result<()>
 {
     if !has_tools()? {

@@ -51,7 +51,7 @@ use crate::{
     },
     store::{
         Change, Store,
-        policy::{Policy, Rules},
+        policy::{Policy, Position, Rules},
     },
 };
 
@@ -203,7 +203,9 @@ impl Store {
     /// The write whose steps a policy with the default scope rolls out, or did last.
     pub(crate) fn stepping_record(&self, policy: Uid) -> Option<&Record> {
         let history = &self.staging.rollouts.get(&policy)?.history;
-        history.open_record().or(history.0.last())
+        let position = self.rules.policy(policy).and_then(|it| it.position.as_ref());
+        let failed = history.failed_record().filter(|_| position.is_some_and(Position::is_stopped));
+        failed.or(history.open_record()).or(history.0.last())
     }
 
     fn tidy_rollouts(&mut self) {

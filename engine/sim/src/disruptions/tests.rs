@@ -157,3 +157,10 @@ fn a_node_that_has_lost_its_scheduler_is_drained_for_a_later_write() {
     assert!(c3.is_drained && c3.image.ends_with(".1 good"), "{}", c3.image);
     assert!(!kraken_engine::decide::staging::is_pending(&world.log.store));
 }
+
+#[test]
+fn a_failure_stands_when_its_canary_gets_an_image_of_its_own() {
+    let both = Step::Edit(vec![("compute", "fails"), ("base", "fails")]);
+    let steps = [both, Step::Flash, Step::Wait(41), Step::Own("m2"), Step::Wait(120)];
+    assert!(running(&World::after(false, &steps).unwrap(), "fails") <= 1);
+}

@@ -156,6 +156,15 @@ impl Position {
         Self { stage: self.stage + 1, ..self.at(Stand::Open, now) }
     }
 
+    /// The same after a write has taken its change from a canary. A failure stands.
+    pub(crate) fn without_canary(self, write: Revision, at: Millis) -> Self {
+        if self.changes.is_empty() {
+            return self;
+        }
+        let outcome = Some(if self.is_stopped() { Outcome::Abandoned } else { Outcome::Outdated });
+        Self { since: at, through: write, outcome, ..self }
+    }
+
     /// The write with `--now` for which it has skipped its stages. No earlier step is part of it.
     pub(crate) fn skipped_for(&self) -> Option<Revision> {
         self.urgent.filter(|it| *it <= self.base)

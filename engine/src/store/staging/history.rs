@@ -114,7 +114,12 @@ impl History {
         newest.filter(|it| it.ending == Ending::Open)
     }
 
-    /// The write of that record.
+    /// The newest record that has failed and not ended.
+    pub(super) fn failed_record(&self) -> Option<&Record> {
+        self.0.iter().rev().find(|it| it.ending == Ending::Open && it.failure.is_some())
+    }
+
+    /// The write of the [open record](Self::open_record).
     pub(super) fn open_write(&self) -> Option<Revision> {
         self.open_record().map(|it| it.write)
     }

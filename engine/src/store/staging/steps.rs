@@ -72,6 +72,15 @@ impl Rollout {
         }
     }
 
+    /// Ends the writes of which those up to a new base change the same paths.
+    fn end_replaced(&mut self, base: Revision) {
+        let later = || self.pending.iter().map(|it| &it.0).filter(|it| it.revision <= base);
+        let replaced = self.history.0.iter().filter(|old| later().any(|it| it.overlaps(old)));
+        for write in replaced.map(|it| it.write).collect::<Vec<_>>() {
+            self.history.end(write, Ending::Replaced);
+        }
+    }
+
     fn add_step_record(&mut self, record: Record) {
         self.revision = record.revision;
         self.history.add(record);
@@ -101,7 +110,7 @@ impl Store {
         let is_decision = matches!(command, Command::Decide { .. });
         let is_write = command.txn().is_some() || matches!(command, Command::Install(_));
         if matches!(command, Command::Advance(_)) {
-            return self.follow_releases(changes);
+            return self.follow_releases(changes, write.proposal.at);
         }
         if self.level < ROLLOUT_LEVEL || !is_write && !is_decision {
             return;
@@ -127,6 +136,8 @@ impl Store {
             let needs_guard =
                 disruption.has_leavers || is_loosened && !disruption.objects.is_empty();
             if before.filter(|_| needs_guard).is_some_and(|it| self.guard_steps(&it)) {
+                // Not all that such a node loses is held.
+                self.withdraw_canaries(policy, write.proposal.at, changes, is_leaving);
                 continue;
             }
             if !policy.limits.canary.is_empty() {
@@ -136,20 +147,32 @@ impl Store {
     }
 
     /// Keeps a failure whose canary gets a write that an earlier version of its policy has held.
-    fn follow_releases(&mut self, changes: &mut Vec<Change>) {
+    fn follow_releases(&mut self, changes: &mut Vec<Change>, at: Millis) {
         let is_held = |it: &Object| it.cfg.get(inherit::HELD_BY).is_some();
+        let is_released =
+            |it: &Change| it.before().is_some_and(|old| is_held(old) && !is_held(it.object()));
         for policy in self.rules.clone().policies() {
-            let failed = policy.position.as_ref().filter(|it| it.outcome == Some(Outcome::Failed));
             let guard = self.staging.rollouts.get(&policy.uid).and_then(|it| it.guard.as_ref());
-            let Some(old) = guard.and(failed) else { continue };
-            let takes_canary = |it: &Change| {
-                it.before().is_some_and(|old| is_held(old) && !is_held(it.object()))
-                    && self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid)
-            };
-            if changes.iter().any(takes_canary) {
-                let new = Position { outcome: Some(Outcome::Abandoned), ..old.clone() };
-                self.put_position(self.revision, policy.uid, &new, changes);
+            if guard.and(policy.position.as_ref()).is_some_and(Position::is_stopped) {
+                self.withdraw_canaries(policy, at, changes, is_released);
             }
+        }
+    }
+
+    /// Tells the position if a canary is among the objects that lose the change.
+    fn withdraw_canaries(
+        &mut self,
+        policy: &Policy,
+        at: Millis,
+        changes: &mut Vec<Change>,
+        loses: impl Fn(&Change) -> bool,
+    ) {
+        let (old, ledger) = (Position::of(policy, at), self.rules.ledger());
+        let is_lost =
+            |it: &Change| loses(it) && ledger.has_begun(policy.uid, old.base, it.object().uid);
+        if old.is_staging(policy) && changes.iter().any(is_lost) {
+            let new = old.without_canary(self.revision, at);
+            self.put_position(self.revision, policy.uid, &new, changes);
         }
     }
 
@@ -213,6 +236,10 @@ impl Store {
             let earlier = match old.outcome {
                 Some(Outcome::Undone) => None,
                 None if self.rules.ledger().begun(before.uid, old.base) > 0 => Some(Ending::Done),
+                None => {
+                    rollout.end_replaced(new.base);
+                    None
+                }
                 _ => Some(Ending::Replaced),
             };
             rollout.begin_steps(new.base, earlier);
@@ -293,8 +320,12 @@ impl Store {
             return self.put_position(revision, policy.uid, &new, changes);
         }
         let old = Position::of(policy, at);
-        let is_replaced =
-            self.stepping_record(policy.uid).is_none_or(|it| it.has_any(&disruption.units));
+        let mut open = self
+            .rollout_history(policy.uid)
+            .filter(|it| it.ending == Ending::Open && it.revision <= old.base);
+        let is_replaced = open.any(|it| it.has_any(&disruption.units))
+            || self.stepping_record(policy.uid).is_none_or(|it| it.has_any(&disruption.units));
+        drop(open);
         let is_withdrawn = |change: &&Change| {
             let object = change.object();
             let has_left =
@@ -313,9 +344,8 @@ impl Store {
             let corrects = takes_canary && (has_failed || old.stand != Stand::Open);
             self.record_steps(policy.uid, (disruption, corrects), changes, write);
         }
-        if takes_canary && !old.changes.is_empty() {
-            let outcome = Some(if has_failed { Outcome::Abandoned } else { Outcome::Outdated });
-            new = Position { since: at, through: revision, outcome, ..new };
+        if takes_canary {
+            new = new.without_canary(revision, at);
         }
         if new != old {
             self.put_position(revision, policy.uid, &new, changes);

@@ -16,7 +16,7 @@ use crate::{
     store::{
         Change, Store,
         history::{Past, Unrestorable, rollback},
-        policy::Stand,
+        policy::{Position, Stand},
     },
 };
 
@@ -161,7 +161,10 @@ impl Store {
             rollout.history.open_record().is_some_and(|it| it.revision == rollout.revision);
         let latest = open.filter(|_| is_latest).max(rollout.pending.last().map(|it| it.0.write));
         let done = rollout.edits.keys().next_back().copied();
-        rollout.staged_write().or(open.filter(|_| waits)).or(latest).or(done)
+        let failed = rollout.history.failed_record().map(|it| it.write);
+        let failed = failed
+            .filter(|it| position.is_some_and(Position::is_stopped) && rollout.is_restorable(*it));
+        failed.or_else(|| rollout.staged_write()).or(open.filter(|_| waits)).or(latest).or(done)
     }
 
     /// The write of a revision in the history of a policy, if an undo can take it back.
