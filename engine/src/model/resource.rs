@@ -66,6 +66,9 @@ pub const BACK_TO: &str = "kraken.to=";
 pub const URGENT: &str = "kraken.urgent";
 /// Reported of a resource that existed before Kraken managed it.
 pub const ADOPTED: &str = "kraken.adopted";
+/// The reason of a node that has converged again after it has restarted the followers of a file
+/// with new inputs.
+pub const RENDERED: &str = "a template had new inputs";
 
 /// The keys by which a resource follows changes of others.
 pub const WATCH_KEYS: [(&str, Refresh); 2] =

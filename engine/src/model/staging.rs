@@ -98,6 +98,9 @@ pub struct Steady {
     /// When the leader began to ask for that.
     #[serde(default)]
     pub asked_at: Millis,
+    /// Whether it began with the restarts for a template's new inputs, which are no repair.
+    #[serde(default)]
+    pub is_rendered: bool,
 }
 
 /// How far a rollout is.

@@ -448,7 +448,10 @@ growing_fleet() {
     kraken apply -f - <<<"{kind: node, name: b$node, labels: {role: db}}"
     soon grep -q "$node" "n1/$FILES/backends"
   done
+  SECONDS=0
   kraken rollout status --wait
+  # The last restart has begun the bake again.
+  ((SECONDS >= 20))
   others_hold new
 }
 

@@ -1,6 +1,8 @@
 //! Tells a file that is written again for new inputs, such as the result of `nodes()`, from a
 //! repair. Neither it nor the restarts that follow it are a fault of the node's Cfg.
 
+use std::mem::take;
+
 use crate::model::{
     dsc::Dsc,
     id::Revision,
@@ -16,8 +18,11 @@ pub(super) struct Renderings {
     pub(super) at: Millis,
     /// Whether that was after the node last converged.
     is_new: bool,
-    /// The revision at which it last converged, and since when. A failure clears it.
-    converged: Option<(Revision, Millis)>,
+    /// Whether a step for something other than a file has begun since then.
+    has_followers: bool,
+    /// The revision at which it last converged, since when, and whether that was after such a file.
+    /// A failure clears it.
+    converged: Option<(Revision, Millis, bool)>,
 }
 
 impl Renderings {
@@ -33,15 +38,23 @@ impl Renderings {
         }
     }
 
-    /// Since when a node has its status. Such a file does not interrupt the time in which it is
-    /// converged, or a changing fleet would fail every bake.
-    pub(super) fn since(&mut self, status: &Status) -> Millis {
+    /// Takes a step that begins for a resource.
+    pub(super) fn note_step(&mut self, prefix: &str) {
+        self.has_followers |= resource::type_name(prefix) != "files";
+    }
+
+    /// Keeps such a file from failing a bake. Alone, it does not interrupt the time in which the
+    /// node is converged. If it restarts something, that time begins again, with a reason.
+    pub(super) fn qualify(&mut self, status: &mut Status) {
         if status.phase != PhaseName::Converged {
             self.converged.take_if(|_| status.attempts > 0);
-            return status.since;
+            return;
         }
-        let is_new = std::mem::take(&mut self.is_new);
-        let kept = self.converged.filter(|it| is_new && it.0 == status.revision);
-        self.converged.insert(kept.unwrap_or((status.revision, status.since))).1
+        let (is_new, has_followers) = (take(&mut self.is_new), take(&mut self.has_followers));
+        let earlier = self.converged.filter(|it| it.0 == status.revision);
+        let kept = earlier.filter(|it| it.1 == status.since || is_new && !has_followers);
+        let new = (status.revision, status.since, is_new && earlier.is_some());
+        let (_, since, is_rendered) = *self.converged.insert(kept.unwrap_or(new));
+        (status.since, status.reason) = (since, is_rendered.then(|| resource::RENDERED.to_owned()));
     }
 }

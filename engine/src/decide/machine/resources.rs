@@ -371,6 +371,7 @@ impl Resources {
         if let Some(attempt) = &begun {
             self.attempts.insert(attempt.clone(), prefix.clone());
             flying.insert(prefix.clone());
+            self.renderings.note_step(prefix);
         } else {
             flying.remove(prefix);
             if self.has_waiting || !self.ordered_rest.is_empty() {

@@ -56,8 +56,8 @@ impl Machine {
             status.since = self.since;
         }
         if let Some(resources) = &mut self.resources {
-            self.since = resources.renderings.since(&status);
-            status.since = self.since;
+            resources.renderings.qualify(&mut status);
+            self.since = status.since;
         }
         let said = status.by_day(scope.gate.ahead());
         if self.published.as_ref() == Some(&status) && said.stands_in(subject.dsc, scope.lane) {

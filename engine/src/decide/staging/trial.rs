@@ -25,6 +25,7 @@ use crate::{
         mutation::Lane,
         object::Object,
         reason::ReasonCode,
+        resource,
         staging::{Steady, Verdict},
         status::{PhaseName, Status},
         time::{Millis, whole_ms},
@@ -117,7 +118,9 @@ impl Facts<'_> {
                     return Health::Lost(why);
                 }
                 let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
+                let reason = own.as_ref().and_then(|it| it.reason.as_deref());
                 Health::Converged(Steady {
+                    is_rendered: reason == Some(resource::RENDERED),
                     since: self.now,
                     converged_at: own.map_or(it.since, |it| it.since),
                     session: dsc.and_then(|it| up_link(it)).map_or(0, |it| it.stamp.ms),
@@ -174,8 +177,9 @@ impl Facts<'_> {
                 if self.has_baked(&steady, bake) {
                     (next.failure, next.culprit, next.interruptions) = (None, None, 0);
                 }
-                // Another write or another session is no fault of the change.
+                // Another write, session or input of a template is no fault of the change.
                 same.is_none()
+                    && !now.is_rendered
                     && old
                         .steady
                         .is_some_and(|it| (it.session, it.revision) == (now.session, now.revision))
