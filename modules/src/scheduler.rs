@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// How often the controller is asked about a node that Kraken may disrupt next, and about any
-/// other.
+/// other. [`batch::REPORT_MS`] is their sum.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How long after a change of its Cfg, or a resume, a node is asked about at the shorter interval.

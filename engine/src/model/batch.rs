@@ -30,6 +30,9 @@ pub const BUSY: &str = "/busy";
 /// Set to [`DRAINED`] to keep the node out of service.
 pub const DRAIN_STATE: &str = "/drainState";
 
+/// How long it may take until a node reports a change of its state, in milliseconds.
+pub const REPORT_MS: u64 = 35_000;
+
 /// The node accepts jobs.
 pub const ACTIVE: &str = "ACTIVE";
 /// Kraken has drained the node.

@@ -47,7 +47,7 @@ fn a_bad_image_stays_on_its_canary_whatever_else_is_written() {
 
 #[test]
 fn a_pause_outlasts_other_writes_and_an_undo_passes_it() {
-    let paused = [edit("good"), Step::Wait(70), Step::Things, Step::Note("c1"), Step::Wait(70)];
+    let paused = [edit("good"), Step::Wait(105), Step::Things, Step::Note("c1"), Step::Wait(105)];
     let world = World::after(true, &paused).unwrap();
     assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
     for (last, count) in [(Step::Undo, 0), (Step::Resume, 4)] {
@@ -62,7 +62,7 @@ fn a_pause_outlasts_other_writes_and_an_undo_passes_it() {
 
 #[test]
 fn another_disruptive_change_carries_no_paused_one_along_and_is_not_undone_with_it() {
-    let steps = [edit("good"), Step::Wait(70), Step::Flash, Step::Wait(120)];
+    let steps = [edit("good"), Step::Wait(105), Step::Flash, Step::Wait(120)];
     let mut world = World::after(true, &steps).unwrap();
     assert_eq!((running(&world, "good"), world.overviews()[0].state), (1, RolloutState::Paused));
     world.take(&Step::Undo).and_then(|()| world.pass(60)).unwrap();
@@ -110,7 +110,7 @@ fn an_urgent_write_skips_the_stages_but_takes_no_other_change_along() {
 
 #[test]
 fn a_label_does_not_take_a_waiting_node_past_a_pause() {
-    let paused = [edit("good"), Step::Wait(70)];
+    let paused = [edit("good"), Step::Wait(105)];
     let mut world = World::after(true, &paused).unwrap();
     let is_waiting = |name: &&str| {
         world.machines.values().any(|it| it.name.as_str() == *name && it.image == "compute good")
@@ -122,7 +122,7 @@ fn a_label_does_not_take_a_waiting_node_past_a_pause() {
 
 #[test]
 fn a_write_that_waits_behind_a_pause_is_in_the_history_and_can_be_undone() {
-    let steps = [edit("good"), Step::Wait(70), Step::Edit(vec![("base", "dies")]), Step::Wait(5)];
+    let steps = [edit("good"), Step::Wait(105), Step::Edit(vec![("base", "dies")]), Step::Wait(5)];
     let mut world = World::after(true, &steps).unwrap();
     let store = world.log.store.clone();
     let policy = store.of_kind("policy").next().unwrap().uid;

@@ -82,6 +82,8 @@ pub struct Gate {
     troubled: BTreeSet<Uid>,
     /// The nodes that their batch scheduler could not use before they were disrupted.
     out_before: BTreeSet<Uid>,
+    /// The nodes with intents that have a batch scheduler.
+    scheduled: BTreeSet<Uid>,
     /// The last intent of each object in the ledger.
     recent: BTreeMap<Uid, Recent>,
     lost: Lost,
@@ -152,6 +154,7 @@ impl Default for Gate {
             ailing: BTreeMap::new(),
             troubled: BTreeSet::new(),
             out_before: BTreeSet::new(),
+            scheduled: BTreeSet::new(),
             recent: BTreeMap::new(),
             lost: Lost::default(),
             pace: Pace::default(),
@@ -268,6 +271,7 @@ impl Gate {
                 .insert(object.uid, Recent::expired(object.uid, self.rules.covering(object)));
         }
         if let Some(recent) = self.recent.get_mut(&object.uid) {
+            self.scheduled.extend(batch::has_driver(&object.cfg).then_some(object.uid));
             self.dirty |= std::mem::replace(&mut recent.is_out_of_service, is_out) != is_out;
         }
     }
@@ -329,6 +333,7 @@ impl Gate {
         self.recent.remove(&uid);
         self.troubled.remove(&uid);
         self.out_before.remove(&uid);
+        self.scheduled.remove(&uid);
         self.tried.remove(&uid);
     }
 

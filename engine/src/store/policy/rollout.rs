@@ -22,7 +22,7 @@
 use std::time::Duration;
 
 use super::{Outcome, Policy, Position, Stand, Then};
-use crate::model::{id::Revision, time::Millis};
+use crate::model::{batch::REPORT_MS, id::Revision, time::Millis};
 
 /// The least and the most time after an undo in which its canaries ask for their steps, in
 /// milliseconds. Until then no other rollout begins.
@@ -60,6 +60,8 @@ pub(super) struct Facts {
     pub(super) is_stuck: bool,
     /// The newest revision among the objects of the steps that wait.
     pub(super) newest: Revision,
+    /// Whether a batch scheduler judges one of the objects that it has begun with.
+    pub(super) has_scheduler: bool,
     pub(super) now: Millis,
     /// Since when the leader has been watching.
     pub(super) watched_since: Millis,
@@ -163,18 +165,19 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
 fn next_stand(policy: &Policy, position: &Position, facts: &Facts) -> Option<Position> {
     let (stage, now) = (policy.limits.canary.get(position.stage.checked_sub(1)?)?, facts.now);
     let pause = |since| Position { passed: policy.resume, ..position.at(Stand::Paused, since) };
+    // The bake lasts until the scheduler's verdict on all of it has been reported.
+    let is_late = facts.has_scheduler && !position.changes.is_empty();
+    let bake = || position.at(Stand::Baking, now.after_ms(if is_late { REPORT_MS } else { 0 }));
     match (position.stand, stage.then) {
         (Stand::Open, Then::Bake(span)) if facts.is_broken && !span.is_zero() => None,
         (Stand::Baking, Then::Bake(_)) if facts.is_broken => Some(position.at(Stand::Open, now)),
-        (Stand::Baking, Then::Bake(_)) if position.since < facts.watched_since => {
-            Some(position.at(Stand::Baking, now))
-        }
+        (Stand::Baking, Then::Bake(_)) if position.since < facts.watched_since => Some(bake()),
         _ if position.is_held => None,
         (Stand::Open, then) => {
             let used_up = facts.begun >= stage.most.at_least(facts.total);
             (facts.waiting > 0 && used_up && facts.under_way == 0).then(|| match then {
                 Then::Bake(Duration::ZERO) => position.next_stage(now),
-                Then::Bake(_) => position.at(Stand::Baking, now),
+                Then::Bake(_) => bake(),
                 Then::Pause => pause(now),
             })
         }
@@ -262,6 +265,14 @@ mod tests {
             let found = next.map(|next| (next.stage, next.stand, next.since.get()));
             assert_eq!(found, to, "{from:?} {facts:?}");
         }
+    }
+
+    #[test]
+    fn a_bake_waits_for_the_last_report_of_a_scheduler() {
+        let open = Position { changes: ["a".to_owned()].into(), ..at(1, Stand::Open, 0) };
+        let facts = Facts { has_scheduler: true, ..facts(1, 0, 3, 9) };
+        let baking = advance(&policy("1 20s", Some(open)), &facts);
+        assert_eq!(baked_at(&policy("1 20s", baking)), Some(Millis::new(20_009 + REPORT_MS)));
     }
 
     #[test]

@@ -117,6 +117,7 @@ impl Gate {
             is_stuck: of_kin(Kin::Interrupted) > 0
                 || lacks_place && under_way == 0 && of_kin(Kin::Stranded) > 0,
             newest: waiters.map(|it| it.1.revision).max().unwrap_or_default(),
+            has_scheduler: self.scheduled.iter().any(ours),
             now,
             watched_since: self.watched_since.map_or(Millis::ZERO, |it| self.ahead.day(it)),
         }
