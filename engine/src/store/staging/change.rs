@@ -220,9 +220,8 @@ impl StagedChange {
         }
     }
 
-    /// Takes the proven versions of its profiles and its list from another change, if older.
+    /// Takes the proven versions of its profiles from another change, where those are older.
     pub(super) fn inherit_proven(&mut self, earlier: &Self) {
-        self.proven_list = self.proven_list.map(|it| it.min(earlier.proven_list.unwrap_or(it)));
         for (profile, version) in &mut self.proven {
             if let Some(other) = earlier.proven.get(profile) {
                 *version = older(version.as_deref(), other.as_deref()).map(str::to_owned);

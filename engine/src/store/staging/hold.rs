@@ -92,9 +92,9 @@ impl Store {
             }
         }
         if is_current {
-            let lists = self.proven_lists().collect();
+            let list = self.proven_lists().min();
             Recorder::new(self, changes, write).record(&moved, &joined, &governors);
-            self.keep_proven_list(lists);
+            list.inspect(|it| self.keep_proven_list(*it));
             self.hand_over(&governors);
             self.tidy_rollouts();
         } else {

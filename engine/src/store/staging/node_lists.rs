@@ -216,16 +216,12 @@ impl Store {
         open.filter_map(|it| it.proven_list)
     }
 
-    /// Gives the changes of the latest write the oldest of the lists from `before` it that no
-    /// change has any more. The list in between was never proven.
-    pub(super) fn keep_proven_list(&mut self, mut before: BTreeSet<Revision>) {
-        for list in self.proven_lists() {
-            before.remove(&list);
-        }
+    /// Gives the changes of the latest write the list that was proven before it. Any later one may
+    /// yet be corrected.
+    pub(super) fn keep_proven_list(&mut self, oldest: Revision) {
         let own = Revision::new(self.revision.get().saturating_sub(1));
-        let Some(oldest) = before.first() else { return };
         for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
-            change.proven_list = change.proven_list.map(|it| if it == own { *oldest } else { it });
+            change.proven_list = change.proven_list.map(|it| if it == own { oldest } else { it });
         }
     }
 
