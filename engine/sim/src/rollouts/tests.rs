@@ -210,3 +210,12 @@ fn a_revert_heals_a_canary_that_has_got_another_write_and_a_correction_goes_on()
     world.take(&fix).and_then(|()| world.pass(180)).unwrap();
     assert!(!is_pending(&world.log.store));
 }
+
+#[test]
+fn a_canary_proves_only_the_part_of_a_change_that_it_runs() {
+    let rules = Rules { guards: true, ..Rules::default() };
+    let both = |profile| Step::Edit(vec![(profile, true, "fails"), (profile, false, "good")]);
+    let first = Step::Edit(vec![(2, false, "good")]);
+    super::run(rules, &[first, both(1), Step::Set(1, true)]).unwrap();
+    super::run(rules, &[both(0), Step::Set(0, true), Step::Mistype(0, 35)]).unwrap();
+}

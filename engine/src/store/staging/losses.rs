@@ -1,15 +1,113 @@
-//! Finds the canaries from which a write takes an earlier change.
+//! Finds the nodes that have only a part of a change. A node proves only what it runs, so the other
+//! part becomes a change of its own.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
 
 use super::{
-    StagedChange,
+    StagedChange, Trial,
     change::{Kind, Loss, Unit},
-    difference::{is_context, paths, resource_of},
+    difference::{Difference, is_context, paths, resource_of},
     hold::Moved,
+    node_lists,
     record::Nodes,
+    secrets,
 };
-use crate::store::Store;
+use crate::{
+    model::id::{Revision, Uid},
+    store::Store,
+};
+
+/// The nodes of a write by what it does to them.
+pub(super) fn groups<'a>(nodes: &Nodes<'a>) -> Vec<(&'a Difference, Vec<Uid>)> {
+    let (mut all, mut places) = (Vec::<(&Difference, Vec<Uid>)>::new(), BTreeMap::new());
+    for (uid, (_, difference)) in nodes {
+        let place = *places.entry(Rc::as_ptr(difference)).or_insert(all.len());
+        all.extend((place == all.len()).then(|| (&***difference, Vec::new())));
+        all[place].1.push(*uid);
+    }
+    all
+}
+
+/// Whether a unit stands for a secret or an entry of the node list.
+fn is_input(unit: &Unit) -> bool {
+    [node_lists::UNIT_PREFIX, secrets::UNIT_PREFIX].iter().any(|it| unit.0.as_str().starts_with(it))
+}
+
+impl StagedChange {
+    /// Its units of the resources that `touched` changes, and the others. What a template reads
+    /// counts only if the template is removed.
+    fn divide<'a>(
+        &self,
+        touched: impl IntoIterator<Item = &'a Unit>,
+    ) -> (BTreeSet<Unit>, BTreeSet<Unit>) {
+        let is_lost = |it: &&Unit| self.has_path(&it.0) && !(is_context(&it.0) && it.2);
+        let lost: BTreeSet<&str> =
+            touched.into_iter().filter(is_lost).map(|it| resource_of(&it.0)).collect();
+        self.units.iter().cloned().partition(|it| lost.contains(resource_of(&it.0)))
+    }
+
+    /// Keeps some of its units, and returns a change with the rest, if there is any.
+    fn split(&mut self, (kept, rest): (BTreeSet<Unit>, BTreeSet<Unit>)) -> Option<Self> {
+        self.units = Arc::new(kept);
+        (!rest.is_empty()).then(|| Self { units: Arc::new(rest), ..self.clone() })
+    }
+}
+
+/// Has nodes no longer wait for the part of a change that a write hides from them.
+pub(super) fn drop_hidden(changes: &mut Vec<StagedChange>, nodes: &Nodes<'_>) {
+    for (difference, uids) in groups(nodes) {
+        for index in 0..changes.len() {
+            let change = &mut changes[index];
+            if change.kind != Kind::Candidate || !uids.iter().any(|it| change.waiting.contains(it))
+            {
+                continue;
+            }
+            let awaited: BTreeSet<&str> = (change.units.intersection(&difference.pending))
+                .map(|it| resource_of(&it.0))
+                .collect();
+            let hidden =
+                difference.touched.iter().filter(|it| !awaited.contains(resource_of(&it.0)));
+            let parts = change.divide(hidden);
+            // Until it is released, it is given the proven inputs only while it waits for them.
+            if !parts.0.is_empty() && !change.units.iter().any(is_input) {
+                let rest = change.split(parts);
+                for uid in &uids {
+                    change.stop_waiting(*uid);
+                }
+                changes.extend(rest);
+            }
+        }
+    }
+}
+
+/// Counts the nodes that still enforce what a write brings back as its canaries. They may have got
+/// it in a rollout that never passed its stages.
+pub(super) fn adopt_canaries(new: &mut Vec<StagedChange>, nodes: &Nodes<'_>, revision: Revision) {
+    for (difference, uids) in groups(nodes) {
+        let kept: Vec<&Unit> = difference.touched.difference(&difference.pending).collect();
+        for index in (0..new.len()).filter(|_| !kept.is_empty()) {
+            let change = &mut new[index];
+            let has_any = kept.iter().any(|it| change.units.contains(*it));
+            let is_return = change.waiting.iter().all(|it| change.exposed.contains_key(it));
+            if !change.is_staged() || !has_any || is_return || change.waiting.contains(&uids[0]) {
+                continue;
+            }
+            let parts = change.divide(kept.iter().copied().filter(|it| change.units.contains(*it)));
+            let is_part = change.kind == Kind::Candidate && !parts.0.is_empty();
+            let rest = is_part.then(|| change.split(parts)).flatten();
+            for uid in &uids {
+                change
+                    .trials
+                    .insert(*uid, Trial::new(revision, nodes[uid].0.after.key.name.clone()));
+            }
+            new.extend(rest);
+        }
+    }
+}
 
 impl Store {
     /// Marks the nodes from which the write takes an earlier change. If one loses only some of its
@@ -21,17 +119,10 @@ impl Store {
             let indexes = (0..changes.len()).filter(|it| is_tried(&changes[*it]));
             for index in indexes.collect::<Vec<_>>() {
                 let old = &mut changes[index];
-                // Without its template, it proves nothing about a secret or a list of nodes.
-                let is_lost = |it: &&Unit| old.has_path(&it.0) && !(is_context(&it.0) && it.2);
-                let lost = difference.touched.iter().filter(is_lost);
-                let lost: BTreeSet<&str> = lost.map(|it| resource_of(&it.0)).collect();
-                if lost.is_empty() {
+                let (gone, rest) = old.divide(&difference.touched);
+                if gone.is_empty() {
                     continue;
                 }
-                let (gone, rest): (BTreeSet<Unit>, BTreeSet<Unit>) =
-                    old.units.iter().cloned().partition(|it| lost.contains(resource_of(&it.0)));
-                let other = (!rest.is_empty())
-                    .then(|| StagedChange { units: Arc::new(rest), ..old.clone() });
                 // A value that only this node had says nothing about the others.
                 let is_shared = |(path, source, _): &Unit| {
                     let mut others = old.waiting.iter().filter_map(|it| self.object(*it));
@@ -41,7 +132,7 @@ impl Store {
                 };
                 let touched = paths(&difference.touched);
                 let is_hidden = gone.iter().filter(|it| touched.contains(&it.0)).any(is_shared);
-                old.units = Arc::new(gone);
+                let other = old.split((gone, rest));
                 // If it returns to what it enforces, it keeps the change.
                 let loses = difference.pending.iter().any(|it| old.has_path(&it.0));
                 if let Some(trial) = old.trials.get_mut(uid) {

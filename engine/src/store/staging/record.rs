@@ -16,10 +16,11 @@ use std::{
 };
 
 use super::{
-    Ending, Governor, Record, Rollout, StagedChange, Trial, Write,
+    Ending, Governor, Record, Rollout, StagedChange, Write,
     change::{Kind, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
+    losses::{adopt_canaries, drop_hidden, groups},
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     secrets,
     undo::{self, Edit, Edits},
@@ -121,6 +122,7 @@ impl<'a> Recorder<'a> {
             ended.extend(ends.then(|| old.clone()));
             !ends
         });
+        drop_hidden(&mut rollout.changes, nodes);
         self.store.mark_losses(&mut rollout.changes, nodes);
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
@@ -177,9 +179,7 @@ impl<'a> Recorder<'a> {
             }
         }
         self.add_record(rollout, (write, !writes.is_empty() && !is_undo), &new, nodes);
-        for change in new.iter_mut().filter(|it| it.is_staged()) {
-            adopt_canaries(change, nodes, revision);
-        }
+        adopt_canaries(&mut new, nodes, revision);
         rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {
             let second = rollout.changes.remove(1);
@@ -267,15 +267,8 @@ impl<'a> Recorder<'a> {
         rollout: &mut Rollout,
         nodes: &Nodes<'_>,
     ) -> BTreeMap<BTreeSet<Unit>, Vec<Uid>> {
-        let mut groups: Vec<(&Rc<Difference>, Vec<Uid>)> = Vec::new();
-        let mut places = BTreeMap::new();
-        for (uid, (_, difference)) in nodes {
-            let place = *places.entry(Rc::as_ptr(difference)).or_insert(groups.len());
-            groups.extend((place == groups.len()).then(|| (*difference, Vec::new())));
-            groups[place].1.push(*uid);
-        }
         let mut alike = BTreeMap::<_, Vec<Uid>>::new();
-        for (difference, uids) in groups {
+        for (difference, uids) in groups(nodes) {
             let (touched, mut new) = (paths(&difference.touched), difference.pending.clone());
             for change in &mut rollout.changes {
                 let is_gained = |unit: &&Unit| match unit.1 {
@@ -430,26 +423,6 @@ fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
         }
     }
     new.inherit_proven(old);
-}
-
-/// Counts the nodes that still enforce what a write brings back as its canaries. They may have
-/// got it in a rollout that never passed its stages.
-fn adopt_canaries(change: &mut StagedChange, nodes: &Nodes<'_>, revision: Revision) {
-    if change.waiting.iter().all(|it| change.exposed.contains_key(it)) {
-        return;
-    }
-    let mut known = BTreeMap::new();
-    for (uid, (moved, difference)) in nodes.iter().filter(|it| !change.waiting.contains(it.0)) {
-        let has_it = || {
-            change
-                .units
-                .iter()
-                .any(|it| difference.touched.contains(it) && !difference.pending.contains(it))
-        };
-        if *known.entry(Rc::as_ptr(difference)).or_insert_with(has_it) {
-            change.trials.insert(*uid, Trial::new(revision, moved.after.key.name.clone()));
-        }
-    }
 }
 
 /// Whether a write changes all nodes of an earlier change.
