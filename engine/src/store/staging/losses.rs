@@ -84,8 +84,8 @@ pub(super) fn drop_hidden(changes: &mut Vec<StagedChange>, nodes: &Nodes<'_>) {
     }
 }
 
-/// Counts the nodes that still enforce what a write brings back as its canaries. They may have got
-/// it in a rollout that never passed its stages.
+/// Counts the nodes that still enforce what a correction brings back as its canaries. They may have
+/// got it in a rollout that never passed its stages.
 pub(super) fn adopt_canaries(new: &mut Vec<StagedChange>, nodes: &Nodes<'_>, revision: Revision) {
     for (difference, uids) in groups(nodes) {
         let kept: Vec<&Unit> = difference.touched.difference(&difference.pending).collect();

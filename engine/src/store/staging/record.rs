@@ -179,7 +179,9 @@ impl<'a> Recorder<'a> {
             }
         }
         self.add_record(rollout, (write, !writes.is_empty() && !is_undo), &new, nodes);
-        adopt_canaries(&mut new, nodes, revision);
+        if !writes.is_empty() {
+            adopt_canaries(&mut new, nodes, revision);
+        }
         rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {
             let second = rollout.changes.remove(1);
