@@ -71,11 +71,6 @@ pub(crate) async fn output(words: &[impl AsRef<str>], limit: Duration) -> Result
     Ok(capture(&call(words), "", limit).await?.1)
 }
 
-/// The end of the standard error of a command, whatever its exit status.
-pub(crate) async fn errors(words: &[impl AsRef<str>]) -> Result<String, String> {
-    Ok(capture(&call(words), "", QUERY_TIMEOUT).await?.0.output)
-}
-
 /// Runs a command with a short input, which other users must not see among its arguments.
 pub(crate) async fn feed(words: &[impl AsRef<str>], input: &str) -> Result<(), String> {
     exchange(words, input, CHANGE_TIMEOUT).await.map(drop)

@@ -860,6 +860,11 @@ second_lives() {
   soon says 'line 2: Unknown key*Nise' kraken why n1
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=allways"}}}'
   soon says 'line 2: *allways' kraken why n1
+  on n1 mv /usr/bin/systemd-analyze /opt
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=nver"}}}'
+  soon says 'cannot be verified*not found' kraken why n1
+  on n1 mv /opt/systemd-analyze /usr/bin
+  soon says 'line 2: *nver' kraken why n1
   undo_to "$before"
 
   # A daemon that was restarted for a file is restarted again when the file is restored.

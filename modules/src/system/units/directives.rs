@@ -1,15 +1,20 @@
 //! Asks systemd which lines of declared drop-ins it ignores, such as those with a misspelt name or
 //! value.
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{cell::RefCell, collections::BTreeSet, time::Duration};
 
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::runtime::tool;
 
-/// What systemd skips within a line that it uses. Such lists are written for several versions.
-const HARMLESS: [&str; 3] = ["escape sequences", "system call", "capability"];
+/// How the warnings begin that do not count. A list of system calls is written for several
+/// architectures, and an unknown escape sequence is passed on as written.
+const HARMLESS: [&str; 2] = ["Ignoring unknown escape sequences", "Failed to parse system call,"];
+/// A line before the drop-in that systemd always warns about. The warning shows that it has read
+/// the file, which the exit status does not.
+const PROBE: &str = "Probe=\n";
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Most drop-ins that are remembered as sound.
 const SOUND_MAX: usize = 4_096;
 
@@ -17,39 +22,56 @@ const SOUND_MAX: usize = 4_096;
 #[derive(Default)]
 pub(super) struct Directives(RefCell<BTreeSet<u128>>);
 
-/// The first line of a file that the output of `systemd-analyze verify` reports as unusable.
-fn complaint(output: &str, file: &str) -> Option<String> {
-    output.lines().find_map(|line| {
-        let (number, text) = line.strip_prefix(file)?.strip_prefix(':')?.split_once(": ")?;
-        let has = |word: &&str| text.to_lowercase().contains(word);
-        (["ignor", "invalid section"].iter().any(has) && !HARMLESS.iter().any(has))
-            .then(|| format!("line {number}: {text}"))
-    })
+/// The first line of a drop-in that the output of `systemd-analyze verify` reports as unusable.
+/// It is an error if the output has no warning about the probe.
+fn complaint(output: &str, file: &str) -> Result<Option<String>> {
+    let mut warnings = output.lines().filter_map(|line| {
+        let (number, text) = line.split_once(file)?.1.strip_prefix(':')?.split_once(' ')?;
+        Some((number.trim_end_matches([':', ']']).parse::<usize>().ok()?.checked_sub(1)?, text))
+    });
+    if !warnings.any(|it| it.0 == 0) {
+        return Err(output.lines().next_back().unwrap_or("systemd-analyze printed nothing").into());
+    }
+    let is_ignored = |text: &str| {
+        ["ignor", "invalid section"].iter().any(|it| text.to_lowercase().contains(it))
+            && !HARMLESS.iter().any(|it| text.starts_with(it))
+    };
+    Ok(warnings.find(|it| is_ignored(it.1)).map(|(number, text)| format!("line {number}: {text}")))
 }
 
 /// Has systemd read a drop-in as if it were the unit's file.
 async fn verify(unit: &str, text: &str) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
-    let file = folder.path().join(unit).display().to_string();
-    std::fs::write(&file, text)?;
-    let output = tool::errors(&["systemd-analyze", "verify", "--man=no", &file]).await?;
-    Ok(complaint(&output, &file))
+    // After a colon, `verify` expects an alias.
+    let file = folder.path().join(unit.replace(':', "_")).display().to_string();
+    std::fs::write(&file, [PROBE, text].concat())?;
+    // Only the standard output of a tool is read whole.
+    let command = ["sh", "-c", r#"exec systemd-analyze verify --man=no "$0" 2>&1"#, &file];
+    complaint(&tool::output(&command, TIMEOUT).await?, &file)
 }
 
 impl Directives {
-    /// Says so if systemd ignores a line of a unit's drop-ins. One that cannot be verified passes.
+    /// Says so if systemd ignores a line of a unit's drop-ins, or if that cannot be checked.
     pub(super) async fn drift(
         &self,
         unit: &str,
         declared: impl IntoIterator<Item = (&String, &String)>,
     ) -> Option<String> {
+        // systemd reads no unit file for a scope.
+        if unit.rsplit('.').next() == Some("scope") {
+            return None;
+        }
         for (name, text) in declared {
             let digest = xxh3_128([unit, "\n", text].concat().as_bytes());
             if self.0.borrow().contains(&digest) {
                 continue;
             }
-            if let Ok(Some(why)) = Box::pin(verify(unit, text)).await {
-                return Some(format!("systemd ignores the drop-in {name} in part; {why}"));
+            match Box::pin(verify(unit, text)).await {
+                Ok(None) => {}
+                Ok(Some(why)) => {
+                    return Some(format!("systemd ignores the drop-in {name} in part; {why}"));
+                }
+                Err(why) => return Some(format!("the drop-in {name} cannot be verified: {why}")),
             }
             let mut sound = self.0.borrow_mut();
             if sound.len() >= SOUND_MAX {
@@ -71,14 +93,27 @@ mod tests {
             ("/a:2: Failed to parse service restart specifier, ignoring: allways", true),
             ("/a:2: Unknown section 'Servce'. Ignoring.", true),
             ("/a:1: Special user nobody configured\n/a:2: Invalid section header '[Unit'", true),
+            ("/a:2: Failed to parse capability in bounding/ambient set, ignoring: CAP_X", true),
+            ("/a:2: Unknown system call group, ignoring: @mont", true),
+            ("/a:2: Failed to parse boolean value, ignoring: system call", true),
+            ("[/a:2] Unknown lvalue 'Nise' in section 'Service', ignoring", true),
             ("/a:2: Unit uses MemoryLimit=; please use MemoryMax= instead.", false),
             ("/a:2: Failed to parse system call, ignoring: newcall", false),
             ("/a:2: Ignoring unknown escape sequences: \"a\\d\"", false),
             ("/a.d/b.conf:2: Unknown key 'Nise' in section [Service], ignoring.", false),
             ("a: Service has no ExecStart=, ExecStop=, or SuccessAction=. Refusing.", false),
         ] {
-            let found = complaint(output, "/a");
+            let probe = "/a:1: Assignment outside of section. Ignoring.\n";
+            let shifted = output.replace(":2", ":3").replace(":1", ":2");
+            let found = complaint(&[probe, &shifted].concat(), "/a").unwrap();
             assert_eq!(found.is_some_and(|it| it.starts_with("line 2: ")), is_ignored, "{output}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_systemd_did_not_read_is_not_sound() {
+        for output in ["", "Failed to initialize manager: No space left on device"] {
+            assert!(complaint(output, "/a").is_err(), "{output}");
         }
     }
 }
