@@ -794,7 +794,7 @@ difficult_undos() {
 
 # Things that are removed, and come back in another form.
 second_lives() {
-  local before ids
+  local before ids gid
   on n1 sh -ec 'mkdir -p /opt/kinds/folder /source /bound; echo 1 >/opt/kinds/file; echo here >/source/f; mount --bind /source /bound
     groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; useradd -g users erin; mkfifo /opt/pipe'
   before=$(revision) ids=$(on n1 id carol)
@@ -806,10 +806,14 @@ second_lives() {
     users: {carol: {}, erin: {}}, userGroups: {project: {}}'
   [[ $(on n1 id carol) = "$ids" ]]
   says :2500: on n1 getent group project
+  gid=$(on n1 id -g erin)
+  says 'the group erin is removed' kraken rollback "$before" --all --plan
   undo_to "$before"
   [[ $(<n1/opt/kinds/file) = 1 && -d n1/opt/kinds/folder && ! -L n1/opt/kinds/folder ]]
   says here on n1 cat /bound/f
   not on n1 getent group erin
+  have lives 'userGroups: {next: {}}'
+  not on n1 getent group "$gid"
 
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
   have lives 'mounts: {h: {path: /home/carol, device: tmpfs, type: tmpfs}}'

@@ -1,6 +1,9 @@
 //! The module `userGroups`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use kraken_actors::module::{
     Resource,
@@ -80,11 +83,7 @@ impl Resource for UserGroups {
             (Some(row), true) if gid.iter().any(|it| it.1 != row[2]) => {
                 run(&["groupmod"], &gid, &group.name).await
             }
-            (Some(row), false) => {
-                check_not_root(row)?;
-                config_file::write(gid_marker(&self.0, &group.name), Some(&row[2]))?;
-                run(&["groupdel"], &[], &group.name).await
-            }
+            (Some(row), false) => remove(&self.0, row).await,
             _ => Ok(()),
         }
     }
@@ -135,16 +134,22 @@ pub(super) async fn restore_gid(name: &str, gid: &str) -> Result<Option<String>>
     run(&["groupmod"], &[("--gid", gid.to_owned())], name).await.map(|()| None)
 }
 
-/// Removes the group of a user's name, unless it is declared or has a member.
-pub(super) async fn remove_if_unused(user: &Instance) -> Result {
+/// Whether the group of a user's name is undeclared and has no member but that user.
+pub(super) fn is_private(user: &Instance) -> Result<bool> {
     let is_declared = resource::exists(&user.node.cfg, &format!("/userGroups/{}/", user.name));
     let users = table("/etc/passwd", 7)?;
-    let is_unused =
-        |row: &Vec<String>| row[3].is_empty() && users.values().all(|it| it[3] != row[2]);
-    if !is_declared && table("/etc/group", 4)?.get(&user.name).is_some_and(is_unused) {
-        run(&["groupdel"], &[], &user.name).await?;
-    }
-    Ok(())
+    let has_no_other = |row: &Vec<String>| {
+        row[3].is_empty() && users.values().all(|it| it[3] != row[2] || it[0] == user.name)
+    };
+    Ok(!is_declared && table("/etc/group", 4)?.get(&user.name).is_some_and(has_no_other))
+}
+
+/// Removes a group. Its id is kept free, because files may still have it.
+/// `data` is the directory of either module.
+pub(super) async fn remove(data: &Path, row: &[String]) -> Result {
+    check_not_root(row)?;
+    config_file::write(gid_marker(data, &row[0]), Some(&row[2]))?;
+    run(&["groupdel"], &[], &row[0]).await
 }
 
 /// Whether the node has yet to take a user out of a group. `key` is the user's setting for that.

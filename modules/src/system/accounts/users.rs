@@ -22,7 +22,7 @@ use super::{
     Argument, ID, Table, check_not_root,
     creation::Creation,
     former_id, free_ranges, gid_marker,
-    groups::{remove_if_unused, restore_gid},
+    groups::{self, restore_gid},
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up,
     obstacles::{self, check_own_home, denies_login, missing_shell},
@@ -194,6 +194,12 @@ impl Users {
             .drift(is_unfinished.then(|| "its creation was interrupted".to_owned()))
             .drift(shell.or(has_keys.then_some(&row[6])).and_then(missing_shell))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
+        if resource::undo_mark(&user.node.cfg, user.prefix()).is_some()
+            && let Some(group) = self.group_to_remove(user)?
+        {
+            let (name, id) = (&group[0], &group[2]);
+            actual = actual.remark(&format!("the group {name} is removed; files keep its id {id}"));
+        }
         match self.keys.observe(user, users, &mut actual).await {
             // Unreadable keys must not hold up the other revocations.
             Err(why) if is_urgent => Ok(actual.drift([why.to_string()])),
@@ -272,6 +278,19 @@ impl Users {
     /// A file with the id of a user that was removed.
     fn uid_marker(&self, user: &Instance) -> PathBuf {
         self.marker(user, "uid")
+    }
+
+    /// The group that `useradd` gave a user that was removed and declared again, if an undo now
+    /// returns the user to another.
+    fn group_to_remove(&self, user: &Instance) -> Result<Option<Vec<String>>> {
+        let (own, row) = (table("/etc/group", 4)?.remove(&user.name), row_of(user)?);
+        let is_left = |own: &Vec<String>| {
+            row.as_ref().is_some_and(|it| it[3] == own[2])
+                && user.text("group").is_some_and(|it| it != own[0] && it != own[2])
+        };
+        let is_new = self.uid_marker(user).exists() && !self.group_marker(user).exists();
+        let may_go = is_new && user.is_present && groups::is_private(user)?;
+        Ok(own.filter(|it| may_go && is_left(it)))
     }
 
     async fn remove(&self, user: &Instance, row: &[String]) -> Result {
@@ -435,13 +454,10 @@ impl Resource for Users {
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
-        let mut has_new_group = false;
+        let mut new_group = None;
         if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
             let Removed(gid, row, administered) = serde_json::from_str(removed)?;
-            // It was declared again after its removal, and `useradd` has given it a group.
-            let own = table("/etc/group", 4)?.remove(&user.name).filter(|it| it[2] != gid);
-            has_new_group = own.zip(row_of(user)?).is_some_and(|it| it.0[2] == it.1[3])
-                && !self.group_marker(user).exists();
+            new_group = self.group_to_remove(user)?.filter(|it| it[2] != gid);
             if row_of(user)?.is_none() {
                 // `userdel` has removed the group of the user's name.
                 if user.text("group") == Some(&user.name)
@@ -464,7 +480,8 @@ impl Resource for Users {
         }
         if user.is_present {
             changed?;
-            return if has_new_group { remove_if_unused(user).await } else { Ok(()) };
+            let Some(row) = new_group else { return Ok(()) };
+            return groups::remove(&self.locks.0, &row).await;
         }
         // Its home stays, and may be another user's too.
         self.keys.write(user, true).await.and(self.change(user).await)
