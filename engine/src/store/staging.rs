@@ -14,6 +14,7 @@ mod level3;
 mod losses;
 mod node_lists;
 mod obstacle;
+mod readers;
 mod record;
 mod removals;
 mod secrets;
@@ -24,7 +25,11 @@ mod undo;
 mod urgent;
 mod write;
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -103,6 +108,9 @@ pub(crate) struct Rollout {
     /// For those of these writes that have set a secret: its name, and its version before.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     secrets: BTreeMap<Revision, (Name, u64)>,
+    /// Those of these writes that have taken an unproven input from nodes. Their undo is staged.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    hides_inputs: BTreeSet<Revision>,
     #[serde(default, skip_serializing_if = "History::is_empty")]
     history: History,
     /// With the default scope: the writes for which no rollout has begun, oldest first.
@@ -151,7 +159,7 @@ impl Staging {
             let limits = rules.policy(*policy).map(|it| &it.limits);
             let has_steps = limits.is_some_and(|it| !it.canary.is_empty());
             let stepping: Vec<_> = rollout.history.open_writes().filter(|_| has_steps).collect();
-            let Rollout { changes, edits, guard, history, secrets, .. } = rollout;
+            let Rollout { changes, edits, guard, history, secrets, hides_inputs, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| {
                 stepping.contains(write) || changes.iter().any(|it| it.write == *write)
@@ -163,6 +171,7 @@ impl Staging {
             let kept = kept.filter(|_| latest.is_some_and(|it| !secrets.contains_key(&it)));
             edits.retain(|write, _| is_open(write) || [latest, kept].contains(&Some(*write)));
             secrets.retain(|write, _| edits.contains_key(write));
+            hides_inputs.retain(|write| edits.contains_key(write));
             guard.take_if(|_| changes.is_empty());
             guard.is_some() || has_steps || limits.is_some_and(|it| it.staged.is_some())
         });

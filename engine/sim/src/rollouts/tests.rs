@@ -219,3 +219,13 @@ fn a_canary_proves_only_the_part_of_a_change_that_it_runs() {
     super::run(rules, &[first, both(1), Step::Set(1, true)]).unwrap();
     super::run(rules, &[both(0), Step::Set(0, true), Step::Mistype(0, 35)]).unwrap();
 }
+
+#[test]
+fn a_node_that_has_lost_its_template_proves_no_input() {
+    for input in [Step::Secret("good"), Step::List("good")] {
+        for seconds in [5, 35, 55, 120] {
+            let steps = [input.clone(), Step::Join("typo"), Step::Mistype(2, seconds)];
+            super::run(Rules { inputs: true, ..Rules::default() }, &steps).unwrap();
+        }
+    }
+}

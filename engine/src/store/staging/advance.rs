@@ -142,8 +142,9 @@ impl Store {
             let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
             let is_in = |all: &[Uid]| all.binary_search(uid).is_ok();
             let troubles = (is_in(&advance.unusable), is_in(&advance.failing));
-            self.release_node(index, (&held, &node), &governors, troubles);
             let mut cfg = node.cfg.filtered(|it| it.as_str() != inherit::HELD_BY);
+            self.leave_unread_inputs(&node, &mut cfg);
+            self.release_node(index, (&held, &node), &governors, troubles);
             Mark::renew(&mut cfg, index, self.confirm_within_ms(*uid, &governors));
             touched.insert(*uid, Some(rewritten(&node, index, cfg)));
         }

@@ -12,9 +12,8 @@ use super::{
     change::{Kind, Loss, Unit},
     difference::{Difference, is_context, paths, resource_of},
     hold::Moved,
-    node_lists,
+    readers::is_input,
     record::Nodes,
-    secrets,
 };
 use crate::{
     model::id::{Revision, Uid},
@@ -30,11 +29,6 @@ pub(super) fn groups<'a>(nodes: &Nodes<'a>) -> Vec<(&'a Difference, Vec<Uid>)> {
         all[place].1.push(*uid);
     }
     all
-}
-
-/// Whether a unit stands for a secret or an entry of the node list.
-fn is_input(unit: &Unit) -> bool {
-    [node_lists::UNIT_PREFIX, secrets::UNIT_PREFIX].iter().any(|it| unit.0.as_str().starts_with(it))
 }
 
 impl StagedChange {

@@ -22,7 +22,7 @@ use super::{
     hold::Moved,
     losses::{adopt_canaries, drop_hidden, groups},
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
-    secrets,
+    readers::is_input,
     undo::{self, Edit, Edits},
 };
 use crate::{
@@ -165,16 +165,19 @@ impl<'a> Recorder<'a> {
             change.write = write;
         }
         rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
+        let hides_inputs = !rollout.hides_inputs.is_disjoint(writes);
+        rollout.hides_inputs.extend(hides_inputs.then_some(write));
+        let is_return = is_undo && !hides_inputs;
         let is_whole = |it: &StagedChange| it.kind == Kind::Whole;
         // All changes together uncover nothing if none of them does.
-        let is_plain_undo = is_undo
+        let is_plain_undo = is_return
             && new.len() <= CHANGES_OF_WRITE_MAX
             && new.iter().all(|it| is_whole(it) || !self.uncovers(it, ended));
         for change in &mut new {
             change.write = write;
             if self.write.is_urgent {
                 (change.kind, change.proven) = (Kind::Urgent, BTreeMap::new());
-            } else if is_plain_undo || is_undo && !self.uncovers(change, ended) {
+            } else if is_plain_undo || is_return && !self.uncovers(change, ended) {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }
@@ -345,8 +348,7 @@ impl<'a> Recorder<'a> {
         let is_apart = !old.waiting.is_empty()
             && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
         // A new template says nothing about the secret or the list of nodes that it reads.
-        let has_input = old.has_list()
-            || old.units.iter().any(|it| it.0.as_str().starts_with(secrets::UNIT_PREFIX));
+        let has_input = old.units.iter().any(is_input);
         let is_replaced = |unit: &Unit| {
             self.replaces(unit) && !is_apart && !(has_input && is_context(&unit.0))
                 || has_all
