@@ -229,3 +229,9 @@ fn a_node_that_has_lost_its_template_proves_no_input() {
         }
     }
 }
+
+#[test]
+fn a_frozen_canary_still_counts_after_a_selector_was_mistyped() {
+    let steps = [Step::Edit(vec![(0, true, "crashes")]), Step::Freeze(0), Step::Mistype(0, 42)];
+    super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+}

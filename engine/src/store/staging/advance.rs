@@ -45,6 +45,7 @@ impl Rollout {
         let rest = &mut self.changes[place];
         (rest.write, rest.kind) = (rest.write.max(done.write), kind);
         rest.waiting.extend(done.waiting);
+        rest.exposed.extend(done.exposed);
         Arc::make_mut(&mut rest.units).extend(done.units.iter().cloned());
     }
 

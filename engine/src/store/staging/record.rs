@@ -101,6 +101,8 @@ impl<'a> Recorder<'a> {
         let mut ended: Vec<_> =
             rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
         rollout.changes.extend(ended.iter().filter_map(|it| self.remainder(it)));
+        let skipped = rollout.changes.iter().filter(|it| it.kind == Kind::Proven);
+        let skipped: BTreeSet<Uid> = skipped.flat_map(|it| it.exposed.keys()).copied().collect();
         let alike = self.follow(rollout, nodes);
         let (mut new, mut writes) = (distinct(&alike), BTreeSet::from_iter(undone));
         for change in &mut new {
@@ -128,6 +130,11 @@ impl<'a> Recorder<'a> {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
         }
         let edits = self.edits(policy, &touched, nodes);
+        if writes.is_empty() && !self.write.is_urgent {
+            let mut keepers = nodes.clone();
+            keepers.retain(|uid, _| skipped.contains(uid));
+            adopt_canaries(&mut new, &keepers, self.store.revision);
+        }
         self.start(rollout, (new, nodes), (&writes, undone.is_some()), (edits, &ended))
     }
 
