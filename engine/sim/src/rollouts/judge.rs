@@ -25,6 +25,8 @@ struct Version {
     resumes: usize,
     /// How often the operator has had it tried on another canary.
     retries: usize,
+    /// Whether its rollout has ended on one machine without a bake. Later nodes need another canary.
+    was_complete: bool,
     /// Whether the operator has put it beyond the policy.
     is_exempt: bool,
 }
@@ -60,6 +62,13 @@ impl Judge {
         self.versions.values_mut().for_each(|it| it.is_exempt = true);
     }
 
+    /// Notes the versions that one machine runs, and that no other is to get.
+    pub(super) fn note_complete(&mut self, awaited: &BTreeSet<String>) {
+        for (name, version) in &mut self.versions {
+            version.was_complete |= version.canaries.len() == 1 && !awaited.contains(name);
+        }
+    }
+
     pub(super) fn observe(
         &mut self,
         machines: &BTreeMap<Uid, Machine>,
@@ -93,7 +102,7 @@ impl Judge {
                 machines.get(uid).is_some_and(|it| it.is_behind && now < it.down_until)
             };
             let count = version.canaries.iter().filter(|it| !has_missed_a_write(it)).count();
-            if !is_proven && count > 1 + version.retries {
+            if !is_proven && count > 1 + version.retries + usize::from(version.was_complete) {
                 let what = if version.has_baked { "a pause" } else { "bounded exposure" };
                 return Err(format!(
                     "{what}: {count} machines have got version {name} by second {now}"

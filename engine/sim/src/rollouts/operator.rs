@@ -16,7 +16,7 @@ use kraken_engine::{
     store::policy::POLICY_KIND,
 };
 
-use super::{BAKE, CONFIRM, NODES, World, machine::Machine};
+use super::{BAKE, CONFIRM, NODES, World, inputs, machine::Machine};
 use crate::{
     chance::Chance,
     log::{key, label, merge, put, state},
@@ -192,6 +192,9 @@ impl World {
     pub(super) fn take(&mut self, step: &Step) -> Result<(), String> {
         if !is_pending(&self.log.store) {
             self.judge.exempt_all();
+        } else if !self.rules.reverts && !self.rules.guards {
+            // Such a policy does not bake a change that has no further nodes to reach.
+            self.judge.note_complete(&self.awaited());
         }
         let delete = |object| Op::Delete { object, force: true };
         match *step {
@@ -314,6 +317,24 @@ impl World {
             }
             _ => self.apply(Command::Freeze { targets: Targets::Names(vec![object.name]) }),
         }
+    }
+
+    /// The versions that a machine has yet to get, or on which it reports a failure.
+    fn awaited(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        for node in self.log.store.of_kind(NODE_KIND) {
+            let healthy = self.machines.get(&node.uid).filter(|it| !it.reports_failure());
+            let declared = inputs::declared(&self.log.store, node).into_iter();
+            all.extend(declared.filter(|name| healthy.is_none_or(|it| !it.running.contains(name))));
+        }
+        // The secret is not among them, and has all nodes as readers.
+        all.extend(
+            self.log
+                .store
+                .of_kind(NODE_KIND)
+                .flat_map(|it| inputs::served(&self.log.store, &self.log.store.effective(it))),
+        );
+        all
     }
 
     /// The versions in Cfg, each after its number.

@@ -3,7 +3,7 @@
 use kraken_engine::{
     decide::staging::{Facts, Overview, RolloutState, is_pending},
     model::{
-        command::{Op, Target},
+        command::{Command, Op, Target},
         inherit::CONFIRM,
         state::State,
         value::Value,
@@ -11,7 +11,10 @@ use kraken_engine::{
 };
 
 use super::{Rules, Step, World, check};
-use crate::{log::millis, shrink::check_seeds};
+use crate::{
+    log::{label, millis},
+    shrink::check_seeds,
+};
 
 #[test]
 fn no_seed_breaks_an_invariant() {
@@ -234,4 +237,21 @@ fn a_node_that_has_lost_its_template_proves_no_input() {
 fn a_frozen_canary_still_counts_after_a_selector_was_mistyped() {
     let steps = [Step::Edit(vec![(0, true, "crashes")]), Step::Freeze(0), Step::Mistype(0, 42)];
     super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+}
+
+#[test]
+fn the_undo_of_a_label_stages_what_its_profile_has_got_since() {
+    let mut world = World::new(Rules::default()).unwrap();
+    let relabel = |number| Op::Label {
+        target: Target::One(world.node(number).unwrap().1),
+        set: label("role", "db"),
+        unset: Vec::new(),
+    };
+    world.write([0, 2, 4].map(relabel).into()).unwrap();
+    for step in [Step::Wait(60), Step::Edit(vec![(0, true, "crashes")])] {
+        world.take(&step).unwrap();
+    }
+    let undo = world.log.store.undo_rollout(world.log.store.governors()[0].uid).unwrap();
+    world.apply(Command::Txn(undo)).and_then(|()| world.pass(120)).unwrap();
+    assert_eq!(world.machines.values().filter(|it| it.runs("crashes")).count(), 1);
 }

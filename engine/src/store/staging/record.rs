@@ -177,14 +177,15 @@ impl<'a> Recorder<'a> {
         let is_return = is_undo && !hides_inputs;
         let is_whole = |it: &StagedChange| it.kind == Kind::Whole;
         // All changes together uncover nothing if none of them does.
+        let uncovers = |it: &StagedChange| self.uncovers(it, ended) || self.is_newer(it, write);
         let is_plain_undo = is_return
             && new.len() <= CHANGES_OF_WRITE_MAX
-            && new.iter().all(|it| is_whole(it) || !self.uncovers(it, ended));
+            && new.iter().all(|it| is_whole(it) || !uncovers(it));
         for change in &mut new {
             change.write = write;
             if self.write.is_urgent {
                 (change.kind, change.proven) = (Kind::Urgent, BTreeMap::new());
-            } else if is_plain_undo || is_return && !self.uncovers(change, ended) {
+            } else if is_plain_undo || is_return && !uncovers(change) {
                 (change.kind, change.proven) = (Kind::Undo, BTreeMap::new());
             }
         }
@@ -264,6 +265,23 @@ impl<'a> Recorder<'a> {
             change.waiting.iter().find(|it| never_had(it)).and_then(|it| self.store.object(*it));
         let node = node.map(|it| self.store.effective(it));
         node.is_some_and(|node| !change.units.iter().all(|it| is_undo_mark(&node, it)))
+    }
+
+    /// Whether an undo brings nodes back to a profile that was edited after the undone write.
+    fn is_newer(&self, change: &StagedChange, undone: Revision) -> bool {
+        let gained = change.units.iter().filter(|it| it.2 && !is_context(&it.0));
+        let sources: BTreeSet<&Name> = gained.flat_map(|it| &it.1).collect();
+        let node = change.waiting.iter().next().and_then(|it| self.store.object(*it));
+        let mut edited = self.store.of_kind(inherit::PROFILE_KIND).filter(|it| {
+            it.revision > undone
+                && sources.contains(&it.key.name)
+                && !self.profiles.contains_key(&it.key.name)
+        });
+        edited
+            .next()
+            .and(node)
+            .map(|it| self.store.effective(it))
+            .is_some_and(|node| !change.units.iter().all(|it| is_undo_mark(&node, it)))
     }
 
     /// Whether a node gets a value of its own that another node of a change has.
