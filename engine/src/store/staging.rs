@@ -108,6 +108,9 @@ pub(crate) struct Rollout {
     /// For those of these writes that have set a secret: its name, and its version before.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     secrets: BTreeMap<Revision, (Name, u64)>,
+    /// The revision of the latest undo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    undone_at: Option<Revision>,
     /// Those of these writes that have taken an unproven input from nodes. Their undo is staged.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     hides_inputs: BTreeSet<Revision>,

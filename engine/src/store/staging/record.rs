@@ -98,6 +98,7 @@ impl<'a> Recorder<'a> {
             (rollout.exposed, rollout.tolerated) = <_>::default();
         }
         let undone = self.write.undone.filter(|it| it.0 == policy).map(|it| it.1);
+        rollout.undone_at = undone.map(|_| self.store.revision).or(rollout.undone_at);
         let mut ended: Vec<_> =
             rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
         rollout.changes.extend(ended.iter().filter_map(|it| self.remainder(it)));

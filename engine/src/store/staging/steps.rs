@@ -314,7 +314,10 @@ impl Store {
         let (at, revision) = (write.proposal.at, self.revision);
         let undone = write.undone.filter(|it| it.0 == policy.uid).map(|it| it.1);
         let is_urgent = write.is_urgent && self.is_only_change(policy, disruption, (changes, at));
-        let rollout = self.staging.rollouts.get_mut(&policy.uid);
+        let mut rollout = self.staging.rollouts.get_mut(&policy.uid);
+        if let Some(rollout) = rollout.as_mut().filter(|_| undone.is_some()) {
+            rollout.undone_at = Some(revision);
+        }
         if let Some(undone) = undone.filter(|it| rollout.is_none_or(|all| all.undo_steps(*it))) {
             let new = self.undone_position(policy, (undone, at), changes);
             return self.put_position(revision, policy.uid, &new, changes);

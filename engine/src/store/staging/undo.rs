@@ -167,6 +167,21 @@ impl Store {
         failed.or_else(|| rollout.staged_write()).or(open.filter(|_| waits)).or(latest).or(done)
     }
 
+    /// The revision of a write that is older than the latest undo, and has neither failed nor
+    /// reached a pause. Whoever undoes it without naming it probably meant the undone write.
+    pub fn bystander(&self, policy: Uid, write: Revision) -> Option<Revision> {
+        let rollout = self.staging.rollouts.get(&policy)?;
+        let record = self.undone_records(policy, write).next()?;
+        let position = self.rules.policy(policy).and_then(|it| it.position.as_ref());
+        let waits = |it: &StagedChange| {
+            it.write == write
+                && (it.blame().is_some() || !it.reverted.is_empty() || it.progress.awaits_resume)
+        };
+        let waits = rollout.changes.iter().any(waits)
+            || position.is_some_and(|it| it.is_stopped() || it.stand == Stand::Paused);
+        (Some(record.revision) < rollout.undone_at && !waits).then_some(record.revision)
+    }
+
     /// The write of a revision in the history of a policy, if an undo can take it back.
     pub fn undoable_write(&self, policy: Uid, revision: Revision) -> Option<Revision> {
         let write = self.rollout_history(policy).find(|it| it.revision == revision)?.write;

@@ -48,7 +48,15 @@ fn choose(
     // After the last stage, only the objects show that the steps of a write have failed.
     let failed = overview.filter(|it| !it.holds_nodes && it.state == RolloutState::Stopped);
     let failed = failed.and_then(|it| store.undoable_write(policy, it.revision));
-    Ok(failed.or_else(|| store.undone_write(policy)))
+    let Some(write) = store.undone_write(policy).filter(|_| failed.is_none()) else {
+        return Ok(failed);
+    };
+    store.bystander(policy, write).map_or(Ok(Some(write)), |revision| {
+        Err(conflict(format!(
+            "nothing was undone, because another undo came first, and revision {revision} has not \
+             failed; --revision {revision} takes that back too"
+        )))
+    })
 }
 
 /// Names the write that is taken back, and those that may have caused its failure instead.
@@ -61,6 +69,19 @@ fn describe(store: &Store, policy: Uid, write: Revision, is_named: bool) -> Vec<
         });
     let taken: Vec<String> = store.undone_records(policy, write).map(describe_undone).collect();
     if taken.is_empty() { taken } else { taken.into_iter().chain(suspects).collect() }
+}
+
+/// With the default scope: says so if the rollout of another write holds the steps of an undo.
+fn describe_holder(
+    store: &Store,
+    (policy, write): (Uid, Revision),
+    rollout: &Overview,
+) -> Option<String> {
+    let Overview { holds_nodes, reason, revision, .. } = rollout;
+    let is_earlier = store.undone_records(policy, write).any(|it| it.revision < *revision);
+    let is_other = store.undone_records(policy, write).all(|it| it.revision != *revision);
+    let reason = reason.as_ref().filter(|_| !holds_nodes && is_earlier && is_other)?;
+    Some(format!("the disruptive steps of this undo wait for another rollout: {reason}"))
 }
 
 pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
@@ -80,9 +101,11 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
         })?;
         let taken = write.map(|it| describe(store, policy.uid, it, named.is_some()));
         let secret = write.and_then(|it| store.undone_secret(policy.uid, it));
-        Ok::<_, Problem>((txn, taken.unwrap_or_default(), secret))
+        let holder =
+            write.and_then(|it| describe_holder(store, (policy.uid, it), overview.as_ref()?));
+        Ok::<_, Problem>((txn, taken.unwrap_or_default(), secret, holder))
     };
-    let (mut txn, taken, secret) = call.read(Consistency::Linearizable, read).await??;
+    let (mut txn, taken, secret, holder) = call.read(Consistency::Linearizable, read).await??;
     if taken.is_empty() && txn.preconditions.is_empty() {
         let why = "the rollout has nothing that an undo restores, and an undo neither adds nor \
                    deletes a node; correct the change with a write, or see `kraken rollback`";
@@ -92,6 +115,7 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
         options.warnings.push(why.to_owned());
     }
     options.warnings.extend(taken);
+    options.warnings.extend(holder);
     if let Some((write, name, version)) = secret {
         // An undo that also has objects to restore is completed by their transaction.
         let rollout = txn.preconditions.is_empty().then_some((policy.uid, write));
