@@ -12,6 +12,7 @@ use crate::{
         id::{Revision, Uid},
         inherit,
         object::{Object, ObjectRef},
+        program::module_at,
     },
     store::{
         Change, Store,
@@ -96,6 +97,20 @@ pub(super) fn carry(from: &Version, to: &Version, onto: &Version) -> (Version, O
         }
     }
     (Some(Arc::new(next)), conflict)
+}
+
+/// The version to return to, for a node that no longer runs a module whose release the write chose.
+/// That choice is then no conflict, and is not restored.
+fn without_lost_programs(before: &Version, now: Option<&Object>, after: &Version) -> Version {
+    let mut before = before.clone()?;
+    for (path, value) in after.iter().flat_map(|it| it.cfg.iter()) {
+        if module_at(path, "program").is_some()
+            && now.is_some_and(|it| it.key.is_node() && it.cfg.get(path.as_str()).is_none())
+        {
+            Arc::make_mut(&mut before).cfg.put(path.as_str(), Some(value.clone()));
+        }
+    }
+    Some(before)
 }
 
 /// Adds later edits to earlier ones. What was written between the two is part of neither.
@@ -211,7 +226,7 @@ impl Store {
             if now.is_none() && key.is_node() || now.as_ref().is_some_and(|it| !self.shows(it)) {
                 continue;
             }
-            match carry(after, before, &now) {
+            match carry(after, &without_lost_programs(before, now.as_deref(), after), &now) {
                 (_, Some(what)) => return Err(Unundoable::Conflict { object: key.clone(), what }),
                 (target, None) => targets.push((key.clone(), target)),
             }
