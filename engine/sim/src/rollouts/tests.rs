@@ -174,6 +174,35 @@ fn a_pause_is_not_done_while_a_new_leader_knows_no_link() {
 }
 
 #[test]
+fn status_names_a_frozen_canary_and_the_latest_correction() {
+    let reason = |steps: &[Step]| {
+        let mut world = World::new(Rules::default()).unwrap();
+        steps.iter().try_for_each(|it| world.take(it).and_then(|()| world.pass(5))).unwrap();
+        let seen = &world.machines.iter().map(|it| (*it.0, it.1.reported.clone())).collect();
+        let (store, now) = (&world.log.store, millis(world.now));
+        let facts = Facts { store, seen, checks: &world.checks, now, watched_since: millis(0) };
+        let latest = store.rollout_history(store.governors()[0].uid).next().unwrap().revision;
+        (Overview::all(facts).remove(0).reason.unwrap(), latest)
+    };
+    let [good, bad] = ["good", "fails"].map(|it| Step::Edit(vec![(2, true, it)]));
+    assert!(reason(&[good, Step::Freeze(0)]).0.contains("kraken thaw n"));
+    let (text, latest) = reason(&[bad.clone(), bad]);
+    assert!(text.contains(&format!("revision {latest} has failed")), "{text}");
+}
+
+#[test]
+fn a_second_undo_finds_only_a_bystander() {
+    let mut world = World::new(Rules::default()).unwrap();
+    let edits = [(2, true, "fails"), (2, false, "good")].map(|it| Step::Edit(vec![it]));
+    let policy = world.log.store.governors()[0].uid;
+    for (step, is_bystander) in edits.iter().chain(&[Step::Undo]).zip([false, false, true]) {
+        world.take(step).and_then(|()| world.pass(5)).unwrap();
+        let write = world.log.store.undone_write(policy).unwrap();
+        assert_eq!(world.log.store.bystander(policy, write).is_some(), is_bystander);
+    }
+}
+
+#[test]
 fn a_selector_that_is_mistyped_for_a_while_passes_no_pause() {
     let mut world = World::new(Rules { pauses: true, guards: true, ..Rules::default() }).unwrap();
     let edit = Step::Edit(vec![(2, false, "good")]);

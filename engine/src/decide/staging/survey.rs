@@ -159,10 +159,15 @@ impl<'a> Survey<'a> {
         self.changes.iter().flat_map(|it| &it.checks)
     }
 
-    /// Why it is stopped or paused, if it is.
+    /// Why it waits for an operator, if it does.
     pub(super) fn obstacle(&self) -> Option<String> {
         let waits = matches!(self.state(), RolloutState::Stopped | RolloutState::Paused);
-        self.facts.store.rollout_obstacle(self.policy.uid, |_| waits)
+        self.facts.store.rollout_obstacle(self.policy.uid, |_| waits).or_else(|| {
+            let nodes = self.in_flight.iter().filter_map(|it| self.facts.store.object(*it));
+            let frozen = nodes.filter(|it| it.frozen.is_some()).map(|it| it.key.name.as_str());
+            let frozen = Some(nodeset::fold(frozen)).filter(|it| !it.is_empty())?;
+            Some(format!("a frozen node holds up its stage; run `kraken thaw {frozen}`"))
+        })
     }
 
     /// The text of an event about its state, and the error that explains it.

@@ -135,6 +135,11 @@ impl History {
         }
     }
 
+    /// The revision of a write, or of its latest correction.
+    pub(super) fn revision_of(&self, write: Revision) -> Revision {
+        self.0.iter().rfind(|it| it.write == write).map_or(write, |it| it.revision)
+    }
+
     /// The record of a write, or of its latest correction.
     fn latest(&mut self, write: Revision) -> Option<&mut Record> {
         self.0.iter_mut().rev().find(|it| it.write == write)

@@ -11,7 +11,11 @@ use crate::{
 
 impl StagedChange {
     fn obstacle(&self, rollout: &Rollout) -> Option<String> {
-        let suspects: Vec<_> = rollout.suspects(self).iter().map(ToString::to_string).collect();
+        let suspects: Vec<_> = rollout
+            .suspects(self)
+            .iter()
+            .map(|it| rollout.history.revision_of(*it).to_string())
+            .collect();
         let beside = match &*suspects {
             [] => String::new(),
             all => format!(", which also had the change of revision {}", all.join(" and ")),
@@ -31,7 +35,7 @@ impl StagedChange {
         } else {
             return None;
         };
-        Some(format!("the change of revision {} {what}", self.write))
+        Some(format!("the change of revision {} {what}", rollout.history.revision_of(self.write)))
     }
 }
 
