@@ -172,6 +172,16 @@ impl History {
         }
     }
 
+    /// Keeps the newest write open if it changes more nodes than have begun, but some have. Returns
+    /// whether it does.
+    pub(super) fn continue_latest(&mut self, begun: usize) -> bool {
+        let newest = self.0.iter_mut().rfind(|it| it.ending != Ending::Undone);
+        let rest = newest.filter(|it| {
+            matches!(it.ending, Ending::Open | Ending::Done) && (1..it.nodes).contains(&begun)
+        });
+        rest.map(|it| it.ending = Ending::Open).is_some()
+    }
+
     /// Ends the writes of which nothing is left to roll out.
     pub(super) fn end_others(&mut self, is_open: impl Fn(&Revision) -> bool) {
         let is_gone = |it: &&Record| it.ending == Ending::Open && !is_open(&it.write);

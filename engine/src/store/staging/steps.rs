@@ -233,9 +233,13 @@ impl Store {
         let Some(rollout) = self.staging.rollouts.get_mut(&after.uid) else { return };
         if before.position.as_ref().is_none_or(|it| it.base != new.base) {
             let old = before.position.clone().unwrap_or_default();
+            let begun = self.rules.ledger().begun(before.uid, old.base);
+            let is_shared = !old.changes.is_disjoint(&new.changes);
             let earlier = match old.outcome {
+                // Its remaining steps wait for the stages of the later write.
+                None if is_shared && rollout.history.continue_latest(begun) => None,
                 Some(Outcome::Undone) => None,
-                None if self.rules.ledger().begun(before.uid, old.base) > 0 => Some(Ending::Done),
+                None if begun > 0 => Some(Ending::Done),
                 None => {
                     rollout.end_replaced(new.base);
                     None
