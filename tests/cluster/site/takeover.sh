@@ -864,6 +864,9 @@ second_lives() {
   soon says 'line 2: Unknown key*Nise' kraken why n1
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=allways"}}}'
   soon says 'line 2: *allways' kraken why n1
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nCapabilityBoundingSet=~CAP_KILL CAP_SYS_ADMN"}}}'
+  soon says 'CAP_SYS_ADMN" not known' kraken why n1
+  have lives 'units: {edited: {dropIns: {b: "[Service]\nCapabilityBoundingSet=~CAP_KILL CAP_SYS_ADMIN"}}}'
   on n1 mv /usr/bin/systemd-analyze /opt
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=nver"}}}'
   soon says 'cannot be verified*not found' kraken why n1

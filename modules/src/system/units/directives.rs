@@ -14,6 +14,8 @@ const HARMLESS: [&str; 2] = ["Ignoring unknown escape sequences", "Failed to par
 /// A line before the drop-in that systemd always warns about. The warning shows that it has read
 /// the file, which the exit status does not.
 const PROBE: &str = "Probe=\n";
+/// Each also exists with `-locked`.
+const SECURE_BITS: [&str; 4] = ["keep-caps", "no-setuid-fixup", "noroot", "no-cap-ambient-raise"];
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Most drop-ins that are remembered as sound.
 const SOUND_MAX: usize = 4_096;
@@ -39,15 +41,49 @@ fn complaint(output: &str, file: &str) -> Result<Option<String>> {
     Ok(warnings.find(|it| is_ignored(it.1)).map(|(number, text)| format!("line {number}: {text}")))
 }
 
+/// The words that a drop-in gives to some settings with lists.
+fn words(text: &str, keys: &[&str]) -> Vec<String> {
+    let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
+    let joined = lines.collect::<Vec<_>>().join("\n").replace("\\\n", " ");
+    let settings = joined.lines().filter_map(|it| it.split_once('='));
+    let lists = settings.filter(|it| keys.contains(&it.0.trim())).map(|it| it.1.trim());
+    let all = lists.flat_map(|it| it.trim_start_matches('~').split_whitespace());
+    all.map(|it| it.trim_matches(['"', '\'', '\\']).to_owned())
+        .filter(|it| !it.is_empty())
+        .collect()
+}
+
+/// The output and the errors of `systemd-analyze`. Only a tool's standard output is read whole.
+async fn analyze(arguments: impl IntoIterator<Item = &str>) -> Result<String> {
+    let shell = ["sh", "-c", r#"exec systemd-analyze "$@" 2>&1"#, "sh"];
+    Ok(tool::output(&shell.into_iter().chain(arguments).collect::<Vec<_>>(), TIMEOUT).await?)
+}
+
+/// An unknown capability or secure bit, which systemd skips without a warning.
+async fn unknown_word(text: &str) -> Result<Option<String>> {
+    let is_bit = |it: &String| SECURE_BITS.contains(&it.strip_suffix("-locked").unwrap_or(it));
+    if let Some(word) = words(text, &["SecureBits"]).into_iter().find(|it| !is_bit(it)) {
+        return Ok(Some(format!("{word} is not a secure bit")));
+    }
+    let names = words(text, &["CapabilityBoundingSet", "AmbientCapabilities"]);
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let output =
+        analyze(["capability", "--"].into_iter().chain(names.iter().map(|it| &**it))).await?;
+    Ok(output.lines().find(|it| it.ends_with("not known.")).map(str::to_owned))
+}
+
 /// Has systemd read a drop-in as if it were the unit's file.
 async fn verify(unit: &str, text: &str) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     // After a colon, `verify` expects an alias.
     let file = folder.path().join(unit.replace(':', "_")).display().to_string();
     std::fs::write(&file, [PROBE, text].concat())?;
-    // Only the standard output of a tool is read whole.
-    let command = ["sh", "-c", r#"exec systemd-analyze verify --man=no "$0" 2>&1"#, &file];
-    complaint(&tool::output(&command, TIMEOUT).await?, &file)
+    match complaint(&analyze(["verify", "--man=no", &file]).await?, &file)? {
+        None => unknown_word(text).await,
+        found => Ok(found),
+    }
 }
 
 impl Directives {
@@ -107,6 +143,19 @@ mod tests {
             let shifted = output.replace(":2", ":3").replace(":1", ":2");
             let found = complaint(&[probe, &shifted].concat(), "/a").unwrap();
             assert_eq!(found.is_some_and(|it| it.starts_with("line 2: ")), is_ignored, "{output}");
+        }
+    }
+
+    #[test]
+    fn the_words_of_a_list_may_be_quoted_and_continue_on_later_lines() {
+        let text = "[Service]\r\nA = ~one \\\r\n# none\n  \"two\"\nB=other\n;A=none\nA=\nA=three\\";
+        assert_eq!(words(text, &["A"]), ["one", "two", "three"]);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_word_is_empty_or_has_a_space(text in "(A=|[ ~'#a\\\\\n]){0,40}") {
+            assert!(words(&text, &["A"]).iter().all(|it| it.split_whitespace().eq([&**it])));
         }
     }
 
