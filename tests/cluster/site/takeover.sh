@@ -867,6 +867,10 @@ second_lives() {
   want lives 'units: {edited: {dropIns: {b: "[Service]\nCapabilityBoundingSet=~CAP_KILL CAP_SYS_ADMN"}}}'
   soon says 'CAP_SYS_ADMN" not known' kraken why n1
   have lives 'units: {edited: {dropIns: {b: "[Service]\nCapabilityBoundingSet=~CAP_KILL CAP_SYS_ADMIN"}}}'
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nWorkingDirectory=srv"}}}'
+  soon says 'line 2: WorkingDirectory' kraken why n1
+  want lives 'units: {edited: {state: STOP, dropIns: {b: "[Service]\nExecStart=/bin/true"}}}'
+  soon says 'cannot load it*more than one ExecStart' kraken why n1
   on n1 mv /usr/bin/systemd-analyze /opt
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=nver"}}}'
   soon says 'cannot be verified*not found' kraken why n1

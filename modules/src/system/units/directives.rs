@@ -6,6 +6,7 @@ use std::{cell::RefCell, collections::BTreeSet, time::Duration};
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::systemd::Unit;
 use crate::runtime::tool;
 
 /// How the warnings begin that do not count. A list of system calls is written for several
@@ -38,7 +39,11 @@ fn complaint(output: &str, file: &str) -> Result<Option<String>> {
         ["ignor", "invalid section"].iter().any(|it| text.to_lowercase().contains(it))
             && !HARMLESS.iter().any(|it| text.starts_with(it))
     };
-    Ok(warnings.find(|it| is_ignored(it.1)).map(|(number, text)| format!("line {number}: {text}")))
+    let warnings: Vec<_> = warnings.collect();
+    // systemd stops reading at a fatal line.
+    let fatal = warnings.last().filter(|_| output.contains("configuration has fatal error"));
+    let found = warnings.iter().find(|it| is_ignored(it.1)).or(fatal);
+    Ok(found.map(|(number, text)| format!("line {number}: {text}")))
 }
 
 /// The words that a drop-in gives to some settings with lists.
@@ -84,6 +89,16 @@ async fn verify(unit: &str, text: &str) -> Result<Option<String>> {
         None => unknown_word(text).await,
         found => Ok(found),
     }
+}
+
+/// Says why systemd refuses a unit with its drop-ins, if it does.
+pub(super) async fn refusal(unit: &Unit) -> Option<String> {
+    let id = Some(unit.get("Id"))
+        .filter(|_| matches!(unit.get("LoadState"), "bad-setting" | "error"))?;
+    let output = Box::pin(analyze(["verify", "--man=no", "--", id])).await.unwrap_or_default();
+    let why =
+        output.lines().find_map(|it| it.strip_prefix(id).filter(|it| it.ends_with("Refusing.")));
+    Some(format!("systemd cannot load it with its drop-ins{}", why.unwrap_or_default()))
 }
 
 impl Directives {
@@ -133,6 +148,10 @@ mod tests {
             ("/a:2: Unknown system call group, ignoring: @mont", true),
             ("/a:2: Failed to parse boolean value, ignoring: system call", true),
             ("[/a:2] Unknown lvalue 'Nise' in section 'Service', ignoring", true),
+            (
+                "/a:2: WorkingDirectory= path is not absolute: srv\na: Unit configuration has fatal error",
+                true,
+            ),
             ("/a:2: Unit uses MemoryLimit=; please use MemoryMax= instead.", false),
             ("/a:2: Failed to parse system call, ignoring: newcall", false),
             ("/a:2: Ignoring unknown escape sequences: \"a\\d\"", false),
