@@ -58,7 +58,8 @@ pub const OBSERVED: &str = "kraken.observed";
 /// Marks a tombstone: a resource that is no longer declared, and has yet to be cleaned up.
 pub const LEAVING: &str = "kraken.leaving";
 /// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned. A
-/// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed.
+/// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed, and [`LEAVING`]
+/// if it had left before the rollback.
 pub const UNDONE: &str = "kraken.undone";
 /// In such a mark, this precedes the revision that a rollback returns to.
 pub const BACK_TO: &str = "kraken.to=";

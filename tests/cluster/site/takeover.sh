@@ -828,6 +828,15 @@ second_lives() {
   logs_in old 22 keyed
   not logs_in new 22 keyed
 
+  # The same on a node that has not seen the user leave.
+  have lives 'users: {away: {groups: [adm]}}'
+  on n1 sh -ec 'systemctl stop kraken-agent; echo away:secret | chpasswd; usermod -aG users away'
+  want lives 'users: {}'
+  kraken rollback "$before" --all
+  on n1 systemctl start kraken-agent
+  converged n1
+  [[ $(on n1 id -Gn away) = 'away users' ]]
+
   have lives 'users: {carol: {state: ABSENT}}'
   on n1 groupadd --gid "$(stat -c %g n1/home/carol)" other
   have lives 'users: {carol: {}}'

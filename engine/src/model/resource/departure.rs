@@ -150,7 +150,14 @@ impl Transition<'_> {
                 // This also restores one that the node has yet to remove.
                 let tombstone = source.starting_with(prefix);
                 values.extend(tombstone.map(|(path, it)| (path.to_string(), it.clone())));
-                values.insert(mark, self.tombstone_mark(prefix));
+                // A node that was disconnected has not seen it leave.
+                let own = self.tombstone_mark(prefix);
+                let has_left =
+                    self.former.get(&mark).is_some() && own.texts().all(|it| it != LEAVING);
+                values.insert(
+                    mark,
+                    own.texts().chain(has_left.then_some(LEAVING)).map(Value::from).collect(),
+                );
             } else if values.contains_key(&[prefix, LEAVING].concat()) {
                 // Its earlier versions may have restarted what the present one does not name.
                 for path in NOTIFY_KEYS.map(|it| [prefix, it.0].concat()) {

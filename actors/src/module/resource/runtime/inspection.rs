@@ -110,6 +110,8 @@ impl Core {
                 self.target(of, &revert).await?;
             if refusal.is_some() {
                 let lists = self.spared_lists(&instance, &actual, saved).into_keys();
+                let lists =
+                    lists.chain(self.spared_references(&instance, &actual, &revert).into_keys());
                 let lists = lists.map(|key| format!("it loses what Kraken has added to {key}"));
                 result.warnings.extend(refusal.into_iter().chain(lists));
                 continue;

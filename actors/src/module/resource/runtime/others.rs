@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kraken_engine::model::value::Value;
+use kraken_engine::model::{resource, value::Value};
 
 use super::{Core, is_undone};
 use crate::module::resource::{
@@ -48,7 +48,10 @@ impl Core {
     /// Whether a rollback finds a thing that has left earlier. An operator who restores a version
     /// has chosen it.
     fn has_left_earlier(&self, target: &Instance) -> bool {
-        is_undone(target) && self.ledger.existed(&target.identity).is_none()
+        resource::undo_mark(&target.node.cfg, &target.prefix).is_some_and(|mark| {
+            self.ledger.existed(&target.identity).is_none()
+                || mark.texts().any(|it| it == resource::LEAVING)
+        })
     }
 
     /// Whether the module has saved a setting itself.
@@ -120,11 +123,33 @@ impl Core {
     /// What is still restored of a thing that is spared from its removal: the lists that its module
     /// merges, such as SSH keys.
     pub(super) fn spared_lists(&self, target: &Instance, now: &Actual, mut saved: Saved) -> Saved {
-        let is_spared =
-            now.exists && !target.is_present && !self.ledger.is_removed(&target.identity);
-        let left = self.ledger.left(&target.identity).filter(|_| is_spared).unwrap_or_default();
+        let left = self.left_if_spared(target, now);
         saved.retain(|key, _| matches!(left.get(key), Some(Value::List(_))));
         saved
+    }
+
+    /// Its lists of references without those that Kraken has added, such as a user's groups.
+    pub(super) fn spared_references(
+        &self,
+        target: &Instance,
+        now: &Actual,
+        revert: &Revert,
+    ) -> Values {
+        let (left, none) = (self.left_if_spared(target, now), Value::from_iter([]));
+        let rest = |(key, left): (String, Value)| {
+            self.of.setting_at(&key).filter(|it| !it.refers_to.is_empty())?;
+            let has = now.settings.as_ref()?.get(&key).filter(|it| matches!(it, Value::List(_)))?;
+            let rest = without_own_changes(&none, &left, has);
+            (revert.versions.contains_key(&key) && !is_same(&rest, has)).then_some((key, rest))
+        };
+        left.into_iter().filter_map(rest).collect()
+    }
+
+    /// The settings with which Kraken left a thing that it has created, and that is now spared.
+    fn left_if_spared(&self, target: &Instance, now: &Actual) -> Values {
+        let is_spared =
+            now.exists && !target.is_present && !self.ledger.is_removed(&target.identity);
+        self.ledger.left(&target.identity).filter(|_| is_spared).unwrap_or_default()
     }
 
     /// Why a thing stays as it is, if it does. It may be another one of the same name.

@@ -127,9 +127,11 @@ impl Core {
         let Target { instance, saved, actual, refusal, .. } = self.target(of, revert).await?;
         if let Some(warning) = refusal {
             let lists = self.spared_lists(&instance, &actual, saved);
-            if !lists.is_empty() {
+            let references = self.spared_references(&instance, &actual, revert);
+            if !lists.is_empty() || !references.is_empty() {
                 let mut values = instance.values.clone();
                 values.retain(|key, _| self.of.setting_at(key).is_some_and(|it| it.identity));
+                values.extend(references);
                 let spared = Instance { is_present: true, ..instance }.with(values)?;
                 self.act_saved(&spared, &actual, Action::Restore(&lists), roster).await?;
             }
