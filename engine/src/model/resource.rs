@@ -69,7 +69,7 @@ pub const URGENT: &str = "kraken.urgent";
 pub const ADOPTED: &str = "kraken.adopted";
 /// The reason of a node that has converged again after it has restarted the followers of a file
 /// with new inputs.
-pub const RENDERED: &str = "a template had new inputs";
+pub const RENDERED: &str = "a template was rendered again with new values";
 
 /// The keys by which a resource follows changes of others.
 pub const WATCH_KEYS: [(&str, Refresh); 2] =

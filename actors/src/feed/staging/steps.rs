@@ -12,10 +12,18 @@ use kraken_engine::{
     store::{Store, policy::Policy},
 };
 
-/// For each policy, when it was last looked at: its revision, and the state and the revision of its
-/// rollout.
+/// The latest observation of each policy.
 #[derive(Clone, Default)]
-pub(super) struct Steps(BTreeMap<Uid, (Revision, RolloutState, Revision)>);
+pub(super) struct Steps(BTreeMap<Uid, Observation>);
+
+#[derive(Clone)]
+struct Observation {
+    /// The revision of the policy.
+    policy: Revision,
+    /// The revision of the write that it rolls out.
+    write: Revision,
+    state: RolloutState,
+}
 
 /// Whether a rollout stays in a state until its policy's position is written.
 fn rests(state: RolloutState) -> bool {
@@ -25,7 +33,7 @@ fn rests(state: RolloutState) -> bool {
 impl Steps {
     fn may_have_moved(&self, policy: &Policy) -> bool {
         let known = self.0.get(&policy.uid);
-        known.is_none_or(|(revision, state, _)| *revision != policy.revision || !rests(*state))
+        known.is_none_or(|it| it.policy != policy.revision || !rests(it.state))
     }
 
     /// Whether [`transitions`](Self::transitions) may have a result.
@@ -39,10 +47,10 @@ impl Steps {
             facts.store.step_policies().filter(|it| self.may_have_moved(it)).collect();
         let transition = |policy: &Policy| {
             let Overview { state, revision, .. } = Overview::of_steps(facts, policy);
-            let (_, old, earlier) =
-                self.0.insert(policy.uid, (policy.revision, state, revision))?;
-            let goes_on = rests(old) && old != RolloutState::Done && !rests(state);
-            let ends = state == RolloutState::Done && (old, earlier) != (state, revision);
+            let new = Observation { policy: policy.revision, write: revision, state };
+            let old = self.0.insert(policy.uid, new)?;
+            let goes_on = rests(old.state) && old.state != RolloutState::Done && !rests(state);
+            let ends = state == RolloutState::Done && (old.state, old.write) != (state, revision);
             (goes_on || ends).then(|| Happening {
                 kind: EventKind::Rollout,
                 uid: Some(policy.uid),

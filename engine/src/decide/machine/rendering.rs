@@ -20,9 +20,16 @@ pub(super) struct Renderings {
     is_new: bool,
     /// Whether a step for something other than a file has begun since then.
     has_followers: bool,
-    /// The revision at which it last converged, since when, and whether that was after such a file.
-    /// A failure clears it.
-    converged: Option<(Revision, Millis, bool)>,
+    /// When the node last converged. A failure clears it.
+    converged: Option<Convergence>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Convergence {
+    revision: Revision,
+    since: Millis,
+    /// Whether it followed such a file.
+    is_rendered: bool,
 }
 
 impl Renderings {
@@ -51,10 +58,11 @@ impl Renderings {
             return;
         }
         let (is_new, has_followers) = (take(&mut self.is_new), take(&mut self.has_followers));
-        let earlier = self.converged.filter(|it| it.0 == status.revision);
-        let kept = earlier.filter(|it| it.1 == status.since || is_new && !has_followers);
-        let new = (status.revision, status.since, is_new && earlier.is_some());
-        let (_, since, is_rendered) = *self.converged.insert(kept.unwrap_or(new));
+        let earlier = self.converged.filter(|it| it.revision == status.revision);
+        let kept = earlier.filter(|it| it.since == status.since || is_new && !has_followers);
+        let is_rendered = is_new && earlier.is_some();
+        let new = Convergence { revision: status.revision, since: status.since, is_rendered };
+        let Convergence { since, is_rendered, .. } = *self.converged.insert(kept.unwrap_or(new));
         (status.since, status.reason) = (since, is_rendered.then(|| resource::RENDERED.to_owned()));
     }
 }
