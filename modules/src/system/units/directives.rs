@@ -41,7 +41,10 @@ fn complaint(output: &str, file: &str) -> Result<Option<String>> {
     };
     let warnings: Vec<_> = warnings.collect();
     // systemd stops reading at a fatal line.
-    let fatal = warnings.last().filter(|_| output.contains("configuration has fatal error"));
+    let name = file.rsplit('/').next().unwrap_or(file);
+    let is_fatal =
+        |it: &str| it.starts_with(&format!("{name}: Unit configuration has fatal error"));
+    let fatal = warnings.last().filter(|_| output.lines().any(is_fatal));
     let found = warnings.iter().find(|it| is_ignored(it.1)).or(fatal);
     Ok(found.map(|(number, text)| format!("line {number}: {text}")))
 }
@@ -152,6 +155,7 @@ mod tests {
                 "/a:2: WorkingDirectory= path is not absolute: srv\na: Unit configuration has fatal error",
                 true,
             ),
+            ("/a:2: Unit uses MemoryLimit=\nb: Unit configuration has fatal error", false),
             ("/a:2: Unit uses MemoryLimit=; please use MemoryMax= instead.", false),
             ("/a:2: Failed to parse system call, ignoring: newcall", false),
             ("/a:2: Ignoring unknown escape sequences: \"a\\d\"", false),
