@@ -400,6 +400,20 @@ disruptive_steps() {
   kraken set 's[1-6]' physState=POWER_ON
   converged 's[1-6]'
   says 'pause' kraken plan -f - <<<'{kind: node, name: "s[1-6]", labels: {role: typo}, cfg: {physState: POWER_OFF}}'
+
+  kraken set 's[1-3]' physState=POWER_OFF
+  soon says Paused kraken rollout status
+  kraken rollout resume
+  converged 's[1-3]'
+  second=$(curl -fsS "$URL/v1/rollouts/sim/history" | jq -e '.items[0].revision')
+  kraken set 's[4-6]' physState=POWER_OFF
+  soon says Paused kraken rollout status
+  says 'wait for another rollout*pause' kraken rollout undo --revision "$second"
+  kraken rollout undo --revision "$(curl -fsS "$URL/v1/rollouts/sim/history" | jq -e '.items[0].revision')"
+  converged 's[1-6]'
+
+  kraken set policy/sim scope=all canary='1 1s, 3 1s' maxInFlight=6
+  says '3 waves of disruption' kraken set 's[1-6]' physState=POWER_OFF --plan
 }
 
 staged_node_lists() {
@@ -500,6 +514,8 @@ innocent_write() {
   soon eval "kraken rollout history | grep 'files/other.*n1: '"
   says 'takes back*services/app' kraken rollout undo
   soon says Baking kraken rollout status
+  exits 4 'another undo came first*--revision' kraken rollout undo
+  holds n1 other good
 }
 
 side_effects() {
