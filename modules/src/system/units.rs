@@ -196,7 +196,7 @@ impl Units {
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
         actual.drift.extend(contradiction(desired, unit).or(overrides::drift(unit, &declared)));
-        if has_drop_ins && !declared.is_empty() && unit.get("NeedDaemonReload") != "yes" {
+        if has_drop_ins && !declared.is_empty() {
             actual.drift.extend(directives::refusal(unit).await);
         }
         if desired.is_present && exists && actual.drift.is_empty() {
