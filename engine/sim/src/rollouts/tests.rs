@@ -284,3 +284,11 @@ fn the_undo_of_a_label_stages_what_its_profile_has_got_since() {
     world.apply(Command::Txn(undo)).and_then(|()| world.pass(120)).unwrap();
     assert_eq!(world.machines.values().filter(|it| it.runs("crashes")).count(), 1);
 }
+
+#[test]
+fn changes_that_fail_on_different_nodes_are_all_reverted() {
+    for behaviour in ["fails", "crashes", "seldom", "cuts"] {
+        let steps = [0, 1].map(|profile| Step::Edit(vec![(profile, true, behaviour)]));
+        assert_eq!(running(true, &steps, behaviour), 0, "{behaviour}");
+    }
+}

@@ -187,17 +187,22 @@ impl<'a> Survey<'a> {
     pub(super) fn steps(&self) -> Vec<Step> {
         let is_stopped = self.stops(|_| true);
         // The verdicts that name it are committed first.
+        let reverted_on: BTreeSet<&Name> =
+            self.changes.iter().flat_map(|it| it.change.reverted.keys()).collect();
         let blamed = self.changes.iter().enumerate().filter_map(|(index, it)| {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
+            // A revert explains the failures of its nodes, but not those of others.
+            let can_revert = can_revert
+                && it.change.reverted.is_empty()
+                && (reverted_on.is_empty() || it.failed.keys().any(|it| !reverted_on.contains(it)));
             // A write that an undo cannot take back, such as a new node, is blamed last.
             let ((is_named, revision), write) = (it.change.blame()?, it.change.write);
             let rank =
                 (is_named, self.facts.store.can_undo(self.policy.uid, write), revision, write);
             (it.change.is_staged() && can_revert).then_some((rank, usize::MAX - index))
         });
-        let reverted =
-            blamed.max().filter(|_| is_stopped && self.policy.reverts() && !self.is_reverted());
+        let reverted = blamed.max().filter(|_| is_stopped && self.policy.reverts());
         let step = |(index, it): (usize, &Standing)| {
             let is_free =
                 !is_stopped && !self.is_paused || it.change.is_exempt() && it.failed.is_empty();
