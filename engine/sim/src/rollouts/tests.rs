@@ -292,3 +292,15 @@ fn changes_that_fail_on_different_nodes_are_all_reverted() {
         assert_eq!(running(true, &steps, behaviour), 0, "{behaviour}");
     }
 }
+
+#[test]
+fn a_change_that_was_taken_from_a_failed_canary_starts_at_the_first_stage() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    set_policy(&mut world, "/canary", "1 pause".into());
+    let [bad, other] = [(2, true, "crashes"), (0, true, "good")].map(|it| Step::Edit(vec![it]));
+    for step in [bad, Step::Wait(4), other, Step::Wait(60), Step::Undo, Step::Resume] {
+        world.take(&step).unwrap();
+    }
+    world.pass(5).unwrap();
+    assert_eq!(world.machines.values().filter(|it| it.runs("crashes")).count(), 1);
+}

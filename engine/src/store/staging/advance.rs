@@ -250,7 +250,11 @@ impl Store {
             // It also loses the other changes that it has got since.
             let is_later = |it: &Trial| it.revision > previous.revision && !it.is_final;
             for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
-                if change.trials.get(&uid).is_some_and(is_later) {
+                if let Some(trial) = change.trials.get(&uid).filter(|it| is_later(it)) {
+                    // It may be the cause, whichever change is blamed.
+                    if trial.verdict.failure.is_some() {
+                        change.restart();
+                    }
                     change.trials.remove(&uid);
                     change.waiting.insert(uid);
                     change.returned.insert(uid);

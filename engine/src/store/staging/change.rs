@@ -189,6 +189,11 @@ impl StagedChange {
         self.waiting.extend(nodes.iter().copied());
     }
 
+    /// Has it pass all stages again.
+    pub(super) fn restart(&mut self) {
+        self.progress = RolloutProgress { awaits_resume: self.removes > 0, ..<_>::default() };
+    }
+
     /// Keeps a joining node and a revert from bringing back a change that has ended. The versions
     /// from before this one may have that.
     pub(super) fn outlive(&mut self, ended: &Self) {
@@ -268,7 +273,7 @@ impl StagedChange {
             self.withdraw(node);
         }
         self.removes = self.removes.max(other.removes);
-        (self.kind, self.progress) = <_>::default();
-        self.progress.awaits_resume = self.removes > 0;
+        self.kind = Kind::default();
+        self.restart();
     }
 }
