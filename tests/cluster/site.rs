@@ -237,6 +237,11 @@ async fn a_good_write_is_not_blamed_after_the_bad_one_is_undone() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_write_to_the_file_of_a_crashing_service_is_blamed_first() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "crash_on_a_file").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_operator_chooses_which_of_two_suspect_writes_is_undone() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "two_suspects").await
 }

@@ -80,6 +80,9 @@ pub struct Verdict {
     pub failure: Option<String>,
     /// The key of the resource whose step has failed.
     pub culprit: Option<String>,
+    /// The keys of the resources whose changes restart or reload that one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
 }
 
 /// An unbroken time in which a node is connected and converged.

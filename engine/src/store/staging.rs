@@ -36,7 +36,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::write::Write;
 pub(crate) use self::{
-    change::{StagedChange, Trial},
+    change::{Evidence, StagedChange, Trial},
     hold::changes_only_policies,
 };
 pub use self::{

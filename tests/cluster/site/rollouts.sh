@@ -555,3 +555,20 @@ rollout_permissions() {
   exits 4 'check without the verb run on all nodes' as "$team" kraken set policy/app check='["id"]'
   as "$team" kraken set n1 vars/x=2 --now
 }
+
+# A service crashes on its file, and the canary has got a later write too.
+crash_on_a_file() {
+  staged 'canary: 1 1h, onFailure: revert'
+  kraken set profile/app node/services/app/restartOn='[files/conf]' --now \
+    "node/services/app/args=[\"-c\", \"until grep -qs bad $PWD/\$KRAKEN_NODE/$FILES/conf && test -e $PWD/crash; do sleep 0.2; done\"]"
+  converged 'n[1-3]'
+  kraken set profile/app node/files/conf/content=bad
+  soon holds n1 conf bad
+  profile other role=app 'files: {other: {content: good}}'
+  soon holds n1 other good
+  touch crash
+  soon says 'n1: reverted' kraken rollout status
+  says 'takes back*files/conf*may be the cause too' kraken rollout undo
+  soon holds n1 other good
+  holds n1 conf good
+}

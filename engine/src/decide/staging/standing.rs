@@ -113,6 +113,11 @@ impl Standing {
         {
             (verdict.failure, verdict.culprit) = (None, None);
         }
+        verdict.sources = match &verdict.culprit {
+            Some(key) if old.culprit.is_none() => facts.sources(uid, key),
+            Some(_) => old.sources.clone(),
+            None => Vec::new(),
+        };
         // Level 3 commits no verdicts.
         let steady = verdict.steady.filter(|_| is_migrated);
         if let Some(revision) = converged {

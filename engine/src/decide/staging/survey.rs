@@ -9,7 +9,7 @@ use crate::{
         nodeset,
         staging::Step,
     },
-    store::staging::Governor,
+    store::staging::{Evidence, Governor},
 };
 
 /// The state of a rollout.
@@ -197,9 +197,16 @@ impl<'a> Survey<'a> {
                 && it.change.reverted.is_empty()
                 && (reverted_on.is_empty() || it.failed.keys().any(|it| !reverted_on.contains(it)));
             // A write that an undo cannot take back, such as a new node, is blamed last.
-            let ((is_named, revision), write) = (it.change.blame()?, it.change.write);
-            let rank =
-                (is_named, self.facts.store.can_undo(self.policy.uid, write), revision, write);
+            let ((evidence, revision), write) = (it.change.blame()?, it.change.write);
+            let (store, policy) = (self.facts.store, self.policy.uid);
+            let is_named = evidence == Evidence::Resource;
+            let rank = (
+                is_named,
+                store.can_undo(policy, write),
+                evidence,
+                revision,
+                store.revision_of(policy, write),
+            );
             (it.change.is_staged() && can_revert).then_some((rank, usize::MAX - index))
         });
         let reverted = blamed.max().filter(|_| is_stopped && self.policy.reverts());

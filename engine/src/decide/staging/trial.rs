@@ -149,6 +149,15 @@ impl Facts<'_> {
         }
     }
 
+    /// The keys of the resources whose changes restart or reload one on a node.
+    pub(super) fn sources(&self, node: Uid, key: &str) -> Vec<String> {
+        let Some(node) = self.store.object(node) else { return Vec::new() };
+        let key_of = |prefix: &str| prefix.split('/').nth(2).map(str::to_owned);
+        let is_meant = |prefix: &str| key_of(prefix).is_some_and(|it| it == key);
+        let all = resource::followers(&self.store.enforced(node).cfg, is_meant);
+        all.keys().filter_map(|it| key_of(it)).collect()
+    }
+
     /// How long ago something began, as far as the leader has watched it.
     pub(super) fn watched_ms(&self, since: Millis) -> u64 {
         self.now.since_ms(since.max(self.watched_since))

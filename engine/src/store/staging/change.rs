@@ -93,6 +93,17 @@ pub(crate) struct Trial {
     pub(crate) previous: Option<Arc<Object>>,
 }
 
+/// What links a change to a failure, weakest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Evidence {
+    /// The failed node has it.
+    Node,
+    /// It changes a resource that restarts or reloads the failed one.
+    Source,
+    /// It changes the failed resource.
+    Resource,
+}
+
 /// Why a node will no longer have a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Loss {
@@ -147,15 +158,21 @@ impl StagedChange {
             && self.trials.values().all(|it| it.is_final && self.proven.is_empty())
     }
 
-    /// How likely it has broken a node: whether it has the resource that failed, and the revision
-    /// at which the latest such node got it.
-    pub(crate) fn blame(&self) -> Option<(bool, Revision)> {
+    /// How likely it has broken a node: the evidence, and the revision at which the latest such
+    /// node got it.
+    pub(crate) fn blame(&self) -> Option<(Evidence, Revision)> {
         let keys = LazyCell::new(|| {
             self.units.iter().filter_map(|it| it.0.segments().nth(1)).collect::<BTreeSet<&str>>()
         });
-        let blame = |trial: &Trial| {
-            let is_named = trial.verdict.culprit.as_deref().is_some_and(|it| keys.contains(it));
-            (is_named || !trial.had_failed).then_some((is_named, trial.revision))
+        let blame = |Trial { verdict, had_failed, revision, .. }: &Trial| {
+            let has = |key: &String| keys.contains(key.as_str());
+            let evidence = match () {
+                () if verdict.culprit.iter().any(has) => Evidence::Resource,
+                () if *had_failed => return None,
+                () if verdict.sources.iter().any(has) => Evidence::Source,
+                () => Evidence::Node,
+            };
+            Some((evidence, *revision))
         };
         self.trials.values().filter(|it| it.verdict.failure.is_some()).filter_map(blame).max()
     }

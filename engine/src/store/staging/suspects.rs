@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Rollout, StagedChange};
+use super::{Rollout, StagedChange, change::Evidence};
 use crate::{
     model::{
         id::{Revision, Uid},
@@ -37,8 +37,9 @@ impl Rollout {
 
     /// The other writes that may have caused the failure of a change.
     pub(super) fn suspects(&self, failed: &StagedChange) -> BTreeSet<Revision> {
-        let is_unexplained =
-            |it: &StagedChange| it.reverted.is_empty() && it.blame().is_some_and(|it| !it.0);
+        let is_unexplained = |it: &StagedChange| {
+            it.reverted.is_empty() && it.blame().is_some_and(|it| it.0 < Evidence::Resource)
+        };
         let has_failed = |change: &StagedChange, node: &Uid| {
             change.trials.get(node).is_some_and(|it| it.verdict.failure.is_some())
         };
@@ -56,11 +57,16 @@ impl Rollout {
 }
 
 impl Store {
-    /// The other writes that may have caused the failure of one.
+    /// The revisions of the other writes that may have caused the failure of one.
     pub fn suspects_beside(&self, policy: Uid, write: Revision) -> BTreeSet<Revision> {
         let Some(rollout) = self.staging.rollouts.get(&policy) else { return BTreeSet::new() };
         let own = rollout.changes.iter().filter(|it| it.write == write);
-        own.flat_map(|it| rollout.suspects(it)).collect()
+        own.flat_map(|it| rollout.suspects(it)).map(|it| rollout.history.revision_of(it)).collect()
+    }
+
+    /// The revision of a write, or of its latest correction.
+    pub(crate) fn revision_of(&self, policy: Uid, write: Revision) -> Revision {
+        self.staging.rollouts.get(&policy).map_or(write, |it| it.history.revision_of(write))
     }
 
     /// Whether an undo has anything to restore of a write.

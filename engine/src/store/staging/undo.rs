@@ -154,7 +154,7 @@ impl Rollout {
                 is_restorable,
                 blame,
                 it.progress.awaits_resume,
-                it.write,
+                self.history.revision_of(it.write),
             )
         };
         let open = self.changes.iter().filter(|it| it.is_staged() || it.is_urgent());

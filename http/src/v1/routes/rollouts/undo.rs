@@ -54,7 +54,7 @@ fn choose(
     store.bystander(policy, write).map_or(Ok(Some(write)), |revision| {
         Err(conflict(format!(
             "nothing was undone, because another undo came first, and revision {revision} has not \
-             failed; --revision {revision} takes that back too"
+             failed since; --revision {revision} takes that back too"
         )))
     })
 }
