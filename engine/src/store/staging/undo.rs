@@ -12,7 +12,7 @@ use crate::{
         id::{Revision, Uid},
         inherit,
         object::{Object, ObjectRef},
-        program::module_at,
+        program::{NO_RELEASE, module_at},
     },
     store::{
         Change, Store,
@@ -105,7 +105,9 @@ fn without_lost_programs(before: &Version, now: Option<&Object>, after: &Version
     let mut before = before.clone()?;
     for (path, value) in after.iter().flat_map(|it| it.cfg.iter()) {
         if module_at(path, "program").is_some()
-            && now.is_some_and(|it| it.key.is_node() && it.cfg.get(path.as_str()).is_none())
+            && now.is_some_and(|it| {
+                it.key.is_node() && it.cfg.text(path.as_str()).is_none_or(|it| it == NO_RELEASE)
+            })
         {
             Arc::make_mut(&mut before).cfg.put(path.as_str(), Some(value.clone()));
         }
