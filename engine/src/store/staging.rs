@@ -165,7 +165,7 @@ impl Staging {
             let Rollout { changes, edits, guard, history, secrets, hides_inputs, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| {
-                stepping.contains(write) || changes.iter().any(|it| it.write == *write)
+                stepping.contains(write) || changes.iter().any(|it| it.is_of(*write))
             };
             history.end_others(is_open);
             let latest = edits.keys().rfind(|it| !is_open(it)).copied();

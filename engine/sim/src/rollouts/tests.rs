@@ -12,7 +12,7 @@ use kraken_engine::{
 
 use super::{Rules, Step, World, check};
 use crate::{
-    log::{label, millis},
+    log::{key, label, millis, put, state},
     shrink::check_seeds,
 };
 
@@ -303,4 +303,23 @@ fn a_change_that_was_taken_from_a_failed_canary_starts_at_the_first_stage() {
     }
     world.pass(5).unwrap();
     assert_eq!(world.machines.values().filter(|it| it.runs("crashes")).count(), 1);
+}
+
+#[test]
+fn labels_that_extend_a_failed_change_are_in_the_history_and_are_undone_in_turn() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let profile = [("/selector", "role=new"), ("/node/things/new/version", "9 fails")];
+    world.write(vec![put(key("profile", "new"), state(&profile))]).unwrap();
+    for node in [0, 2, 4] {
+        world.take(&Step::Label(node, "new")).and_then(|()| world.pass(10)).unwrap();
+    }
+    let policy = world.log.store.governors()[0].uid;
+    assert_eq!(world.log.store.rollout_history(policy).count(), 3);
+    for _ in 0..3 {
+        let undo = world.log.store.undo_rollout(policy).unwrap();
+        world.apply(Command::Txn(undo)).and_then(|()| world.pass(10)).unwrap();
+    }
+    world.pass(60).unwrap();
+    assert!(world.log.store.objects().all(|it| it.labels.values().all(|it| it != "new")));
+    assert!(!is_pending(&world.log.store));
 }

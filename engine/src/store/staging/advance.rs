@@ -28,10 +28,11 @@ impl Rollout {
     /// Ends a change. Its nodes that are still held get it later, without stages.
     fn finish(&mut self, index: usize) {
         let done = mem::take(&mut self.changes[index]);
-        let is_open =
-            |it: &StagedChange| it.write == done.write && it.is_staged() && !it.is_empty();
-        if !self.changes.iter().any(is_open) {
-            self.history.end(done.write, Ending::Done);
+        for write in done.extended_by.iter().chain([&done.write]).copied() {
+            let is_open = |it: &StagedChange| it.is_of(write) && it.is_staged() && !it.is_empty();
+            if !self.changes.iter().any(is_open) {
+                self.history.end(write, Ending::Done);
+            }
         }
         let kind = if done.is_exempt() { done.kind } else { Kind::Proven };
         for (uid, Trial { name, verdict, .. }) in done.trials {

@@ -9,6 +9,7 @@ use std::{
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::RECORDS_MAX;
 use crate::model::{
     id::{Name, Revision, Uid},
     object::Object,
@@ -60,6 +61,9 @@ pub(crate) struct StagedChange {
     /// Once it is reverted: the other writes that may have caused its failure.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) suspects: BTreeSet<Revision>,
+    /// The latest of the other writes that have given it to more nodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) extended_by: BTreeSet<Revision>,
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
     /// The canaries that a write has taken it from, each with its release, until they have that.
@@ -198,8 +202,18 @@ impl StagedChange {
         self.units.range((path.clone(), None, false)..).next().is_some_and(|it| it.0 == *path)
     }
 
-    /// Has more nodes wait for it. While none did, it has passed its pauses without stopping.
-    pub(super) fn add_waiting(&mut self, nodes: &[Uid]) {
+    /// Whether a write has made it, or given it to more nodes.
+    pub(super) fn is_of(&self, write: Revision) -> bool {
+        self.write == write || self.extended_by.contains(&write)
+    }
+
+    /// Has the nodes of a later write wait for it. While none did, it has passed its pauses without
+    /// stopping.
+    pub(super) fn add_waiting(&mut self, write: Revision, nodes: &[Uid]) {
+        self.extended_by.insert(write);
+        if self.extended_by.len() > RECORDS_MAX {
+            self.extended_by.pop_first();
+        }
         if self.waiting.is_empty() {
             self.progress.stage = 0;
         }

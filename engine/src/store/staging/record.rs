@@ -101,7 +101,12 @@ impl<'a> Recorder<'a> {
         rollout.undone_at = undone.map(|_| self.store.revision).or(rollout.undone_at);
         let mut ended: Vec<_> =
             rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
-        rollout.changes.extend(ended.iter().filter_map(|it| self.remainder(it)));
+        for mut rest in ended.iter().filter_map(|it| self.remainder(it)) {
+            // The next undo takes back a write that has given it to those nodes.
+            rest.extended_by.retain(|it| rollout.is_restorable(*it));
+            rest.write = rest.extended_by.pop_last().unwrap_or(rest.write);
+            rollout.changes.push(rest);
+        }
         let skipped = rollout.changes.iter().filter(|it| it.kind == Kind::Proven);
         let skipped: BTreeSet<Uid> = skipped.flat_map(|it| it.exposed.keys()).copied().collect();
         let alike = self.follow(rollout, nodes);
@@ -165,7 +170,10 @@ impl<'a> Recorder<'a> {
             _ => {}
         }
         for earlier in writes {
-            rollout.history.end(*earlier, if is_undo { Ending::Undone } else { Ending::Replaced });
+            let is_undone = is_undo && self.write.undone.is_none_or(|it| it.1 == *earlier);
+            rollout
+                .history
+                .end(*earlier, if is_undone { Ending::Undone } else { Ending::Replaced });
             rollout.history.merge(*earlier, write);
             rollout.acquit(*earlier);
         }
@@ -205,7 +213,8 @@ impl<'a> Recorder<'a> {
     }
 
     /// Adds the write to the history. An urgent one has already reached the nodes that are held,
-    /// and a correction is undone with its write even if no node waits for it.
+    /// a correction is undone with its write even if no node waits for it, and any other may only
+    /// extend an earlier change.
     fn add_record(
         &self,
         rollout: &mut Rollout,
@@ -214,7 +223,11 @@ impl<'a> Recorder<'a> {
         nodes: &Nodes<'_>,
     ) {
         let (revisions, proposal) = ((self.store.revision, write), self.write.proposal);
-        if (self.write.is_urgent || corrects && new.is_empty()) && !nodes.is_empty() {
+        let extends = rollout.changes.iter().any(|it| it.extended_by.contains(&write));
+        let is_new = write == self.store.revision;
+        if (self.write.is_urgent || (corrects || extends && is_new) && new.is_empty())
+            && !nodes.is_empty()
+        {
             let units = nodes.values().flat_map(|it| &it.1.touched);
             rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
             if new.is_empty() && self.write.is_urgent {
@@ -324,7 +337,7 @@ impl<'a> Recorder<'a> {
                 // One that has the change already is losing it.
                 let is_tried = uids.iter().any(|it| change.trials.contains_key(it));
                 if change.is_staged() && !gained.is_empty() && !is_tried {
-                    change.add_waiting(&uids);
+                    change.add_waiting(self.store.revision, &uids);
                     new.retain(|it| change.kind == Kind::Whole || !gained.contains(&it));
                 } else if shared.is_empty() {
                     for uid in &uids {
