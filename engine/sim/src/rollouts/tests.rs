@@ -297,12 +297,14 @@ fn changes_that_fail_on_different_nodes_are_all_reverted() {
 fn a_change_that_was_taken_from_a_failed_canary_starts_at_the_first_stage() {
     let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
     set_policy(&mut world, "/canary", "1 pause".into());
-    let [bad, other] = [(2, true, "crashes"), (0, true, "good")].map(|it| Step::Edit(vec![it]));
-    for step in [bad, Step::Wait(4), other, Step::Wait(60), Step::Undo, Step::Resume] {
+    let [first, second] = [(2, true, "good"), (0, true, "good")].map(|it| Step::Edit(vec![it]));
+    for step in [first, second, Step::Unplug(0, 40), Step::Wait(60)] {
+        world.take(&step).and_then(|()| world.pass(4)).unwrap();
+    }
+    for step in [Step::Undo, Step::Resume, Step::Wait(5)] {
         world.take(&step).unwrap();
     }
-    world.pass(5).unwrap();
-    assert_eq!(world.machines.values().filter(|it| it.runs("crashes")).count(), 1);
+    assert_eq!(world.machines.values().filter(|it| it.running.contains("6 good")).count(), 1);
 }
 
 #[test]
