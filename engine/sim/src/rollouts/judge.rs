@@ -69,6 +69,18 @@ impl Judge {
         }
     }
 
+    /// A version that keeps failing on a machine, and that no operator has let pass.
+    pub(super) fn unreverted(&self, machines: &BTreeMap<Uid, Machine>) -> Option<&String> {
+        let is_left = |(name, version): &(&String, &Version)| {
+            let fails = |it: &Machine| it.running.contains(*name) && it.reports_failure();
+            name.ends_with("fails")
+                && !version.is_exempt
+                && version.retries == 0
+                && machines.values().any(fails)
+        };
+        self.versions.iter().find(is_left).map(|it| it.0)
+    }
+
     pub(super) fn observe(
         &mut self,
         machines: &BTreeMap<Uid, Machine>,

@@ -389,6 +389,10 @@ impl World {
             machine.down_until = 0;
         }
         self.pass(3 * BAKE)?;
+        if let Some(version) = self.judge.unreverted(&self.machines).filter(|_| self.rules.reverts)
+        {
+            return Err(format!("automatic return: a machine still fails on {version}"));
+        }
         let ops = self.all_good();
         self.write(ops)?;
         self.set_secret("good")?;
