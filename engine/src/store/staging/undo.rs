@@ -105,6 +105,7 @@ fn without_lost_programs(before: &Version, now: Option<&Object>, after: &Version
     let mut before = before.clone()?;
     for (path, value) in after.iter().flat_map(|it| it.cfg.iter()) {
         if module_at(path, "program").is_some()
+            && value.as_str() != Some(NO_RELEASE)
             && now.is_some_and(|it| {
                 it.key.is_node() && it.cfg.text(path.as_str()).is_none_or(|it| it == NO_RELEASE)
             })
