@@ -192,6 +192,9 @@ async fn a_failure_stands_when_its_canary_is_labelled_out_of_the_policy() -> Res
     let canary = "$(kraken rollout status | grep -o 'failed: *[mn][12]' | tail -c3)";
     shell.run(&format!("kraken label {canary} role=out --now")).await?;
     shell.soon("kraken rollout status", "on a canary that no longer has it").await?;
+    shell.says("kraken rollout undo 2>&1", "takes back revision").await?;
+    shell.run("kraken wait m1,n1,n2").await?;
+    shell.says("kraken module list", "1.0.0 on 3").await?;
     cluster.pass()
 }
 
