@@ -78,6 +78,9 @@ pub struct Verdict {
     pub check: Option<Result<(), String>>,
     /// Why it has failed. That stands until it has been healthy for a whole bake.
     pub failure: Option<String>,
+    /// Whether it was failing before the change, and has converged since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_recovered: bool,
     /// The key of the resource whose step has failed.
     pub culprit: Option<String>,
     /// The keys of the resources whose changes restart or reload that one.

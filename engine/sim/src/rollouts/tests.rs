@@ -1,18 +1,24 @@
 //! Seeded runs, and the sequences that reviews have found.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use kraken_engine::{
     decide::staging::{Facts, Overview, RolloutState, is_pending},
     model::{
         command::{Command, Op, Target},
+        dsc::{Observed, Stamp},
+        id::Name,
         inherit::CONFIRM,
+        mutation::Lane,
         state::State,
+        status::{PhaseName, Status},
         value::Value,
     },
 };
 
 use super::{Rules, Step, World, check};
 use crate::{
-    log::{key, label, millis, put, state},
+    log::{key, label, merge, millis, put, state},
     shrink::check_seeds,
 };
 
@@ -324,4 +330,27 @@ fn labels_that_extend_a_failed_change_are_in_the_history_and_are_undone_in_turn(
     world.pass(60).unwrap();
     assert!(world.log.store.objects().all(|it| it.labels.values().all(|it| it != "new")));
     assert!(!is_pending(&world.log.store));
+}
+
+#[test]
+fn a_canary_that_has_recovered_on_a_change_fails_at_once_during_a_pause() {
+    let mut world = World::new(Rules::default()).unwrap();
+    set_policy(&mut world, "/canary", "1 pause".into());
+    let broken = merge(key("profile", "base"), &[("/node/things/c/version", "99 fails")]);
+    world.write(vec![Op::Now, broken]).and_then(|()| world.pass(5)).unwrap();
+    let fix = merge(key("profile", "base"), &[("/node/things/c/version", "100 good")]);
+    world.write(vec![fix]).and_then(|()| world.pass(5)).unwrap();
+
+    let mut seen: BTreeMap<_, _> =
+        world.machines.iter().map(|it| (*it.0, it.1.reported.clone())).collect();
+    let canary = world.machines.iter().find(|it| !it.1.is_bad()).unwrap().0;
+    let dsc = Arc::make_mut(seen.get_mut(canary).unwrap());
+    let status = Status { phase: PhaseName::BackingOff, attempts: 1, ..Status::of(dsc).unwrap() };
+    let (store, now) = (&world.log.store, millis(world.now));
+    for (path, value) in status.to_values(Lane::Itself) {
+        let stamp = Stamp { ms: 99, counter: 0, writer: Name::constant("m1") };
+        dsc.merge(path, Observed { value, stamp, seen_at: now });
+    }
+    let facts = Facts { store, seen: &seen, checks: &world.checks, now, watched_since: millis(0) };
+    assert_eq!(Overview::all(facts)[0].state, RolloutState::Stopped);
 }

@@ -102,7 +102,8 @@ impl Standing {
         }
         health = facts.with_comparison(key, health, old, bake);
         let verdict = facts.judge(old, &health, (bake, is_due), policy.deadline());
-        let mut verdict = Verdict { check, ..verdict };
+        let has_recovered = old.has_recovered || trial.was_failing && converged.is_some();
+        let mut verdict = Verdict { check, has_recovered, ..verdict };
         // The attempts between its failures do not prolong the time that it has to recover.
         if trial.was_failing && matches!(health, Health::Pending(_)) {
             verdict.lost_since = old.lost_since;

@@ -239,7 +239,7 @@ impl Facts<'_> {
 
 /// Whether a node was failing before the change, and has neither converged nor failed on it yet.
 fn is_recovering(Trial { was_failing, verdict, .. }: &Trial) -> bool {
-    *was_failing && verdict.steady.is_none() && verdict.failure.is_none()
+    *was_failing && !verdict.has_recovered && verdict.failure.is_none()
 }
 
 /// The error of a step, naming its resource, and the name of that resource.
