@@ -69,10 +69,12 @@ impl Judge {
         }
     }
 
-    /// A version that keeps failing on a machine, and that no operator has let pass.
+    /// A version that keeps failing on a connected machine, and that no operator has let pass.
     pub(super) fn unreverted(&self, machines: &BTreeMap<Uid, Machine>) -> Option<&String> {
         let is_left = |(name, version): &(&String, &Version)| {
-            let fails = |it: &Machine| it.running.contains(*name) && it.reports_failure();
+            let fails = |it: &Machine| {
+                it.running.contains(*name) && it.reports_failure() && it.cut_since.is_none()
+            };
             name.ends_with("fails")
                 && !version.is_exempt
                 && version.retries == 0
