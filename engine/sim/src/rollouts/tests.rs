@@ -354,3 +354,10 @@ fn a_canary_that_has_recovered_on_a_change_fails_at_once_during_a_pause() {
     let facts = Facts { store, seen: &seen, checks: &world.checks, now, watched_since: millis(0) };
     assert_eq!(Overview::all(facts)[0].state, RolloutState::Stopped);
 }
+
+#[test]
+fn a_renamed_policy_reverts_to_before_the_failure_under_its_former_name() {
+    let correction = Step::Edit(vec![(2, false, "good"), (0, true, "seldom")]);
+    let steps = [Step::Prune((0, true, "fails")), correction];
+    super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+}

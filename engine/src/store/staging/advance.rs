@@ -245,7 +245,7 @@ impl Store {
         }
         let returning = change.revertible().filter(|it| step.returns.binary_search(&it.0).is_ok());
         let returning: Vec<_> = returning.map(|it| (it.0, it.1.clone())).collect();
-        let before_suspects = |(uid, previous)| (uid, rollout.before_failures(uid, previous));
+        let before_suspects = |(uid, previous)| (uid, self.staging.before_failures(uid, previous));
         for (uid, previous) in returning.into_iter().map(before_suspects).collect::<Vec<_>>() {
             let Some(node) = self.objects.get(&uid).cloned() else { continue };
             // It also loses the other changes that it has got since.

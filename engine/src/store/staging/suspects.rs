@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Rollout, StagedChange, change::Evidence};
+use super::{Rollout, StagedChange, Staging, change::Evidence};
 use crate::{
     model::{
         id::{Revision, Uid},
@@ -11,11 +11,12 @@ use crate::{
     store::Store,
 };
 
-impl Rollout {
-    /// The state to which a node returns: from before all changes with which it has failed.
+impl Staging {
+    /// The state to which a node returns: from before all changes with which it has failed. A policy
+    /// that was renamed has those from before its successor.
     pub(super) fn before_failures(&self, node: Uid, previous: Arc<Object>) -> Arc<Object> {
         let trials =
-            self.changes.iter().filter(|it| it.is_staged()).filter_map(|it| it.trials.get(&node));
+            self.changes().filter(|it| it.is_staged()).filter_map(|it| it.trials.get(&node));
         let failed = trials.filter(|it| it.verdict.failure.is_some() && !it.is_final);
         let all = failed.filter_map(|it| it.previous.as_ref());
         all.filter(|it| it.revision < previous.revision)
@@ -23,7 +24,9 @@ impl Rollout {
             .cloned()
             .unwrap_or(previous)
     }
+}
 
+impl Rollout {
     /// Starts the changes again that were reverted for a failure which an undo or a correction
     /// attributes to another write.
     pub(super) fn acquit(&mut self, guilty: Revision) {
