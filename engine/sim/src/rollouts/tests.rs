@@ -270,8 +270,11 @@ fn a_node_that_has_lost_its_template_proves_no_input() {
 
 #[test]
 fn a_frozen_canary_still_counts_after_a_selector_was_mistyped() {
-    let steps = [Step::Edit(vec![(0, true, "crashes")]), Step::Freeze(0), Step::Mistype(0, 42)];
-    super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+    for first in [Step::Wait(0), Step::Label(2, "typo")] {
+        let edit = Step::Edit(vec![(0, true, "crashes")]);
+        let steps = [edit, first, Step::Freeze(0), Step::Mistype(0, 42)];
+        super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+    }
 }
 
 #[test]

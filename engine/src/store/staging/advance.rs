@@ -35,7 +35,13 @@ impl Rollout {
             }
         }
         let kind = if done.is_exempt() { done.kind } else { Kind::Proven };
-        for (uid, Trial { name, verdict, .. }) in done.trials {
+        for (uid, Trial { name, verdict, loss, previous, .. }) in done.trials {
+            // A node that is about to lose it has proven nothing, and has it until then.
+            if loss.is_some() && done.progress.stage == 0 {
+                for change in self.changes.iter_mut().filter(|it| it.waiting.contains(&uid)) {
+                    change.exposed.entry(uid).or_insert_with(|| previous.clone());
+                }
+            }
             match verdict.failure {
                 Some(why) => drop(self.tolerated.insert(name, why)),
                 None => drop(self.exposed.insert(uid)),
