@@ -164,3 +164,21 @@ fn a_failure_stands_when_its_canary_gets_an_image_of_its_own() {
     let steps = [both, Step::Flash, Step::Wait(41), Step::Own("m2"), Step::Wait(120)];
     assert!(running(&World::after(false, &steps).unwrap(), "fails") <= 1);
 }
+
+#[test]
+fn a_write_that_replaces_one_of_several_baking_changes_takes_no_second_canary() {
+    let steps = [
+        Step::Urgent("compute"),
+        Step::Note("c4"),
+        Step::Wait(5),
+        Step::Urgent("base"),
+        Step::Edit(vec![("compute", "dies"), ("compute", "good")]),
+        Step::Flash,
+        Step::Prune(("compute", "good")),
+        Step::Flash,
+        Step::Wait(54),
+        Step::Flash,
+        Step::Wait(34),
+    ];
+    World::after(true, &steps).unwrap();
+}

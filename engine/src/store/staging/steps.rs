@@ -307,6 +307,18 @@ impl Store {
         })
     }
 
+    /// Whether a write replaces what the canaries of a position have. If they bake several writes
+    /// and it replaces only some, it waits: another canary would get the rest too.
+    fn replaces_steps(&self, policy: Uid, position: &Position, disruption: &Disruption) -> bool {
+        let is_touched = |it: &Record| it.has_any(&disruption.units);
+        let open = self.rollout_history(policy);
+        let (touched, others): (Vec<_>, Vec<_>) = open
+            .filter(|it| it.ending == Ending::Open && it.revision <= position.base)
+            .partition(|it| is_touched(it));
+        (!touched.is_empty() || self.stepping_record(policy).is_none_or(is_touched))
+            && (others.is_empty() || position.stand != Stand::Baking)
+    }
+
     /// Records a write, and tells the position what it does to the canaries.
     fn follow_write(
         &mut self,
@@ -327,12 +339,7 @@ impl Store {
             return self.put_position(revision, policy.uid, &new, changes);
         }
         let old = Position::of(policy, at);
-        let mut open = self
-            .rollout_history(policy.uid)
-            .filter(|it| it.ending == Ending::Open && it.revision <= old.base);
-        let is_replaced = open.any(|it| it.has_any(&disruption.units))
-            || self.stepping_record(policy.uid).is_none_or(|it| it.has_any(&disruption.units));
-        drop(open);
+        let is_replaced = self.replaces_steps(policy.uid, &old, disruption);
         let is_withdrawn = |change: &&Change| {
             let object = change.object();
             let has_left =
