@@ -240,7 +240,7 @@ impl Store {
                 None if is_shared && rollout.history.continue_latest(begun) => None,
                 Some(Outcome::Undone) => None,
                 None if begun > 0 => Some(Ending::Done),
-                None => {
+                None | Some(Outcome::Outdated) => {
                     rollout.end_replaced(new.base);
                     None
                 }
