@@ -364,3 +364,12 @@ fn a_renamed_policy_reverts_to_before_the_failure_under_its_former_name() {
     let steps = [Step::Prune((0, true, "fails")), correction];
     super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
 }
+
+#[test]
+fn a_frozen_canary_is_still_reverted_after_a_selector_was_mistyped() {
+    for guards in [false, true] {
+        let edit = Step::Edit(vec![(0, false, "fails")]);
+        let steps = [edit, Step::Freeze(0), Step::Freeze(1), Step::Mistype(0, 46)];
+        super::run(Rules { reverts: true, guards, ..Rules::default() }, &steps).unwrap();
+    }
+}

@@ -2,6 +2,7 @@
 //! part becomes a change of its own.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
     sync::Arc,
@@ -16,7 +17,10 @@ use super::{
     record::Nodes,
 };
 use crate::{
-    model::id::{Revision, Uid},
+    model::{
+        id::{Revision, Uid},
+        object::Object,
+    },
     store::Store,
 };
 
@@ -99,6 +103,33 @@ pub(super) fn adopt_canaries(new: &mut Vec<StagedChange>, nodes: &Nodes<'_>, rev
                     .insert(*uid, Trial::new(revision, nodes[uid].0.after.key.name.clone()));
             }
             new.extend(rest);
+        }
+    }
+}
+
+/// The oldest state that a revert would give to each of these nodes.
+pub(super) fn revert_states(
+    changes: &[StagedChange],
+    nodes: &Nodes<'_>,
+) -> BTreeMap<Uid, Arc<Object>> {
+    let mut all: Vec<_> = changes.iter().flat_map(StagedChange::revertible).collect();
+    all.retain(|it| nodes.contains_key(&it.0));
+    all.sort_by_key(|it| Reverse(it.1.revision));
+    all.into_iter().map(|(uid, it)| (uid, it.clone())).collect()
+}
+
+/// Gives those states to the canaries that the write of a revision has adopted.
+pub(super) fn keep_revertible(
+    changes: &mut [StagedChange],
+    states: &BTreeMap<Uid, Arc<Object>>,
+    revision: Revision,
+) {
+    for change in changes {
+        let adopted = change.trials.iter().filter(|it| it.1.revision == revision);
+        for uid in adopted.map(|it| *it.0).collect::<Vec<_>>() {
+            if let Some(trial) = change.trials.get_mut(&uid) {
+                trial.previous = states.get(&uid).cloned();
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ use super::{
     change::{Kind, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
-    losses::{adopt_canaries, drop_hidden, groups},
+    losses::{adopt_canaries, drop_hidden, groups, keep_revertible, revert_states},
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     readers::is_input,
     undo::{self, Edit, Edits},
@@ -72,7 +72,9 @@ impl<'a> Recorder<'a> {
         }
         for (policy, nodes) in by_policy {
             let mut rollout = self.store.staging.rollouts.remove(&policy).unwrap_or_default();
+            let states = revert_states(&rollout.changes, &nodes);
             let write = self.add(policy, &mut rollout, &nodes);
+            keep_revertible(&mut rollout.changes, &states, self.store.revision);
             if let Some(limit) = max_removed.get(&policy) {
                 rollout.hold_removals(&nodes, write, *limit);
             }
