@@ -363,6 +363,15 @@ fn a_renamed_policy_reverts_to_before_the_failure_under_its_former_name() {
     let correction = Step::Edit(vec![(2, false, "good"), (0, true, "seldom")]);
     let steps = [Step::Prune((0, true, "fails")), correction];
     super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
+    let steps = [
+        Step::Unplug(1, 21),
+        Step::Label(1, "typo"),
+        Step::Prune((2, true, "fails")),
+        Step::Unset(2),
+        Step::Edit(vec![(2, true, "crashes")]),
+        Step::Label(1, "db"),
+    ];
+    super::run(Rules { reverts: true, ..Rules::default() }, &steps).unwrap();
 }
 
 #[test]

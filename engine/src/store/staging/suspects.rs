@@ -12,13 +12,15 @@ use crate::{
 };
 
 impl Staging {
-    /// The state to which a node returns: from before all changes with which it has failed. A policy
-    /// that was renamed has those from before its successor.
+    /// The state to which a node returns, under all of its policies: from before the changes with
+    /// which it has failed, and before the unproven versions that its later changes have replaced.
     pub(super) fn before_failures(&self, node: Uid, previous: Arc<Object>) -> Arc<Object> {
         let trials =
             self.changes().filter(|it| it.is_staged()).filter_map(|it| it.trials.get(&node));
-        let failed = trials.filter(|it| it.verdict.failure.is_some() && !it.is_final);
-        let all = failed.filter_map(|it| it.previous.as_ref());
+        let lost = trials.filter(|it| {
+            !it.is_final && (it.verdict.failure.is_some() || it.revision > previous.revision)
+        });
+        let all = lost.filter_map(|it| it.previous.as_ref());
         all.filter(|it| it.revision < previous.revision)
             .min_by_key(|it| it.revision)
             .cloned()
