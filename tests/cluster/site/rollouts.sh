@@ -384,6 +384,7 @@ disruptive_steps() {
   are_off 0
   says 'Undone*Undone' kraken rollout history
   says 'nothing to change' kraken rollout undo
+  soon says 'PAUSED*is Done' kraken events --type rollout
 
   kraken set 's[1-6]' physState=POWER_OFF
   soon says Paused kraken rollout status
