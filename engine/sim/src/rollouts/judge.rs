@@ -25,7 +25,7 @@ struct Version {
     resumes: usize,
     /// How often the operator has had it tried on another canary.
     retries: usize,
-    /// Whether its rollout has ended on one machine without a bake. Later nodes need another canary.
+    /// Whether its rollout has ended on one machine without a bake. Later nodes need a new canary.
     was_complete: bool,
     /// Whether the operator has put it beyond the policy.
     is_exempt: bool,

@@ -33,7 +33,7 @@ impl StagedChange {
 
 impl Store {
     /// Takes a node that is about to be released out of the changes whose inputs it no longer
-    /// reads. Its `cfg` loses their versions, so that it gets the proven ones if it reads them again.
+    /// reads. Its `cfg` loses their versions, so it gets the proven ones if it reads them again.
     pub(super) fn leave_unread_inputs(&mut self, node: &Arc<Object>, cfg: &mut State) {
         let uid = node.uid;
         let has_it = |it: &StagedChange| {

@@ -151,10 +151,7 @@ mod tests {
             ("/a:2: Unknown system call group, ignoring: @mont", true),
             ("/a:2: Failed to parse boolean value, ignoring: system call", true),
             ("[/a:2] Unknown lvalue 'Nise' in section 'Service', ignoring", true),
-            (
-                "/a:2: WorkingDirectory= path is not absolute: srv\na: Unit configuration has fatal error",
-                true,
-            ),
+            ("/a:2: Path is not absolute: srv\na: Unit configuration has fatal error", true),
             ("/a:2: Unit uses MemoryLimit=\nb: Unit configuration has fatal error", false),
             ("/a:2: Unit uses MemoryLimit=; please use MemoryMax= instead.", false),
             ("/a:2: Failed to parse system call, ignoring: newcall", false),
