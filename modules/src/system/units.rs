@@ -3,6 +3,7 @@
 mod boot;
 mod bystanders;
 mod directives;
+mod drop_in;
 mod health;
 mod links;
 mod overrides;

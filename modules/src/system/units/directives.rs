@@ -1,17 +1,36 @@
-//! Asks systemd which lines of declared drop-ins it ignores, such as those with a misspelt name or
-//! value.
+//! Finds the lines of declared drop-ins that have no effect, such as those with a misspelt name,
+//! value or command.
 
-use std::{cell::RefCell, collections::BTreeSet, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, path::Path, time::Duration};
 
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::systemd::Unit;
-use crate::runtime::tool;
+use super::{
+    drop_in::{programs, words},
+    systemd::Unit,
+};
+use crate::{runtime::tool, system::is_program};
 
-/// How the warnings begin that do not count. A list of system calls is written for several
-/// architectures, and an unknown escape sequence is passed on as written.
-const HARMLESS: [&str; 2] = ["Ignoring unknown escape sequences", "Failed to parse system call,"];
+/// How the warning begins that does not count: such a sequence is passed on as written.
+const HARMLESS: &str = "Ignoring unknown escape sequences";
+/// How the settings begin that a scope has and a slice has not.
+const SCOPE_ONLY: [&str; 8] = [
+    "Kill",
+    "SendSIG",
+    "RestartKillSignal",
+    "FinalKillSignal",
+    "WatchdogSignal",
+    "OOMPolicy",
+    "Runtime",
+    "TimeoutStopSec",
+];
+/// Where systemd finds a program that is given by name.
+const SEARCH_PATH: [&str; 6] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+/// The properties with which a unit's commands see other files than the agent does.
+const OWN_FILES: &str = "--property=RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,\
+    MountImages,ExtensionImages,ExtensionDirectories,ExecSearchPath";
 /// A line before the drop-in that systemd always warns about. The warning shows that it has read
 /// the file, which the exit status does not.
 const PROBE: &str = "Probe=\n";
@@ -37,7 +56,7 @@ fn complaint(output: &str, file: &str) -> Result<Option<String>> {
     }
     let is_ignored = |text: &str| {
         ["ignor", "invalid section"].iter().any(|it| text.to_lowercase().contains(it))
-            && !HARMLESS.iter().any(|it| text.starts_with(it))
+            && !text.starts_with(HARMLESS)
     };
     let warnings: Vec<_> = warnings.collect();
     // systemd stops reading at a fatal line.
@@ -47,18 +66,6 @@ fn complaint(output: &str, file: &str) -> Result<Option<String>> {
     let fatal = warnings.last().filter(|_| output.lines().any(is_fatal));
     let found = warnings.iter().find(|it| is_ignored(it.1)).or(fatal);
     Ok(found.map(|(number, text)| format!("line {number}: {text}")))
-}
-
-/// The words that a drop-in gives to some settings with lists.
-fn words(text: &str, keys: &[&str]) -> Vec<String> {
-    let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
-    let joined = lines.collect::<Vec<_>>().join("\n").replace("\\\n", " ");
-    let settings = joined.lines().filter_map(|it| it.split_once('='));
-    let lists = settings.filter(|it| keys.contains(&it.0.trim())).map(|it| it.1.trim());
-    let all = lists.flat_map(|it| it.trim_start_matches('~').split_whitespace());
-    all.map(|it| it.trim_matches(['"', '\'', '\\']).to_owned())
-        .filter(|it| !it.is_empty())
-        .collect()
 }
 
 /// The output and the errors of `systemd-analyze`. Only a tool's standard output is read whole.
@@ -82,8 +89,34 @@ async fn unknown_word(text: &str) -> Result<Option<String>> {
     Ok(output.lines().find(|it| it.ends_with("not known.")).map(str::to_owned))
 }
 
-/// Has systemd read a drop-in as if it were the unit's file.
+/// The first command of a drop-in whose program is missing. One in a temporary folder may be made
+/// by an earlier command.
+async fn missing_program(unit: &str, text: &str) -> Result<Option<String>> {
+    let is_missing = |program: &String| {
+        !["/run/", "/var/run/", "/tmp/", "/var/tmp/"].iter().any(|it| program.starts_with(it))
+            && !SEARCH_PATH.iter().any(|it| is_program(&Path::new(it).join(program)))
+    };
+    let Some(program) = programs(text).into_iter().find(is_missing) else { return Ok(None) };
+    let own_files = tool::query(&["systemctl", "show", "--value", OWN_FILES, "--", unit]).await?;
+    Ok(own_files.trim().is_empty().then_some(program))
+}
+
+/// systemd reads no unit file for a scope. A service has all of its settings, and a slice has no
+/// others.
 async fn verify(unit: &str, text: &str) -> Result<Option<String>> {
+    let Some(name) = unit.strip_suffix(".scope") else { return verify_as(unit, text).await };
+    let is_shared = |line: &&str| !SCOPE_ONLY.iter().any(|it| line.trim_start().starts_with(it));
+    let shared: Vec<&str> =
+        text.lines().map(|it| Some(it).filter(is_shared).unwrap_or("#")).collect();
+    match verify_as(&format!("{name}.service"), &text.replace("[Scope]", "[Service]")).await? {
+        None => verify_as("scope.slice", &shared.join("\n").replace("[Scope]", "[Slice]")).await,
+        found => Ok(found),
+    }
+    .map(|found| found.map(|it| it.replace("[Service]", "[Scope]").replace("[Slice]", "[Scope]")))
+}
+
+/// Has systemd read a drop-in as if it were the file of a unit.
+async fn verify_as(unit: &str, text: &str) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     // After a colon, `verify` expects an alias.
     let file = folder.path().join(unit.replace(':', "_")).display().to_string();
@@ -105,17 +138,20 @@ pub(super) async fn refusal(unit: &Unit) -> Option<String> {
 }
 
 impl Directives {
-    /// Says so if systemd ignores a line of a unit's drop-ins, or if that cannot be checked.
+    /// Says so if a line of a unit's drop-ins has no effect, or if that cannot be checked.
     pub(super) async fn drift(
         &self,
         unit: &str,
         declared: impl IntoIterator<Item = (&String, &String)>,
     ) -> Option<String> {
-        // systemd reads no unit file for a scope.
-        if unit.rsplit('.').next() == Some("scope") {
-            return None;
-        }
         for (name, text) in declared {
+            match Box::pin(missing_program(unit, text)).await {
+                Ok(None) => {}
+                Ok(Some(it)) => {
+                    return Some(format!("the drop-in {name} runs {it}, which is not installed"));
+                }
+                Err(why) => return Some(format!("the drop-in {name} cannot be verified: {why}")),
+            }
             let digest = xxh3_128([unit, "\n", text].concat().as_bytes());
             if self.0.borrow().contains(&digest) {
                 continue;
@@ -154,7 +190,7 @@ mod tests {
             ("/a:2: Path is not absolute: srv\na: Unit configuration has fatal error", true),
             ("/a:2: Unit uses MemoryLimit=\nb: Unit configuration has fatal error", false),
             ("/a:2: Unit uses MemoryLimit=; please use MemoryMax= instead.", false),
-            ("/a:2: Failed to parse system call, ignoring: newcall", false),
+            ("/a:2: Failed to parse system call, ignoring: mont", true),
             ("/a:2: Ignoring unknown escape sequences: \"a\\d\"", false),
             ("/a.d/b.conf:2: Unknown key 'Nise' in section [Service], ignoring.", false),
             ("a: Service has no ExecStart=, ExecStop=, or SuccessAction=. Refusing.", false),
@@ -163,19 +199,6 @@ mod tests {
             let shifted = output.replace(":2", ":3").replace(":1", ":2");
             let found = complaint(&[probe, &shifted].concat(), "/a").unwrap();
             assert_eq!(found.is_some_and(|it| it.starts_with("line 2: ")), is_ignored, "{output}");
-        }
-    }
-
-    #[test]
-    fn the_words_of_a_list_may_be_quoted_and_continue_on_later_lines() {
-        let text = "[Service]\r\nA = ~one \\\r\n# none\n  \"two\"\nB=other\n;A=none\nA=\nA=three\\";
-        assert_eq!(words(text, &["A"]), ["one", "two", "three"]);
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn no_word_is_empty_or_has_a_space(text in "(A=|[ ~'#a\\\\\n]){0,40}") {
-            assert!(words(&text, &["A"]).iter().all(|it| it.split_whitespace().eq([&**it])));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use super::systemd::Unit;
+use super::{drop_in::assignments, systemd::Unit};
 use crate::system::config_file;
 
 /// The beginnings of the settings that have one value. Most others add to a list.
@@ -25,10 +25,9 @@ const SINGLE: [&str; 14] = [
 
 /// The last value of each setting. Each variable of `Environment` counts as a setting.
 fn settings(text: &str) -> BTreeMap<String, String> {
-    let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
     let mut all = BTreeMap::new();
-    for (key, value) in lines.filter_map(|it| it.split_once('=')) {
-        let (key, value) = (key.trim(), value.trim());
+    for (key, value) in &assignments(text) {
+        let (key, value) = (key.as_str(), value.as_str());
         let words = shlex::split(value).filter(|it| key == "Environment" && !it.is_empty());
         let Some(words) = words else {
             let value = if is_single(key) { plain(key, value) } else { value };
