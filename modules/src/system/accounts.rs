@@ -6,6 +6,7 @@ mod groups;
 mod home;
 pub(super) mod key_line;
 mod key_list;
+mod key_origins;
 mod keys;
 mod obstacles;
 mod owners;

@@ -794,7 +794,7 @@ difficult_undos() {
 
 # Things that are removed, and come back in another form.
 second_lives() {
-  local before ids gid
+  local before ids gid name
   on n1 sh -ec 'mkdir -p /opt/kinds/folder /source /bound; echo 1 >/opt/kinds/file; echo here >/source/f; mount --bind /source /bound
     groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; useradd -g users erin; mkfifo /opt/pipe'
   before=$(revision) ids=$(on n1 id carol)
@@ -827,6 +827,18 @@ second_lives() {
   undo_to "$before"
   logs_in old 22 keyed
   not logs_in new 22 keyed
+
+  # So does a key that was added inside the block, or added by hand and then declared.
+  have lives "users: {inside: {authorizedKeys: [$(key new)]}, both: {authorizedKeys: [$(key new)]}}"
+  cat n1/root/old.pub >>n1/home/both/.ssh/authorized_keys
+  have lives "users: {both: {authorizedKeys: [$(key new), $(key old)]}}"
+  have lives 'users: {}'
+  sed -i '/^# BEGIN kraken/r n1/root/old.pub' n1/home/inside/.ssh/authorized_keys
+  undo_to "$before"
+  for name in inside both; do
+    logs_in old 22 "$name"
+    not logs_in new 22 "$name"
+  done
 
   # The same on a node that has not seen the user leave.
   have lives 'users: {away: {groups: [adm]}}'

@@ -65,7 +65,7 @@ impl KeyFiles {
         (!files.is_empty()).then_some(Self { mode: None, files })
     }
 
-    fn location(&self) -> &str {
+    pub(super) fn location(&self) -> &str {
         &self.files[0].location
     }
 
@@ -219,7 +219,13 @@ impl Taken<'_> {
     }
 
     /// Takes back Kraken's changes since the files were saved, in each location. Returns warnings.
-    pub(super) async fn restore(&self, home: &Home, saved: &str) -> Result<Vec<String>> {
+    /// `by_hand` says what stays of the block, given the current and the original files.
+    pub(super) async fn restore(
+        &self,
+        home: &Home,
+        saved: &str,
+        by_hand: impl Fn(&KeyFiles, &KeyFiles) -> Vec<u8>,
+    ) -> Result<Vec<String>> {
         let (first, earlier_moves): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
         let (taken, mut done) = (self.read()?, BTreeSet::new());
         let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
@@ -243,11 +249,15 @@ impl Taken<'_> {
                 format!("{path} keeps Kraken's block, because another node may have written it")
             }));
             let now = home.read().await?.0;
+            let mut by_hand = by_hand(&now, &original);
             for (file, now) in original.files.iter_mut().zip(&now.files) {
+                let by_hand = std::mem::take(&mut by_hand);
                 (file.path, file.location) = (now.path.clone(), now.location.clone());
                 match &now.content {
                     _ if now.link.is_some() => file.clone_from(now),
-                    Some((bytes, mode)) => file.set(restored(file.bytes(), bytes, is_taken), *mode),
+                    Some((bytes, mode)) => {
+                        file.set(restored(file.bytes(), bytes, &by_hand, is_taken), *mode)
+                    }
                     // Somebody has revoked all keys.
                     None => (file.content, file.link) = (None, None),
                 }

@@ -41,11 +41,20 @@ pub(super) fn has_block(file: &[u8]) -> bool {
     !block(&lines(file)).is_empty()
 }
 
-/// Whether a file has a key outside the block.
-pub(super) fn has_other_keys(file: &[u8]) -> bool {
-    let mut all = lines(file);
-    all.drain(block(&all));
-    all.into_iter().any(|it| public_key(it).is_some())
+/// The lines with keys of a user's files: those in the block, and the others.
+pub(super) fn key_lines<'a>(files: &[&'a [u8]]) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
+    let mut outside = files.first().map(|it| lines(it)).unwrap_or_default();
+    let mut inside: Vec<_> = outside.drain(block(&outside)).collect();
+    outside.extend(files.iter().skip(1).flat_map(|it| lines(it)));
+    for all in [&mut inside, &mut outside] {
+        all.retain(|it| public_key(it).is_some());
+    }
+    (inside, outside)
+}
+
+/// Whole lines between the markers; nothing if there are none.
+pub(super) fn as_block(lines: &[u8]) -> Vec<u8> {
+    if lines.is_empty() { Vec::new() } else { [BEGIN, lines, END].concat() }
 }
 
 /// The digests of the lines of a file.
@@ -58,16 +67,24 @@ fn digest(line: &[u8]) -> u64 {
 }
 
 /// `original` with what others have added and removed since. `is_taken` says whether it was Kraken
-/// that removed a line.
-pub(super) fn restored(original: &[u8], now: &[u8], is_taken: impl Fn(u64) -> bool) -> Vec<u8> {
+/// that removed a line, and `by_hand` takes the place of the block.
+pub(super) fn restored(
+    original: &[u8],
+    now: &[u8],
+    by_hand: &[u8],
+    is_taken: impl Fn(u64) -> bool,
+) -> Vec<u8> {
     let [had, has] = [original, now].map(|it| digests(it).collect::<BTreeSet<_>>());
     let (mut kept, mut added) = (lines(original), lines(now));
     kept.retain(|it| has.contains(&digest(it)) || is_taken(digest(it)));
     added.drain(block(&added));
     added.retain(|it| !had.contains(&digest(it)));
     let mut new = kept.concat();
-    new.extend(new.last().filter(|it| **it != b'\n' && !added.is_empty()).map(|_| b'\n'));
-    [new, added.concat()].concat()
+    for more in [&added.concat(), by_hand].into_iter().filter(|it| !it.is_empty()) {
+        new.extend(new.last().filter(|it| **it != b'\n').map(|_| b'\n'));
+        new.extend(more);
+    }
+    new
 }
 
 impl KeyList {
@@ -116,7 +133,7 @@ mod properties {
             let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
             prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
             prop_assert!(second.starts_with(own.as_bytes()));
-            prop_assert_eq!(super::restored(own.as_bytes(), &second, |_| false), own.as_bytes());
+            prop_assert_eq!(super::restored(own.as_bytes(), &second, b"", |_| false), own.as_bytes());
             let emptied = with_keys(&second, &[]);
             prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
         }

@@ -10,7 +10,8 @@ use super::{
     authorized_keys::{KeyFiles, Taken, Unwritten},
     home::Home,
     key_line,
-    key_list::{KeyList, has_other_keys},
+    key_list::{KeyList, key_lines},
+    key_origins::KeyOrigins,
     shadow,
     sshd::Sshd,
     table,
@@ -103,6 +104,10 @@ impl Keys {
         Taken(self.data.join(format!("{name}.taken")), &self.unwritten)
     }
 
+    fn origins_path(&self, name: &str) -> PathBuf {
+        self.data.join(format!("{name}.origins"))
+    }
+
     async fn home(&self, row: &[String]) -> Result<Home> {
         Ok(Home::of(row, self.sshd.settings(row).await)?)
     }
@@ -147,6 +152,10 @@ impl Keys {
             return Ok(());
         };
         let (new, replaced) = old.with(&keys);
+        // Another node may have written them into a shared home directory.
+        if user.is_enforced && new == old {
+            KeyOrigins::note(&self.origins_path(&user.name), &old, &keys);
+        }
         actual.is_urgent |= revokes(&keys, &replaced);
         let is_same = replaced.iter().eq(keys.lines.iter().map(|it| it.trim()));
         actual.drift.extend(
@@ -179,7 +188,11 @@ impl Keys {
 
     /// Whether somebody has added keys by hand, also to a home that a mount hides.
     pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
-        let has_others = |it: &KeyFiles| it.contents().into_iter().any(has_other_keys);
+        let origins = KeyOrigins::read(&self.origins_path(&row[0]));
+        let has_others = |it: &KeyFiles| {
+            !key_lines(&it.contents()).1.is_empty()
+                || !origins.by_hand(it, &KeyFiles::default()).is_empty()
+        };
         let home = self.home(row).await?;
         let visible = home.read().await?.0;
         if has_others(&visible) {
@@ -197,6 +210,7 @@ impl Keys {
         if new == old || only_to_revoke && !revokes(&keys, &replaced) {
             return Ok(());
         }
+        KeyOrigins::note(&self.origins_path(&user.name), &old, &keys);
         self.taken(&user.name).write(&home, &old, new).await
     }
 
@@ -210,6 +224,10 @@ impl Keys {
 
     /// Returns warnings.
     pub(super) async fn restore(&self, row: &[String], saved: &str) -> Result<Vec<String>> {
-        self.taken(&row[0]).restore(&self.home(row).await?, saved).await
+        let (home, origins) =
+            (self.home(row).await?, KeyOrigins::read(&self.origins_path(&row[0])));
+        self.taken(&row[0])
+            .restore(&home, saved, |now, original| origins.by_hand(now, original))
+            .await
     }
 }
