@@ -182,3 +182,14 @@ fn a_write_that_replaces_one_of_several_baking_changes_takes_no_second_canary() 
     ];
     World::after(true, &steps).unwrap();
 }
+
+#[test]
+fn a_write_that_follows_an_unfinished_first_stage_keeps_its_canary_after_an_election() {
+    let flashes = [Step::Wait(22), Step::Flash, Step::Wait(38), Step::Flash, Step::LoseLeader];
+    let steps = [&[Step::Urgent("base")], &flashes[..]].concat();
+    World::after(true, &steps).unwrap().settle().unwrap();
+    let both = Step::Edit(vec![("base", "good"), ("compute", "good")]);
+    let steps =
+        [Step::LoseLeader, Step::Flash, Step::Mistype(46), both, Step::LoseLeader, Step::Flash];
+    World::after(false, &steps).unwrap().settle().unwrap();
+}

@@ -81,6 +81,11 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     let drawn = xxhash_rust::xxh3::xxh3_64(&earlier.seed.to_le_bytes());
     // A correction goes to the same canaries first.
     let is_correction = earlier.outcome.is_some_and(|it| it != Outcome::Undone);
+    // So does a write that the canaries of an unfinished first stage may have got already.
+    let is_tried = earlier.stage == 1
+        && earlier.outcome.is_none()
+        && earlier.through > earlier.base
+        && facts.begun > 0;
     // A write with `--now` takes no step of an earlier change past the stages.
     let is_urgent = has_urgent_steps(&earlier, facts)
         && facts.own + facts.mixed == 0
@@ -88,7 +93,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     Position {
         base,
         through: base,
-        seed: if is_correction { earlier.seed } else { drawn },
+        seed: if is_correction || is_tried { earlier.seed } else { drawn },
         stage: if is_urgent { policy.limits.canary.len() + 1 } else { 1 },
         since: facts.now,
         is_held: earlier.is_held,
