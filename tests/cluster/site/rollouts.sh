@@ -569,7 +569,9 @@ crash_on_a_file() {
   soon holds n1 other good
   touch crash
   soon says 'n1: reverted' kraken rollout status
+  profile other role=app 'files: {other: {content: better}}'
+  fails 'Stopped*n1: reverted' kraken rollout status --wait
   says 'takes back*files/conf*may be the cause too' kraken rollout undo
-  soon holds n1 other good
+  soon holds n1 other better
   holds n1 conf good
 }

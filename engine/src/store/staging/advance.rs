@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 
 use super::{
     Ending, Governor, Rollout, StagedChange, Trial,
-    change::{Kind, Loss},
+    change::{Evidence, Kind, Loss},
 };
 use crate::{
     model::{
@@ -243,6 +243,7 @@ impl Store {
         let Some(change) = rollout.changes.get_mut(step.change) else { return };
         if step.reverts {
             change.suspects = suspects.unwrap_or_default();
+            change.is_implicated = change.blame().is_some_and(|it| it.0 > Evidence::Node);
             rollout.history.end(change.write, Ending::Reverted);
             let trials = change.trials.values();
             let failures =

@@ -61,6 +61,9 @@ pub(crate) struct StagedChange {
     /// Once it is reverted: the other writes that may have caused its failure.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) suspects: BTreeSet<Revision>,
+    /// Once it is reverted: whether the failure named one of its resources, or what they restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_implicated: bool,
     /// The latest of the other writes that have given it to more nodes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) extended_by: BTreeSet<Revision>,

@@ -177,7 +177,7 @@ impl<'a> Recorder<'a> {
                 .history
                 .end(*earlier, if is_undone { Ending::Undone } else { Ending::Replaced });
             rollout.history.merge(*earlier, write);
-            rollout.acquit(*earlier);
+            rollout.acquit(*earlier, is_undo);
         }
         for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
             change.write = write;

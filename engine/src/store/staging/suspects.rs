@@ -30,10 +30,10 @@ impl Staging {
 
 impl Rollout {
     /// Starts the changes again that were reverted for a failure which an undo or a correction
-    /// attributes to another write.
-    pub(super) fn acquit(&mut self, guilty: Revision) {
+    /// attributes to another write. A correction does not outweigh what the failure names.
+    pub(super) fn acquit(&mut self, guilty: Revision, is_undo: bool) {
         for change in &mut self.changes {
-            if change.suspects.remove(&guilty) {
+            if (is_undo || !change.is_implicated) && change.suspects.remove(&guilty) {
                 change.reverted.clear();
                 self.history.reopen(change.write);
             }
