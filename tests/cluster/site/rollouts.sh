@@ -515,6 +515,7 @@ innocent_write() {
   soon eval "kraken rollout history | grep 'files/other.*n1: '"
   says 'takes back*services/app' kraken rollout undo
   soon says Baking kraken rollout status
+  not eval "kraken rollout history | grep 'files/other.*n1: '"
   exits 4 'another undo came first*--revision' kraken rollout undo
   holds n1 other good
 }

@@ -382,3 +382,14 @@ fn a_frozen_canary_is_still_reverted_after_a_selector_was_mistyped() {
         super::run(Rules { reverts: true, guards, ..Rules::default() }, &steps).unwrap();
     }
 }
+
+#[test]
+fn a_label_that_outlasts_the_undo_of_a_change_ends_as_done() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    world.take(&Step::Edit(vec![(0, true, "fails")])).and_then(|()| world.pass(10)).unwrap();
+    world.take(&Step::Label(1, "web")).unwrap();
+    let (policy, label) = (world.log.store.governors()[0].uid, world.log.store.revision());
+    world.take(&Step::Undo).and_then(|()| world.pass(180)).unwrap();
+    let record = world.log.store.rollout_history(policy).find(|it| it.revision == label).unwrap();
+    assert_eq!(record.ending, kraken_engine::store::staging::Ending::Done);
+}

@@ -166,6 +166,15 @@ impl History {
         }
     }
 
+    /// Takes the failure of a write from the open records of other writes, which its node had too.
+    pub(super) fn attribute_failure(&mut self, write: Revision) {
+        let failure = self.latest(write).and_then(|it| it.failure.clone());
+        let is_innocent = |it: &&mut Record| it.write != write && it.ending == Ending::Open;
+        for record in self.0.iter_mut().filter(is_innocent) {
+            record.failure.take_if(|it| Some(&*it) == failure.as_ref());
+        }
+    }
+
     pub(super) fn reopen(&mut self, write: Revision) {
         if let Some(record) = self.latest(write).filter(|it| it.ending == Ending::Reverted) {
             record.ending = Ending::Open;

@@ -176,8 +176,9 @@ impl<'a> Recorder<'a> {
             rollout
                 .history
                 .end(*earlier, if is_undone { Ending::Undone } else { Ending::Replaced });
-            rollout.history.merge(*earlier, write);
             rollout.acquit(*earlier, is_undo);
+            rollout.history.attribute_failure(*earlier);
+            rollout.history.merge(*earlier, write);
         }
         for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
             change.write = write;
@@ -203,6 +204,9 @@ impl<'a> Recorder<'a> {
         self.add_record(rollout, (write, !writes.is_empty() && !is_undo), &new, nodes);
         if !writes.is_empty() {
             adopt_canaries(&mut new, nodes, revision);
+        }
+        if is_undo {
+            rollout.keep_extensions(ended, &mut new);
         }
         rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {

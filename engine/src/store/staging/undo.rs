@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Record, Rollout, StagedChange};
+use super::{Ending, Record, Rollout, StagedChange};
 use crate::{
     model::{
         command::{Op, Txn},
@@ -144,6 +144,21 @@ impl Rollout {
         };
         self.edits_of(write).is_some_and(|it| it.iter().any(restores))
             || self.secrets.contains_key(&write)
+    }
+
+    /// The writes that gave an undone change to more nodes stay in force, and end with its undo.
+    pub(super) fn keep_extensions(&mut self, undone: &[StagedChange], undo: &mut [StagedChange]) {
+        for write in undone.iter().flat_map(|it| &it.extended_by).copied() {
+            if self.changes.iter().any(|it| it.is_of(write)) {
+                continue;
+            }
+            if undo.is_empty() {
+                self.history.end(write, Ending::Done);
+            }
+            for change in &mut *undo {
+                change.extended_by.insert(write);
+            }
+        }
     }
 
     /// Of the writes that hold nodes: the one that has failed, or else is paused, or else the
