@@ -28,8 +28,10 @@ impl StagedChange {
         } else if self.removes > 0 {
             let count = self.removes;
             format!("takes resources from {count} nodes, more than maxRemoved; resume or undo it")
-        } else if self.progress.awaits_resume {
+        } else if self.progress.awaits_resume && failed.is_empty() {
             "has reached a pause; resume or undo it".to_owned()
+        } else if self.progress.awaits_resume {
+            format!("has reached a pause, and has failed on {failed}{beside}; resume or undo it")
         } else if !failed.is_empty() {
             format!("has failed on {failed}{beside}; correct, undo or retry it")
         } else {
