@@ -95,6 +95,9 @@ impl Store {
             let list = self.proven_lists().min();
             Recorder::new(self, changes, write).record(&moved, &joined, &governors);
             list.inspect(|it| self.keep_proven_list(*it));
+            if write.is_urgent {
+                self.record_urgent_lists(changes, write);
+            }
             self.hand_over(&governors);
             self.tidy_rollouts();
         } else {

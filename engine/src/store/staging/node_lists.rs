@@ -9,7 +9,7 @@ use std::{
 
 use imbl::OrdMap;
 
-use super::{StagedChange, Write, advance::rewritten, change::Unit};
+use super::{Ending, Record, StagedChange, Write, advance::rewritten, change::Unit};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -60,6 +60,10 @@ pub(super) fn edits_entry(lists: &NodeLists, write: Revision, change: &Change) -
         && node.key.is_node()
         && !node.deleting
         && replaced.is_some_and(|it| it.contains_key(&node.key.name))
+}
+
+fn entry_unit(name: &Name) -> Option<Unit> {
+    Some((Path::new(format!("{UNIT_PREFIX}{name}")).ok()?, None, true))
 }
 
 /// Whether a unit stands for an entry that an earlier write has changed, and this one has not.
@@ -126,15 +130,37 @@ impl Store {
         self.of_kind(NODE_KIND).filter(|it| !it.deleting).filter(is_reader).collect()
     }
 
+    /// The entries that a write changes, if any policy stages them.
+    fn staged_entries(&self, changes: &[Change], write: &Write<'_>) -> Vec<EntryChange> {
+        let is_own = write.proposal.by.as_ref().is_some_and(|it| it.proof == Proof::Engine);
+        let schema = self.catalog.node_schema().filter(|_| !is_own && self.stages_any_inputs());
+        let rule = schema.and_then(|it| it.rule_at(&Path::constant(inherit::NODES)));
+        rule.map(|_| self.changed_entries(changes)).unwrap_or_default()
+    }
+
+    /// Adds a write with `--now` to the history of the policies whose nodes it only gives a list.
+    pub(super) fn record_urgent_lists(&mut self, changes: &[Change], write: &Write<'_>) {
+        let (changed, index) = (self.staged_entries(changes, write), self.revision);
+        if changed.is_empty() {
+            return;
+        }
+        let entries = changed.iter().filter_map(|it| it.0.as_ref().or(it.1.as_ref()));
+        let units: Vec<Unit> = entries.filter_map(|it| entry_unit(&it.name)).collect();
+        let readers: Vec<_> = self.staged_readers(&changed, changes).into_iter().cloned().collect();
+        for policy in self.governors() {
+            let count = readers.iter().filter(|it| policy.covers(it)).count();
+            if count > 0 && self.rollout_history(policy.uid).all(|it| it.revision != index) {
+                let record = Record::new((index, index), write.proposal, units.iter(), count);
+                let rollout = self.staging.rollouts.entry(policy.uid).or_default();
+                rollout.history.add(Record { ending: Ending::Done, ..record });
+            }
+        }
+    }
+
     /// Adds the readers of `nodes()` to a write that changes their results. A node that registers
     /// itself is listed at once, or each one would rewrite the whole fleet.
     pub(super) fn pin_node_lists(&mut self, changes: &mut Vec<Change>, write: &Write<'_>) {
-        let is_own = write.proposal.by.as_ref().is_some_and(|it| it.proof == Proof::Engine);
-        let schema = self.catalog.node_schema().filter(|_| !is_own && self.stages_any_inputs());
-        if schema.and_then(|it| it.rule_at(&Path::constant(inherit::NODES))).is_none() {
-            return;
-        }
-        let (changed, index) = (self.changed_entries(changes), self.revision);
+        let (changed, index) = (self.staged_entries(changes, write), self.revision);
         let name = |it: &EntryChange| it.0.as_ref().or(it.1.as_ref()).map(|it| it.name.clone());
         let replaced: Entries =
             changed.iter().filter_map(|it| Some((name(it)?, it.0.clone()))).collect();
@@ -247,9 +273,7 @@ impl Store {
         let names = between
             .filter_map(|it| self.staging.node_lists.get(&it))
             .flat_map(|it| it.keys().take(UNITS_MAX));
-        names
-            .filter_map(|it| Some((Path::new(format!("{UNIT_PREFIX}{it}")).ok()?, None, true)))
-            .collect()
+        names.filter_map(entry_unit).collect()
     }
 
     /// Drops the entries that no node is given, nor may be given again by a revert.
