@@ -9,7 +9,7 @@ use kraken_engine::{
         event::{EventKind, Happening},
         id::{Revision, Uid},
     },
-    store::{Store, policy::Policy},
+    store::{Store, policy::Policy, staging::Ending},
 };
 
 /// The latest observation of each policy.
@@ -45,20 +45,30 @@ impl Steps {
         self.0.retain(|uid, _| facts.store.step_policies().any(|it| it.uid == *uid));
         let due: Vec<&Policy> =
             facts.store.step_policies().filter(|it| self.may_have_moved(it)).collect();
-        let transition = |policy: &Policy| {
+        let transitions = |policy: &Policy| {
             let Overview { state, revision, .. } = Overview::of_steps(facts, policy);
             let new = Observation { policy: policy.revision, write: revision, state };
-            let old = self.0.insert(policy.uid, new)?;
+            let Some(old) = self.0.insert(policy.uid, new) else { return [None, None] };
             let goes_on = rests(old.state) && old.state != RolloutState::Done && !rests(state);
             let ends = state == RolloutState::Done && (old.state, old.write) != (state, revision);
-            (goes_on || ends).then(|| Happening {
+            // The next write may have begun since the last observation.
+            let has_ended = old.state != RolloutState::Done
+                && state != RolloutState::Done
+                && old.write != revision
+                && (facts.store.rollout_history(policy.uid))
+                    .any(|it| (it.revision, it.ending) == (old.write, Ending::Done));
+            let event = |state: RolloutState, write| Happening {
                 kind: EventKind::Rollout,
                 uid: Some(policy.uid),
-                revision: Some(revision),
+                revision: Some(write),
                 attempt: None,
                 text: format!("the rollout of policy {} is {state:?}", policy.name),
-            })
+            };
+            [
+                has_ended.then(|| event(RolloutState::Done, old.write)),
+                (goes_on || ends).then(|| event(state, revision)),
+            ]
         };
-        due.into_iter().filter_map(transition).collect()
+        due.into_iter().flat_map(transitions).flatten().collect()
     }
 }
