@@ -449,7 +449,7 @@ staged_node_lists() {
   all_hold b1 n1 n2 n3
   kraken label b1 role=other --now
   soon all_hold '' n1 n2 n3
-  kraken rollout history | grep 'nodes/b1' | grep -q -e --now
+  says 'Done*nodes/b1*skips the stages' kraken rollout history
 }
 
 # Nodes are added while the canary of another change bakes.

@@ -171,18 +171,8 @@ impl<'a> Recorder<'a> {
             }
             _ => {}
         }
-        for earlier in writes {
-            let is_undone = is_undo && self.write.undone.is_none_or(|it| it.1 == *earlier);
-            rollout
-                .history
-                .end(*earlier, if is_undone { Ending::Undone } else { Ending::Replaced });
-            rollout.acquit(*earlier, is_undo);
-            rollout.history.attribute_failure(*earlier);
-            rollout.history.merge(*earlier, write);
-        }
-        for change in rollout.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
-            change.write = write;
-        }
+        let undone = self.write.undone.map(|it| it.1);
+        let kept = rollout.supersede(writes, write, (is_undo, undone));
         rollout.is_paused &= !is_undo || rollout.changes.iter().any(|it| !it.is_empty());
         let hides_inputs = !rollout.hides_inputs.is_disjoint(writes);
         rollout.hides_inputs.extend(hides_inputs.then_some(write));
@@ -206,7 +196,8 @@ impl<'a> Recorder<'a> {
             adopt_canaries(&mut new, nodes, revision);
         }
         if is_undo {
-            rollout.keep_extensions(ended, &mut new);
+            let extensions = ended.iter().flat_map(|it| &it.extended_by);
+            rollout.end_with(extensions.chain(&kept).copied(), &mut new);
         }
         rollout.changes.extend(new);
         while rollout.changes.len() > CHANGES_MAX {

@@ -146,13 +146,42 @@ impl Rollout {
             || self.secrets.contains_key(&write)
     }
 
-    /// The writes that gave an undone change to more nodes stay in force, and end with its undo.
-    pub(super) fn keep_extensions(&mut self, undone: &[StagedChange], undo: &mut [StagedChange]) {
-        for write in undone.iter().flat_map(|it| &it.extended_by).copied() {
-            if self.changes.iter().any(|it| it.is_of(write)) {
-                continue;
+    /// Makes earlier writes part of the one that corrects or undoes them. Returns those that stay
+    /// in force, because `undone` names another.
+    pub(super) fn supersede(
+        &mut self,
+        writes: &BTreeSet<Revision>,
+        write: Revision,
+        (is_undo, undone): (bool, Option<Revision>),
+    ) -> BTreeSet<Revision> {
+        let is_undone = |it: Revision| is_undo && undone.is_none_or(|undone| undone == it);
+        let is_kept = |it: &Revision| is_undo && !is_undone(*it) && *it != write;
+        for earlier in writes.iter().copied() {
+            if !is_kept(&earlier) {
+                let ending = if is_undone(earlier) { Ending::Undone } else { Ending::Replaced };
+                self.history.end(earlier, ending);
             }
-            if undo.is_empty() {
+            self.acquit(earlier, is_undo);
+            if !is_kept(&earlier) {
+                self.history.attribute_failure(earlier);
+                self.history.merge(earlier, write);
+            }
+        }
+        for change in self.changes.iter_mut().filter(|it| writes.contains(&it.write)) {
+            let earlier = std::mem::replace(&mut change.write, write);
+            change.extended_by.extend(Some(earlier).filter(is_kept));
+        }
+        writes.iter().copied().filter(is_kept).collect()
+    }
+
+    /// Has writes that an undo leaves in force end with its changes.
+    pub(super) fn end_with(
+        &mut self,
+        kept: impl Iterator<Item = Revision>,
+        undo: &mut [StagedChange],
+    ) {
+        for write in kept {
+            if undo.is_empty() && !self.changes.iter().any(|it| it.is_of(write) && !it.is_empty()) {
                 self.history.end(write, Ending::Done);
             }
             for change in &mut *undo {
