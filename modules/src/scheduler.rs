@@ -187,6 +187,10 @@ impl Inner {
     /// Asks the controller, and reports its answer.
     async fn observe(&self, node: &ObjectView) -> Result<Status, String> {
         let (look, status) = (self.reporter.look(), Client(node).status().await);
+        // Before the report, which may let a reboot begin.
+        if let Ok(status) = &status {
+            Client(node).mark(status).await;
+        }
         let boot = host::boot_id();
         let had_contact = fs::read_to_string(&self.contact_file).is_ok_and(|it| it == boot);
         let status = status.and_then(|status| {
@@ -221,9 +225,10 @@ impl Inner {
 
     async fn drain(&self, node: &ObjectView) -> Result<(), String> {
         // Draining a held node would replace the reason that a person gave.
-        if matches!(self.observe(node).await?.state, ACTIVE | DOWN) {
-            Client(node).drain().await?;
+        if matches!(self.observe(node).await?.state, DRAINED | HELD) {
+            return Ok(());
         }
+        Client(node).drain().await?;
         self.confirm(node, DRAINED).await
     }
 
@@ -243,6 +248,9 @@ impl Inner {
         // A person may have drained it during the check.
         let status = self.observe(node).await?;
         if matches!(status.state, DRAINED | DOWN) && !status.is_unreached {
+            if let Some(why) = status.obstacle {
+                return Err(format!("{why}{}", after_colon(&status.reason)));
+            }
             Client(node).resume().await?;
         }
         self.confirm(node, ACTIVE).await

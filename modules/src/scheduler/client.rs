@@ -78,6 +78,17 @@ impl Client<'_> {
         self.change("drain", &["State=DRAIN", &format!("Reason={}", slurm::OUR_REASON)]).await
     }
 
+    /// Has the comment of a Slurm node say whether Kraken has drained it. Before 20.11, nodes have
+    /// no comment.
+    pub(super) async fn mark(&self, status: &Status) {
+        let is_ours = status.state == DRAINED;
+        if self.is_slurm() && is_ours != status.is_marked {
+            let comment = format!("{} {}", status.comment, if is_ours { slurm::MARK } else { "" });
+            let marked = self.change("", &[&format!("Comment={}", comment.trim())]).await;
+            marked.unwrap_or_else(|why| tracing::debug!("cannot set the node's comment: {why}"));
+        }
+    }
+
     pub(super) async fn resume(&self) -> Result<(), String> {
         self.change("resume", &["State=RESUME"]).await
     }
@@ -104,8 +115,8 @@ fn parse(output: &str) -> Result<Status, String> {
         (Some(state), Some(jobs @ ("busy" | "idle"))) => Ok(Status {
             state,
             is_busy: jobs == "busy",
-            is_unreached: false,
             reason: words.take(50).collect::<Vec<_>>().join(" "),
+            ..Status::default()
         }),
         _ => Err(format!(
             "status printed \"{:.80}\"; print active, drained, held or down, and then busy or idle",

@@ -4,21 +4,44 @@ use std::fs;
 
 use kraken_engine::model::batch::{ACTIVE, DOWN, DRAINED, HELD};
 
-/// Marks a drain as Kraken's own. Slurm keeps it, so it survives reboots and changes of leader.
+/// The reason of Kraken's own drains.
 pub(super) const OUR_REASON: &str = "kraken: maintenance";
+/// Ends the comment of a node that Kraken has drained, because the controller may replace the
+/// reason. Slurm keeps both, so they survive reboots and changes of leader.
+pub(super) const MARK: &str = "[drained by kraken]";
 /// The reasons that the controller itself gives to a node that lost power.
 const OUTAGES: [&str; 2] = ["Not responding", "Node unexpectedly rebooted"];
+/// Those that it adds to the reason of a drained node during `scontrol reboot`.
+const REBOOTS: [&str; 2] = ["reboot issued", "reboot timed out"];
+/// How the reasons begin for which it rejects the registration of a node.
+const REJECTIONS: [&str; 9] = [
+    "Low RealMemory",
+    "Low socket*core*thread count",
+    "Low CPUs",
+    "Low TmpDisk",
+    "CoreSpec differ",
+    "gres/",
+    "Could not unpack gres data",
+    "RestrictedCoresPerGPU",
+    "Reported active features",
+];
 /// The flags of a node that Slurm's power saving does not expect to respond.
 const POWER_SAVING: [&str; 4] = ["POWER", "POWERED_DOWN", "POWERING_DOWN", "POWERING_UP"];
 
 /// What a scheduler says about a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Status {
     pub(super) state: &'static str,
     pub(super) is_busy: bool,
     /// It needs no resume, but gets no jobs until the controller has reached its daemon.
     pub(super) is_unreached: bool,
     pub(super) reason: String,
+    /// Why it must not be resumed yet.
+    pub(super) obstacle: Option<&'static str>,
+    /// Its comment, without the mark.
+    pub(super) comment: String,
+    /// Whether it has the mark.
+    pub(super) is_marked: bool,
 }
 
 impl Status {
@@ -41,25 +64,48 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
     let reason = field("Reason=").unwrap_or_default().trim();
     // Without its author and time.
     let text = reason.rsplit_once(" [").map_or(reason, |(text, _)| text);
-    // Since 23.02, the controller appends its own reason to an earlier one.
-    let is_only = |ours: &[&str]| {
-        text.split(" : ").all(|part| ours.contains(&part) || OUTAGES.contains(&part))
+    let comment =
+        field("Comment=").map(str::trim_end).filter(|it| *it != "(null)").unwrap_or_default();
+    let unmarked = comment.strip_suffix(MARK).map(str::trim_end);
+    let is_drained = has(&["DRAIN", "DRAINED", "DRAINING", "FAIL", "FAILING"]);
+    let mut status = Status {
+        state: match (is_drained, has(&["DOWN"])) {
+            (true, _) if is_ours(text, unmarked.is_some()) => DRAINED,
+            (false, true) if text.split(" : ").all(|it| OUTAGES.contains(&it)) => DOWN,
+            (false, false) => ACTIVE,
+            _ => HELD,
+        },
+        is_busy: has(&["COMPLETING"]) || !has(&["IDLE", "DOWN", "DRAINED", "UNKNOWN"]),
+        is_unreached: false,
+        reason: reason.to_owned(),
+        obstacle: if has(&["INVALID_REG"]) {
+            Some("Slurm rejects the node's registration")
+        } else {
+            // A resume would cancel it.
+            has(&["REBOOT_REQUESTED", "REBOOT_ISSUED"]).then_some("Slurm is rebooting the node")
+        },
+        comment: unmarked.unwrap_or(comment).to_owned(),
+        is_marked: unmarked.is_some(),
     };
-    let state = if has(&["DRAIN", "DRAINED", "DRAINING", "FAIL", "FAILING"]) {
-        if text.starts_with(OUR_REASON) && is_only(&[OUR_REASON]) { DRAINED } else { HELD }
-    } else if has(&["DOWN"]) {
-        if is_only(&[]) { DOWN } else { HELD }
-    } else {
-        ACTIVE
-    };
-    let is_busy = has(&["COMPLETING"]) || !has(&["IDLE", "DOWN", "DRAINED", "UNKNOWN"]);
     // A resume of a node that was down leaves it so until the controller's next ping succeeds.
     let is_silent = has(&["NOT_RESPONDING"]) || flags.contains('*');
-    if state == ACTIVE && is_silent && has(&["IDLE"]) && !has(&POWER_SAVING) {
-        let reason = "the controller cannot reach slurmd".to_owned();
-        return Ok(Status { state: DOWN, is_busy, is_unreached: true, reason });
+    if status.state == ACTIVE && has(&["POWERING_DOWN"]) {
+        // It gets no job until it is woken, and Slurm wakes no drained node.
+        (status.state, status.reason) = (HELD, "Slurm is powering it down".to_owned());
+    } else if status.state == ACTIVE && is_silent && has(&["IDLE"]) && !has(&POWER_SAVING) {
+        status.reason = "the controller cannot reach slurmd".into();
+        (status.state, status.is_unreached) = (DOWN, true);
     }
-    Ok(Status { state, is_busy, is_unreached: false, reason: reason.to_owned() })
+    Ok(status)
+}
+
+/// Whether the reason of a drain is Kraken's, or the controller's in its place. Since 23.02, the
+/// controller appends its own to an earlier one, and replaces that when it rejects the node.
+fn is_ours(reason: &str, is_marked: bool) -> bool {
+    let mut parts = reason.split(" : ");
+    let is_rejection = |text: &str| REJECTIONS.iter().any(|it| text.starts_with(it));
+    parts.next().is_some_and(|it| it == OUR_REASON || is_marked && is_rejection(it))
+        && parts.all(|it| it == OUR_REASON || OUTAGES.contains(&it) || REBOOTS.contains(&it))
 }
 
 /// Whether the node in the output of `scontrol` has this host name, with or without a domain.
@@ -101,6 +147,28 @@ mod tests {
             assert_eq!((status.state, status.is_busy), (state, is_busy), "{output}");
         }
         assert!(parse("Node c1 not found").is_err());
+    }
+
+    #[test]
+    fn a_drain_stays_ours_when_the_controller_changes_its_reason() {
+        let gpu = "gres/gpu count reported lower than configured (0 < 4)";
+        for (flags, reason, state, can_resume) in [
+            ("IDLE+DRAIN+INVALID_REG", gpu, DRAINED, false),
+            ("IDLE+DRAIN", gpu, DRAINED, true),
+            ("DOWN+DRAIN", "Low CPUs, Low TmpDisk : Not responding", DRAINED, true),
+            ("DOWN+DRAIN+REBOOT_ISSUED", "kraken: maintenance : reboot issued", DRAINED, false),
+            ("IDLE+DRAIN", "kraken: maintenance : reboot issued", DRAINED, true),
+            ("DOWN+DRAIN", "kraken: maintenance : reboot issued : reboot complete", HELD, true),
+            ("IDLE+DRAIN", "bad DIMM", HELD, true),
+            ("IDLE+DRAIN", "Prolog error", HELD, true),
+            ("IDLE+POWERING_DOWN", "", HELD, true),
+            ("IDLE+POWERED_DOWN", "", ACTIVE, true),
+        ] {
+            let output = format!("State={flags}\n Reason={reason} [a@2]\n Comment=rack 4 {MARK}\n");
+            let status = parse(&output).unwrap();
+            assert_eq!((status.state, status.obstacle.is_none()), (state, can_resume), "{output}");
+            assert_eq!((&*status.comment, status.is_marked), ("rack 4", true));
+        }
     }
 
     #[test]
