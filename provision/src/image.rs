@@ -135,6 +135,17 @@ impl Parts {
         Ok(())
     }
 
+    /// Refuses a kernel that could not mount a root file system.
+    pub fn check_root_drivers(&self) -> Result<()> {
+        let missing = drivers::missing_for_root(&self.kernel);
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let words = format!("the kernel {} has no driver {}", self.release(), missing.join(" or "));
+        Err(Error::msg(words)
+            .hint("install all of its modules, such as the package kernel-modules"))
+    }
+
     /// Makes the image in a folder: `kernel` and `initrd`.
     pub fn make(&self, cards: Cards, folder: &Path) -> Result<()> {
         let named = || format!("cannot write the image {}", folder.display());

@@ -182,6 +182,13 @@ pub(super) fn chosen(kernel: &Kernel, cards: Cards, more: &[String]) -> Result<V
     Ok(drivers)
 }
 
+/// The drivers for a root file system that are neither modules nor part of the kernel.
+pub(super) fn missing_for_root(kernel: &Kernel) -> Vec<&'static str> {
+    let modules: BTreeSet<String> = find(kernel, "").map(|it| it.0).collect();
+    let is_missing = |it: &&str| !modules.contains(*it) && kernel.has_built_in(it) == Some(false);
+    ["loop", "squashfs", "overlay"].into_iter().filter(is_missing).collect()
+}
+
 /// All drivers below a folder, by name.
 fn find<'a>(kernel: &'a Kernel, folder: &str) -> impl Iterator<Item = (String, PathBuf)> + use<'a> {
     let entries =

@@ -8,7 +8,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use kraken_engine::model::natural::natural;
 use kraken_types::blob::Digest;
 use sha2::{Digest as _, Sha256};
 use walkdir::WalkDir;
@@ -19,6 +18,9 @@ const MODULES: [&str; 2] = ["lib/modules", "usr/lib/modules"];
 const FIRMWARE: [&str; 2] = ["lib/firmware", "usr/lib/firmware"];
 /// A file in a later directory hides one of the same name.
 const MODPROBE: [&str; 3] = ["lib/modprobe.d", "usr/lib/modprobe.d", "etc/modprobe.d"];
+
+/// The words that mark a kernel for a special purpose.
+const VARIANTS: [&str; 5] = ["debug", "dbg", "rt", "64k", "16k"];
 
 /// The paths below a root that are read here.
 pub(super) fn paths() -> Vec<&'static str> {
@@ -46,6 +48,26 @@ fn list(root: &Path, directories: &[&str]) -> BTreeMap<String, PathBuf> {
     all
 }
 
+/// A part of a release. As in RPM, a number is newer than a word: `553.16.1.el8` follows `553.el8`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Segment {
+    Word(String),
+    Number(u128),
+}
+
+/// Orders releases by version, with the kernels for debugging, real time or large pages first.
+fn rank(release: &str) -> (bool, Vec<Segment>) {
+    let runs = release.as_bytes().chunk_by(|one, other| {
+        one.is_ascii_digit() && other.is_ascii_digit()
+            || one.is_ascii_alphabetic() && other.is_ascii_alphabetic()
+    });
+    let runs = runs.filter(|it| it[0].is_ascii_alphanumeric()).map(String::from_utf8_lossy);
+    let segments =
+        runs.map(|it| it.parse().map_or_else(|_| Segment::Word(it.into()), Segment::Number));
+    let is_variant = release.split(['+', '-', '.']).any(|it| VARIANTS.contains(&it));
+    (!is_variant, segments.collect())
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Kernel {
     pub(super) root: PathBuf,
@@ -55,7 +77,7 @@ pub(super) struct Kernel {
 }
 
 impl Kernel {
-    /// All readable kernels below a root, the newest last.
+    /// All readable kernels below a root. The last is the newest one that is not a variant.
     pub(super) fn all(root: &Path) -> Vec<Self> {
         let kernel = |(release, modules): (String, PathBuf)| {
             let places = [
@@ -70,8 +92,14 @@ impl Kernel {
             Some(Self { root: root.to_owned(), release, file, modules })
         };
         let mut all: Vec<Self> = list(root, &MODULES).into_iter().filter_map(kernel).collect();
-        all.sort_by(|one, other| natural(&one.release, &other.release));
+        all.sort_by_cached_key(|it| rank(&it.release));
         all
+    }
+
+    /// Whether a driver is part of the kernel; `None` if it has no list of those.
+    pub(super) fn has_built_in(&self, driver: &str) -> Option<bool> {
+        let list = fs::read_to_string(self.modules.join("modules.builtin")).ok()?;
+        Some(list.lines().any(|it| it.ends_with(&format!("/{driver}.ko"))))
     }
 
     /// The content of all files in `modprobe.d`.
@@ -119,5 +147,22 @@ impl Kernel {
             }
         }
         Ok(digest.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_update_follows_its_release_and_a_variant_comes_first() {
+        for (older, newer) in [
+            ("4.18.0-553.el8_10.x86_64", "4.18.0-553.16.1.el8_10.x86_64"),
+            ("5.14.0-503.14.1.el9_5.x86_64+debug", "5.14.0-427.13.1.el9_4.x86_64"),
+            ("5.14.0-503.el9.aarch64+64k", "5.14.0-503.el9.aarch64"),
+            ("6.1.0-9-amd64", "6.1.0-37-amd64"),
+            ("6.1.0-37-rt-amd64", "6.1.0-37-amd64"),
+            ("6.12.9+bpo-amd64", "6.12.38+deb13-amd64"),
+        ] {
+            assert!(super::rank(older) < super::rank(newer), "{older} {newer}");
+        }
     }
 }

@@ -109,7 +109,7 @@ impl Recipe {
         mut self,
         parts: Option<Parts>,
         release: Option<String>,
-        folder: &Path,
+        (folder, console): (&Path, &Console),
     ) -> Result<Json, Failure> {
         let mut parts = parts.map_or_else(
             || Parts::of_distribution(&folder.join(ROOT), &folder.join("parts")),
@@ -120,6 +120,10 @@ impl Recipe {
             self.pinned = true;
         }
         (self.kernel, parts.drivers) = (parts.release().to_owned(), self.drivers.clone());
+        console.note(format!("its kernel is {}", self.kernel));
+        if folder.join(ROOT).exists() {
+            parts.check_root_drivers()?;
+        }
         parts.make(Cards::All, folder)?;
         // Members of earlier releases know no recipe.
         Ok(if self.init == Init::Systemd { json!({ "recipe": self }) } else { json!({}) })
@@ -163,7 +167,7 @@ impl Add {
         publish(
             client,
             &self.name,
-            (folder, recipe.make(parts, self.kernel_version, folder)?),
+            (folder, recipe.make(parts, self.kernel_version, (folder, console))?),
             console,
         )
     }
@@ -196,7 +200,7 @@ impl Exec {
         }
         let added = pack(&tree, folder, &self.discard, console).and_then(|()| {
             if recipe.init == Init::Systemd {
-                cfg = recipe.make(None, self.kernel_version, folder)?;
+                cfg = recipe.make(None, self.kernel_version, (folder, console))?;
             }
             publish(client, &family, (folder, cfg), console)
         });
