@@ -13,10 +13,11 @@ use kraken_http::{
 };
 use kraken_testkit::{
     cluster::{Shape, TestCluster, text},
-    ports, wait_until,
+    needs, ports, wait_until,
 };
 use regex::Regex;
 use serde_json::{Value as Json, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::KRAKEN;
 
@@ -160,6 +161,30 @@ async fn a_token_is_spent_once_among_all_members_and_a_frozen_node_boots_what_it
         },
     )
     .await?;
+    rack.cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_boot_script_does_not_wait_behind_downloads() -> Result<()> {
+    let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    if !needs("8,192 file descriptors", descriptors.is_none_or(|it| it >= 8_192))? {
+        return Ok(());
+    }
+    let (rack, mut machines) = (Rack::start().await?, Vec::new());
+    for _ in 0..1_100 {
+        let socket = tokio::net::TcpSocket::new_v4()?;
+        socket.set_recv_buffer_size(4_096)?;
+        let mut machine = socket.connect(rack.at["m1"].parse()?).await?;
+        let request = format!("GET /boot/files/{}/0 HTTP/1.1\r\nhost: m1\r\n\r\n", rack.file);
+        machine.write_all(request.as_bytes()).await?;
+        machines.push(machine);
+    }
+    rack.get("m1", MAC).await?;
+    for machine in &mut machines {
+        let mut status = [0; 12];
+        machine.read_exact(&mut status).await?;
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
     rack.cluster.pass()
 }
 

@@ -78,6 +78,7 @@ const ROWS: &[(&str, &str)] = &[
     ("length of a request id", "call::REQUEST_BYTES_MAX"),
     ("connections of clients to one member", "limits::CONNECTIONS_MAX"),
     ("connections of machines that boot to one member", "listener::MACHINES_MAX"),
+    ("downloads of images from one member or relay", "listener::DOWNLOADS_MAX"),
     ("loaders that one member sends at a time", "TRANSFERS_MAX"),
     ("streams of one member", "STREAMS_MAX"),
     ("head of a request", "HEAD_BYTES_MAX"),

@@ -10,28 +10,33 @@
 use std::{
     fs::{self, File},
     io::{self, Read as _, Seek as _, SeekFrom},
+    os::unix::fs::FileExt as _,
     path::PathBuf,
     sync::Arc,
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{Method, body::Frame, header::CONTENT_LENGTH};
 use kraken_actors::task;
 use kraken_provision::image::blobs::CHUNK_BYTES;
 use kraken_types::blob::{Blob, Digest};
-use tokio::io::AsyncReadExt as _;
-use tokio_util::io::ReaderStream;
+use tokio::sync::Semaphore;
 
 use super::{
     Boot,
     listener::{Answer, Response, json, whole},
 };
-use crate::{boot::sendfile::Extent, problem::Problem};
+use crate::{
+    boot::sendfile::{Download, Extent},
+    problem::Problem,
+};
 
 /// Bytes that are read of a file at a time.
-const READ_BYTES: usize = 128 << 10;
+const READ_BYTES: usize = 32 << 10;
+/// Most chunks that are opened or verified at a time, so that small requests find a free thread.
+const READERS_MAX: usize = 8;
 
 /// Who has files.
 pub(super) trait Source: Send + Sync + 'static {
@@ -85,16 +90,12 @@ pub(super) async fn answer(source: Arc<impl Source>, method: &Method, segments: 
     let chunks = source.chunks(&file).await.map_err(absent)?;
     match rest {
         [] => {
-            let bytes = chunks.iter().map(|chunk| chunk.bytes).sum();
-            let all = stream::iter(0..chunks.len()).then(move |number| {
-                open(
-                    source.clone(),
-                    file.clone(),
-                    (number, chunks[number].clone()),
-                    Verifier::Sender,
-                )
-            });
-            Ok(streamed(bytes, all.map_ok(|(bytes, _)| bytes).try_flatten()))
+            let (bytes, parts) = (chunks.iter().map(|chunk| chunk.bytes).sum(), chunks.len());
+            let open = move |number: usize| {
+                let chunk = (number, chunks[number].clone());
+                open(source.clone(), file.clone(), chunk, Verifier::Sender).boxed()
+            };
+            Ok(response(Download { bytes, parts, open: Arc::new(open) }))
         }
         ["chunks"] => Ok(json(&chunks)),
         [number] => {
@@ -102,51 +103,60 @@ pub(super) async fn answer(source: Arc<impl Source>, method: &Method, segments: 
             let chunk = chunks.get(number).ok_or_else(missing)?;
             let by = if method == Method::POST { Verifier::Sender } else { Verifier::Receiver };
             let opened = open(source, file.clone(), (number, chunk.clone()), by).await;
-            let (bytes, extent) = opened.map_err(absent)?;
-            let mut response =
-                if method == Method::POST { whole("") } else { streamed(chunk.bytes, bytes) };
-            if let Some(extent) = extent {
-                response.extensions_mut().insert(extent);
+            let extent = opened.map_err(absent)?;
+            if method == Method::POST {
+                return Ok(whole(""));
             }
-            Ok(response)
+            let open = Arc::new(move |_| future::ok(extent.clone()).boxed());
+            Ok(response(Download { bytes: chunk.bytes, parts: 1, open }))
         }
         _ => Err(missing()),
     }
 }
 
-/// The bytes of a chunk, and where they are.
+/// Where the bytes of a chunk are.
 async fn open(
     source: Arc<impl Source>,
     file: Digest,
     (number, chunk): (usize, Blob),
     verifier: Verifier,
-) -> io::Result<(impl Stream<Item = io::Result<Bytes>>, Option<Extent>)> {
+) -> io::Result<Extent> {
+    static READERS: Semaphore = Semaphore::const_new(READERS_MAX);
     let (path, start) = source.locate(&file, (number, &chunk)).await?;
-    let bytes = chunk.bytes;
+    let _turn = READERS.acquire().await;
     let opened = task::spawn_blocking(move || {
         let mut opened = File::open(&path)?;
-        opened.seek(SeekFrom::Start(start))?;
         if verifier == Verifier::Sender {
-            if Digest::of((&opened).take(bytes))? != chunk.digest {
+            opened.seek(SeekFrom::Start(start))?;
+            if Digest::of((&opened).take(chunk.bytes))? != chunk.digest {
                 tracing::warn!(file = %path.display(), "damaged on this disk; fetching it again");
                 fs::remove_file(&path)?;
                 source.lost();
                 return Err(io::Error::other("it was damaged"));
             }
-            opened.seek(SeekFrom::Start(start))?;
         }
-        Ok((Extent::load(&opened, start..start + bytes).ok(), opened))
+        Extent::load(opened, start..start + chunk.bytes)
     });
-    let (extent, opened) = opened.await??;
-    Ok((
-        ReaderStream::with_capacity(tokio::fs::File::from_std(opened).take(bytes), READ_BYTES),
-        extent,
-    ))
+    opened.await?
 }
 
-fn streamed(bytes: u64, parts: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Response {
-    let mut response =
-        Response::new(BodyExt::boxed_unsync(StreamBody::new(parts.map_ok(Frame::data))));
-    response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
+/// The bytes of a part of a file, piece by piece.
+fn pieces(Extent(file, range): Extent) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::iter(range.clone().step_by(READ_BYTES)).then(move |start| {
+        let left = usize::try_from(range.end - start).unwrap_or(READ_BYTES);
+        let (file, mut piece) = (file.clone(), vec![0; left.min(READ_BYTES)]);
+        let read = move || file.read_exact_at(&mut piece, start).map(|()| Bytes::from(piece));
+        async { task::spawn_blocking(read).await? }
+    })
+}
+
+/// The listener sends the download itself if it can, and otherwise the body.
+fn response(download: Download) -> Response {
+    let open = download.open.clone();
+    let parts = stream::iter(0..download.parts).then(move |number| open(number));
+    let frames = parts.map_ok(pieces).try_flatten().map_ok(Frame::data);
+    let mut response = Response::new(BodyExt::boxed_unsync(StreamBody::new(frames)));
+    response.headers_mut().insert(CONTENT_LENGTH, download.bytes.into());
+    response.extensions_mut().insert(download);
     response
 }

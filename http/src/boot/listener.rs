@@ -1,29 +1,36 @@
 //! The HTTP listener for machines, on members and relays: connections, their limits, and answers.
 
-use std::{convert::Infallible, io, time::Duration};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
+use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::Semaphore,
     task::JoinSet,
     time::timeout,
 };
 
-use super::sendfile::{self, Extent};
+use super::sendfile::{self, Download};
 use crate::problem::Problem;
 
-/// Most machines that are served at a time; others wait to be let in.
-const MACHINES_MAX: usize = 1_024;
+/// Most files and chunks that are sent at a time. A further request is refused.
+const DOWNLOADS_MAX: usize = 8_192;
+/// Most connections; others wait to be let in. Downloads leave half of them to small requests.
+const MACHINES_MAX: usize = 16_384;
 /// Largest body of a request, in bytes.
 const BODY_BYTES_MAX: usize = 16 << 10;
 /// How long a machine may take for the head of a request, and for its body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one may hold its place: one that lost its power in a download says nothing.
-const CONNECTION_MAX: Duration = Duration::from_mins(10);
+/// How long a machine may accept no data. One that lost its power in a download says nothing.
+const SILENCE_MAX: Duration = Duration::from_mins(1);
+/// Most bytes of a download that wait in its socket, beside those that are under way.
+const UNSENT_BYTES_MAX: u32 = 256 << 10;
 /// How long to wait after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -36,10 +43,28 @@ pub(super) async fn serve<F: Future<Output = Answer> + Send + 'static>(
     listener: TcpListener,
     answer: impl Fn(Request) -> F + Clone + Send + Sync + 'static,
 ) {
-    let mut machines = JoinSet::new();
+    // A download takes two descriptors, and the rest of the process needs some too.
+    let descriptors = getrlimit(Resource::Nofile).current.and_then(|it| it.try_into().ok());
+    let downloads = DOWNLOADS_MAX.min(descriptors.unwrap_or(usize::MAX) / 4);
+    let machines_max = MACHINES_MAX.min(2 * downloads);
+    let (mut machines, downloads) = (JoinSet::new(), Arc::new(Semaphore::new(downloads)));
+    let answer = move |request: Request| {
+        let (answer, downloads) = (answer.clone(), downloads.clone());
+        async move {
+            let is_download =
+                matches!(segments(&request)[..], ["files", .., last] if last != "chunks");
+            let place = is_download.then(|| downloads.try_acquire_owned()).transpose();
+            let place = place.map_err(|_| {
+                Problem::Unavailable("too many downloads are under way; try again".to_owned())
+            })?;
+            // The body keeps the place for as long as it exists.
+            let keep_place = move |frame| (frame, &place).0;
+            Ok(answer(request).await?.map(|body| body.map_frame(keep_place).boxed_unsync()))
+        }
+    };
     loop {
         while machines.try_join_next().is_some() {}
-        if machines.len() >= MACHINES_MAX {
+        if machines.len() >= machines_max {
             machines.join_next().await;
         }
         let stream = match listener.accept().await {
@@ -50,7 +75,7 @@ pub(super) async fn serve<F: Future<Output = Answer> + Send + 'static>(
                 continue;
             }
         };
-        machines.spawn(timeout(CONNECTION_MAX, connection(stream, answer.clone())));
+        machines.spawn(connection(stream, answer.clone()));
     }
 }
 
@@ -59,12 +84,13 @@ async fn connection<F: Future<Output = Answer> + Send + 'static>(
     answer: impl Fn(Request) -> F + Clone + Send + Sync + 'static,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     while let Some((path, length)) = timeout(REQUEST_TIMEOUT, sendfile::peek(&stream)).await? {
         let Ok(request) = hyper::Request::get(path).body(Bytes::new()) else { break };
-        let extent =
-            answer(request).await.ok().and_then(|mut it| it.extensions_mut().remove::<Extent>());
-        let Some(extent) = extent else { break };
-        extent.send(&mut stream, length).await?;
+        let Ok(mut response) = answer(request).await else { break };
+        let Some(download) = response.extensions_mut().remove::<Download>() else { break };
+        download.send(&mut stream, length).await?;
     }
     let service = service_fn(move |request| {
         let answer = answer.clone();
@@ -76,6 +102,7 @@ async fn connection<F: Future<Output = Answer> + Send + 'static>(
     // Without keep-alive, the chunks that follow come on a new connection.
     let connection = http1::Builder::new()
         .keep_alive(false)
+        .max_buf_size(2 * BODY_BYTES_MAX)
         .timer(TokioTimer::new())
         .header_read_timeout(REQUEST_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);

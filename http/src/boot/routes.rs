@@ -44,7 +44,9 @@ impl Boot {
         let segments = listener::segments(&request);
         let (mac, rest) = match segments.as_slice() {
             ["files", rest @ ..] => return files::answer(self, request.method(), rest).await,
-            ["loader", name] => return self.loaders.get(name).map(whole).ok_or_else(missing),
+            ["loader", name @ ..] => {
+                return self.loaders.get(&name.join("/")).map(whole).ok_or_else(missing);
+            }
             ["images", name] => {
                 let find = |store: &Store| self.api.images.find(store, &Name::new(name).ok()?);
                 let image = self.read(Consistency::Stale, find).await?;
