@@ -148,11 +148,11 @@ impl Mirrors {
         let (path, servers) = (format!("/boot/files/{file}/{number}"), self.client.servers());
         let mut failures = Vec::new();
         for (index, server) in servers.iter().enumerate().cycle().skip(*first).take(servers.len()) {
-            match self.client.send_to(index, &Call::new(Method::GET, &path)).await {
-                Ok(answer) if Digest::of_bytes(&answer.body) == chunk.digest => {
+            match self.client.download_from(index, &path).await {
+                Ok(bytes) if Digest::of_bytes(&bytes) == chunk.digest => {
                     *first = index;
                     let detour = failures.first().map(|why| format!("{why}, now from {server}"));
-                    return Ok(Fetched { bytes: answer.body, detour });
+                    return Ok(Fetched { bytes, detour });
                 }
                 Ok(_) => {
                     failures.push(format!("a chunk from {server} was corrupt"));

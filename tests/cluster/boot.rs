@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use kraken_http::{
     blobs::{Blob, CHUNK_BYTES, Digest, PIECE_BYTES_MAX},
     boot::protocol::Mirrors,
-    client::Client,
+    client::{Client, Settings},
 };
 use kraken_testkit::{
     cluster::{Shape, TestCluster, text},
@@ -186,6 +186,30 @@ async fn a_boot_script_does_not_wait_behind_downloads() -> Result<()> {
         assert_eq!(&status, b"HTTP/1.1 200");
     }
     rack.cluster.pass()
+}
+
+#[tokio::test]
+async fn a_slow_download_ends_only_on_silence() -> Result<()> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let settings = Settings { timeout: Duration::from_secs(4), ..Settings::default() };
+    let client = Client::with(&[format!("http://{}", listener.local_addr()?)], settings)?;
+    for (sent, is_complete) in [(50, true), (1, false)] {
+        let server = async {
+            let mut stream = listener.accept().await?.0;
+            stream.read_u8().await?;
+            let head = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 50\r\n\r\n";
+            stream.write_all(head).await?;
+            for _ in 0..sent {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                stream.write_all(b"x").await?;
+            }
+            anyhow::Ok(stream)
+        };
+        let (stream, bytes) = tokio::join!(server, client.download_from(0, "/"));
+        assert_eq!(bytes.is_ok(), is_complete, "{bytes:?}");
+        stream?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@
 //! took it first.
 
 mod credentials;
+mod download;
 mod error;
 mod follow;
 mod images;
@@ -286,11 +287,15 @@ impl Client {
 
     /// Sends a request once to one server, which is how it was asked.
     pub async fn send_to(&self, server: usize, call: &Call) -> Result<Answer, Error> {
-        let Some(base) = self.inner.servers.get(server) else {
-            let why = format!("there are {} servers", self.inner.servers.len());
-            return Err(Error::BadServer { url: server.to_string(), why });
-        };
+        let base = self.server(server)?;
         self.try_whole(base, call).await.map_err(|broken| broken.into_error(base))
+    }
+
+    fn server(&self, index: usize) -> Result<&Base, Error> {
+        self.inner.servers.get(index).ok_or_else(|| {
+            let why = format!("there are {} servers", self.inner.servers.len());
+            Error::BadServer { url: index.to_string(), why }
+        })
     }
 
     /// The server that was named first.
