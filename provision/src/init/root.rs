@@ -154,11 +154,13 @@ async fn patiently<T>(
     }
 }
 
-/// The relay and the members that serve the files of images.
+/// The relay and the members that serve the files of images. Each node begins with another member,
+/// so that they share the load.
 pub(super) fn mirrors(arguments: &Arguments) -> Result<Mirrors> {
-    Ok(Mirrors::new(
-        arguments.get("relay").into_iter().chain(arguments.get("servers")?.split(',')),
-    )?)
+    let mut members: Vec<&str> = arguments.get("servers")?.split(',').collect();
+    let node = arguments.get("node")?;
+    members.sort_by_cached_key(|it| Digest::of_bytes(format!("{node} {it}").as_bytes()));
+    Ok(Mirrors::new(arguments.get("relay").into_iter().chain(members))?)
 }
 
 /// Creates a file for root alone. A packed file system would give users all files in it.
