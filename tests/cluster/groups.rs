@@ -362,3 +362,13 @@ async fn size_min_and_the_quota_of_a_provider_bound_a_group() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_destroyed_only_when_its_node_is_drained_and_thawed() -> Result<()> {
+    let fleet = Fleet::start(&Shape::of(1, 0)).await?;
+    fleet.cluster.require_security().await?;
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/groups/jobs.sh");
+    let sync = "$(kraken cluster status -o json | jq -r '.members[0].sync')";
+    fleet.shell.run(&format!("bash {script} {sync}")).await?;
+    fleet.cluster.pass()
+}

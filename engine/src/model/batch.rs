@@ -96,6 +96,11 @@ pub fn is_out_of_service(node: &Object, dsc: &Dsc) -> bool {
         && !is_parked(&node.cfg)
 }
 
+/// Whether the scheduler answers, and says that a node has jobs.
+pub(crate) fn has_jobs(dsc: &Dsc) -> bool {
+    text(dsc, CONTACT) == Some("OK") && text(dsc, BUSY) == Some("BUSY")
+}
+
 /// Whether the last report of a node says that its scheduler cannot use it.
 pub fn is_unusable(dsc: &Dsc) -> bool {
     text(dsc, CONTACT)

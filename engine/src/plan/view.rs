@@ -1,10 +1,11 @@
 //! An object as its decider sees it: what was seen, melded with presumptions and with Cfg.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     model::{
         dsc::{Dsc, Observed},
+        id::Name,
         link::up_link,
         mutation::Instance,
         object::Object,
@@ -58,6 +59,11 @@ impl Subject<'_> {
 pub trait Related {
     /// The value seen at `path` of the object that `on` names from `object`; `None`: not known.
     fn value(&self, object: &Object, on: &On, path: &Path) -> Option<Value>;
+
+    /// A node with the Cfg that it enforces, and its actual state.
+    fn node(&self, _name: &Name) -> Option<(Arc<Object>, Arc<Dsc>)> {
+        None
+    }
 }
 
 /// No object is related to any.

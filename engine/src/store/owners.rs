@@ -6,17 +6,20 @@
 //! | deleted by force | are deleted, each until its absent state is seen | lose their owner |
 //! | removed, its absent state seen | are gone: else the removal is refused | lose their owner |
 //!
+//! The node of a machine goes once that is destroyed. If it has a batch scheduler, it is drained.
+//!
 //! An owner of which nothing has to be undone goes together with the last of its cascading
 //! children. Nothing comes to be owned by what is being deleted, and nothing owns itself.
 
 use std::collections::BTreeSet;
 
-use super::txn::Staged;
+use super::{ROLLOUT_LEVEL, txn::Staged};
 use crate::model::{
+    batch,
     command::Refusal,
     id::{Revision, Uid},
     object::{Object, OnDelete},
-    workload::{GROUP, site_of},
+    workload::{GROUP, MACHINE, PART_LABEL, site_of},
 };
 
 impl Staged<'_> {
@@ -73,6 +76,11 @@ impl Staged<'_> {
             if !(force && member == uid) {
                 self.check_guests(&object)?;
             }
+            if member != uid && !force && self.outlasts_its_machine(&object)? {
+                object.cfg.put(batch::DRAIN_STATE, Some(batch::DRAINED.into()));
+                self.stage(object)?;
+                continue;
+            }
             let idle = self.is_idle(&object)? && !self.is_occupied_cluster(&object);
             if (force && member == uid) || (idle && !self.has_cascading(member)) {
                 self.remove(member)?;
@@ -84,6 +92,25 @@ impl Staged<'_> {
         Ok(())
     }
 
+    /// Whether an object is the node of a machine.
+    fn is_machines_node(&self, object: &Object) -> bool {
+        let owner = object.owner.and_then(|it| self.current(it));
+        self.store.level >= ROLLOUT_LEVEL
+            && object.key.is_node()
+            && object.label(PART_LABEL).is_some()
+            && owner.is_some_and(|it| self.store.workload_kind(&it.key) == Some(MACHINE))
+    }
+
+    /// Whether such a node may have batch jobs. It is then drained instead of deleted, which would
+    /// stop its services.
+    fn outlasts_its_machine(&self, node: &Object) -> Result<bool, Refusal> {
+        if node.deleting || !self.is_machines_node(node) {
+            return Ok(false);
+        }
+        let enforced = self.store.enforced_cfg(node);
+        Ok(batch::is_enabled(&self.kind(&node.key)?.schema, enforced.as_ref().unwrap_or(&node.cfg)))
+    }
+
     /// Removes a deleted object whose absent state has been seen.
     pub(super) fn finish(&mut self, uid: Uid, revision: Revision) -> Result<(), Refusal> {
         let object = self.current(uid).ok_or(Refusal::NoSuchUid(uid))?;
@@ -91,6 +118,10 @@ impl Staged<'_> {
         let child = children.first().and_then(|child| self.current(*child));
         let why = match (object.deleting, child) {
             (false, _) => "is not marked for removal".to_owned(),
+            // No agent is left to report that the node's own state is absent.
+            (true, Some(child)) if object.revision == revision && self.is_machines_node(child) => {
+                return self.remove(child.uid);
+            }
             (true, Some(child)) => format!("is removed after {}, which it owns", child.key),
             (true, None) if object.revision == revision => {
                 self.check_guests(object)?;

@@ -180,6 +180,29 @@ fn serves_despite_errors(world: &World<'_>, object: &Object) -> bool {
     }
 }
 
+/// Why a group leaves a replica alone, if it does.
+fn spared(
+    (world, sites): (&World<'_>, &Sites),
+    object: &Object,
+    site: Option<&ObjectRef>,
+) -> Option<&'static str> {
+    let node = node_of(world, object);
+    let is_frozen = object.frozen.is_some() || node.is_some_and(|it| it.frozen.is_some());
+    if is_frozen || site.is_some_and(|it| sites.is_frozen(it)) {
+        Some("is frozen")
+    } else if object.label("protect") == Some("true") {
+        Some("is protected")
+    } else {
+        let is_via = node.is_some_and(|it| object.cfg.text("/via") == Some(it.key.name.as_str()));
+        is_via.then_some("is the node through which its provider is reached")
+    }
+}
+
+/// The node that a machine has become.
+pub(super) fn node_of<'a>(world: &World<'a>, machine: &Object) -> Option<&'a Arc<Object>> {
+    parts(world, machine).find(|it| it.key.is_node())
+}
+
 fn lacks_parts(world: &World<'_>, object: &Object) -> bool {
     !object.deleting
         && parts_of(object)
@@ -236,8 +259,6 @@ impl Member {
         let unwell_since = before
             .filter(|it| !has_recovered(it) && it.object.generation == object.generation)
             .and_then(|it| it.unwell_since);
-        let is_frozen =
-            object.frozen.is_some() || site.as_ref().is_some_and(|site| sites.is_frozen(site));
         let is_retained = !object.deleting
             && group.object.cfg.texts(RETAINED).any(|name| name == object.key.name.as_str());
         Self {
@@ -258,9 +279,7 @@ impl Member {
             is_leaving: object.deleting,
             is_outdated: template != group.object.cfg.text(DIGEST),
             replaces: object.label(REPLACES_LABEL).and_then(|uid| uid.parse().ok()),
-            spared: is_frozen
-                .then_some("is frozen")
-                .or((object.label("protect") == Some("true")).then_some("is protected")),
+            spared: spared((world, sites), object, site.as_ref()),
             stranded: stranded(world, object, site.as_ref()),
             has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims),
             is_refused: health.is_unwell() && is_refused(world, object),

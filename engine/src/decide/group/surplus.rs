@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Health, Member, Round};
+use super::{Health, Member, Round, health::node_of};
 use crate::model::{
+    batch,
     object::OnDelete,
     time::Millis,
     workload::{ADOPTS, Action, Cause, MACHINE, kinds::listing_lag_ms, site_of},
 };
 
 impl Round<'_> {
-    /// Retires the unwell first, then those of an old template, then those that it has raised
-    /// itself, then those of the fullest domains, then the youngest.
+    /// Deletes replicas without batch jobs first. Among those: the unhealthy, then the outdated,
+    /// then those that it has created itself, then those of the fullest domains, then the newest.
     pub(super) fn shrink(&mut self, count: usize) {
         let is_adopted = |it: &Member| it.object.on_delete == OnDelete::Orphan;
         let mut members = self.those(|_| true);
@@ -20,9 +21,14 @@ impl Round<'_> {
         {
             return;
         }
+        let world = self.scope.world;
+        let is_busy = |it: &Member| {
+            node_of(world, &it.object).is_some_and(|node| batch::has_jobs(world.dsc(node.uid)))
+        };
         let class = |it: &Member| {
             (
                 it.spared.is_none(),
+                !is_busy(it),
                 it.health != Health::Well,
                 it.is_outdated || it.eviction.is_some(),
                 !is_adopted(it),

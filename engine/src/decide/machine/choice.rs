@@ -123,7 +123,10 @@ impl Machine {
             return wait(Waiting::Service { step, why }, until);
         }
         if let Some(hold) = Self::jobs_hold(instance, subject) {
-            return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
+            // The reports of its node do not wake a machine.
+            let is_node = subject.object.key.is_node();
+            let until = if is_node { Millis::NEVER } else { scope.now.after_ms(SERVICE_RETRY_MS) };
+            return wait(Waiting::Policy { step, hold: Box::new(hold) }, until);
         }
         let (module, now) = (&mutation.id.module, scope.now);
         let ask = || {

@@ -1,4 +1,5 @@
-//! Holds back disruptive steps on a node that may be running batch jobs.
+//! Holds back disruptive steps on a node that may be running batch jobs, and the destruction of its
+//! machine.
 
 use super::Machine;
 use crate::{
@@ -7,21 +8,24 @@ use crate::{
         link::up_link,
         mutation::Instance,
         path::Path,
+        workload::{CHECK, MACHINE, PASS},
     },
     plan::{planner::drain, view::Subject},
-    store::policy::Hold,
+    store::{
+        policy::{Hold, On},
+        workload::parts_of,
+    },
 };
 
 impl Machine {
     /// Why a step must wait for the node's scheduler, if it must.
     pub(super) fn jobs_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
         if !is_guarded(instance, subject) {
-            return None;
+            return destruction_hold(instance, subject);
         }
         let risk = Risk::of(subject.dsc)?;
         let is_the_remedy = risk == Risk::NotDrained && drain::is(instance, "Drain");
-        (!is_the_remedy)
-            .then(|| Hold::new("", crate::store::policy::On::Jobs, risk.describe(subject.dsc)))
+        (!is_the_remedy).then(|| Hold::new("", On::Jobs, risk.describe(subject.dsc)))
     }
 
     /// The path that a connected node must have reported freshly before a step.
@@ -29,6 +33,26 @@ impl Machine {
         (is_guarded(instance, subject) && up_link(subject.dsc).is_some())
             .then(|| Path::constant(batch::BUSY))
     }
+}
+
+/// Why the destruction of a machine must wait for the node that it has become, if it must.
+fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
+    let (machine, id) = (subject.object, &instance.mutation.id);
+    if (machine.key.kind.as_str(), id.module.as_str(), id.name.as_str())
+        != (MACHINE, "machines", "Destroy")
+    {
+        return None;
+    }
+    let (node, dsc) = subject.related.node(&parts_of(machine)?.first()?.0.name)?;
+    let is_stopped = subject.dsc.value(CHECK).is_some_and(|it| it.as_str() != Some(PASS));
+    let why = match Risk::of(&dsc) {
+        _ if node.frozen.is_some() => "it is frozen".to_owned(),
+        _ if !has_scheduler(Subject { object: &node, ..subject }) => return None,
+        // Its provider agrees that it does not run.
+        Some(Risk::Disconnected) if is_stopped => return None,
+        risk => risk?.describe(&dsc),
+    };
+    Some(Hold::new("", On::Jobs, format!("node {}: {why}", node.key.name)))
 }
 
 /// Whether the built-in scheduler module manages an object.

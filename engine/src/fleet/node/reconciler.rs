@@ -22,6 +22,7 @@ use crate::{
     model::{
         attempt::{Attempted, Dispatch},
         command::{Command, Intent, Outcome},
+        dsc::Dsc,
         event::Happening,
         id::{AttemptId, Name, Term, Uid},
         members::Member,
@@ -470,5 +471,9 @@ struct Known<'a> {
 impl Related for Known<'_> {
     fn value(&self, object: &Object, on: &On, path: &Path) -> Option<Value> {
         self.fleet.related_value(object, on, path, self.now)
+    }
+
+    fn node(&self, name: &Name) -> Option<(Arc<Object>, Arc<Dsc>)> {
+        self.fleet.node(name).map(|node| (node.clone(), self.fleet.dsc(node.uid)))
     }
 }

@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# A cloud of files whose machines join as nodes of a batch scheduler: jobs.sh SYNC_ADDRESS
+# shellcheck source-path=SCRIPTDIR
+source "$(dirname "$0")/../site/checks.sh"
+agents=()
+trap 'tail -n 3 w-*.log; kill "${agents[@]}"' EXIT
+
+sed 's/tag, zone, params/&, userData/' "$(dirname "$0")/../../../examples/provider.sh" >provider.sh
+machines() { [[ $(find cloud -name '*.json' | wc -l) = "$1" ]]; }
+why() { kraken why -k machine "default/${1%-*}"; }
+stays() { soon says "$2" why "$1" && [[ -e $(<"$1.machine") ]]; }
+
+kraken apply -f - <<END
+{kind: provider, name: p, cfg: {module: command, command: [bash, $PWD/provider.sh, $PWD/cloud], listMs: 0, settleMs: 500}}
+---
+{kind: group, name: w, cfg: {size: 3, template: {kind: machine, labels: {role: w}, cfg: {provider: p, join: {parents: ['$1']}}}}}
+END
+profile w role=w "scheduler: {driver: command, command: [bash, '$(dirname "$0")/../slurm/scheduler.sh', queue, '$PWD']}"
+soon machines 3
+nodes=()
+for file in cloud/*.json; do
+  # As cloud-init would: the user data has the node's name, its token and its parents.
+  eval "$(jq -r .userData "$file" | grep -m1 '^set -- ')"
+  nodes+=("$1")
+  (umask 077 && echo "$2" >"$1.token")
+  echo "$file" >"$1.machine" && echo active >"$1.state" && echo busy >"$1.jobs"
+  [[ ${#nodes[@]} != 2 ]] || echo idle >"$1.jobs"
+  printf 'agent = {parents = %s, token_file = "%s"}\n' "$3" "$PWD/$1.token" >"$1.toml"
+  kraken agent --name "$1" --data "$1" --config "$1.toml" &>"$1.log" &
+  agents+=($!)
+done
+for node in "${nodes[@]}"; do soon says 'contact: OK' kraken get nodes "$node" -o yaml; done
+soon says '3 of 3 healthy' kraken get group
+
+# The idle one goes first, after its drain.
+kraken set group/default/w size=2
+soon machines 2
+says drained cat "${nodes[1]}.state"
+soon not kraken get nodes "${nodes[1]}"
+
+# A busy one is drained and waits. A frozen one is left alone.
+kraken freeze "${nodes[0]}"
+kraken set group/default/w size=0
+stays "${nodes[2]}" 'jobs are still running'
+soon says 'is frozen' kraken why -k group default/w
+echo idle >"${nodes[2]}.jobs"
+soon machines 1
+
+# Deleting the group ends no job either, unless the scheduler is taken away.
+kraken delete -k group default/w
+stays "${nodes[0]}" 'it is frozen'
+kraken thaw "${nodes[0]}"
+stays "${nodes[0]}" 'jobs are still running'
+kraken set "${nodes[0]}" scheduler/driver=none
+soon machines 0
+kraken wait -k group default/w --for deleted
