@@ -2,6 +2,7 @@
 
 mod data;
 mod manifests;
+mod readiness;
 
 use std::time::{Duration, Instant};
 
@@ -246,7 +247,12 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
     drift(shell).await?;
     manifests(shell).await?;
     moves(shell).await?;
-    tokio::try_join!(Box::pin(data::check(shell)), Box::pin(manifests::check(shell)))?;
+    tokio::try_join!(
+        Box::pin(data::check(shell)),
+        Box::pin(manifests::check(shell)),
+        Box::pin(readiness::check(shell))
+    )?;
+    readiness::a_cluster_needs_a_ready_node(shell).await?;
     data::a_namespace_stays_if_its_contents_cannot_be_listed(shell).await?;
     outages(shell, &mut kube).await?;
     shell.run(&format!("kraken delete -k application default/shop; {WAIT} --for deleted")).await?;

@@ -2,7 +2,7 @@
 
 use kraken_engine::model::{
     value::{Finite, LIST_ITEMS_MAX, Value},
-    workload::resource::text,
+    workload::resource::{items, text},
 };
 
 use super::api::{Api, Error, JSON, METADATA_LIST, unless};
@@ -20,14 +20,20 @@ fn quantity(text: &str) -> Option<f64> {
 
 pub(super) async fn of(api: &Api) -> Result<[(&'static str, Option<Value>); 3], Error> {
     let (mut sums, mut names) = ([0.0; 2], Vec::new());
+    let (mut all, mut ready) = (0, 0);
     let nodes = api.each("/api/v1/nodes", JSON, |node| {
-        for (sum, key) in
-            sums.iter_mut().zip(["cpu", "memory"]).filter(|_| node["spec"]["unschedulable"] != true)
-        {
+        let mut conditions = items(&node["status"]["conditions"]);
+        let is_ready = !conditions.any(|it| it["type"] == "Ready" && it["status"] != "True");
+        (all, ready) = (all + 1, ready + usize::from(is_ready));
+        let is_usable = is_ready && node["spec"]["unschedulable"] != true;
+        for (sum, key) in sums.iter_mut().zip(["cpu", "memory"]).filter(|_| is_usable) {
             *sum += quantity(text(&node["status"]["allocatable"][key])).unwrap_or_default();
         }
     });
     let nodes = unless(&[403], nodes.await)?;
+    if all > 0 && ready == 0 {
+        return Err(format!("0 of its {all} nodes are ready").into());
+    }
     let kinds =
         api.each("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", METADATA_LIST, |it| {
             names.push(Value::from(text(&it["metadata"]["name"])));

@@ -1,12 +1,16 @@
 //! Objects of Kubernetes as data: their order, when one is ready, and what has drifted.
 
-use kraken_engine::model::workload::resource::{self, DELETION_POLICY, text};
+use kraken_engine::model::workload::resource::{self, DELETION_POLICY, items, text};
 use serde_json::Value as Json;
+
+use crate::runtime::command::after_colon;
 
 /// The label that has the uid of the placement.
 pub(super) const LABEL: &str = "kraken/placement";
 /// The annotation that exempts an object from the dry run, with the value `skip`.
 pub(super) const DRY_RUN: &str = "kraken/dry-run";
+/// In place of the address of a load balancer that has none.
+const PENDING: &str = "<pending>";
 /// Kinds in the order in which they are applied; all others follow.
 const ORDER: [&str; 22] = [
     "Namespace",
@@ -87,7 +91,7 @@ pub(super) fn address(service: &Json, api_host: Option<String>) -> Option<String
     {
         (Some(ip), _) if ip.contains(':') => Some(format!("[{ip}]:{}", port["port"])),
         (Some(host), _) => Some(format!("{host}:{}", port["port"])),
-        (None, "LoadBalancer") => Some("<pending>".to_owned()),
+        (None, "LoadBalancer") => Some(PENDING.to_owned()),
         (None, _) => Some(format!("{}:{}", api_host?, port["nodePort"].as_u64()?)),
     }
 }
@@ -171,6 +175,25 @@ pub(super) fn other_writer<'a>(live: &'a Json, applied: &Json) -> &'a str {
         .map_or("somebody", |it| text(&it["manager"]))
 }
 
+/// Why an object is not ready by the standard conditions. One without any is ready.
+fn unmet_condition(object: &Json) -> Option<String> {
+    let (status, generation) = (&object["status"], object["metadata"]["generation"].as_u64());
+    let is_stale =
+        |it: &Json| it["observedGeneration"].as_u64().is_some_and(|it| Some(it) < generation);
+    let find = |sort: &str| items(&status["conditions"]).find(|it| it["type"] == sort);
+    let ready = find("Ready").or_else(|| find("Available"));
+    if is_stale(status) || ready.is_some_and(is_stale) {
+        return Some("its controller has not seen the latest change".to_owned());
+    }
+    let mut bad = ["Stalled", "Reconciling"].into_iter().filter_map(find);
+    let unmet = ready
+        .filter(|it| it["status"] != "True")
+        .or_else(|| bad.find(|it| it["status"] == "True"))?;
+    let why = unmet["message"].as_str().or(unmet["reason"].as_str()).unwrap_or_default();
+    let (sort, value) = (text(&unmet["type"]), text(&unmet["status"]));
+    Some(format!("{sort} is {value:.16}{:.256}", after_colon(why)))
+}
+
 /// Why an object is not ready.
 pub(super) fn unready(object: &Json) -> Option<String> {
     let (spec, status) = (&object["spec"], &object["status"]);
@@ -209,7 +232,11 @@ pub(super) fn unready(object: &Json) -> Option<String> {
         ("batch/v1", "Job") => lacks("Complete"),
         ("v1", "Pod") if status["phase"] != "Succeeded" => lacks("Ready"),
         (_, "CustomResourceDefinition") => lacks("Established"),
-        _ => None,
+        ("v1", "Service") => address(object, None)
+            .filter(|it| it == PENDING)
+            .map(|_| "its load balancer has no address yet".to_owned()),
+        ("v1", _) => None,
+        _ => unmet_condition(object),
     }?;
     let failure = conditions().find(|it| {
         matches!(
@@ -268,6 +295,17 @@ mod tests {
             ("Pod", "phase: Running", false),
             ("Pod", "phase: Succeeded", true),
             ("Service", "", true),
+            ("Database", "", true),
+            ("Database", "conditions: [{type: Ready, status: 'False'}]", false),
+            ("Database", "conditions: [{type: Available, status: Unknown}]", false),
+            ("Database", "conditions: [{type: Stalled, status: 'True'}]", false),
+            ("Database", "conditions: [{type: Ready, status: 'True'}, {type: Available}]", true),
+            (
+                "Database",
+                "conditions: [{type: Ready, status: 'True', observedGeneration: 1}]",
+                false,
+            ),
+            ("Database", "observedGeneration: 1", false),
         ] {
             let version = match kind {
                 "Job" => "batch/v1",

@@ -1,0 +1,43 @@
+//! An application is READY only if its objects work, and stays where its work and its data are.
+
+use anyhow::Result;
+use kraken_testkit::shell::Shell;
+
+use super::{App, core, custom, definition};
+
+pub(super) async fn check(shell: &Shell) -> Result<()> {
+    tokio::try_join!(conditions_and_load_balancers_count(shell),).map(drop)
+}
+
+async fn set_status(shell: &Shell, object: &str, status: &str) -> Result<()> {
+    let patch = format!("--subresource status --type merge -p '{{\"status\": {status}}}'");
+    shell.run(&format!("./east patch {object} {patch}")).await.map(drop)
+}
+
+async fn conditions_and_load_balancers_count(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "honest").await?;
+    let status = "status: {type: object, x-kubernetes-preserve-unknown-fields: true}";
+    let all: [&str; 3] = [
+        &core("Service", "front", "spec: {type: LoadBalancer, ports: [{port: 80}]}"),
+        &definition("Queue", status),
+        &custom("Queue", "mail", ""),
+    ];
+    app.apply_until(&all, "", "Service front: its load balancer has no address yet").await?;
+    let failed = r#"{"status": {"conditions": [{"type": "Ready", "status": "False"}]}}"#;
+    let patch = "./east-http apis/example.com/v1/namespaces/default/queues/mail -X PATCH -d";
+    shell.run(&format!("{patch} '{failed}'")).await?;
+    set_status(shell, "svc front", r#"{"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}"#)
+        .await?;
+    app.reports("Queue mail: Ready is False").await?;
+    shell.run(&format!("{patch} '{}'", failed.replace("False", "True"))).await?;
+    app.reports("READY on default/east").await?;
+    app.delete().await
+}
+
+/// This makes a whole cluster unusable, so it runs alone.
+pub(super) async fn a_cluster_needs_a_ready_node(shell: &Shell) -> Result<()> {
+    let node = core("Node", "broken", "status: {conditions: [{type: Ready, status: 'False'}]}");
+    shell.run(&format!("./west create --validate=false -f - <<END\n---\n{node}\nEND")).await?;
+    shell.soon("kraken get cluster", "0 of its 1 nodes are ready").await?;
+    shell.run("./west delete node broken; kraken wait -k cluster default/west").await.map(drop)
+}
