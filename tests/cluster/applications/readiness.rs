@@ -6,7 +6,11 @@ use kraken_testkit::shell::Shell;
 use super::{App, core, custom, definition};
 
 pub(super) async fn check(shell: &Shell) -> Result<()> {
-    tokio::try_join!(conditions_and_load_balancers_count(shell),).map(drop)
+    tokio::try_join!(
+        conditions_and_load_balancers_count(shell),
+        a_running_job_is_left_to_finish(shell)
+    )
+    .map(drop)
 }
 
 async fn set_status(shell: &Shell, object: &str, status: &str) -> Result<()> {
@@ -40,4 +44,20 @@ pub(super) async fn a_cluster_needs_a_ready_node(shell: &Shell) -> Result<()> {
     shell.run(&format!("./west create --validate=false -f - <<END\n---\n{node}\nEND")).await?;
     shell.soon("kraken get cluster", "0 of its 1 nodes are ready").await?;
     shell.run("./west delete node broken; kraken wait -k cluster default/west").await.map(drop)
+}
+
+async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "train").await?;
+    let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: train}, spec: {template: \
+               {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}";
+    app.apply_until(&[job], "", "Job train: not Complete").await?;
+    set_status(shell, "job train", r#"{"active": 1, "ready": 1}"#).await?;
+    app.reports("Job train: the Job is running").await?;
+    shell.run("kraken set metric/default/train values/west=1").await?;
+    app.apply_until(&[job], "graceMs: 0, rescheduleMs: 0", "the Job is running").await?;
+    shell.run("kraken set application/default/train 'constraints/metrics=[train > 0.9]'").await?;
+    app.reports("it moves when its Job has ended").await?;
+    shell.fails("./west get job train", "not found").await?;
+    shell.says("./east get job train -o yaml", "ready: 1").await?;
+    app.delete().await
 }

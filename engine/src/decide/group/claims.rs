@@ -1,4 +1,5 @@
-//! Detects volume claims in a Kubernetes manifest. A move would leave their data behind.
+//! Detects volume claims and Jobs in a Kubernetes manifest. A move would leave their data and their
+//! results behind.
 
 use serde_json::Value as Json;
 
@@ -10,6 +11,12 @@ pub fn has_claims(cfg: &State) -> bool {
         .filter(|text| text.contains("olumeClaim"))
         .filter_map(|text| serde_json::from_str(text).ok())
         .any(|object| object_has_claims(&object))
+}
+
+/// Whether it has a Job.
+pub(super) fn has_job(cfg: &State) -> bool {
+    let texts = cfg.texts("/manifest").filter(|text| text.contains("\"Job\""));
+    texts.filter_map(|it| serde_json::from_str::<Json>(it).ok()).any(|it| it["kind"] == "Job")
 }
 
 fn object_has_claims(object: &Json) -> bool {

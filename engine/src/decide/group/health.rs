@@ -13,7 +13,7 @@ use crate::{
         value::Value,
         workload::{
             APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
-            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL, site_of,
+            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL, resource::JOB_RUNS, site_of,
         },
     },
     store::{
@@ -140,6 +140,9 @@ impl Health {
             _ => false,
         };
         match phase {
+            PhaseName::Converged if runs_job(world, object) => {
+                Self::Pending(text(CHECK).unwrap_or_default().to_owned())
+            }
             PhaseName::Converged if is_checked() && text(CHECK) != Some(PASS) => {
                 Self::Unready(text(CHECK).unwrap_or("it has not been checked yet").to_owned())
             }
@@ -209,6 +212,12 @@ fn lacks_parts(world: &World<'_>, object: &Object) -> bool {
             .is_some_and(|all| all.iter().any(|(key, ..)| world.store.find(key).is_none()))
 }
 
+/// Whether a placement was last seen with a Kubernetes Job at work.
+pub(super) fn runs_job(world: &World<'_>, object: &Object) -> bool {
+    let check = world.dsc(object.uid).value(CHECK).and_then(Value::as_str);
+    check.is_some_and(|it| it.ends_with(JOB_RUNS)) && object.key.kind.as_str() == PLACEMENT
+}
+
 fn is_refused(world: &World<'_>, object: &Object) -> bool {
     world.store.workload_kind(&object.key) == Some(PLACEMENT)
         && Status::of(world.dsc(object.uid)).is_some_and(|status| {
@@ -265,7 +274,7 @@ impl Member {
             since: alike.map_or(now, |it| it.since),
             unwell_since: unwell_since
                 .or(health.is_unwell().then_some(now))
-                .filter(|_| health != Health::Lost),
+                .filter(|_| health != Health::Lost && !runs_job(world, object)),
             is_new: before.map_or(is_new && object.on_delete == OnDelete::Cascade, |it| {
                 it.is_new
                     && !it.is_steady(spec, now)

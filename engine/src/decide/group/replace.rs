@@ -1,6 +1,12 @@
 //! Members that cannot stay as they are: unwell, lost, of an old template, or in the wrong place.
 
-use super::{Group, Health, Member, Round, claims::has_claims, placing::PINNED, report::span};
+use super::{
+    Group, Health, Member, Round,
+    claims::{has_claims, has_job},
+    health::runs_job,
+    placing::PINNED,
+    report::span,
+};
 use crate::{
     decide::scheduler::{Load, Places},
     model::{
@@ -161,6 +167,12 @@ impl<'a> Round<'a> {
             self.wait(PINNED.to_owned());
             return;
         }
+        let world = self.scope.world;
+        members.retain(|(it, _)| {
+            it.health == Health::Lost
+                || !runs_job(world, &it.object)
+                || self.wait("it moves when its Job has ended".to_owned())
+        });
         if spec.order == Order::NewFirst {
             members.truncate(self.surge_room);
         }
@@ -332,7 +344,9 @@ impl<'a> Round<'a> {
         let here = member
             .site
             .as_ref()
-            .filter(|_| member.health == Health::Well && self.all.len() == 1)?;
+            .filter(|_| member.health == Health::Well && self.all.len() == 1)
+            // It would run again elsewhere.
+            .filter(|_| !has_job(&member.object.cfg))?;
         // A place that has failed is tried again until the back-off, unless another was found.
         let frees = [self.is_free(true), self.is_free(self.tries.count == 0)];
         let Some(better) =

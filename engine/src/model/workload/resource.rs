@@ -118,6 +118,11 @@ pub fn keep_reason(object: &Json, is_adopted: bool) -> Option<String> {
     })
 }
 
+/// Ends the check of a placement while one of its Jobs is at work.
+pub const JOB_RUNS: &str = "the Job is running";
+/// In a [removal line](removal_line), before the name of a claim that the object owns.
+pub const OWNS_CLAIM: &str = "it owns PersistentVolumeClaim";
+
 /// What removing an object does: `deletes TITLE` or `keeps TITLE`, and perhaps `: DETAIL`.
 pub fn removal_line(title: &str, object: &Json, is_adopted: bool) -> String {
     if let Some(reason) = keep_reason(object, is_adopted) {

@@ -13,7 +13,9 @@ use kraken_engine::model::{
     value::Value,
     workload::{
         ADDRESSES, CHECK, DIGEST, PASS, PRESENCE,
-        resource::{ON_REMOVAL, UNOBSERVED_JOBS, difference, removal_line, text, title},
+        resource::{
+            JOB_RUNS, ON_REMOVAL, UNOBSERVED_JOBS, difference, items, removal_line, text, title,
+        },
     },
 };
 use serde_json::Value as Json;
@@ -123,7 +125,8 @@ impl Inspections {
         if !deployment.is_repair(&inventory) {
             return Ok(seen("PRESENT", Some(&inventory.digest), None));
         }
-        let (mut drift, mut unready, jobs) = (None, None, inventory.jobs.clone());
+        let ([mut drift, mut unready, mut job], jobs) =
+            ([const { None::<String> }; 3], inventory.jobs.clone());
         let [mut on_removal, mut unobserved, mut addresses] = [const { Vec::new() }; 3];
         for object in &objects {
             let found = match api.path_of(object).await? {
@@ -135,13 +138,16 @@ impl Inspections {
             };
             let named = |why| format!("{}: {why}", called(object));
             drift = drift.or(found.drift.map(named));
-            unready = unready.or(found.unready.map(named));
+            let first =
+                if found.unready.as_deref() == Some(JOB_RUNS) { &mut job } else { &mut unready };
+            *first = first.take().or(found.unready.map(named));
             on_removal.extend(found.on_removal);
             addresses.extend(
                 found.address.map(|it| format!("{} {it}", text(&object["metadata"]["name"]))),
             );
             unobserved.extend(found.is_unobserved_job.then(|| title(object)));
         }
+        let unready = unready.into_iter().chain(job).reduce(|one, job| format!("{one}; {job}"));
         if inventory.jobs != jobs && inventory.save(api).await.is_err() {
             // The next poll tries again.
             self.unsettle();
@@ -256,27 +262,27 @@ async fn has_any(deployment: &Deployment<'_>, objects: &[Json]) -> Result<bool, 
     Ok(false)
 }
 
-/// With what one of its pods says.
+/// Why an object is not ready, with what one of its pods says.
 async fn why_unready(api: &Api, live: &Json) -> Option<String> {
     let why = object::unready(live)?;
-    let Some(labels) = live["spec"]["selector"]["matchLabels"].as_object() else {
-        return Some(why);
-    };
+    let pods = pods_of(api, live).await.unwrap_or_default();
+    if job::is_running(live, items(&pods["items"])) {
+        return Some(JOB_RUNS.to_owned());
+    }
+    let cause = items(&pods["items"]).find_map(object::waiting);
+    Some(cause.into_iter().fold(why, |why, cause| format!("{why}: {cause:.64}")))
+}
+
+/// The first pods of a workload that have not ended.
+async fn pods_of(api: &Api, live: &Json) -> Option<Json> {
+    let labels = live["spec"]["selector"]["matchLabels"].as_object()?;
     let selector: Vec<String> =
         labels.iter().map(|(label, value)| format!("{label}={}", text(value))).collect();
     let path = format!(
-        "/api/v1/namespaces/{}/pods?limit=20&labelSelector={}",
+        "/api/v1/namespaces/{}/pods?limit=20&labelSelector={}&fieldSelector={}",
         escaped(text(&live["metadata"]["namespace"])),
-        escaped(&selector.join(","))
+        escaped(&selector.join(",")),
+        escaped("status.phase!=Succeeded,status.phase!=Failed")
     );
-    let pods = api.get(&path).await.ok().flatten().unwrap_or_default();
-    Some(
-        pods["items"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find_map(object::waiting)
-            .into_iter()
-            .fold(why, |why, cause| format!("{why}: {cause:.64}")),
-    )
+    api.get(&path).await.ok()?
 }

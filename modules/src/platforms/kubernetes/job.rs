@@ -1,4 +1,4 @@
-//! Jobs with `ttlSecondsAfterFinished`. Kubernetes removes them, so their results are recorded.
+//! Jobs. Kubernetes removes those with `ttlSecondsAfterFinished`, so their results are recorded.
 
 use kraken_engine::model::workload::resource::{items, text};
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,16 @@ pub(super) enum Outcome {
 /// Such a Job would run again and again if its absence were repaired.
 pub(super) fn has_ttl(object: &Json) -> bool {
     !object["spec"]["ttlSecondsAfterFinished"].is_null()
+}
+
+/// Whether an object is a Job with a pod at work, if only in an init container.
+pub(super) fn is_running<'a>(live: &Json, pods: impl Iterator<Item = &'a Json>) -> bool {
+    let lists = ["initContainerStatuses", "containerStatuses"];
+    let mut containers = pods.flat_map(|pod| lists.map(|it| items(&pod["status"][it]))).flatten();
+    (text(&live["apiVersion"]), text(&live["kind"])) == ("batch/v1", "Job")
+        && Outcome::of(live).is_none()
+        && (live["status"]["ready"].as_u64() > Some(0)
+            || containers.any(|it| it["state"]["running"].is_object()))
 }
 
 impl Outcome {
