@@ -92,6 +92,10 @@ async fn containers_and_owners_stay_with_their_contents(shell: &Shell) -> Result
         "$(./east-http apis/example.com/v1/namespaces/default/databases/main | jq .metadata.uid)";
     let owner = format!("{{apiVersion: example.com/v1, kind: Database, name: main, uid: {uid}}}");
     create(shell, &claim(&format!("owned, ownerReferences: [{owner}]"))).await?;
+    let plan = "kraken delete -k application default/holder --plan";
+    shell.soon(plan, "keeps Database.example.com main: it owns PersistentVolumeClaim").await?;
+    shell.run("kraken set metric/default/holder values/west=1").await?;
+    app.apply_until(&all, "rescheduleMs: 0", "it does not move because it has volume").await?;
     let kept = "ns/team pvc/owned crd/databases.example.com";
     let before = identities(shell, kept).await?;
     app.delete().await?;

@@ -13,7 +13,9 @@ use crate::{
         value::Value,
         workload::{
             APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
-            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL, resource::JOB_RUNS, site_of,
+            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL,
+            resource::{JOB_RUNS, ON_REMOVAL, OWNS_CLAIM},
+            site_of,
         },
     },
     store::{
@@ -61,7 +63,7 @@ pub(in crate::decide) struct Member {
     pub(super) is_leaving: bool,
     pub(super) is_outdated: bool,
     pub(super) lacks_parts: bool,
-    /// Its manifest has volume claims.
+    /// Its manifest has volume claims, or its objects were seen to own some.
     pub(super) has_claims: bool,
     /// Its cluster has refused its manifest as invalid.
     pub(super) is_refused: bool,
@@ -290,7 +292,8 @@ impl Member {
             replaces: object.label(REPLACES_LABEL).and_then(|uid| uid.parse().ok()),
             spared: spared((world, sites), object, site.as_ref()),
             stranded: stranded(world, object, site.as_ref()),
-            has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims),
+            has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims)
+                || world.dsc(object.uid).texts(ON_REMOVAL).any(|it| it.contains(OWNS_CLAIM)),
             is_refused: health.is_unwell() && is_refused(world, object),
             eviction: None,
             lacks_parts,

@@ -14,7 +14,8 @@ use kraken_engine::model::{
     workload::{
         ADDRESSES, CHECK, DIGEST, PASS, PRESENCE,
         resource::{
-            JOB_RUNS, ON_REMOVAL, UNOBSERVED_JOBS, difference, items, removal_line, text, title,
+            JOB_RUNS, ON_REMOVAL, UNOBSERVED_JOBS, custom_group, difference, items, removal_line,
+            requests_deletion, text, title,
         },
     },
 };
@@ -22,7 +23,8 @@ use serde_json::Value as Json;
 use tokio::time::Instant;
 
 use super::{
-    api::{Api, Error},
+    api::{Api, Error, unless},
+    contents::Dependent,
     deploy::Deployment,
     inventory::{Inventory, key},
     job::{self, Outcome, Run},
@@ -34,6 +36,9 @@ use crate::runtime::{tracker::list, web::escaped};
 /// How long the watch may take to deliver the result of a Job that is already gone.
 const RESULT_WITHIN: Duration = Duration::from_secs(3);
 
+/// How often the claims of custom resources are listed. They are not watched.
+const CLAIMS_EVERY: Duration = Duration::from_secs(10);
+
 type Seen = Vec<(&'static str, Option<Value>)>;
 
 /// What was read of a placement's objects, for one manifest and one kubeconfig.
@@ -42,6 +47,18 @@ pub(super) struct Inspections {
     of: (Option<Value>, Weak<Api>),
     by_path: BTreeMap<String, Inspection>,
     last: Option<Seen>,
+    /// When the claims of its custom resources are listed again.
+    claims_due: Option<Instant>,
+}
+
+/// A custom resource, whose operator may create volume claims for it.
+#[derive(Clone)]
+struct Owner {
+    uid: String,
+    namespace: String,
+    title: String,
+    /// Whether they keep it from being deleted.
+    keeps_claims: bool,
 }
 
 struct Inspection {
@@ -61,6 +78,7 @@ struct Finding {
     on_removal: Option<String>,
     address: Option<String>,
     is_unobserved_job: bool,
+    owner: Option<Owner>,
 }
 
 impl Finding {
@@ -98,9 +116,34 @@ impl Inspections {
         self.at(deployment, path);
     }
 
-    /// Asks the server nothing while all is ready and no watch has news.
+    /// Adds to the removal lines of custom resources a volume claim that they own.
+    async fn note_claims(&mut self, api: &Api, lines: &mut [String]) -> Result<(), Error> {
+        let mut claims = BTreeMap::new();
+        for Finding { on_removal, owner, .. } in self.by_path.values().map(|it| &it.finding) {
+            let Some(Owner { uid, namespace, title: name, keeps_claims }) = owner else { continue };
+            if !claims.contains_key(namespace) {
+                let all = unless(&[403], Dependent::claims(api, namespace).await)?;
+                claims.insert(namespace, all.unwrap_or_default());
+            }
+            let claim = claims[namespace].iter().find(|it| it.owners.contains(uid));
+            let line = lines.iter_mut().find(|it| Some(&**it) == on_removal.as_ref());
+            if let Some((claim, line)) = claim.zip(line) {
+                let owns = format!("it owns {}", title(&claim.object));
+                *line = if *keeps_claims && line.starts_with("deletes") {
+                    format!("keeps {name}: {owns}")
+                } else {
+                    format!("{line}; {owns}")
+                };
+            }
+        }
+        self.claims_due = (!claims.is_empty()).then(|| Instant::now() + CLAIMS_EVERY);
+        Ok(())
+    }
+
+    /// Asks the server nothing while all is ready and no watch has news, except for new claims.
     pub(super) async fn look(&mut self, deployment: &Deployment<'_>) -> Result<Seen, Error> {
-        let seen = match self.last.take() {
+        let are_claims_known = self.claims_due.is_none_or(|it| Instant::now() < it);
+        let seen = match self.last.take().filter(|_| are_claims_known) {
             Some(last) if self.by_path.values().all(Inspection::is_current) => last,
             _ => self.read(deployment).await?,
         };
@@ -152,6 +195,7 @@ impl Inspections {
             // The next poll tries again.
             self.unsettle();
         }
+        self.note_claims(api, &mut on_removal).await?;
         let mut seen = seen(
             if drift.is_some() { "DRIFTED" } else { "PRESENT" },
             Some(&inventory.digest),
@@ -228,6 +272,12 @@ impl Inspection {
             on_removal: Some(removal_line(&title(object), &live, is_adopted)),
             is_unobserved_job: false,
             address: object::address(&live, api.host()),
+            owner: custom_group(&live).map(|_| Owner {
+                uid: text(&live["metadata"]["uid"]).to_owned(),
+                namespace: text(&live["metadata"]["namespace"]).to_owned(),
+                title: title(object),
+                keeps_claims: !requests_deletion(&live),
+            }),
         };
         (self.read_at, self.missing_since) = (read_at, None);
         Ok(self.finding.clone())
