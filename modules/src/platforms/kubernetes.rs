@@ -15,6 +15,7 @@ mod job;
 mod kept;
 mod normalize;
 pub(crate) mod object;
+mod ownership;
 mod remove;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,8 @@ use super::{App, core, custom, definition};
 pub(super) async fn check(shell: &Shell) -> Result<()> {
     tokio::try_join!(
         conditions_and_load_balancers_count(shell),
-        a_running_job_is_left_to_finish(shell)
+        a_running_job_is_left_to_finish(shell),
+        an_adopted_object_loses_the_fields_that_leave_its_manifest(shell)
     )
     .map(drop)
 }
@@ -59,5 +60,15 @@ async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
     app.reports("it moves when its Job has ended").await?;
     shell.fails("./west get job train", "not found").await?;
     shell.says("./east get job train -o yaml", "ready: 1").await?;
+    app.delete().await
+}
+
+async fn an_adopted_object_loses_the_fields_that_leave_its_manifest(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "heir").await?;
+    let keys = "--from-literal guest=yes --from-literal theirs=stays";
+    shell.run(&format!("./east create cm heir {keys}")).await?;
+    app.deploy(&[&core("ConfigMap", "heir", "data: {guest: 'yes'}")], "adopt: true").await?;
+    app.deploy(&[&core("ConfigMap", "heir", "data: {new: x}")], "adopt: true").await?;
+    shell.soon("./east get cm heir -o jsonpath={.data}", r#"{"new":"x","theirs":"stays"}"#).await?;
     app.delete().await
 }

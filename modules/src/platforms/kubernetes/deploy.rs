@@ -23,6 +23,7 @@ use super::{
     kept,
     normalize::{normalize, with_unowned_keys},
     object::{self, LABEL, called},
+    ownership,
     remove::Removal,
 };
 use crate::{platforms::kubernetes::hooks::Hook, runtime::tracker::report};
@@ -192,11 +193,15 @@ impl Deployment<'_> {
         path: &str,
         object: &Json,
     ) -> Result<Json, Error> {
-        let live = self.api.get(path).await?;
+        let mut live = self.api.get(path).await?;
         if !self.admit(inventory, path, object, live.as_ref())? {
             return Ok(Json::Null);
         }
         inventory.save(self.api).await?;
+        let adopted = live.as_ref().filter(|it| inventory.is_adopted(path, it));
+        if let Some(patch) = adopted.and_then(ownership::takeover) {
+            live = Some(self.api.merge(path, &patch).await?);
+        }
         let sent = object::leaving_unchanged(object, live.as_ref(), self.view.cfg.texts("/leave"));
         if let Some(secret) = live.and_then(|live| with_unowned_keys(&sent, &live)) {
             self.api.apply(path, &secret, false).await?;
