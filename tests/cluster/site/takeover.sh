@@ -840,6 +840,22 @@ second_lives() {
     not logs_in new 22 "$name"
   done
 
+  # A spared user loses Kraken's key: in its second life, after it was declared without keys, in a
+  # home that has moved, and outside the block.
+  have lives "users: {again: {authorizedKeys: [$(key new)]}}"
+  undo_to "$before"
+  have lives "users: {$(for name in again keyless moved sorted; do echo "$name: {authorizedKeys: [$(key new)]},"; done)}"
+  have lives 'users: {}'
+  have lives 'users: {keyless: {}}'
+  have lives 'users: {}'
+  for name in again keyless moved sorted; do cat n1/root/old.pub >>"n1/home/$name/.ssh/authorized_keys"; done
+  on n1 sh -ec 'usermod -m -d /home/elsewhere moved; cd /home/sorted/.ssh; sort -o authorized_keys authorized_keys'
+  undo_to "$before"
+  for name in again keyless moved sorted; do
+    logs_in old 22 "$name"
+    not logs_in new 22 "$name"
+  done
+
   # The same on a node that has not seen the user leave.
   have lives 'users: {away: {groups: [adm]}}'
   on n1 sh -ec 'systemctl stop kraken-agent; echo away:secret | chpasswd; usermod -aG users away'

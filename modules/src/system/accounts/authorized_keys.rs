@@ -109,19 +109,34 @@ struct Move {
 
 impl Move {
     /// Their original, which is `first` if they have been moved or copied from there. Also says
-    /// whether they have the block of another node, as a shared home directory may.
-    fn original(self, first: Option<&KeyFiles>) -> (KeyFiles, bool) {
-        let Self { mut found, is_copy } = self;
-        let Some(first) = first.filter(|_| has_block(found.files[0].bytes())) else {
-            return (found, false);
-        };
-        let [here, there] =
-            [&found, first].map(|it| Location::from_key(it.location(), &it.files[0].path));
-        let is_own = is_copy || here.has_mount_of(&there);
-        for (file, original) in found.files.iter_mut().zip(&first.files).filter(|_| is_own) {
-            file.content.clone_from(&original.content);
+    /// whether they have the block of another node, as a shared home directory may. A user that
+    /// Kraken has created has no `first`. `earlier` are the files that it has written before, and
+    /// `is_current` says that these were not noted before a write.
+    fn original(
+        &self,
+        first: Option<&KeyFiles>,
+        earlier: &[Self],
+        is_current: bool,
+    ) -> (KeyFiles, bool) {
+        let mut found = self.found.clone();
+        let location = |it: &KeyFiles| Location::from_key(it.location(), &it.files[0].path);
+        let is_near =
+            |it: &KeyFiles| self.is_copy || location(&self.found).has_mount_of(&location(it));
+        match first {
+            _ if !(has_block(found.files[0].bytes()) || is_current && first.is_none()) => {}
+            Some(first) if !is_near(first) => return (found, true),
+            Some(first) => {
+                for (file, original) in found.files.iter_mut().zip(&first.files) {
+                    file.content.clone_from(&original.content);
+                }
+            }
+            // All that others have written counts as added since.
+            None if earlier.iter().any(|it| is_near(&it.found)) => {
+                found.files.iter_mut().for_each(|it| it.content = None);
+            }
+            None => {}
         }
-        (found, !is_own)
+        (found, false)
     }
 }
 
@@ -219,22 +234,23 @@ impl Taken<'_> {
     }
 
     /// Takes back Kraken's changes since the files were saved, in each location. Returns warnings.
-    /// `by_hand` says what stays of the block, given the current and the original files.
+    /// `without_own` removes Kraken's keys from the current files, given the original ones.
     pub(super) async fn restore(
         &self,
         home: &Home,
         saved: &str,
-        by_hand: impl Fn(&KeyFiles, &KeyFiles) -> Vec<u8>,
+        without_own: impl Fn(&KeyFiles, &KeyFiles) -> Vec<Vec<u8>>,
     ) -> Result<Vec<String>> {
         let (first, earlier_moves): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
         let (taken, mut done) = (self.read()?, BTreeSet::new());
         let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
-        let (mut later, mut warnings) = (self.moves()?, Vec::new());
-        later.drain(..earlier_moves.min(later.len()));
+        let (mut moves, mut warnings) = (self.moves()?, Vec::new());
+        let noted = moves.len();
         if let Ok((current, _)) = home.read().await {
-            later.push(self.found(home, current).await);
+            moves.push(self.found(home, current).await);
         }
-        let later = later.into_iter().map(|it| it.original(first.as_ref()));
+        let later = (earlier_moves.min(noted)..moves.len())
+            .map(|it| moves[it].original(first.as_ref(), &moves[..it], it == noted));
         let all = first.clone().map(|it| (it, false)).into_iter().chain(later);
         for (mut original, is_shared) in all.filter(|it| done.insert(it.0.location().to_owned())) {
             let path = original.files[0].path.display();
@@ -249,14 +265,13 @@ impl Taken<'_> {
                 format!("{path} keeps Kraken's block, because another node may have written it")
             }));
             let now = home.read().await?.0;
-            let mut by_hand = by_hand(&now, &original);
-            for (file, now) in original.files.iter_mut().zip(&now.files) {
-                let by_hand = std::mem::take(&mut by_hand);
+            let others = without_own(&now, &original);
+            for ((file, now), others) in original.files.iter_mut().zip(&now.files).zip(others) {
                 (file.path, file.location) = (now.path.clone(), now.location.clone());
                 match &now.content {
                     _ if now.link.is_some() => file.clone_from(now),
                     Some((bytes, mode)) => {
-                        file.set(restored(file.bytes(), bytes, &by_hand, is_taken), *mode)
+                        file.set(restored(file.bytes(), [bytes, &others], is_taken), *mode);
                     }
                     // Somebody has revoked all keys.
                     None => (file.content, file.link) = (None, None),

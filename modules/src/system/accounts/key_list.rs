@@ -52,9 +52,21 @@ pub(super) fn key_lines<'a>(files: &[&'a [u8]]) -> (Vec<&'a [u8]>, Vec<&'a [u8]>
     (inside, outside)
 }
 
-/// Whole lines between the markers; nothing if there are none.
-pub(super) fn as_block(lines: &[u8]) -> Vec<u8> {
-    if lines.is_empty() { Vec::new() } else { [BEGIN, lines, END].concat() }
+/// A file without its block and without some other lines, and with `more` lines at its end.
+pub(super) fn without_block(
+    file: &[u8],
+    is_dropped: impl Fn(&[u8]) -> bool,
+    more: &[String],
+) -> Vec<u8> {
+    let mut kept = lines(file);
+    kept.drain(block(&kept));
+    kept.retain(|it| !is_dropped(it));
+    let mut new = kept.concat();
+    for line in more {
+        new.extend(new.last().filter(|it| **it != b'\n').map(|_| b'\n'));
+        new.extend(line.bytes().chain([b'\n']));
+    }
+    new
 }
 
 /// The digests of the lines of a file.
@@ -66,25 +78,20 @@ fn digest(line: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(line.trim_ascii())
 }
 
-/// `original` with what others have added and removed since. `is_taken` says whether it was Kraken
-/// that removed a line, and `by_hand` takes the place of the block.
+/// `original` with what others have added and removed since. `others` is `now` without Kraken's
+/// keys, and `is_taken` says whether it was Kraken that removed a line.
 pub(super) fn restored(
     original: &[u8],
-    now: &[u8],
-    by_hand: &[u8],
+    [now, others]: [&[u8]; 2],
     is_taken: impl Fn(u64) -> bool,
 ) -> Vec<u8> {
     let [had, has] = [original, now].map(|it| digests(it).collect::<BTreeSet<_>>());
-    let (mut kept, mut added) = (lines(original), lines(now));
+    let (mut kept, mut added) = (lines(original), lines(others));
     kept.retain(|it| has.contains(&digest(it)) || is_taken(digest(it)));
-    added.drain(block(&added));
     added.retain(|it| !had.contains(&digest(it)));
     let mut new = kept.concat();
-    for more in [&added.concat(), by_hand].into_iter().filter(|it| !it.is_empty()) {
-        new.extend(new.last().filter(|it| **it != b'\n').map(|_| b'\n'));
-        new.extend(more);
-    }
-    new
+    new.extend(new.last().filter(|it| **it != b'\n' && !added.is_empty()).map(|_| b'\n'));
+    [new, added.concat()].concat()
 }
 
 impl KeyList {
@@ -133,7 +140,9 @@ mod properties {
             let second = with_keys(&with_keys(own.as_bytes(), &["old"]), &["new"]);
             prop_assert_eq!(&second, &with_keys(own.as_bytes(), &["new"]));
             prop_assert!(second.starts_with(own.as_bytes()));
-            prop_assert_eq!(super::restored(own.as_bytes(), &second, b"", |_| false), own.as_bytes());
+            let others = super::without_block(&second, |_| false, &[]);
+            let restored = super::restored(own.as_bytes(), [&second, &others], |_| false);
+            prop_assert_eq!(restored, own.as_bytes());
             let emptied = with_keys(&second, &[]);
             prop_assert_eq!(emptied.trim_ascii_end(), own.as_bytes().trim_ascii_end());
         }

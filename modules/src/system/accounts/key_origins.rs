@@ -1,5 +1,5 @@
-//! Remembers which keys in Kraken's block somebody else has given to a user. An undo keeps those,
-//! and their user.
+//! Remembers which keys of a user are Kraken's. An undo removes those wherever they are, and keeps
+//! the others and their user.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     authorized_keys::KeyFiles,
     key_line::public_key,
-    key_list::{KeyList, as_block, key_lines},
+    key_list::{KeyList, key_lines, without_block},
 };
 use crate::system::config_file;
 
@@ -21,6 +21,8 @@ const DECLARED_MAX: usize = 4_096;
 pub(super) struct KeyOrigins {
     /// The digests of all keys that have ever been declared.
     declared: BTreeSet<u64>,
+    /// Those of the latest declaration.
+    latest: BTreeSet<u64>,
     /// The lines that a declared key has replaced, each after the location of its key file.
     adopted: BTreeSet<(String, String)>,
 }
@@ -50,34 +52,54 @@ impl KeyOrigins {
     }
 
     fn with(mut self, old: &KeyFiles, keys: &KeyList) -> Self {
-        let (inside, mut outside) = key_lines(&old.contents());
-        let [had, declared] = [digests(inside), digests(keys.lines.iter().map(String::as_bytes))];
+        let (mut inside, mut outside) = key_lines(&old.contents());
+        let [had, declared] =
+            [digests(inside.iter().copied()), digests(keys.lines.iter().map(String::as_bytes))];
         self.adopted.retain(|(location, line)| {
             is_among(line, &declared) && (location != old.location() || is_among(line, &had))
         });
         outside.retain(|it| is_among(it, &declared) && !is_among(it, &had));
-        let lines = outside.into_iter().map(|it| String::from_utf8_lossy(it.trim_ascii()));
+        // If there is nothing to write, another node has done so.
+        let is_written = old.with(keys).0.contents() != old.contents();
+        inside.retain(|it| is_written && is_among(it, &declared) && self.is_foreign(it));
+        let lines =
+            outside.into_iter().chain(inside).map(|it| String::from_utf8_lossy(it.trim_ascii()));
         self.adopted.extend(lines.map(|it| (old.location().to_owned(), it.into_owned())));
         let room = DECLARED_MAX.saturating_sub(self.declared.len());
         self.declared.extend((&declared - &self.declared).into_iter().take(room));
-        self
+        Self { latest: declared, ..self }
     }
 
-    /// The lines that keep the keys which others have given to a user and which are now in the
-    /// block, except those that `original` has. An undeclared key stays in a block, because another
-    /// node with the same home directory may have written it, and then still has to remove it.
-    pub(super) fn by_hand(&self, now: &KeyFiles, original: &KeyFiles) -> Vec<u8> {
-        let (earlier, mut inside) = (key_lines(&original.contents()), key_lines(&now.contents()).0);
-        let earlier = digests(earlier.0.into_iter().chain(earlier.1));
-        inside.retain(|it| !is_among(it, &earlier));
+    /// Whether a line in the block has a key that was never declared.
+    fn is_foreign(&self, line: &[u8]) -> bool {
+        (1..DECLARED_MAX).contains(&self.declared.len()) && !is_among(line, &self.declared)
+    }
+
+    /// The lines with the keys that others have given to a user and that are now in the block.
+    pub(super) fn by_hand(&self, now: &KeyFiles) -> Vec<String> {
+        let inside = key_lines(&now.contents()).0;
         let has = digests(inside.iter().copied());
         let adopted =
             self.adopted.iter().filter(|it| it.0 == now.location() && is_among(&it.1, &has));
-        let mut lines: Vec<u8> = adopted.flat_map(|it| it.1.bytes().chain([b'\n'])).collect();
-        let is_known = (1..DECLARED_MAX).contains(&self.declared.len());
-        inside.retain(|it| is_known && !is_among(it, &self.declared));
-        lines.extend(as_block(&inside.concat()));
-        lines
+        let foreign = inside.into_iter().filter(|it| self.is_foreign(it));
+        let foreign = foreign.map(|it| String::from_utf8_lossy(it.trim_ascii()).into_owned());
+        adopted.map(|it| it.1.clone()).chain(foreign).collect()
+    }
+
+    /// Key files without the block and without copies of the declared keys, but with the keys that
+    /// others have put there. The keys of `original` stay as they are.
+    pub(super) fn without_own(&self, now: &KeyFiles, original: &KeyFiles) -> Vec<Vec<u8>> {
+        let (inside, outside) = key_lines(&original.contents());
+        let earlier = digests(inside.into_iter().chain(outside));
+        let own =
+            &(&self.latest - &earlier) - &digests(self.adopted.iter().map(|it| it.1.as_bytes()));
+        let mut by_hand = self.by_hand(now);
+        by_hand.retain(|it| !is_among(it, &earlier));
+        let clean = |file: &[u8]| {
+            let by_hand = std::mem::take(&mut by_hand);
+            without_block(file, |it| is_among(it, &own), &by_hand)
+        };
+        now.contents().into_iter().map(clean).collect()
     }
 }
 
@@ -97,29 +119,37 @@ mod tests {
         old.with(&keys).0
     }
 
+    fn undone(origins: &KeyOrigins, now: &KeyFiles, original: &[u8]) -> String {
+        String::from_utf8(origins.without_own(now, &files(original)).concat()).unwrap()
+    }
+
     #[test]
     fn a_key_that_was_added_by_hand_and_then_declared_stays_until_it_is_revoked() {
-        let (mut origins, hand) = (KeyOrigins::default(), files(b"restrict t AAAAa\r\n"));
-        let both = declare(&mut origins, &hand, &["t AAAAa", "t AAAAb"]);
+        let (mut origins, hand) = (KeyOrigins::default(), b"restrict t AAAAa\r\n");
+        let both = declare(&mut origins, &files(hand), &["t AAAAa", "t AAAAb"]);
         let both = declare(&mut origins, &both, &["t AAAAa", "t AAAAc"]);
-        assert_eq!(origins.by_hand(&both, &files(b"")), b"restrict t AAAAa\n");
-        assert_eq!(origins.by_hand(&both, &hand), b"");
+        assert_eq!(undone(&origins, &both, b""), "restrict t AAAAa\n");
+        assert_eq!(undone(&origins, &both, hand), "");
         let revoked = declare(&mut origins, &both, &["t AAAAc"]);
         let again = declare(&mut origins, &revoked, &["t AAAAa"]);
-        assert_eq!(origins.by_hand(&again, &files(b"")), b"");
+        assert_eq!(undone(&origins, &again, b""), "");
     }
 
     #[test]
     fn only_a_key_that_was_never_declared_is_foreign_in_the_block() {
         let (mut origins, none) = (KeyOrigins::default(), files(b""));
-        let now = files(&as_block(b"t AAAAa\nt AAAAb\nt AAAAc\n"));
-        assert_eq!(origins.by_hand(&now, &none), b"");
+        let now = files(b"t AAAAb\n# BEGIN kraken\nt AAAAa\nt AAAAb\nt AAAAc\n# END kraken\n");
+        assert_eq!(undone(&origins, &now, b""), "t AAAAb\n");
         declare(&mut origins, &none, &["t AAAAa"]);
         declare(&mut origins, &none, &["t AAAAb"]);
-        assert_eq!(origins.by_hand(&now, &none), as_block(b"t AAAAc\n"));
+        assert_eq!(undone(&origins, &now, b""), "t AAAAc\n");
+        let mut adopting = origins.clone();
+        let both = declare(&mut adopting, &now, &["t AAAAb", "t AAAAc"]);
+        assert_eq!(undone(&adopting, &both, b""), "t AAAAc\n");
+
         origins.declared.extend(0..DECLARED_MAX as u64 - 3);
-        assert_eq!(origins.by_hand(&now, &none), as_block(b"t AAAAc\n"));
+        assert_eq!(origins.by_hand(&now), ["t AAAAc"]);
         declare(&mut origins, &none, &["t AAAAd", "t AAAAe"]);
-        assert_eq!((origins.by_hand(&now, &none).len(), origins.declared.len()), (0, DECLARED_MAX));
+        assert_eq!((origins.by_hand(&now).len(), origins.declared.len()), (0, DECLARED_MAX));
     }
 }

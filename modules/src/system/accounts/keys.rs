@@ -190,8 +190,7 @@ impl Keys {
     pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
         let origins = KeyOrigins::read(&self.origins_path(&row[0]));
         let has_others = |it: &KeyFiles| {
-            !key_lines(&it.contents()).1.is_empty()
-                || !origins.by_hand(it, &KeyFiles::default()).is_empty()
+            !key_lines(&it.contents()).1.is_empty() || !origins.by_hand(it).is_empty()
         };
         let home = self.home(row).await?;
         let visible = home.read().await?.0;
@@ -227,7 +226,7 @@ impl Keys {
         let (home, origins) =
             (self.home(row).await?, KeyOrigins::read(&self.origins_path(&row[0])));
         self.taken(&row[0])
-            .restore(&home, saved, |now, original| origins.by_hand(now, original))
+            .restore(&home, saved, |now, original| origins.without_own(now, original))
             .await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kraken_engine::model::{resource, value::Value};
+use kraken_engine::model::{manifest::Type, resource, value::Value};
 
 use super::{Core, is_undone};
 use crate::module::resource::{
@@ -123,8 +123,9 @@ impl Core {
     /// What is still restored of a thing that is spared from its removal: the lists that its module
     /// merges, such as SSH keys.
     pub(super) fn spared_lists(&self, target: &Instance, now: &Actual, mut saved: Saved) -> Saved {
-        let left = self.left_if_spared(target, now);
-        saved.retain(|key, _| matches!(left.get(key), Some(Value::List(_))));
+        let is_list =
+            |key: &str| self.of.setting_at(key).is_some_and(|it| it.value_type == Type::Texts);
+        saved.retain(|key, _| self.is_spared(target, now) && is_list(key));
         saved
     }
 
@@ -135,7 +136,8 @@ impl Core {
         now: &Actual,
         revert: &Revert,
     ) -> Values {
-        let (left, none) = (self.left_if_spared(target, now), Value::from_iter([]));
+        let left = self.ledger.left(&target.identity).filter(|_| self.is_spared(target, now));
+        let (left, none) = (left.unwrap_or_default(), Value::from_iter([]));
         let rest = |(key, left): (String, Value)| {
             self.of.setting_at(&key).filter(|it| !it.refers_to.is_empty())?;
             let has = now.settings.as_ref()?.get(&key).filter(|it| matches!(it, Value::List(_)))?;
@@ -145,11 +147,9 @@ impl Core {
         left.into_iter().filter_map(rest).collect()
     }
 
-    /// The settings with which Kraken left a thing that it has created, and that is now spared.
-    fn left_if_spared(&self, target: &Instance, now: &Actual) -> Values {
-        let is_spared =
-            now.exists && !target.is_present && !self.ledger.is_removed(&target.identity);
-        self.ledger.left(&target.identity).filter(|_| is_spared).unwrap_or_default()
+    /// Whether a thing that is not removed is one that Kraken has created.
+    fn is_spared(&self, target: &Instance, now: &Actual) -> bool {
+        now.exists && !target.is_present && !self.ledger.is_removed(&target.identity)
     }
 
     /// Why a thing stays as it is, if it does. It may be another one of the same name.
