@@ -9,8 +9,6 @@ mod packages;
 mod units;
 mod validation;
 
-use std::{os::unix::fs::MetadataExt as _, path::Path};
-
 use kraken_actors::module::{
     Factory, Kit, Resource,
     resource::{Actual, Instance, ResourceType, Result, Values},
@@ -83,10 +81,6 @@ fn keep_released_order(manifest: &mut Manifest) {
 /// What the system calls a resource.
 fn name(instance: &Instance) -> &str {
     instance.text("name").unwrap_or(&instance.name)
-}
-
-fn is_program(path: &Path) -> bool {
-    path.metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0)
 }
 
 fn validate(instance: &Instance) -> Result {

@@ -10,7 +10,7 @@
 pub(crate) mod call;
 pub(crate) mod fresh;
 pub(crate) mod program;
-mod runnable;
+pub(crate) mod runnable;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

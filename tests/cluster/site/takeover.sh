@@ -910,8 +910,8 @@ second_lives() {
   soon says 'cannot load it*more than one ExecStart' kraken why n1
   want lives 'units: {edited: {dropIns: {b: "[Service]\nSystemCallFilter=~mont"}}}'
   soon says 'line 2: *mont' kraken why n1
-  want lives 'units: {edited: {dropIns: {b: "[Service]\nExecStop=-/optional\nExecReload=kil -HUP 1"}}}'
-  soon says 'runs kil, which is not installed' kraken why n1
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nExecStop=-/optional\nExecReload=true ; kil -HUP 1"}}}'
+  soon says 'cannot run: "kil" was not found' kraken why n1
   have lives 'units: {edited: {dropIns: {b: "[Service]\nExecStop=-/optional\nExecReload=true"}}}'
   says 'line 3: Unknown key*Nice' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixed\nNice=1"' --plan
   says 'line 2: *mixd' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixd"' --plan

@@ -18,7 +18,7 @@ const INTERPRETERS_MAX: usize = 8;
 
 /// Why a program cannot be executed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("cannot enter the folder {0:?}: {1}")]
     Folder(PathBuf, io::Error),
     #[error("{0:?} was not found in {1}")]
@@ -34,7 +34,13 @@ pub(super) enum Error {
 /// Enters `folder` and checks each program. `search` is the value of `PATH`.
 pub(super) fn check(programs: &[String], folder: &Path, search: &str) -> Result<(), Error> {
     env::set_current_dir(folder).map_err(|error| Error::Folder(folder.to_owned(), error))?;
-    programs.iter().try_for_each(|name| check_file(&find(name, search)?, search, 0))
+    programs.iter().try_for_each(|name| locate(name, search).map(drop))
+}
+
+/// The file of a program that could be executed.
+pub(crate) fn locate(name: &str, search: &str) -> Result<PathBuf, Error> {
+    let path = find(name, search)?;
+    check_file(&path, search, 0).map(|()| path)
 }
 
 fn find(name: &str, search: &str) -> Result<PathBuf, Error> {

@@ -1,17 +1,18 @@
 //! Says why an account cannot be changed as declared, for plans and before a change.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt as _, path::Path};
 
 use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
 use nix::unistd::Group;
 
 use super::{Table, look_up, table};
-use crate::{runtime::mounts, system::is_program};
+use crate::runtime::mounts;
 
 /// Says so if a shell does not exist, unless that is meant to keep the user out.
 pub(super) fn missing_shell(shell: &str) -> Option<String> {
-    (!denies_login(shell) && !shell.is_empty() && !is_program(Path::new(shell)))
+    let runs = Path::new(shell).metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
+    (!denies_login(shell) && !shell.is_empty() && !runs)
         .then(|| format!("the shell {shell} does not exist as a program, so it cannot log in"))
 }
 

@@ -1,16 +1,22 @@
 //! Finds the lines of declared drop-ins that have no effect, such as those with a misspelt name,
 //! value or command.
 
-use std::{cell::RefCell, collections::BTreeSet, path::Path, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    time::Duration,
+};
 
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    drop_in::{programs, words},
+    drop_in::{Program, programs, words},
     systemd::Unit,
 };
-use crate::{runtime::tool, system::is_program};
+use crate::runtime::{shim::runnable, tool};
 
 /// How the warning begins that does not count: such a sequence is passed on as written.
 const HARMLESS: &str = "Ignoring unknown escape sequences";
@@ -26,8 +32,7 @@ const SCOPE_ONLY: [&str; 8] = [
     "TimeoutStopSec",
 ];
 /// Where systemd finds a program that is given by name.
-const SEARCH_PATH: [&str; 6] =
-    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The properties with which a unit's commands see other files than the agent does.
 const OWN_FILES: &str = "--property=RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,\
     MountImages,ExtensionImages,ExtensionDirectories,ExecSearchPath";
@@ -89,16 +94,35 @@ async fn unknown_word(text: &str) -> Result<Option<String>> {
     Ok(output.lines().find(|it| it.ends_with("not known.")).map(str::to_owned))
 }
 
-/// The first command of a drop-in whose program is missing. One in a temporary folder may be made
-/// by an earlier command.
-async fn missing_program(unit: &str, text: &str) -> Result<Option<String>> {
-    let is_missing = |program: &String| {
-        !["/run/", "/var/run/", "/tmp/", "/var/tmp/"].iter().any(|it| program.starts_with(it))
-            && !SEARCH_PATH.iter().any(|it| is_program(&Path::new(it).join(program)))
+/// Why a command of a unit's drop-ins cannot run, if one cannot. A program in a temporary folder
+/// may be made by an earlier command.
+async fn unrunnable(unit: &str, text: &str) -> Result<Option<String>> {
+    let show = async |properties| {
+        tool::query(&["systemctl", "show", "--value", properties, "--", unit]).await
     };
-    let Some(program) = programs(text).into_iter().find(is_missing) else { return Ok(None) };
-    let own_files = tool::query(&["systemctl", "show", "--value", OWN_FILES, "--", unit]).await?;
-    Ok(own_files.trim().is_empty().then_some(program))
+    for Program(name, is_privileged) in programs(text) {
+        if ["/run/", "/var/run/", "/tmp/", "/var/tmp/"].iter().any(|it| name.starts_with(it)) {
+            continue;
+        }
+        let why = match runnable::locate(&name, SEARCH_PATH) {
+            Err(why) => why.to_string(),
+            Ok(path) if !is_privileged && is_for_root(&path) => {
+                let user = show("--property=User").await?;
+                let is_root = matches!(user.trim(), "" | "root" | "0");
+                if is_root || show("--property=PermissionsStartOnly").await?.trim() == "yes" {
+                    continue;
+                }
+                format!("{} may not execute {name}", user.trim())
+            }
+            Ok(_) => continue,
+        };
+        return Ok(show(OWN_FILES).await?.trim().is_empty().then_some(why));
+    }
+    Ok(None)
+}
+
+fn is_for_root(program: &Path) -> bool {
+    program.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o011 == 0)
 }
 
 /// systemd reads no unit file for a scope. A service has all of its settings, and a slice has no
@@ -142,16 +166,16 @@ impl Directives {
     pub(super) async fn drift(
         &self,
         unit: &str,
-        declared: impl IntoIterator<Item = (&String, &String)>,
+        declared: &BTreeMap<String, String>,
     ) -> Option<String> {
+        // A later one may clear the commands of an earlier one.
+        let all: Vec<&str> = declared.values().map(String::as_str).collect();
+        match Box::pin(unrunnable(unit, &all.join("\n"))).await {
+            Ok(None) => {}
+            Ok(Some(why)) => return Some(format!("a command of its drop-ins cannot run: {why}")),
+            Err(why) => return Some(format!("its drop-ins cannot be verified: {why}")),
+        }
         for (name, text) in declared {
-            match Box::pin(missing_program(unit, text)).await {
-                Ok(None) => {}
-                Ok(Some(it)) => {
-                    return Some(format!("the drop-in {name} runs {it}, which is not installed"));
-                }
-                Err(why) => return Some(format!("the drop-in {name} cannot be verified: {why}")),
-            }
             let digest = xxh3_128([unit, "\n", text].concat().as_bytes());
             if self.0.borrow().contains(&digest) {
                 continue;

@@ -4,7 +4,12 @@
 pub(super) fn assignments(text: &str) -> Vec<(String, String)> {
     let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
     let joined = lines.collect::<Vec<_>>().join("\n").replace("\\\n", " ");
-    let settings = joined.lines().filter_map(|it| it.split_once('='));
+    let mut is_ignored = false;
+    let is_read = |line: &&str| {
+        is_ignored = if line.starts_with('[') { line.starts_with("[X-") } else { is_ignored };
+        !is_ignored
+    };
+    let settings = joined.lines().filter(is_read).filter_map(|it| it.split_once('='));
     settings.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect()
 }
 
@@ -18,24 +23,31 @@ pub(super) fn words(text: &str, keys: &[&str]) -> Vec<String> {
         .collect()
 }
 
+/// The program of a command, and whether it runs as root whatever `User` says.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Program(pub(super) String, pub(super) bool);
+
 /// The programs of the commands that must succeed, except those with specifiers or escapes.
-pub(super) fn programs(text: &str) -> Vec<String> {
+pub(super) fn programs(text: &str) -> Vec<Program> {
     let mut all: Vec<(String, String)> = Vec::new();
     for (key, value) in assignments(text) {
         if value.is_empty() {
             all.retain(|it| it.0 != key);
         } else if key.starts_with("Exec") && !key.contains("Path") {
-            let word = match value.strip_prefix(['"', '\'']) {
-                Some(rest) => rest.split(&value[..1]).next(),
-                None => value.split_whitespace().next(),
-            };
-            let program = word.unwrap_or_default().trim_start_matches(['@', ':', '+', '!']);
-            all.push((key, program.to_owned()));
+            // Only a bare semicolon separates commands, and unquoting would hide the difference.
+            let words =
+                shlex::split(&value.replace('\\', "%").replace("\";\"", "%").replace("';'", "%"));
+            let commands = words.iter().flat_map(|it| it.split(|word| word == ";"));
+            all.extend(commands.filter_map(|it| Some((key.clone(), it.first()?.clone()))));
         }
     }
-    let is_plain =
-        |it: &String| !it.starts_with(['-', '|']) && !it.contains(['%', '\\', '"', '\'']);
-    all.into_iter().map(|it| it.1).filter(is_plain).collect()
+    let program = |(_, word): (String, String)| {
+        let name = word.trim_start_matches(['@', ':', '+', '!']);
+        let is_privileged = word[..word.len() - name.len()].contains(['+', '!']);
+        (!name.starts_with(['-', '|']) && !name.contains('%'))
+            .then(|| Program(name.to_owned(), is_privileged))
+    };
+    all.into_iter().filter_map(program).collect()
 }
 
 #[cfg(test)]
@@ -52,8 +64,9 @@ mod tests {
     fn a_program_counts_unless_it_may_fail_or_is_cleared() {
         let text = "ExecStart=/old\nExecStart=\nExecStart=+@/a b\nExecStop=@-/optional\n\
             ExecReload=kill \\\n -HUP\nExecStartPre=\"/my tool\" x\nExecStopPost=%h/x\n\
-            ExecSearchPath=/opt\nExecPaths=/usr";
-        assert_eq!(programs(text), ["/a", "kill", "/my tool"]);
+            ExecSearchPath=/opt\nExecPaths=/usr\nExecStop=/b \\; /c ';' /d ; /e\n[X-Notes]\nExecStop=/f";
+        let all: Vec<_> = programs(text).into_iter().map(|it| it.0).collect();
+        assert_eq!(all, ["/a", "kill", "/my tool", "/b", "/e"]);
     }
 
     proptest::proptest! {
@@ -63,8 +76,8 @@ mod tests {
         }
 
         #[test]
-        fn no_program_has_a_quote(text in "(ExecStop=|[ @'\"é#a\\\\\n]){0,40}") {
-            assert!(programs(&text).iter().all(|it| !it.contains(['"', '\''])));
+        fn no_program_has_a_specifier(text in "(ExecStop=|[ @'\"é#a\\\\\n]){0,40}") {
+            assert!(programs(&text).iter().all(|it| !it.0.contains(['%', '\\'])));
         }
     }
 }
