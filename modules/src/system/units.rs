@@ -272,8 +272,10 @@ impl Units {
             [("stops", stopped), ("starts", started)].into_iter().filter(|it| !it.1.is_empty());
         let all =
             all.map(|(verb, units)| format!("it also {verb} {}", Vec::from_iter(units).join(", ")));
-        let restarts =
-            desired.is_present && unit.is_active() && unit.drop_ins().ok()? != drop_ins(desired);
+        let restarts = desired.is_present
+            && unit.is_active()
+            && !unit.is_group()
+            && unit.drop_ins().ok()? != drop_ins(desired);
         let all = restarts.then(|| "it is restarted".to_owned()).into_iter().chain(all);
         Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
     }

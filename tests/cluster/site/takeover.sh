@@ -915,6 +915,11 @@ second_lives() {
   have lives 'units: {edited: {dropIns: {b: "[Service]\nExecStop=-/optional\nExecReload=true"}}}'
   says 'line 3: Unknown key*Nice' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixed\nNice=1"' --plan
   says 'line 2: *mixd' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixd"' --plan
+  on n1 systemd-run --unit sliced --slice kept.slice sleep 300
+  ids=$(on n1 systemctl show sliced -p MainPID)
+  have lives 'units: {init.scope: {dropIns: {b: "[Scope]\nTasksMax=5000"}}, kept.slice: {dropIns: {b: "[Slice]\nTasksMax=50"}}}'
+  says "$ids" on n1 systemctl show sliced -p MainPID
+  says '=5000*=50' on n1 systemctl show init.scope kept.slice -p TasksMax
   on n1 mv /usr/bin/systemd-analyze /opt
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=nver"}}}'
   soon says 'cannot be verified*not found' kraken why n1

@@ -36,6 +36,11 @@ impl Unit {
         matches!(self.get("ActiveState"), "active" | "reloading")
     }
 
+    /// Whether it only groups processes. Such a unit takes its drop-ins without a restart.
+    pub(super) fn is_group(&self) -> bool {
+        ["slice", "scope"].iter().any(|it| is_of_type(self.get("Id"), it))
+    }
+
     pub(super) fn is_stopped(&self) -> bool {
         matches!(self.get("ActiveState"), "inactive" | "failed")
     }
@@ -203,6 +208,9 @@ pub(super) async fn systemctl(command: &str, name: &str) -> Result {
 
 /// Starts, restarts or reloads a unit.
 pub(super) async fn start(command: &str, unit: &Unit, name: &str) -> Result {
+    if unit.is_group() && unit.is_active() {
+        return Ok(());
+    }
     if unit.get("ActiveState") == "failed" || command == "restart" && unit.crash_loop(0).is_some() {
         // The start limit would refuse a corrected unit.
         systemctl("reset-failed", name).await?;
