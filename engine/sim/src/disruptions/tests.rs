@@ -193,3 +193,9 @@ fn a_write_that_follows_an_unfinished_first_stage_keeps_its_canary_after_an_elec
         [Step::LoseLeader, Step::Flash, Step::Mistype(46), both, Step::LoseLeader, Step::Flash];
     World::after(false, &steps).unwrap().settle().unwrap();
 }
+
+#[test]
+fn a_new_version_of_what_an_undo_has_left_over_takes_no_second_canary() {
+    let steps = [Step::Urgent("compute"), Step::Flash, Step::Undo, Step::Wait(2)];
+    World::after(false, &steps).unwrap().settle().unwrap();
+}

@@ -315,7 +315,15 @@ impl Store {
         let (touched, others): (Vec<_>, Vec<_>) = open
             .filter(|it| it.ending == Ending::Open && it.revision <= position.base)
             .partition(|it| is_touched(it));
-        (!touched.is_empty() || self.stepping_record(policy).is_none_or(is_touched))
+        // After an undo, the steps that are left belong to the write before.
+        let stepping = self.stepping_record(policy);
+        let before_undo = stepping.filter(|it| it.ending == Ending::Undone).and_then(|undone| {
+            let mut all = self.rollout_history(policy);
+            all.find(|it| it.revision < undone.revision && it.ending != Ending::Undone)
+        });
+        (!touched.is_empty()
+            || stepping.is_none_or(is_touched)
+            || before_undo.is_some_and(is_touched))
             && (others.is_empty() || position.stand != Stand::Baking)
     }
 
