@@ -396,3 +396,23 @@ fn a_simple_module_is_compiled_in_and_its_panic_ends_only_itself() -> Result<()>
         Ok(())
     })
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_crash_of_a_new_release_stops_its_rollout_until_it_is_steady() -> Result<()> {
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (cluster, shell) = start(&Shape::of(1, 2)).await?;
+    shell.run("kraken module add t; kraken wait m1,n1,n2").await?;
+    cluster.edge()?.apply("{kind: policy, name: slow, cfg: {canary: 1 1h}}").await?;
+    let crash = "2i import os, threading; os.path.exists('$PWD/crashed') or \
+        threading.Timer(6, lambda: [open('$PWD/crashed', 'w'), os._exit(1)]).start()";
+    shell
+        .run(&format!("sed -i s/1.0.0/1.1.0/ t/module.yaml; sed -i \"{crash}\" t/main.py"))
+        .await?;
+    shell.run("kraken module add t").await?;
+    shell.soon("kraken events --type rollout", "is Stopped").await?;
+    shell.soon("kraken rollout status", "Baking").await?;
+    shell.says("kraken module list", "1.0.0 on 2, 1.1.0 on 1").await?;
+    cluster.pass()
+}

@@ -48,10 +48,10 @@ use crate::external;
 
 /// How long the attempts of a release that is replaced may take to end.
 const DRAIN_MAX: Duration = Duration::from_mins(10);
-/// How long a new release must run without a crash before its crashes no longer count against it.
-const STEADY_TIME: Duration = Duration::from_secs(90);
-/// How often it may crash before that.
-const CRASHES_MAX: u64 = 1;
+/// For how long the crashes of a new release count against it.
+const WATCH_TIME: Duration = Duration::from_hours(1);
+/// How long it must then run to count as steady: after one crash, and after several.
+const STEADY_TIMES: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(90)];
 
 /// The module.
 pub fn factory(node: Programs, download: Download) -> Factory {
@@ -187,27 +187,27 @@ impl Installer {
         .await;
     }
 
-    /// Reports a release that has just replaced another while it keeps crashing, so that a rollout
-    /// stops. It ends when the release has run steadily, or is replaced.
+    /// Reports each crash of a new release until it has run steadily again, so that a rollout stops
+    /// and its bake begins anew.
     async fn watch(&self, module: &Name) {
         let entry = self.entry(module);
         let release = || entry.record.borrow().release.as_ref().map(|it| it.name.clone());
         let (watched, first) = (release(), self.node.restarts(module).await.0);
-        let (mut last, mut crashed_at) = (first, Instant::now());
-        while crashed_at.elapsed() < STEADY_TIME {
+        let (mut last, begun, mut steady_at) = (first, Instant::now(), None);
+        while begun.elapsed() < WATCH_TIME || steady_at.is_some() {
             sleep(Duration::from_secs(1)).await;
             let (count, why) = self.node.restarts(module).await;
             if release() != watched {
                 return;
             }
             if std::mem::replace(&mut last, count) < count {
-                crashed_at = Instant::now();
-                entry.crash_loop.replace(why.filter(|_| count > first + CRASHES_MAX));
+                steady_at = Some(Instant::now() + STEADY_TIMES[usize::from(count > first + 1)]);
+                entry.crash_loop.replace(why);
+                self.look().await;
+            } else if steady_at.take_if(|it| *it <= Instant::now()).is_some() {
+                entry.crash_loop.take();
                 self.look().await;
             }
-        }
-        if entry.crash_loop.take().is_some() {
-            self.look().await;
         }
     }
 
