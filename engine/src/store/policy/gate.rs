@@ -80,6 +80,8 @@ pub struct Gate {
     ailing: BTreeMap<Uid, Vec<Cover>>,
     /// Those that are disconnected and are not to be switched off, or fail in another way.
     troubled: BTreeSet<Uid>,
+    /// Those of them that had converged after their last intent, and now fail.
+    relapsed: BTreeSet<Uid>,
     /// The nodes that their batch scheduler could not use before they were disrupted.
     out_before: BTreeSet<Uid>,
     /// The nodes with intents that have a batch scheduler.
@@ -153,6 +155,7 @@ impl Default for Gate {
             granted: BTreeMap::new(),
             ailing: BTreeMap::new(),
             troubled: BTreeSet::new(),
+            relapsed: BTreeSet::new(),
             out_before: BTreeSet::new(),
             scheduled: BTreeSet::new(),
             recent: BTreeMap::new(),
@@ -318,6 +321,9 @@ impl Gate {
             self.down && !under.is_empty() && object.cfg.text("/physState") != Some("POWER_OFF");
         self.dirty |=
             if is_silent || fails { self.troubled.insert(uid) } else { self.troubled.remove(&uid) };
+        let has_relapsed = fails && self.has_converged(uid);
+        self.dirty |=
+            if has_relapsed { self.relapsed.insert(uid) } else { self.relapsed.remove(&uid) };
         if under.is_empty() {
             self.ailing.remove(&uid);
         } else {
@@ -332,6 +338,7 @@ impl Gate {
         self.dirty |= self.granted.remove(&uid).is_some() || self.ailing.remove(&uid).is_some();
         self.recent.remove(&uid);
         self.troubled.remove(&uid);
+        self.relapsed.remove(&uid);
         self.out_before.remove(&uid);
         self.scheduled.remove(&uid);
         self.tried.remove(&uid);

@@ -175,9 +175,10 @@ impl Position {
         matches!(self.outcome, Some(Outcome::Failed | Outcome::Abandoned))
     }
 
-    /// Whether it has stages left to pass.
+    /// Whether it has stages left to pass, or a failure holds it after them.
     pub(crate) fn is_staging(&self, policy: &Policy) -> bool {
         self.stage <= policy.limits.canary.len() && self.outcome != Some(Outcome::Undone)
+            || self.is_stopped()
     }
 }
 

@@ -18,6 +18,7 @@
 //! | baking | the time is over | the next stage, open |
 //! | paused | a person wrote `/resume` | the next stage, open |
 //! | open, past the last stage | | it stays: nothing is held back |
+//! | ... | too many have failed after they converged, and steps wait | failed |
 
 use std::time::Duration;
 
@@ -42,6 +43,8 @@ pub(super) struct Facts {
     pub(super) is_broken: bool,
     /// The same without those that are disconnected for their step.
     pub(super) has_failed: bool,
+    /// The same for those that had converged, and then failed.
+    pub(super) has_relapsed: bool,
     /// Whether enough of them are known to have converged.
     pub(super) has_recovered: bool,
     /// Steps that wait for it.
@@ -162,6 +165,9 @@ pub(super) fn advance(policy: &Policy, facts: &Facts) -> Option<Position> {
             is_gone.then(|| position.at(Stand::Open, facts.now))
         }
         None if facts.has_failed && can_fail => with(Some(Outcome::Failed)),
+        None if facts.has_relapsed && facts.own > 0 && position.skipped_for().is_none() => {
+            with(Some(Outcome::Failed))
+        }
         Some(Outcome::Failed) => with(None).filter(|_| facts.has_recovered),
         _ => next_stand(policy, position, facts),
     }
@@ -269,6 +275,16 @@ mod tests {
             let next = advance(&policy(canary, position), &facts);
             let found = next.map(|next| (next.stage, next.stand, next.since.get()));
             assert_eq!(found, to, "{from:?} {facts:?}");
+        }
+    }
+
+    #[test]
+    fn a_relapse_stops_a_rollout_after_its_last_stage() {
+        let last = Position { changes: ["a".to_owned()].into(), ..at(2, Stand::Open, 0) };
+        for (has_relapsed, own, stops) in [(true, 3, true), (true, 0, false), (false, 3, false)] {
+            let facts = Facts { has_failed: true, has_relapsed, own, ..facts(2, 1, own, 9) };
+            let next = advance(&policy("1 20s", Some(last.clone())), &facts);
+            assert_eq!(next.is_some_and(|it| it.is_stopped()), stops, "{facts:?}");
         }
     }
 

@@ -105,6 +105,7 @@ impl Gate {
             total,
             is_broken: count(broken.len()) > allowed,
             has_failed: count(broken.iter().filter(|it| !is_rebooting(it)).count()) > allowed,
+            has_relapsed: count(self.relapsed.iter().filter(|it| ours(it)).count()) > allowed,
             has_recovered: count(unsettled.len()) <= allowed,
             begun: count(ledger.begun(policy.uid, base)),
             under_way,
