@@ -393,3 +393,14 @@ fn a_label_that_outlasts_the_undo_of_a_change_ends_as_done() {
     let record = world.log.store.rollout_history(policy).find(|it| it.revision == label).unwrap();
     assert_eq!(record.ending, kraken_engine::store::staging::Ending::Done);
 }
+
+#[test]
+fn a_frozen_canary_is_not_done_while_a_new_leader_knows_no_link() {
+    let mut world = World::new(Rules::default()).unwrap();
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(5), Step::Freeze(0)] {
+        world.take(&step).unwrap();
+    }
+    let (store, seen, now) = (&world.log.store, &BTreeMap::new(), millis(world.now));
+    let facts = Facts { store, seen, checks: &world.checks, now, watched_since: now };
+    assert_eq!(Overview::all(facts)[0].state, RolloutState::Running);
+}

@@ -144,7 +144,7 @@ impl Standing {
                 self.healthy.push(uid);
             }
             // After the last stage, a frozen node holds up nothing.
-            (None, Health::Unknown) if self.stage.is_none() || !self.has_waiting => {}
+            (None, Health::Unknown) if self.stage.is_none() || self.change.waiting.is_empty() => {}
             (None, _) => self.in_flight.push(uid),
         }
         self.verdicts.extend((verdict != trial.verdict).then_some((uid, verdict)));
