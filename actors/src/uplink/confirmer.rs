@@ -8,7 +8,10 @@ use kraken_engine::{
         node::uplink::{Action, Standing, Uplink},
         sync::{cached::CachedCfg, child::Effect, fallback::Fallback, parents::Parent},
     },
-    model::{guards, id::Name, mutation::Lane, object::Object, status::Status},
+    model::{
+        confirmation::PROBE_TIMEOUT_MS, guards, id::Name, mutation::Lane, object::Object,
+        status::Status,
+    },
 };
 use kraken_tls::{Protocol, Tls};
 use tokio::{
@@ -26,7 +29,7 @@ use crate::{
 /// How often a node on trial asks whether a probe is due.
 const TICK: Duration = Duration::from_millis(250);
 /// How long a new connection may take.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(PROBE_TIMEOUT_MS);
 
 /// What the driver is to do, and what the node is to its parent afterwards.
 type Heard = (Vec<Action>, Option<Standing>);

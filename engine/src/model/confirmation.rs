@@ -18,6 +18,23 @@ use super::{
 /// The path at which a node reports its [`Confirmation`], with the release that it is about.
 pub const CONFIRMATION_PATH: &str = "/engine/self/confirmation";
 
+/// The least and the most time between two probes, in milliseconds.
+const PROBE_MS: (u64, u64) = (1_000, 15_000);
+/// How many probes the time of a mark has, within those limits.
+const PROBES: u64 = 8;
+/// How long a new connection may take, in milliseconds.
+pub const PROBE_TIMEOUT_MS: u64 = 3_000;
+
+/// The time between two probes of a node that may be without a new connection for so long.
+pub(crate) fn probe_pause_ms(within_ms: u64) -> u64 {
+    (within_ms / PROBES).clamp(PROBE_MS.0, PROBE_MS.1)
+}
+
+/// How long it may take until such a node has reported that it cannot connect.
+pub(crate) fn notice_ms(within_ms: u64) -> u64 {
+    probe_pause_ms(within_ms) + PROBE_TIMEOUT_MS + PROBE_MS.0
+}
+
 /// Says that a node has an unproven change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     model::{
+        confirmation::notice_ms,
         id::{Name, Uid},
         staging::{RolloutProgress, Verdict},
         time::whole_ms,
@@ -55,6 +56,9 @@ impl Standing {
         let bake = |it: &Stage| if let Then::Bake(time) = it.then { Some(time) } else { None };
         let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
         let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
+        // It lasts until a node would have reported a cut in its last moment.
+        let within = policy.confirm_within().filter(|_| !bake.is_zero());
+        let bake = bake + Duration::from_millis(within.map_or(0, |it| notice_ms(whole_ms(it))));
         let waiting = || change.waiting.iter().filter_map(|it| reachable.get(it));
         let (verdicts, left, checks, healthy, in_flight) = <_>::default();
         let mut this = Self {

@@ -3,7 +3,7 @@
 //! | the node | gets | and then |
 //! |---|---|---|
 //! | any | a Cfg without a mark | keeps it as its proven one |
-//! | any | a Cfg with a new mark | enforces it, and starts its timer |
+//! | any | a Cfg with a new mark | enforces it, and starts its timer unless that runs |
 //! | is on trial | a new connection after it has converged | is confirmed, and restarts its timer |
 //! | is on trial | no new connection in its mark's time | returns, unless frozen or only observed |
 //! | has returned | the same mark again, also after a restart | stays on its proven Cfg |
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
-    confirmation::{Confirmation, Mark},
+    confirmation::{Confirmation, Mark, probe_pause_ms},
     inherit,
     object::Object,
     resource::{self, Transition},
@@ -22,10 +22,8 @@ use crate::model::{
     time::Millis,
 };
 
-/// The least and the most time between two probes, in milliseconds.
-const PROBE_MS: (u64, u64) = (1_000, 15_000);
-/// How many probes the time of a mark has, within those limits.
-const PROBES: u64 = 8;
+/// A further change leaves a node at least this part of its time to connect again.
+const GRACE_DIVISOR: u64 = 4;
 
 /// What an agent keeps of its own node. It is stored while it has a mark.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -52,7 +50,10 @@ impl Fallback {
         let mark = Mark::of(&node.cfg);
         let is_new = std::mem::replace(&mut self.mark, mark) != mark;
         if is_new || self.candidate.is_none() {
-            (self.connected_at, self.is_confirmed) = (now, false);
+            let spent = mark.filter(|_| self.on_trial().is_some()).map_or(0, |it| {
+                now.since_ms(self.connected_at).min(it.within_ms - it.within_ms / GRACE_DIVISOR)
+            });
+            (self.connected_at, self.is_confirmed) = (Millis::new(now.get() - spent), false);
         }
         self.has_returned &= !is_new;
         self.candidate = mark.map(|_| node.clone());
@@ -87,8 +88,8 @@ impl Fallback {
     /// Whether the node is to try a new connection now.
     pub fn is_probe_due(&self, has_converged: bool, now: Millis) -> bool {
         self.mark.filter(|_| self.on_trial().is_some()).is_some_and(|mark| {
-            let usual = (mark.within_ms / PROBES).clamp(PROBE_MS.0, PROBE_MS.1);
-            let pause = if has_converged && !self.is_confirmed { PROBE_MS.0 } else { usual };
+            let is_awaited = has_converged && !self.is_confirmed;
+            let pause = probe_pause_ms(if is_awaited { 0 } else { mark.within_ms });
             now.since_ms(self.probed_at) >= pause
         })
     }

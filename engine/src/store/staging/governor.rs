@@ -45,7 +45,7 @@ impl Governor {
         self.reverts() || self.confirm_within().is_some()
     }
 
-    pub(super) fn confirm_within(&self) -> Option<Duration> {
+    pub(crate) fn confirm_within(&self) -> Option<Duration> {
         self.versions.iter().filter_map(|it| it.limits.confirm_within).min()
     }
 
