@@ -191,7 +191,8 @@ impl Machine {
         let mut dsc = Dsc::new();
         for (path, value) in next.0.to_values(Lane::Itself).into_iter().chain([link, confirmation])
         {
-            let stamp = Stamp { ms: self.session + 1, counter: 0, writer: Name::constant("m1") };
+            let ms = if is_up { self.session + 1 } else { millis(now).get() };
+            let stamp = Stamp { ms, counter: 0, writer: Name::constant("m1") };
             dsc.merge(path, Observed { value, stamp, seen_at: millis(now) });
         }
         (self.reported, self.last) = (Arc::new(dsc), Some(next));

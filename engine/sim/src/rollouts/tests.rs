@@ -404,3 +404,20 @@ fn a_frozen_canary_is_not_done_while_a_new_leader_knows_no_link() {
     let facts = Facts { store, seen, checks: &world.checks, now, watched_since: now };
     assert_eq!(Overview::all(facts)[0].state, RolloutState::Running);
 }
+
+#[test]
+fn retries_and_new_versions_do_not_cut_off_one_machine_after_another() {
+    let cuts = || Step::Edit(vec![(2, true, "cuts")]);
+    for (guards, again, most) in [(false, Step::Retry, 1), (false, cuts(), 2), (true, cuts(), 1)] {
+        let mut world = World::new(Rules { reverts: true, guards, ..Rules::default() }).unwrap();
+        world.take(&cuts()).unwrap();
+        for second in 1..200 {
+            world.pass(1).unwrap();
+            if second % if guards { 17 } else { 50 } == 0 {
+                world.take(&again).unwrap();
+            }
+            let count = world.machines.values().filter(|it| it.cut_since.is_some()).count();
+            assert!(count <= most, "{again:?}: {count} at {second}");
+        }
+    }
+}

@@ -10,6 +10,7 @@ use crate::{
     model::{
         confirmation::notice_ms,
         id::{Name, Uid},
+        manifest::NODE_KIND,
         staging::{RolloutProgress, Verdict},
         time::whole_ms,
     },
@@ -84,6 +85,7 @@ impl Standing {
         }
         this.count_returned(facts);
         this.count_leaving(facts);
+        this.count_cut_off(facts, policy);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
     }
@@ -185,10 +187,36 @@ impl Standing {
         }
     }
 
+    /// Counts the nodes that earlier changes may have cut off. One that is to return by itself
+    /// keeps a place until then. The others stop the change if they are more than a stage has.
+    fn count_cut_off(&mut self, facts: &Facts<'_>, policy: &Governor) {
+        let Some((_, size)) = self.stage else { return };
+        let nodes =
+            facts.store.of_kind(NODE_KIND).take_while(|_| policy.confirm_within().is_some());
+        for node in nodes.filter(|it| facts.is_returning(it) && policy.covers(it)) {
+            if !self.change.trials.contains_key(&node.uid)
+                && !self.failed.contains_key(&node.key.name)
+            {
+                self.begun += 1;
+                self.in_flight.push(node.uid);
+            }
+        }
+        let former = self.change.former_canaries.iter().filter_map(|it| facts.store.object(*it));
+        let lost: Vec<_> =
+            former.filter(|it| it.frozen.is_none() && facts.reach(it).is_none()).collect();
+        for node in lost.iter().filter(|_| lost.len() > size) {
+            self.begun += 1;
+            let why = "it disconnected on an earlier version; resume to try another node";
+            self.failed.insert(node.key.name.clone(), why.to_owned());
+        }
+    }
+
     fn count_unreached(&mut self, node: &Name) {
         self.begun += 1;
         let why = "it may still have the change, as it is frozen or disconnected";
-        self.failed.entry(node.clone()).or_insert_with(|| why.to_owned());
+        let failure =
+            self.failed.get(node).map_or_else(|| why.to_owned(), |it| format!("{it}; {why}"));
+        self.failed.insert(node.clone(), failure);
     }
 
     fn is_full(&self) -> bool {

@@ -88,6 +88,17 @@ impl Facts<'_> {
         (is_reachable && node.frozen.is_none() && !node.deleting).then_some(is_connected)
     }
 
+    /// Whether a node is disconnected with an unproven change, and has had no time to return.
+    pub(super) fn is_returning(&self, node: &Arc<Object>) -> bool {
+        confirmation::Mark::of(&node.cfg).is_some_and(|mark| {
+            let link = self.seen.get(&node.uid).and_then(|it| it.get(LINK_PATH));
+            let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));
+            node.frozen.is_none()
+                && !self.is_connected(node)
+                && self.watched_ms(since) < mark.within_ms + LOST_MS
+        })
+    }
+
     pub(super) fn status(&self, node: &Arc<Object>) -> Option<Status> {
         let dsc = self.seen.get(&node.uid)?;
         // Only a machine that is off is judged by its Cfg.

@@ -69,6 +69,9 @@ pub(crate) struct StagedChange {
     pub(super) extended_by: BTreeSet<Revision>,
     /// The nodes that a revert has taken it from. One that is disconnected may still have it.
     pub(crate) returned: OrdSet<Uid>,
+    /// The waiting nodes that have had an earlier version of it, until a resume.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) former_canaries: OrdSet<Uid>,
     /// The canaries that a write has taken it from, each with its release, until they have that.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) leaving: OrdMap<Uid, Revision>,
@@ -244,6 +247,7 @@ impl StagedChange {
 
     pub(super) fn stop_waiting(&mut self, node: Uid) {
         self.waiting.remove(&node);
+        self.former_canaries.remove(&node);
         self.exposed.remove(&node);
     }
 
@@ -273,6 +277,7 @@ impl StagedChange {
         let healthy = self.trials.iter().filter(|it| it.1.verdict.failure.is_none());
         self.trials = healthy.map(|(uid, it)| (*uid, it.clone())).collect();
         self.returned.clear();
+        self.former_canaries.clear();
         self.leaving.clear();
     }
 
@@ -288,8 +293,10 @@ impl StagedChange {
                     (revision, <_>::default(), false);
             }
         }
+        // One that a revert has not reached yet still has it.
+        let returned = self.returned.clone();
         self.forget_failures();
-        self.reverted.clear();
+        (self.returned, self.reverted) = (returned, BTreeMap::new());
         failed
     }
 

@@ -462,6 +462,9 @@ fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
             new.exposed.entry(uid).or_insert(previous);
         }
     }
+    let had = new.exposed.keys().chain(&old.returned).chain(&old.former_canaries);
+    let had: Vec<Uid> = had.filter(|it| new.waiting.contains(*it)).copied().collect();
+    new.former_canaries.extend(had);
     new.inherit_proven(old);
 }
 
