@@ -342,6 +342,8 @@ new_selector() {
   app bad 'exec sleep 300'
   soon holds n1 conf bad
   kraken label 'n[1-3]' tier=x
+  soon says Paused kraken rollout status
+  exits 4 'would release the changes that policy app holds back' kraken set policy/app selector=tier=y
   kraken set policy/app selector=tier=x
   kraken label 'n[2-3]' tier=typo
   fails 'Paused*waiting: *n?2-3' kraken rollout status --wait
@@ -372,7 +374,7 @@ disruptive_steps() {
   soon says Paused kraken rollout status
   says 'policy sim may hold' kraken set 's[4-6]' physState=POWER_OFF
   second=$(curl -fsS "$URL/v1/rollouts/sim/history" | jq -e '.items | select(length == 2)[0].revision')
-  soon exits 4 'would release the disruptive steps' kraken label 's[1-6]' role=typo --plan
+  soon exits 4 'would release the changes that policy sim holds back' kraken label 's[1-6]' role=typo --plan
   exits 4 'would release' kraken set policy/sim scope=all
   says 'this write releases' kraken delete -k policy sim --plan
   kraken rollout undo --revision "$second"

@@ -1,5 +1,6 @@
 //! Finds the writes that would release the disruptive steps which a policy with the default scope
 //! holds back. Such steps are in Cfg already, so no earlier version of the policy can hold them.
+//! With either scope, it also finds a new selector that would pass a failure or a pause.
 
 use std::cell::LazyCell;
 
@@ -14,7 +15,7 @@ use crate::{
     },
     store::{
         Change, Store,
-        policy::{POLICY_KIND, Policy},
+        policy::{POLICY_KIND, Policy, Position, Stand},
         staging::changes_only_policies,
     },
 };
@@ -46,7 +47,8 @@ pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
         }
         op => matches!(op, Op::Label { .. }),
     };
-    store.step_policies().next().is_some() && txn.ops.iter().any(changes_policy)
+    (store.step_policies().next().is_some() || store.staging().is_under_way())
+        && txn.ops.iter().any(changes_policy)
         || store.step_policies().any(|it| is_staging(store, it)) && txn.ops.iter().any(relabels)
 }
 
@@ -57,6 +59,22 @@ pub struct Unguarded {
     pub policy: Name,
     /// Whether the write does nothing but delete or loosen policies.
     pub is_meant: bool,
+}
+
+/// A policy with `scope: all` whose new selector frees nodes that wait for a failure or a pause.
+fn deselecting(before: &Store, after: &Store) -> Option<Name> {
+    let governors = after.governors();
+    let is_freed = |uid: Uid| {
+        let versions = || after.object(uid).into_iter().chain(after.staging().held.get(&uid));
+        after.staging().held.contains_key(&uid)
+            && !governors.iter().any(|policy| versions().any(|it| policy.covers(it)))
+    };
+    let is_deselecting = |old: &&Policy| {
+        let new = after.rules().policy(old.uid);
+        new.is_some_and(|it| it.limits.selector != old.limits.selector)
+            && before.rollout_obstacle(old.uid, is_freed).is_some()
+    };
+    before.staging_policies().find(is_deselecting).map(|it| it.name.clone())
 }
 
 /// Says so if a write would release waiting steps, by a label or by a change of their policy.
@@ -91,9 +109,19 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
             && waiting.iter().any(is_freed)
             || leavers.any(|it| waiting.contains(&it.object().uid) || is_held(&it.object().uid))
     };
+    if let Some(policy) = deselecting(store, &after) {
+        return Some(Unguarded { policy, is_meant: false });
+    }
     let policy = store.step_policies().find(is_unguarded)?;
+    // A new selector may be a typo, and must not pass a failure or a pause.
+    let waits = |it: &Position| it.is_held || it.is_stopped() || it.stand == Stand::Paused;
+    let is_doubtful = policy.position.as_ref().is_some_and(waits)
+        && after
+            .rules()
+            .policy(policy.uid)
+            .is_some_and(|it| it.limits.selector != policy.limits.selector);
     // `scope: all` holds only the changes that come after it.
     let is_tightened = after.staging_policies().any(|it| it.uid == policy.uid);
-    let is_meant = changes_only_policies(&changes) && !is_tightened;
+    let is_meant = changes_only_policies(&changes) && !is_tightened && !is_doubtful;
     Some(Unguarded { policy: policy.name.clone(), is_meant })
 }

@@ -115,7 +115,7 @@ fn view(store: &Store, overview: Overview) -> RolloutView {
     }
 }
 
-/// Refuses a write that would release the disruptive steps which a policy holds back. One that only
+/// Refuses a write that would release the changes which a policy holds back. One that only
 /// deletes or loosens policies gets a warning instead.
 pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<Option<String>, Problem> {
     if !call.read(Consistency::Stale, |store| may_unguard(store, txn)).await? {
@@ -125,7 +125,7 @@ pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<Option<String>, Prob
     let Some(found) = with_facts(call, move |facts| unguarded_by(facts, &txn)).await? else {
         return Ok(None);
     };
-    let steps = format!("the disruptive steps that policy {} holds back", found.policy);
+    let steps = format!("the changes that policy {} holds back", found.policy);
     if found.is_meant {
         return Ok(Some(format!("this write releases {steps}")));
     }
