@@ -856,6 +856,17 @@ second_lives() {
     not logs_in new 22 "$name"
   done
 
+  # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
+  have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
+  cat n1/root/{old,new}.pub >n1/home/carol/.ssh/authorized_keys
+  soon grep -q kraken n1/home/carol/.ssh/authorized_keys
+  have lives "users: {carol: {authorizedKeys: [$(key new)], exclusiveKeys: true}}"
+  not logs_in old 22 carol
+  undo_to "$before"
+  logs_in old 22 carol
+  not logs_in new 22 carol
+  rm n1/home/carol/.ssh/authorized_keys
+
   # The same on a node that has not seen the user leave.
   have lives 'users: {away: {groups: [adm]}}'
   on n1 sh -ec 'systemctl stop kraken-agent; echo away:secret | chpasswd; usermod -aG users away'

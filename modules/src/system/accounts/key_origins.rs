@@ -55,10 +55,13 @@ impl KeyOrigins {
         let (mut inside, mut outside) = key_lines(&old.contents());
         let [had, declared] =
             [digests(inside.iter().copied()), digests(keys.lines.iter().map(String::as_bytes))];
+        let all = &had | &digests(outside.iter().copied());
         self.adopted.retain(|(location, line)| {
-            is_among(line, &declared) && (location != old.location() || is_among(line, &had))
+            is_among(line, &declared) && (location != old.location() || is_among(line, &all))
         });
-        outside.retain(|it| is_among(it, &declared) && !is_among(it, &had));
+        // One that was declared already has only been moved out of the block, or copied.
+        let new = &(&declared - &had) - &self.latest;
+        outside.retain(|it| is_among(it, &new));
         // If there is nothing to write, another node has done so.
         let is_written = old.with(keys).0.contents() != old.contents();
         inside.retain(|it| is_written && is_among(it, &declared) && self.is_foreign(it));
@@ -76,7 +79,7 @@ impl KeyOrigins {
     }
 
     /// The lines with the keys that others have given to a user and that are now in the block.
-    pub(super) fn by_hand(&self, now: &KeyFiles) -> Vec<String> {
+    fn by_hand(&self, now: &KeyFiles) -> Vec<String> {
         let inside = key_lines(&now.contents()).0;
         let has = digests(inside.iter().copied());
         let adopted =
@@ -130,6 +133,8 @@ mod tests {
         let both = declare(&mut origins, &both, &["t AAAAa", "t AAAAc"]);
         assert_eq!(undone(&origins, &both, b""), "restrict t AAAAa\n");
         assert_eq!(undone(&origins, &both, hand), "");
+        let both = declare(&mut origins, &files(b"t AAAAa\nt AAAAc\n"), &["t AAAAa", "t AAAAc"]);
+        assert_eq!(undone(&origins, &both, b""), "restrict t AAAAa\n");
         let revoked = declare(&mut origins, &both, &["t AAAAc"]);
         let again = declare(&mut origins, &revoked, &["t AAAAa"]);
         assert_eq!(undone(&origins, &again, b""), "");

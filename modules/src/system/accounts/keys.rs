@@ -1,8 +1,11 @@
 //! Observes, writes, saves and restores the declared SSH keys of users.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-use kraken_actors::module::resource::{Actual, Instance, Result, roster};
+use kraken_actors::module::resource::{Actual, Instance, Result, Saved, roster};
 use kraken_engine::model::{resource, value::Value};
 
 use super::{
@@ -190,7 +193,8 @@ impl Keys {
     pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
         let origins = KeyOrigins::read(&self.origins_path(&row[0]));
         let has_others = |it: &KeyFiles| {
-            !key_lines(&it.contents()).1.is_empty() || !origins.by_hand(it).is_empty()
+            let rest = origins.without_own(it, &KeyFiles::default());
+            rest.iter().any(|it| !key_lines(&[it]).1.is_empty())
         };
         let home = self.home(row).await?;
         let visible = home.read().await?.0;
@@ -221,12 +225,19 @@ impl Keys {
         self.taken(name).save(files.as_ref())
     }
 
-    /// Returns warnings.
-    pub(super) async fn restore(&self, row: &[String], saved: &str) -> Result<Vec<String>> {
-        let (home, origins) =
-            (self.home(row).await?, KeyOrigins::read(&self.origins_path(&row[0])));
-        self.taken(&row[0])
-            .restore(&home, saved, |now, original| origins.without_own(now, original))
-            .await
+    /// Returns warnings. What `exclusiveKeys` has saved comes first, as it may be later and have
+    /// more keys.
+    pub(super) async fn restore(&self, row: &[String], saved: &Saved) -> Result<BTreeSet<String>> {
+        let mut versions: Vec<&String> =
+            [EXCLUSIVE, KEYS].iter().filter_map(|it| saved.get(*it)).collect();
+        versions.dedup();
+        let (origins, mut warnings) =
+            (KeyOrigins::read(&self.origins_path(&row[0])), BTreeSet::new());
+        for files in versions {
+            let without_own = |now: &_, original: &_| origins.without_own(now, original);
+            let home = self.home(row).await?;
+            warnings.extend(self.taken(&row[0]).restore(&home, files, without_own).await?);
+        }
+        Ok(warnings)
     }
 }

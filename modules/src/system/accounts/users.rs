@@ -474,9 +474,8 @@ impl Resource for Users {
         }
         // The keys are restored whatever else fails.
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
-        let files = saved.get(KEYS).or_else(|| saved.get(EXCLUSIVE));
-        if let Some((row, files)) = row_of(user)?.zip(files) {
-            self.warn(user, self.keys.restore(&row, files).await?).await;
+        if let Some(row) = row_of(user)? {
+            self.warn(user, self.keys.restore(&row, saved).await?).await;
         }
         if user.is_present {
             changed?;
