@@ -926,6 +926,10 @@ second_lives() {
   have lives 'units: {edited: {dropIns: {b: "[Service]\nExecStop=-/optional\nExecReload=true"}}}'
   says 'line 3: Unknown key*Nice' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixed\nNice=1"' --plan
   says 'line 2: *mixd' kraken set n1 units/init.scope/dropIns/b='"[Scope]\nKillMode=mixd"' --plan
+  on n1 sh -ec 'mkdir -m 700 /opt/private; cp /bin/true /opt/private'
+  want lives 'units: {edited: {dropIns: {b: "[Service]\nUser=nobody\nExecReload=/opt/private/true"}}}'
+  soon says 'nobody may not execute' kraken why n1
+  have lives 'units: {edited: {dropIns: {b: "[Service]\nUser=nobody\nPermissionsStartOnly=true\nExecReload=/opt/private/true"}}}'
   on n1 systemd-run --unit sliced --slice kept.slice sleep 300
   ids=$(on n1 systemctl show sliced -p MainPID)
   have lives 'units: {init.scope: {dropIns: {b: "[Scope]\nTasksMax=5000"}}, kept.slice: {dropIns: {b: "[Slice]\nTasksMax=50"}}}'

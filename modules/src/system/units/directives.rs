@@ -109,7 +109,12 @@ async fn unrunnable(unit: &str, text: &str) -> Result<Option<String>> {
             Ok(path) if !is_privileged && is_for_root(&path) => {
                 let user = show("--property=User").await?;
                 let is_root = matches!(user.trim(), "" | "root" | "0");
-                if is_root || show("--property=PermissionsStartOnly").await?.trim() == "yes" {
+                // `systemctl show` does not have this deprecated setting.
+                let files =
+                    tool::query(&["systemctl", "cat", "--", unit]).await.unwrap_or_default();
+                if is_root
+                    || !words(&[&*files, text].join("\n"), &["PermissionsStartOnly"]).is_empty()
+                {
                     continue;
                 }
                 format!("{} may not execute {name}", user.trim())
@@ -121,8 +126,9 @@ async fn unrunnable(unit: &str, text: &str) -> Result<Option<String>> {
     Ok(None)
 }
 
+/// Whether only root may execute a program, or enter one of its directories.
 fn is_for_root(program: &Path) -> bool {
-    program.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o011 == 0)
+    program.ancestors().flat_map(Path::metadata).any(|it| it.uid() == 0 && it.mode() & 0o011 == 0)
 }
 
 /// systemd reads no unit file for a scope. A service has all of its settings, and a slice has no
