@@ -108,6 +108,9 @@ pub(crate) struct Rollout {
     /// For those of these writes that have set a secret: its name, and its version before.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     secrets: BTreeMap<Revision, (Name, u64)>,
+    /// The revision at which an operator last chose to go on without the nodes that had failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) resumed_at: Option<Revision>,
     /// The revision of the latest undo.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     undone_at: Option<Revision>,

@@ -421,3 +421,20 @@ fn retries_and_new_versions_do_not_cut_off_one_machine_after_another() {
         }
     }
 }
+
+#[test]
+fn machines_that_stay_lost_after_undone_changes_stop_the_next_until_a_resume() {
+    let mut world = World::new(Rules { guards: true, ..Rules::default() }).unwrap();
+    let has = |world: &World, version| world.machines.values().any(|it| it.runs(version));
+    for _ in 0..2 {
+        world.take(&Step::Edit(vec![(2, true, "crashes")])).and_then(|()| world.pass(3)).unwrap();
+        let canary = world.machines.values_mut().find(|it| it.is_bad() && it.cut_since.is_none());
+        canary.unwrap().down_until = u64::MAX;
+        world.pass(10).and_then(|()| world.take(&Step::Undo)).unwrap();
+        world.pass(120).unwrap();
+    }
+    world.take(&Step::Edit(vec![(2, true, "seldom")])).and_then(|()| world.pass(10)).unwrap();
+    assert!(!has(&world, "seldom"));
+    world.take(&Step::Resume).and_then(|()| world.pass(3)).unwrap();
+    assert!(has(&world, "seldom"));
+}

@@ -1,6 +1,9 @@
 //! How far one change is.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     check::{self, DueCheck},
@@ -187,27 +190,33 @@ impl Standing {
         }
     }
 
-    /// Counts the nodes that earlier changes may have cut off. One that is to return by itself
-    /// keeps a place until then. The others stop the change if they are more than a stage has.
+    /// Counts the nodes that earlier changes may have cut off, until a resume. One that may yet
+    /// return by itself keeps a place. The others stop it if they are more than a stage has.
     fn count_cut_off(&mut self, facts: &Facts<'_>, policy: &Governor) {
-        let Some((_, size)) = self.stage else { return };
-        let nodes =
-            facts.store.of_kind(NODE_KIND).take_while(|_| policy.confirm_within().is_some());
-        for node in nodes.filter(|it| facts.is_returning(it) && policy.covers(it)) {
-            if !self.change.trials.contains_key(&node.uid)
-                && !self.failed.contains_key(&node.key.name)
-            {
-                self.begun += 1;
-                self.in_flight.push(node.uid);
+        let (Some((_, size)), store) = (self.stage, facts.store) else { return };
+        let former = self.change.former_canaries.iter().filter_map(|it| store.object(*it));
+        let former = former.filter(|it| it.frozen.is_none() && facts.reach(it).is_none());
+        let mut lost: BTreeSet<&Name> = former.map(|it| &it.key.name).collect();
+        let resumed_at = store.staging().rollouts.get(&policy.uid).and_then(|it| it.resumed_at);
+        for node in store.of_kind(NODE_KIND).take_while(|_| policy.confirm_within().is_some()) {
+            let is_other = || {
+                policy.covers(node)
+                    && !self.change.trials.contains_key(&node.uid)
+                    && !self.failed.contains_key(&node.key.name)
+            };
+            match facts.is_overdue(node, resumed_at).filter(|_| is_other()) {
+                Some(true) if facts.reach(node).is_none() => lost.extend([&node.key.name]),
+                Some(false) => {
+                    self.begun += 1;
+                    self.in_flight.push(node.uid);
+                }
+                _ => {}
             }
         }
-        let former = self.change.former_canaries.iter().filter_map(|it| facts.store.object(*it));
-        let lost: Vec<_> =
-            former.filter(|it| it.frozen.is_none() && facts.reach(it).is_none()).collect();
-        for node in lost.iter().filter(|_| lost.len() > size) {
+        for name in lost.iter().filter(|_| lost.len() > size) {
             self.begun += 1;
-            let why = "it disconnected on an earlier version; resume to try another node";
-            self.failed.insert(node.key.name.clone(), why.to_owned());
+            let why = "it disconnected on an earlier change; resume to try another node";
+            self.failed.insert((*name).clone(), why.to_owned());
         }
     }
 

@@ -20,7 +20,7 @@ use crate::{
     model::{
         batch, confirmation,
         dsc::Dsc,
-        id::Uid,
+        id::{Revision, Uid},
         link::{LINK_PATH, up_link},
         mutation::Lane,
         object::Object,
@@ -88,15 +88,14 @@ impl Facts<'_> {
         (is_reachable && node.frozen.is_none() && !node.deleting).then_some(is_connected)
     }
 
-    /// Whether a node is disconnected with an unproven change, and has had no time to return.
-    pub(super) fn is_returning(&self, node: &Arc<Object>) -> bool {
-        confirmation::Mark::of(&node.cfg).is_some_and(|mark| {
-            let link = self.seen.get(&node.uid).and_then(|it| it.get(LINK_PATH));
-            let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));
-            node.frozen.is_none()
-                && !self.is_connected(node)
-                && self.watched_ms(since) < mark.within_ms + LOST_MS
-        })
+    /// For a node that is disconnected with an unproven change which it has got after a revision:
+    /// whether it has had its time to return.
+    pub(super) fn is_overdue(&self, node: &Object, after: Option<Revision>) -> Option<bool> {
+        let mark = confirmation::Mark::of(&node.cfg).filter(|it| Some(it.release) > after)?;
+        let link = self.seen.get(&node.uid).and_then(|it| it.get(LINK_PATH));
+        let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));
+        (node.frozen.is_none() && !self.is_connected(node))
+            .then(|| self.watched_ms(since) >= mark.within_ms + LOST_MS)
     }
 
     pub(super) fn status(&self, node: &Arc<Object>) -> Option<Status> {

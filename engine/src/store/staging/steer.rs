@@ -53,6 +53,9 @@ impl Store {
         let was_paused = std::mem::replace(&mut rollout.is_paused, is_paused);
         rollout.progress.awaits_resume &= is_paused;
         let awaits = rollout.changes.iter().any(|it| it.progress.awaits_resume);
+        if !(is_paused || was_paused || awaits) {
+            rollout.resumed_at = Some(self.revision);
+        }
         for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
             (change.progress.awaits_resume, change.removes) = (false, 0);
             let is_reverting = change.blame().is_some() && change.revertible().next().is_some();
