@@ -518,6 +518,7 @@ innocent_write() {
   soon eval "kraken rollout history | grep 'files/other.*n1: '"
   says 'takes back*services/app' kraken rollout undo
   soon says Baking kraken rollout status
+  exits 4 'would release' kraken set policy/app selector=role=typo
   not eval "kraken rollout history | grep 'files/other.*n1: '"
   exits 4 'another undo came first*--revision' kraken rollout undo
   holds n1 other good

@@ -61,7 +61,8 @@ pub struct Unguarded {
     pub is_meant: bool,
 }
 
-/// A policy with `scope: all` whose new selector frees nodes that wait for a failure or a pause.
+/// A policy with `scope: all` whose new selector frees nodes that wait for a failure or a pause, or
+/// frees any and selects none.
 fn deselecting(before: &Store, after: &Store) -> Option<Name> {
     let governors = after.governors();
     let is_freed = |uid: Uid| {
@@ -72,7 +73,9 @@ fn deselecting(before: &Store, after: &Store) -> Option<Name> {
     let is_deselecting = |old: &&Policy| {
         let new = after.rules().policy(old.uid);
         new.is_some_and(|it| it.limits.selector != old.limits.selector)
-            && before.rollout_obstacle(old.uid, is_freed).is_some()
+            && (before.rollout_obstacle(old.uid, is_freed).is_some()
+                || after.rules().total(old.uid) == 0
+                    && before.staging().held.iter().any(|it| old.covers(it.1) && is_freed(*it.0)))
     };
     before.staging_policies().find(is_deselecting).map(|it| it.name.clone())
 }
@@ -115,7 +118,8 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
     let policy = store.step_policies().find(is_unguarded)?;
     // A new selector may be a typo, and must not pass a failure or a pause.
     let waits = |it: &Position| it.is_held || it.is_stopped() || it.stand == Stand::Paused;
-    let is_doubtful = policy.position.as_ref().is_some_and(waits)
+    let is_doubtful = (policy.position.as_ref().is_some_and(waits)
+        || after.rules().total(policy.uid) == 0)
         && after
             .rules()
             .policy(policy.uid)
