@@ -155,6 +155,18 @@ impl Parent {
         assert!(met, "{what}; answers: {:?}", self.answers);
     }
 
+    /// Asks again after each heartbeat, as a leader does until the node's host has an answer.
+    async fn ask_until(&mut self, question: &Frame, answer: &Answer) {
+        let asking = async {
+            while !self.answers.contains(answer) {
+                let beats = self.beats;
+                self.writer.send(question).unwrap();
+                self.until("a heartbeat", |p| p.beats > beats || p.answers.contains(answer)).await;
+            }
+        };
+        timeout(BOUND, asking).await.unwrap();
+    }
+
     fn take(&mut self, frame: Frame) {
         match frame {
             Frame::Heartbeat(beat) => {
@@ -379,10 +391,8 @@ async fn what_a_later_leader_asks_for_is_told_and_never_begins() {
     parent.until("it ends", |p| p.answers.contains(&said(1, Said::Succeeded))).await;
     assert!(!parent.answers.contains(&said(1, Said::Abandoned)), "it was in hand");
     parent.answers.clear();
-    parent.writer.send(&ask(1)).unwrap();
-    parent.until("its end is told", |p| p.answers.contains(&said(1, Said::Succeeded))).await;
-    parent.writer.send(&ask(2)).unwrap();
-    parent.until("it never began", |p| p.answers.contains(&said(2, Said::Abandoned))).await;
+    parent.ask_until(&ask(1), &said(1, Said::Succeeded)).await;
+    parent.ask_until(&ask(2), &said(2, Said::Abandoned)).await;
     let late = parent.order(2, "Purge");
     assert_eq!(parent.last_answer(&late).await, Said::Abandoned);
     assert_eq!(parent.deeds(), ["Start"]);
