@@ -63,6 +63,8 @@ pub const LEAVING: &str = "kraken.leaving";
 pub const UNDONE: &str = "kraken.undone";
 /// In such a mark, this precedes the revision that a rollback returns to.
 pub const BACK_TO: &str = "kraken.to=";
+/// In such a mark, this precedes `KEY=ITEM` for each item that an undo has taken from a list.
+pub const DROPPED: &str = "kraken.dropped=";
 /// Reported of a resource with work that must not wait for its dependencies.
 pub const URGENT: &str = "kraken.urgent";
 /// Reported of a resource that existed before Kraken managed it.
@@ -131,6 +133,12 @@ pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
 /// The mark of a resource that is to be restored; see [`UNDONE`].
 pub fn undo_mark<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Value> {
     cfg.get(&[prefix, UNDONE].concat())
+}
+
+/// The items that an undo has taken from a list which is still declared.
+pub fn dropped_items<'a>(cfg: &'a State, prefix: &str, key: &str) -> Vec<&'a str> {
+    let entries = undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
+    entries.filter_map(|it| it.strip_prefix(DROPPED)?.strip_prefix(key)?.strip_prefix('=')).collect()
 }
 
 /// The revision of the write that made a mark.

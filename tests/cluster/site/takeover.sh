@@ -161,6 +161,25 @@ undone_keys() {
   says 'kept*added*ours' cat $keys
   undo_to "$first"
   printf 'ssh-rsa AAAA%s\n' kept added | diff - $keys
+
+  # A rollback to a shorter list keeps a key that the user had before. Any other write revokes it.
+  cat n1/root/old.pub >>$keys
+  have keys 'users: {aa: {authorizedKeys: [ssh-rsa AAAAours]}}'
+  second=$(revision)
+  have keys "users: {aa: {authorizedKeys: [ssh-rsa AAAAours, $(key old), $(key new)]}}"
+  says 'stays, because it was added by hand: ssh-ed25519 * old' kraken rollback "$second" --all --plan
+  undo_to "$second"
+  logs_in old 22 aa
+  not logs_in new 22 aa
+  have keys "users: {aa: {authorizedKeys: [ssh-rsa AAAAours, $(key old)]}}"
+  on n1 systemctl stop kraken-agent
+  kraken rollback "$second" --all
+  want keys "users: {aa: {authorizedKeys: [ssh-rsa AAAAours, $(key old)]}}"
+  want keys 'users: {aa: {authorizedKeys: [ssh-rsa AAAAours]}}'
+  on n1 systemctl start kraken-agent
+  converged n1
+  not logs_in old 22 aa
+  undo_to "$first"
 }
 
 removed_users() {

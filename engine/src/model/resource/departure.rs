@@ -2,7 +2,7 @@
 //!
 //! | after the write, a resource that was enforced is | the write is | the result has |
 //! |---|---|---|
-//! | still enforced | an undo | `kraken.undone`, with the settings that it has lost |
+//! | still enforced | an undo | `kraken.undone`, with the settings and items that it has lost |
 //! | enforced under another key | an undo | the same, on that key |
 //! | enforced under another key | another | nothing |
 //! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
@@ -22,12 +22,12 @@ use std::{
 };
 
 use super::{
-    BACK_TO, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
+    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
     WATCH_KEYS, fixed, followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
-use crate::model::{id::Revision, schema::Schema, state::State, value::Value};
+use crate::model::{id::Revision, manifest::Type, schema::Schema, state::State, value::Value};
 
 /// One write, as one node gets it.
 #[derive(Clone, Copy)]
@@ -213,15 +213,45 @@ impl Transition<'_> {
             && self.after.get(&format!("{prefix}{key}")).is_none()
     }
 
+    /// The entries of a mark for the items that an undo takes from the lists of a resource. A list
+    /// of references is declared whole, and so has nothing to restore.
+    fn dropped(&self, of: &ResourceType, prefix: &str) -> Vec<String> {
+        let lists = of.settings.iter().filter(|(_, it)| {
+            it.value_type == Type::Texts
+                && it.refers_to.is_empty()
+                && !(it.parameter || it.irreversible || it.secret)
+        });
+        let mut entries = Vec::new();
+        for (key, _) in lists {
+            let path = [prefix, key].concat();
+            let Some(kept) = self.after.get(&path) else { continue };
+            let kept: BTreeSet<&str> = kept.texts().collect();
+            let items = self.before.texts(&path).filter(|it| !kept.contains(it));
+            entries.extend(items.map(|it| format!("{DROPPED}{key}={it}")));
+        }
+        entries
+    }
+
+    /// Whether the entry of a mark names a list item that is declared again.
+    fn is_back(&self, prefix: &str, entry: &str) -> bool {
+        let item = entry.strip_prefix(DROPPED).and_then(|it| it.split_once('='));
+        item.is_some_and(|(key, item)| {
+            self.after.texts(&[prefix, key].concat()).any(|it| it == item)
+        })
+    }
+
     /// The mark of a resource that stays enforced, if an undo has taken something from it.
     fn undone(&self, of: &ResourceType, prefix: &str) -> Option<Value> {
         let Self { before, after, .. } = *self;
         let pending = self.pending_mark(prefix).filter(|_| !is_leaving(self.pending, prefix));
         let is_lost = |key: &&str| self.is_lost(of, prefix, key);
+        let dropped;
         let mut keys = BTreeSet::new();
         if self.is_undo && of.is_declared() && !is_leaving(before, prefix) {
             if of.identity(before, prefix) == of.identity(after, prefix) {
                 keys.extend(before.below(prefix).map(|it| it.0).filter(is_lost));
+                dropped = self.dropped(of, prefix);
+                keys.extend(dropped.iter().map(String::as_str));
                 let returns = of.is_absent(before, prefix) && !of.is_absent(after, prefix);
                 keys.extend((returns && !of.process).then_some("state"));
             } else {
@@ -237,10 +267,12 @@ impl Transition<'_> {
                 keys.extend(identity_keys(of));
             }
         }
+        let earlier = pending.into_iter().flat_map(Value::texts);
+        let earlier = earlier.filter(|it| !self.is_back(prefix, it));
         if keys.is_empty() {
-            return pending.cloned();
+            return pending.map(|_| earlier.map(Value::from).collect());
         }
-        keys.extend(pending.into_iter().flat_map(|it| it.texts().skip(1)));
+        keys.extend(earlier.skip(1));
         Some(self.mark(keys))
     }
 

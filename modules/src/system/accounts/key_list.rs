@@ -14,6 +14,9 @@ pub(super) struct KeyList {
     pub(super) lines: Vec<String>,
     /// Whether all other keys are removed.
     pub(super) is_exclusive: bool,
+    /// The lines that return to their place outside the block, because an undo takes back the
+    /// declaration that replaced them.
+    pub(super) given_back: Vec<String>,
 }
 
 fn lines(file: &[u8]) -> Vec<&[u8]> {
@@ -62,11 +65,15 @@ pub(super) fn without_block(
     kept.drain(block(&kept));
     kept.retain(|it| !is_dropped(it));
     let mut new = kept.concat();
-    for line in more {
-        new.extend(new.last().filter(|it| **it != b'\n').map(|_| b'\n'));
-        new.extend(line.bytes().chain([b'\n']));
-    }
+    append(&mut new, more);
     new
+}
+
+fn append(file: &mut Vec<u8>, lines: &[String]) {
+    for line in lines {
+        file.extend(file.last().filter(|it| **it != b'\n').map(|_| b'\n'));
+        file.extend(line.bytes().chain([b'\n']));
+    }
 }
 
 /// The digests of the lines of a file.
@@ -113,6 +120,7 @@ impl KeyList {
         };
         let mut new = keep(&first[..block.start], self.is_exclusive);
         keep(&first[block.clone()], true);
+        append(&mut new, &self.given_back);
         if !self.lines.is_empty() {
             new.extend(new.last().filter(|last| **last != b'\n').map(|_| b'\n'));
             new.extend([BEGIN, self.lines.join("\n").as_bytes(), b"\n", END].concat());
@@ -131,7 +139,7 @@ mod properties {
 
     fn with_keys(file: &[u8], keys: &[&str]) -> Vec<u8> {
         let lines = keys.iter().map(|it| (*it).to_owned()).collect();
-        KeyList { lines, is_exclusive: false }.edit(&[file]).0[0].clone()
+        KeyList { lines, ..KeyList::default() }.edit(&[file]).0[0].clone()
     }
 
     proptest! {

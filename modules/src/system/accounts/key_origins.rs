@@ -57,7 +57,8 @@ impl KeyOrigins {
             [digests(inside.iter().copied()), digests(keys.lines.iter().map(String::as_bytes))];
         let all = &had | &digests(outside.iter().copied());
         self.adopted.retain(|(location, line)| {
-            is_among(line, &declared) && (location != old.location() || is_among(line, &all))
+            (is_among(line, &declared) || keys.given_back.contains(line))
+                && (location != old.location() || is_among(line, &all))
         });
         // One that was declared already has only been moved out of the block, or copied.
         let new = &(&declared - &had) - &self.latest;
@@ -89,6 +90,15 @@ impl KeyOrigins {
         adopted.map(|it| it.1.clone()).chain(foreign).collect()
     }
 
+    /// Of those lines, the ones with a key that an undo has taken from the declaration.
+    pub(super) fn given_back(&self, now: &KeyFiles, keys: &KeyList, undone: &[&str]) -> Vec<String> {
+        let undone = &digests(undone.iter().map(|it| it.as_bytes()))
+            - &digests(keys.lines.iter().map(String::as_bytes));
+        let mut lines = self.by_hand(now);
+        lines.retain(|it| is_among(it, &undone) && !keys.is_exclusive);
+        lines
+    }
+
     /// Key files without the block and without copies of the declared keys, but with the keys that
     /// others have put there. The keys of `original` stay as they are.
     pub(super) fn without_own(&self, now: &KeyFiles, original: &KeyFiles) -> Vec<Vec<u8>> {
@@ -117,7 +127,7 @@ mod tests {
 
     fn declare(origins: &mut KeyOrigins, old: &KeyFiles, lines: &[&str]) -> KeyFiles {
         let lines = lines.iter().map(|it| (*it).to_owned()).collect();
-        let keys = KeyList { lines, is_exclusive: false };
+        let keys = KeyList { lines, ..KeyList::default() };
         *origins = origins.clone().with(old, &keys);
         old.with(&keys).0
     }

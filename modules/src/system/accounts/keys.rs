@@ -44,6 +44,7 @@ fn key_list(user: &Instance) -> KeyList {
             && exclusion_fault(user).is_none()
             && !resource::is_leaving(&user.node.cfg, user.prefix()),
         lines: lines.unwrap_or_default(),
+        given_back: Vec::new(),
     }
 }
 
@@ -111,6 +112,10 @@ impl Keys {
         self.data.join(format!("{name}.origins"))
     }
 
+    fn origins(&self, name: &str) -> KeyOrigins {
+        KeyOrigins::read(&self.origins_path(name))
+    }
+
     async fn home(&self, row: &[String]) -> Result<Home> {
         Ok(Home::of(row, self.sshd.settings(row).await)?)
     }
@@ -131,6 +136,10 @@ impl Keys {
             return Ok(None);
         }
         let (old, obstacle) = read?;
+        let undone = resource::dropped_items(&user.node.cfg, user.prefix(), KEYS);
+        if !undone.is_empty() {
+            keys.given_back = self.origins(&user.name).given_back(&old, &keys, &undone);
+        }
         match rival(user, &old, &keys) {
             None => Ok(Some(Found { home, old, obstacle, keys })),
             Some(_)
@@ -159,6 +168,8 @@ impl Keys {
         if user.is_enforced && new == old {
             KeyOrigins::note(&self.origins_path(&user.name), &old, &keys);
         }
+        let stays = |it| format!("this key stays, because it was added by hand: {it}");
+        actual.remarks.extend(keys.given_back.iter().map(stays));
         actual.is_urgent |= revokes(&keys, &replaced);
         let is_same = replaced.iter().eq(keys.lines.iter().map(|it| it.trim()));
         actual.drift.extend(
@@ -191,7 +202,7 @@ impl Keys {
 
     /// Whether somebody has added keys by hand, also to a home that a mount hides.
     pub(super) async fn has_others(&self, row: &[String]) -> Result<bool> {
-        let origins = KeyOrigins::read(&self.origins_path(&row[0]));
+        let origins = self.origins(&row[0]);
         let has_others = |it: &KeyFiles| {
             let rest = origins.without_own(it, &KeyFiles::default());
             rest.iter().any(|it| !key_lines(&[it]).1.is_empty())
@@ -232,7 +243,7 @@ impl Keys {
             [EXCLUSIVE, KEYS].iter().filter_map(|it| saved.get(*it)).collect();
         versions.dedup();
         let (origins, mut warnings) =
-            (KeyOrigins::read(&self.origins_path(&row[0])), BTreeSet::new());
+            (self.origins(&row[0]), BTreeSet::new());
         for files in versions {
             let without_own = |now: &_, original: &_| origins.without_own(now, original);
             let home = self.home(row).await?;
