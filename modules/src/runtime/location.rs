@@ -64,6 +64,10 @@ impl Location {
         Self { path, mount, volume }
     }
 
+    pub(crate) fn mount_point(&self) -> &Path {
+        self.mount.as_ref()
+    }
+
     /// Whether both are on the same mount.
     pub(crate) fn has_mount_of(&self, other: &Self) -> bool {
         (&self.mount, self.volume) == (&other.mount, other.volume)

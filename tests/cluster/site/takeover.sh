@@ -848,13 +848,15 @@ second_lives() {
   not logs_in new 22 keyed
 
   # So does a key that was added inside the block, or added by hand and then declared.
-  have lives "users: {inside: {authorizedKeys: [$(key new)]}, both: {authorizedKeys: [$(key new)]}}"
+  have lives "users: {$(for name in inside both early; do echo "$name: {authorizedKeys: [$(key new)]},"; done)}"
   cat n1/root/old.pub >>n1/home/both/.ssh/authorized_keys
   have lives "users: {both: {authorizedKeys: [$(key new), $(key old)]}}"
+  sed -i '/^# BEGIN kraken/r n1/root/old.pub' n1/home/early/.ssh/authorized_keys
+  have lives "users: {early: {authorizedKeys: [$(key old), $(key new)]}}"
   have lives 'users: {}'
   sed -i '/^# BEGIN kraken/r n1/root/old.pub' n1/home/inside/.ssh/authorized_keys
   undo_to "$before"
-  for name in inside both; do
+  for name in inside both early; do
     logs_in old 22 "$name"
     not logs_in new 22 "$name"
   done

@@ -31,6 +31,18 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
+    /// Whether other machines or containers may have the same files: it is of a type that is not
+    /// known to be local, or a bind mount.
+    pub(crate) fn may_be_shared(&self) -> bool {
+        match self.fs_type.as_str() {
+            "btrfs" | "bcachefs" => false,
+            "ext2" | "ext3" | "ext4" | "xfs" | "zfs" | "f2fs" | "tmpfs" | "overlay" | "rootfs" => {
+                self.root != "/" && self.point.parent().is_some()
+            }
+            _ => true,
+        }
+    }
+
     /// Whether both are the same, and none was made in the place of the other.
     pub(crate) fn is(&self, other: &Self) -> bool {
         self.id == other.id && self.point == other.point

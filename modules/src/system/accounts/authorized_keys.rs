@@ -10,7 +10,7 @@ use super::{
     home::Home,
     key_list::{KeyList, digests, has_block, restored},
 };
-use crate::{runtime::location::Location, system::config_file};
+use crate::{runtime::{location::Location, mounts::{self, Mount}}, system::config_file};
 
 /// How many changes of location are noted for one user.
 const MOVES_NOTED_MAX: usize = 256;
@@ -67,6 +67,13 @@ impl KeyFiles {
 
     pub(super) fn location(&self) -> &str {
         &self.files[0].location
+    }
+
+    /// Whether other machines may write to the first one.
+    pub(super) fn may_be_shared(&self) -> bool {
+        let location = Location::from_key(self.location(), &self.files[0].path);
+        let mounts = mounts::current().unwrap_or_default();
+        mounts.iter().rfind(|it| it.point == location.mount_point()).is_some_and(Mount::may_be_shared)
     }
 
     /// What they are to become, and the lines that the declared keys replace.

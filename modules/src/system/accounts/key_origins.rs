@@ -41,17 +41,18 @@ impl KeyOrigins {
         bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
     }
 
-    /// Records that `keys` are written into the files `old`.
-    pub(super) fn note(path: &Path, old: &KeyFiles, keys: &KeyList) {
+    /// Records that `keys` are written into the files `old`. `is_shared` says whether other nodes
+    /// may write to those too.
+    pub(super) fn note(path: &Path, old: &KeyFiles, keys: &KeyList, is_shared: impl Fn() -> bool) {
         let before = Self::read(path);
-        let after = before.clone().with(old, keys);
+        let after = before.clone().with(old, keys, is_shared);
         // On a full disk, an outdated record would let a declared key survive its undo.
         if after != before && config_file::write(path, serde_json::to_vec(&after).ok()).is_err() {
             drop(std::fs::remove_file(path));
         }
     }
 
-    fn with(mut self, old: &KeyFiles, keys: &KeyList) -> Self {
+    fn with(mut self, old: &KeyFiles, keys: &KeyList, is_shared: impl Fn() -> bool) -> Self {
         let (mut inside, mut outside) = key_lines(&old.contents());
         let [had, declared] =
             [digests(inside.iter().copied()), digests(keys.lines.iter().map(String::as_bytes))];
@@ -63,9 +64,11 @@ impl KeyOrigins {
         // One that was declared already has only been moved out of the block, or copied.
         let new = &(&declared - &had) - &self.latest;
         outside.retain(|it| is_among(it, &new));
-        // If there is nothing to write, another node has done so.
-        let is_written = old.with(keys).0.contents() != old.contents();
-        inside.retain(|it| is_written && is_among(it, &declared) && self.is_foreign(it));
+        inside.retain(|it| is_among(it, &declared) && self.is_foreign(it));
+        // If there is nothing to write in a shared home, another node has done so.
+        if !inside.is_empty() && old.with(keys).0.contents() == old.contents() && is_shared() {
+            inside.clear();
+        }
         let lines =
             outside.into_iter().chain(inside).map(|it| String::from_utf8_lossy(it.trim_ascii()));
         self.adopted.extend(lines.map(|it| (old.location().to_owned(), it.into_owned())));
@@ -128,7 +131,7 @@ mod tests {
     fn declare(origins: &mut KeyOrigins, old: &KeyFiles, lines: &[&str]) -> KeyFiles {
         let lines = lines.iter().map(|it| (*it).to_owned()).collect();
         let keys = KeyList { lines, ..KeyList::default() };
-        *origins = origins.clone().with(old, &keys);
+        *origins = origins.clone().with(old, &keys, || false);
         old.with(&keys).0
     }
 
@@ -148,6 +151,17 @@ mod tests {
         let revoked = declare(&mut origins, &both, &["t AAAAc"]);
         let again = declare(&mut origins, &revoked, &["t AAAAa"]);
         assert_eq!(undone(&origins, &again, b""), "");
+    }
+
+    #[test]
+    fn a_key_that_is_in_the_block_when_it_is_declared_is_krakens_only_in_a_shared_home() {
+        let mut origins = KeyOrigins::default();
+        declare(&mut origins, &files(b""), &["t AAAAa"]);
+        let now = files(b"# BEGIN kraken\nt AAAAa\nt AAAAb\n# END kraken\n");
+        let keys = KeyList { lines: vec!["t AAAAa".into(), "t AAAAb".into()], ..<_>::default() };
+        for (is_shared, rest) in [(false, "t AAAAb\n"), (true, "")] {
+            assert_eq!(undone(&origins.clone().with(&now, &keys, || is_shared), &now, b""), rest);
+        }
     }
 
     #[test]

@@ -166,7 +166,7 @@ impl Keys {
         let (new, replaced) = old.with(&keys);
         // Another node may have written them into a shared home directory.
         if user.is_enforced && new == old {
-            KeyOrigins::note(&self.origins_path(&user.name), &old, &keys);
+            KeyOrigins::note(&self.origins_path(&user.name), &old, &keys, || old.may_be_shared());
         }
         let stays = |it| format!("this key stays, because it was added by hand: {it}");
         actual.remarks.extend(keys.given_back.iter().map(stays));
@@ -224,7 +224,7 @@ impl Keys {
         if new == old || only_to_revoke && !revokes(&keys, &replaced) {
             return Ok(());
         }
-        KeyOrigins::note(&self.origins_path(&user.name), &old, &keys);
+        KeyOrigins::note(&self.origins_path(&user.name), &old, &keys, || old.may_be_shared());
         self.taken(&user.name).write(&home, &old, new).await
     }
 
