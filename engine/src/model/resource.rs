@@ -138,7 +138,9 @@ pub fn undo_mark<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Value> {
 /// The items that an undo has taken from a list which is still declared.
 pub fn dropped_items<'a>(cfg: &'a State, prefix: &str, key: &str) -> Vec<&'a str> {
     let entries = undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
-    entries.filter_map(|it| it.strip_prefix(DROPPED)?.strip_prefix(key)?.strip_prefix('=')).collect()
+    entries
+        .filter_map(|it| it.strip_prefix(DROPPED)?.strip_prefix(key)?.strip_prefix('='))
+        .collect()
 }
 
 /// The revision of the write that made a mark.

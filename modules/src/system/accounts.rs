@@ -10,6 +10,7 @@ mod key_origins;
 mod keys;
 mod obstacles;
 mod owners;
+mod renamed;
 mod shadow;
 mod sshd;
 mod subordinate;

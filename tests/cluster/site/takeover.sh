@@ -877,6 +877,22 @@ second_lives() {
     not logs_in new 22 "$name"
   done
 
+  # So does one that was renamed by hand, with or without its home, and while it is declared or not.
+  on n1 sh -ec 'useradd -m -p "*" former; install -d -o former ~former/.ssh; install -o former /root/old.pub ~former/.ssh/authorized_keys'
+  have lives "users: {$(for name in former left stayed went; do echo "$name: {authorizedKeys: [$(key new)], exclusiveKeys: true},"; done)}"
+  have lives "users: {$(for name in stayed went; do echo "$name: {authorizedKeys: [$(key new)]},"; done)}"
+  on n1 sh -ec 'for name in former left stayed; do usermod -l ${name}2 $name; done; usermod -l went2 -m -d /home/went2 went'
+  soon says 'renamed to stayed2, which has its home' kraken why n1
+  soon logs_in new 22 went
+  says 'renamed to left2' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  for name in former left stayed went; do
+    on n1 id "${name}2"
+    not logs_in new 22 "${name}2"
+    not on n1 id "$name"
+  done
+  logs_in old 22 former2
+
   # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
   cat n1/root/{old,new}.pub >n1/home/carol/.ssh/authorized_keys

@@ -209,7 +209,8 @@ impl<S> Actual<S> {
         Self { kept_because: why, ..self }
     }
 
-    /// Says why no rollback may remove an instance, such as "it has members".
+    /// Says why no rollback may remove an instance, such as "it has members", or create an absent
+    /// one that lives on under another name.
     pub fn needed(self, why: Option<String>) -> Self {
         Self { needed_because: why, ..self }
     }

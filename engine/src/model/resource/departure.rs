@@ -22,8 +22,8 @@ use std::{
 };
 
 use super::{
-    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType, UNDONE,
-    WATCH_KEYS, fixed, followers,
+    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType,
+    UNDONE, WATCH_KEYS, fixed, followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };

@@ -10,7 +10,13 @@ use super::{
     home::Home,
     key_list::{KeyList, digests, has_block, restored},
 };
-use crate::{runtime::{location::Location, mounts::{self, Mount}}, system::config_file};
+use crate::{
+    runtime::{
+        location::Location,
+        mounts::{self, table::Mount},
+    },
+    system::config_file,
+};
 
 /// How many changes of location are noted for one user.
 const MOVES_NOTED_MAX: usize = 256;
@@ -73,7 +79,10 @@ impl KeyFiles {
     pub(super) fn may_be_shared(&self) -> bool {
         let location = Location::from_key(self.location(), &self.files[0].path);
         let mounts = mounts::current().unwrap_or_default();
-        mounts.iter().rfind(|it| it.point == location.mount_point()).is_some_and(Mount::may_be_shared)
+        mounts
+            .iter()
+            .rfind(|it| it.point == location.mount_point())
+            .is_some_and(Mount::may_be_shared)
     }
 
     /// What they are to become, and the lines that the declared keys replace.
@@ -250,7 +259,6 @@ impl Taken<'_> {
     ) -> Result<Vec<String>> {
         let (first, earlier_moves): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
         let (taken, mut done) = (self.read()?, BTreeSet::new());
-        let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
         let (mut moves, mut warnings) = (self.moves()?, Vec::new());
         let noted = moves.len();
         if let Ok((current, _)) = home.read().await {
@@ -259,7 +267,7 @@ impl Taken<'_> {
         let later = (earlier_moves.min(noted)..moves.len())
             .map(|it| moves[it].original(first.as_ref(), &moves[..it], it == noted));
         let all = first.clone().map(|it| (it, false)).into_iter().chain(later);
-        for (mut original, is_shared) in all.filter(|it| done.insert(it.0.location().to_owned())) {
+        for (original, is_shared) in all.filter(|it| done.insert(it.0.location().to_owned())) {
             let path = original.files[0].path.display();
             let Some((home, _routes)) = home.at(&original).await? else {
                 warnings.push(format!(
@@ -271,22 +279,49 @@ impl Taken<'_> {
             warnings.extend(is_shared.then(|| {
                 format!("{path} keeps Kraken's block, because another node may have written it")
             }));
-            let now = home.read().await?.0;
-            let others = without_own(&now, &original);
-            for ((file, now), others) in original.files.iter_mut().zip(&now.files).zip(others) {
-                (file.path, file.location) = (now.path.clone(), now.location.clone());
-                match &now.content {
-                    _ if now.link.is_some() => file.clone_from(now),
-                    Some((bytes, mode)) => {
-                        file.set(restored(file.bytes(), [bytes, &others], is_taken), *mode);
-                    }
-                    // Somebody has revoked all keys.
-                    None => (file.content, file.link) = (None, None),
-                }
-            }
-            original.mode = now.mode.and(original.mode);
-            self.replace(&home, &now, original).await?;
+            self.put_back(&home, original, &taken, &without_own).await?;
         }
         Ok(warnings)
+    }
+
+    /// The same only for the current key files, wherever the saved ones were.
+    pub(super) async fn restore_current(
+        &self,
+        home: &Home,
+        saved: &str,
+        without_own: impl Fn(&KeyFiles, &KeyFiles) -> Vec<Vec<u8>>,
+    ) -> Result {
+        let (first, _): (Option<KeyFiles>, usize) = serde_json::from_str(saved)?;
+        let mut contents = first.into_iter().flat_map(|it| it.files).map(|it| it.content);
+        let mut original = home.read().await?.0;
+        original.files.iter_mut().for_each(|it| it.content = contents.next().flatten());
+        self.put_back(home, original, &self.read()?, &without_own).await
+    }
+
+    /// Writes the original files, with what others have changed since. `taken` has the lines that
+    /// Kraken has removed.
+    async fn put_back(
+        &self,
+        home: &Home,
+        mut original: KeyFiles,
+        taken: &BTreeSet<u64>,
+        without_own: impl Fn(&KeyFiles, &KeyFiles) -> Vec<Vec<u8>>,
+    ) -> Result {
+        let is_taken = |line| taken.len() >= Self::FULL || taken.contains(&line);
+        let now = home.read().await?.0;
+        let others = without_own(&now, &original);
+        for ((file, now), others) in original.files.iter_mut().zip(&now.files).zip(others) {
+            (file.path, file.location) = (now.path.clone(), now.location.clone());
+            match &now.content {
+                _ if now.link.is_some() => file.clone_from(now),
+                Some((bytes, mode)) => {
+                    file.set(restored(file.bytes(), [bytes, &others], is_taken), *mode);
+                }
+                // Somebody has revoked all keys.
+                None => (file.content, file.link) = (None, None),
+            }
+        }
+        original.mode = now.mode.and(original.mode);
+        self.replace(home, &now, original).await
     }
 }

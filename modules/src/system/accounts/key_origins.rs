@@ -1,12 +1,16 @@
 //! Remembers which keys of a user are Kraken's. An undo removes those wherever they are, and keeps
 //! the others and their user.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
+    Table,
     authorized_keys::KeyFiles,
     key_line::public_key,
     key_list::{KeyList, key_lines, without_block},
@@ -25,6 +29,9 @@ pub(super) struct KeyOrigins {
     latest: BTreeSet<u64>,
     /// The lines that a declared key has replaced, each after the location of its key file.
     adopted: BTreeSet<(String, String)>,
+    /// The ids that the user has had, each with all names that it had then.
+    #[serde(default)]
+    accounts: BTreeMap<String, BTreeSet<String>>,
 }
 
 fn digests<'a>(lines: impl IntoIterator<Item = &'a [u8]>) -> BTreeSet<u64> {
@@ -41,17 +48,24 @@ impl KeyOrigins {
         bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
     }
 
-    /// Records that `keys` are written into the files `old`. `is_shared` says whether other nodes
-    /// may write to those too.
-    pub(super) fn note(path: &Path, old: &KeyFiles, keys: &KeyList, is_shared: impl Fn() -> bool) {
+    /// Records that `keys` are written into the files `old` of an account.
+    pub(super) fn note(
+        path: &Path,
+        (row, users): (&[String], &Table),
+        old: &KeyFiles,
+        keys: &KeyList,
+    ) {
         let before = Self::read(path);
-        let after = before.clone().with(old, keys, is_shared);
+        let mut after = before.clone().with(old, keys, || old.may_be_shared());
+        let names = users.values().filter(|it| it[2] == row[2]).map(|it| it[0].clone());
+        after.accounts.insert(row[2].clone(), names.collect());
         // On a full disk, an outdated record would let a declared key survive its undo.
         if after != before && config_file::write(path, serde_json::to_vec(&after).ok()).is_err() {
             drop(std::fs::remove_file(path));
         }
     }
 
+    /// `is_shared` says whether other nodes may write to the files too.
     fn with(mut self, old: &KeyFiles, keys: &KeyList, is_shared: impl Fn() -> bool) -> Self {
         let (mut inside, mut outside) = key_lines(&old.contents());
         let [had, declared] =
@@ -77,6 +91,20 @@ impl KeyOrigins {
         Self { latest: declared, ..self }
     }
 
+    /// The accounts that have an id which a user has lost, and a name that it did not have then.
+    pub(super) fn heirs<'a>(&self, name: &str, users: &'a Table) -> Vec<&'a [String]> {
+        let is_heir = |row: &&Vec<String>| {
+            self.accounts.get(&row[2]).is_some_and(|names| !names.contains(&row[0]))
+                && users.get(name).is_none_or(|own| own[2] != row[2])
+        };
+        users.values().filter(is_heir).map(Vec::as_slice).collect()
+    }
+
+    /// Whether key files have a block with a key that was declared.
+    pub(super) fn has_own_block(&self, now: &KeyFiles) -> bool {
+        key_lines(&now.contents()).0.iter().any(|it| is_among(it, &self.declared))
+    }
+
     /// Whether a line in the block has a key that was never declared.
     fn is_foreign(&self, line: &[u8]) -> bool {
         (1..DECLARED_MAX).contains(&self.declared.len()) && !is_among(line, &self.declared)
@@ -94,7 +122,12 @@ impl KeyOrigins {
     }
 
     /// Of those lines, the ones with a key that an undo has taken from the declaration.
-    pub(super) fn given_back(&self, now: &KeyFiles, keys: &KeyList, undone: &[&str]) -> Vec<String> {
+    pub(super) fn given_back(
+        &self,
+        now: &KeyFiles,
+        keys: &KeyList,
+        undone: &[&str],
+    ) -> Vec<String> {
         let undone = &digests(undone.iter().map(|it| it.as_bytes()))
             - &digests(keys.lines.iter().map(String::as_bytes));
         let mut lines = self.by_hand(now);

@@ -84,6 +84,14 @@ fn rival<'a>(user: &'a Instance, old: &KeyFiles, keys: &KeyList) -> Option<&'a s
     })
 }
 
+/// The saved key files. What `exclusiveKeys` has saved comes first, as it may be later and have more
+/// keys.
+fn versions(saved: &Saved) -> Vec<&String> {
+    let mut all: Vec<&String> = [EXCLUSIVE, KEYS].iter().filter_map(|it| saved.get(*it)).collect();
+    all.dedup();
+    all
+}
+
 fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
     replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
 }
@@ -166,7 +174,12 @@ impl Keys {
         let (new, replaced) = old.with(&keys);
         // Another node may have written them into a shared home directory.
         if user.is_enforced && new == old {
-            KeyOrigins::note(&self.origins_path(&user.name), &old, &keys, || old.may_be_shared());
+            KeyOrigins::note(
+                &self.origins_path(&user.name),
+                (&users[&user.name], users),
+                &old,
+                &keys,
+            );
         }
         let stays = |it| format!("this key stays, because it was added by hand: {it}");
         actual.remarks.extend(keys.given_back.iter().map(stays));
@@ -216,15 +229,46 @@ impl Keys {
         Ok(has_others(&hidden.read().await?.0))
     }
 
+    /// The row of the account that a user has been renamed to by hand, if that has the user's block
+    /// and no declared keys of its own.
+    pub(super) async fn renamed(&self, name: &str, users: &Table) -> Option<Vec<String>> {
+        let origins = self.origins(name);
+        for row in origins.heirs(name, users) {
+            if !self.origins_path(&row[0]).exists()
+                && let Ok(home) = self.home(row).await
+                && home.read().await.is_ok_and(|it| origins.has_own_block(&it.0))
+            {
+                return Some(row.to_vec());
+            }
+        }
+        None
+    }
+
+    /// Takes back Kraken's changes of the keys of such an account.
+    pub(super) async fn restore_renamed(
+        &self,
+        name: &str,
+        row: &[String],
+        saved: &Saved,
+    ) -> Result {
+        let (origins, home) = (self.origins(name), self.home(row).await?);
+        for files in versions(saved) {
+            let without_own = |now: &_, original: &_| origins.without_own(now, original);
+            self.taken(name).restore_current(&home, files, without_own).await?;
+        }
+        Ok(())
+    }
+
     /// Writes the declared keys. Without any, it only removes the block.
     pub(super) async fn write(&self, user: &Instance, only_to_revoke: bool) -> Result {
-        let found = self.find(user, &table("/etc/passwd", 7)?).await?;
+        let users = &table("/etc/passwd", 7)?;
+        let found = self.find(user, users).await?;
         let Some(Found { home, old, keys, .. }) = found else { return Ok(()) };
         let (new, replaced) = old.with(&keys);
         if new == old || only_to_revoke && !revokes(&keys, &replaced) {
             return Ok(());
         }
-        KeyOrigins::note(&self.origins_path(&user.name), &old, &keys, || old.may_be_shared());
+        KeyOrigins::note(&self.origins_path(&user.name), (&users[&user.name], users), &old, &keys);
         self.taken(&user.name).write(&home, &old, new).await
     }
 
@@ -236,15 +280,10 @@ impl Keys {
         self.taken(name).save(files.as_ref())
     }
 
-    /// Returns warnings. What `exclusiveKeys` has saved comes first, as it may be later and have
-    /// more keys.
+    /// Returns warnings.
     pub(super) async fn restore(&self, row: &[String], saved: &Saved) -> Result<BTreeSet<String>> {
-        let mut versions: Vec<&String> =
-            [EXCLUSIVE, KEYS].iter().filter_map(|it| saved.get(*it)).collect();
-        versions.dedup();
-        let (origins, mut warnings) =
-            (self.origins(&row[0]), BTreeSet::new());
-        for files in versions {
+        let (origins, mut warnings) = (self.origins(&row[0]), BTreeSet::new());
+        for files in versions(saved) {
             let without_own = |now: &_, original: &_| origins.without_own(now, original);
             let home = self.home(row).await?;
             warnings.extend(self.taken(&row[0]).restore(&home, files, without_own).await?);

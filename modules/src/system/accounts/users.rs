@@ -27,7 +27,7 @@ use super::{
     look_up,
     obstacles::{self, check_own_home, denies_login, missing_shell},
     owners::{Ids, Owners},
-    remote, run,
+    remote, renamed, run,
     shadow::{self, Locks},
     subordinate, table,
 };
@@ -216,6 +216,9 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
+        let home =
+            user.text("home").map_or_else(|| Path::new("/home").join(&user.name), PathBuf::from);
+        renamed::check_home(&self.keys, user, &home).await?;
         let mut arguments =
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
@@ -238,8 +241,6 @@ impl Users {
             .any(|it| Some(&it[2]) == uid.as_ref() && user.text("home") == Some(&it[5]));
         let command: Vec<&str> =
             ["useradd", kind].into_iter().chain(is_second_name.then_some("--non-unique")).collect();
-        let home =
-            user.text("home").map_or_else(|| Path::new("/home").join(&user.name), PathBuf::from);
         self.creation(user).begin(kind == "--create-home" && !home.exists())?;
         if let Err(why) = run(&command, &arguments, &user.name).await {
             return row_of(user)?
@@ -387,17 +388,13 @@ impl Resource for Users {
         // Only root can read the third.
         let (users, groups, shadow) =
             (table("/etc/passwd", 7)?, table("/etc/group", 4)?, shadow::rows().unwrap_or_default());
-        let observe = async |user: &Instance| match users.get(&user.name) {
-            Some(row) => {
-                self.observe_local(
-                    user,
-                    row,
-                    [&users, &groups],
-                    shadow.get(&user.name).is_some_and(|it| shadow::has_expired(it)),
-                )
-                .await
-            }
-            None => remote(user, look_up(&user.name, User::from_name).await?.is_some()),
+        let observe = async |user: &Instance| {
+            let has_expired = shadow.get(&user.name).is_some_and(|it| shadow::has_expired(it));
+            let actual = match users.get(&user.name) {
+                Some(row) => self.observe_local(user, row, [&users, &groups], has_expired).await?,
+                None => remote(user, look_up(&user.name, User::from_name).await?.is_some())?,
+            };
+            Ok(renamed::note(&self.keys, user, &users, actual).await)
         };
         let mut seen = Vec::new();
         for chunk in all.chunks(8) {
@@ -454,6 +451,9 @@ impl Resource for Users {
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
+        if renamed::restore(&self.keys, user, saved).await? && row_of(user)?.is_none() {
+            return Ok(());
+        }
         let mut new_group = None;
         if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
             let Removed(gid, row, administered) = serde_json::from_str(removed)?;

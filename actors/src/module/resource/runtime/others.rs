@@ -147,9 +147,13 @@ impl Core {
         left.into_iter().filter_map(rest).collect()
     }
 
-    /// Whether a thing that is not removed is one that Kraken has created.
+    /// Whether a thing that is not removed is one that Kraken has created, or has another name now.
     fn is_spared(&self, target: &Instance, now: &Actual) -> bool {
-        now.exists && !target.is_present && !self.ledger.is_removed(&target.identity)
+        if now.exists {
+            !target.is_present && !self.ledger.is_removed(&target.identity)
+        } else {
+            now.needed_because.is_some()
+        }
     }
 
     /// Why a thing stays as it is, if it does. It may be another one of the same name.
@@ -165,7 +169,7 @@ impl Core {
         let is_required = |key: &String| self.of.setting_at(key).is_some_and(|it| it.required);
         let mut settings = revert.versions.keys().filter(|it| *it != STATE);
         let why = match &actual.kept_because {
-            _ if is_switched
+            _ if (is_switched || !actual.exists)
                 && is_undone(target)
                 && let Some(why) = &actual.needed_because =>
             {

@@ -209,7 +209,7 @@ impl Core {
             is_secret |= version.is_secret;
         }
         // Somebody else has removed it while Kraken did not enforce it.
-        if !(revert.is_exact || now.exists || self.of.process)
+        if !(revert.is_exact || now.exists || self.of.process || now.needed_because.is_some())
             && self.ledger.existed(&revert.identity).is_none()
             && revert.ends
         {
