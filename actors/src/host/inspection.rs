@@ -115,6 +115,26 @@ impl Inspector {
             cfg.put_all(&proposed);
             Arc::make_mut(&mut self.node).cfg = cfg;
         }
+        let mut all = self.compare_with_modules(prefixes, is_plan).await;
+        self.add_refreshes(&mut all).await;
+        let mut bytes = 0;
+        for Comparison { differences, diff, warnings, error, .. } in all.values_mut() {
+            bytes += diff.iter().map(String::len).sum::<usize>();
+            if bytes > DIFF_BYTES_MAX && !diff.is_empty() {
+                *diff = vec!["(the diffs of this node are too long to show this one)".to_owned()];
+            }
+            for text in differences.iter_mut().chain(diff).chain(warnings).chain(error) {
+                *text = self.secrets.mask(&**text);
+            }
+        }
+        all
+    }
+
+    async fn compare_with_modules(
+        &self,
+        prefixes: &[String],
+        is_plan: bool,
+    ) -> BTreeMap<String, Comparison> {
         let of_type = async |top: &String| {
             let own = prefixes.iter().filter(|it| {
                 resource::type_name(it) == top && resource::exists(&self.node.cfg, it)
@@ -137,24 +157,11 @@ impl Inspector {
         for top in self.modules.keys() {
             answers.push(of_type(top));
         }
-        let mut all: BTreeMap<_, _> =
-            join_all(answers).await.into_iter().flatten().flatten().collect();
-        self.add_refreshes(&mut all);
-        let mut bytes = 0;
-        for Comparison { differences, diff, warnings, error, .. } in all.values_mut() {
-            bytes += diff.iter().map(String::len).sum::<usize>();
-            if bytes > DIFF_BYTES_MAX && !diff.is_empty() {
-                *diff = vec!["(the diffs of this node are too long to show this one)".to_owned()];
-            }
-            for text in differences.iter_mut().chain(diff).chain(warnings).chain(error) {
-                *text = self.secrets.mask(&**text);
-            }
-        }
-        all
+        join_all(answers).await.into_iter().flatten().flatten().collect()
     }
 
     /// Adds the restarts and reloads that the differences would cause.
-    fn add_refreshes(&self, all: &mut BTreeMap<String, Comparison>) {
+    async fn add_refreshes(&self, all: &mut BTreeMap<String, Comparison>) {
         let mut due = BTreeMap::new();
         for (source, followers) in followers(&self.node) {
             for (follower, how) in
@@ -164,6 +171,10 @@ impl Inspector {
                 *most = how.max(*most);
             }
         }
+        let unasked: Vec<String> =
+            due.keys().filter(|it| !all.contains_key(*it)).cloned().collect();
+        let others = self.compare_with_modules(&unasked, false).await;
+        due.retain(|it, _| !all.get(it).or(others.get(it)).is_some_and(|it| it.skips_refresh));
         for (follower, how) in due {
             let state =
                 self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);

@@ -206,7 +206,7 @@ impl Units {
         actual = remark(desired, unit, has_drop_ins).into_iter().fold(actual, Actual::remark);
         let is_gone = unit.get("LoadState") == "not-found";
         actual = actual.keep(is_gone.then(|| "it is no longer installed".to_owned()));
-        actual.was_created = !record.ran_before;
+        (actual.was_created, actual.skips_refresh) = (!record.ran_before, unit.is_group());
         Ok(actual)
     }
 

@@ -971,6 +971,10 @@ second_lives() {
   ids=$(on n1 systemctl show sliced -p MainPID)
   have lives 'units: {init.scope: {dropIns: {b: "[Scope]\nTasksMax=5000"}}, kept.slice: {dropIns: {b: "[Slice]\nTasksMax=50"}}}'
   says "$ids" on n1 systemctl show sliced -p MainPID
+  says 'units/edited: *it is restarted' kraken set n1 files/s/{path=/opt/s,state=PRESENT,'notify=[units/edited]'} units/edited/state=RUN --plan
+  kraken set n1 files/s/{path=/opt/s,state=PRESENT,'notify=[units/kept.slice]'} --plan >plan
+  grep files/s: plan
+  not grep restarted plan
   says '=5000*=50' on n1 systemctl show init.scope kept.slice -p TasksMax
   on n1 mv /usr/bin/systemd-analyze /opt
   want lives 'units: {edited: {dropIns: {b: "[Service]\nRestart=nver"}}}'

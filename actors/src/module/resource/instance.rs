@@ -146,6 +146,7 @@ impl<S> Instance<S> {
 /// The actual state of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Actual<S = Values> {
     /// Whether it exists, or runs.
     pub exists: bool,
@@ -164,6 +165,8 @@ pub struct Actual<S = Values> {
     /// Whether the module's own records say that it created the instance. It counts only while the
     /// ledger knows nothing of the instance.
     pub was_created: bool,
+    /// Whether a refresh does nothing to it, so that plans announce none.
+    pub skips_refresh: bool,
 }
 
 impl<S> Actual<S> {
@@ -178,6 +181,7 @@ impl<S> Actual<S> {
             needed_because: None,
             is_urgent: false,
             was_created: false,
+            skips_refresh: false,
         }
     }
 
@@ -231,6 +235,7 @@ impl<S: Serialize> Actual<S> {
             needed_because,
             is_urgent,
             was_created,
+            skips_refresh,
             ..
         } = self;
         let read = serde_json::to_value(self.settings).and_then(serde_json::from_value);
@@ -246,6 +251,7 @@ impl<S: Serialize> Actual<S> {
             needed_because,
             is_urgent,
             was_created,
+            skips_refresh,
         })
     }
 }

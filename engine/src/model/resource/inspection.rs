@@ -55,6 +55,9 @@ pub struct Comparison {
     pub missing_original: Option<String>,
     /// Why it cannot be compared.
     pub error: Option<String>,
+    /// Whether it takes up the changes of others without a restart or a reload.
+    #[serde(default)]
+    pub skips_refresh: bool,
 }
 
 impl Comparison {

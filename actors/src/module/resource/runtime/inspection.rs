@@ -76,6 +76,7 @@ impl Core {
             {
                 result = Comparison::failed(why);
             }
+            result.skips_refresh = seen.is_ok_and(|it| it.skips_refresh);
             result.missing_original = self.missing_original(instance);
             results.insert(instance.prefix.clone(), result);
         }
