@@ -438,3 +438,8 @@ fn machines_that_stay_lost_after_undone_changes_stop_the_next_until_a_resume() {
     world.take(&Step::Resume).and_then(|()| world.pass(3)).unwrap();
     assert!(has(&world, "seldom"));
 }
+
+#[test]
+fn a_corrected_selector_does_not_try_a_version_again_while_its_canary_is_lost() {
+    check(43_237).unwrap();
+}

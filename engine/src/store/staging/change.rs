@@ -231,6 +231,25 @@ impl StagedChange {
         self.progress = RolloutProgress { awaits_resume: self.removes > 0, ..<_>::default() };
     }
 
+    /// Takes over from a change that it corrects. It goes first to the nodes that have that, and
+    /// reverts to before that. Unless it `is_new`, as when a selector is corrected, a canary that
+    /// has disconnected may still have this very version.
+    pub(super) fn follow_on(&mut self, old: &Self, is_new: bool) {
+        let tried = old.trials.iter().map(|(uid, it)| (*uid, it.previous.clone()));
+        for (uid, previous) in tried.chain(old.exposed.clone()) {
+            if self.waiting.contains(&uid) {
+                self.exposed.entry(uid).or_insert(previous);
+            }
+        }
+        let had = self.exposed.keys().chain(&old.returned).chain(&old.former_canaries);
+        let had: Vec<Uid> = had.filter(|it| self.waiting.contains(*it)).copied().collect();
+        self.former_canaries.extend(had);
+        let lost = old.trials.iter().filter(|it| it.1.verdict.lost_since.is_some());
+        let lost = lost.map(|(uid, it)| (*uid, it.revision)).chain(old.leaving.clone());
+        self.leaving.extend(lost.filter(|it| !is_new && self.waiting.contains(&it.0)));
+        self.inherit_proven(old);
+    }
+
     /// Keeps a joining node and a revert from bringing back a change that has ended. The versions
     /// from before this one may have that.
     pub(super) fn outlive(&mut self, ended: &Self) {

@@ -126,7 +126,8 @@ impl<'a> Recorder<'a> {
             let is_alike = secret == self.write.secret.map(|it| it.0);
             writes.extend((is_corrected && is_alike).then_some(old.write));
             for change in new.iter_mut().filter(|_| is_corrected) {
-                inherit_from(change, old);
+                let is_new = change.units.iter().any(|it| self.is_rewritten(it));
+                change.follow_on(old, is_new);
             }
             let ends = old.units.is_empty() && had_units;
             ended.extend(ends.then(|| old.clone()));
@@ -359,6 +360,11 @@ impl<'a> Recorder<'a> {
         source.as_ref().is_some_and(|it| self.changes_profile(it, &prefix))
     }
 
+    /// Whether a unit may have a value that it did not have before the write.
+    fn is_rewritten(&self, unit: &Unit) -> bool {
+        unit.1.is_none() || self.replaces(unit)
+    }
+
     /// Whether the write changes the mode of a profile, or its values below a prefix.
     fn changes_profile(&self, profile: &Name, prefix: &str) -> bool {
         self.profiles.get(profile).is_some_and(|edit| {
@@ -452,20 +458,6 @@ fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
     resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
         key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
     })
-}
-
-/// A correction goes first to the nodes that have the earlier version, and reverts to before that.
-fn inherit_from(new: &mut StagedChange, old: &StagedChange) {
-    let tried = old.trials.iter().map(|(uid, it)| (*uid, it.previous.clone()));
-    for (uid, previous) in tried.chain(old.exposed.clone()) {
-        if new.waiting.contains(&uid) {
-            new.exposed.entry(uid).or_insert(previous);
-        }
-    }
-    let had = new.exposed.keys().chain(&old.returned).chain(&old.former_canaries);
-    let had: Vec<Uid> = had.filter(|it| new.waiting.contains(*it)).copied().collect();
-    new.former_canaries.extend(had);
-    new.inherit_proven(old);
 }
 
 /// Whether a write changes all nodes of an earlier change.
