@@ -443,3 +443,8 @@ fn machines_that_stay_lost_after_undone_changes_stop_the_next_until_a_resume() {
 fn a_corrected_selector_does_not_try_a_version_again_while_its_canary_is_lost() {
     check(43_237).unwrap();
 }
+
+#[test]
+fn a_node_that_joins_during_an_undo_gets_nothing_that_was_undone() {
+    check(41_056).unwrap();
+}

@@ -137,6 +137,9 @@ impl<'a> Recorder<'a> {
         self.store.mark_losses(&mut rollout.changes, nodes);
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
+            for change in &mut new {
+                change.inherit_proven(old);
+            }
         }
         let edits = self.edits(policy, &touched, nodes);
         if writes.is_empty() && !self.write.is_urgent {
@@ -271,7 +274,11 @@ impl<'a> Recorder<'a> {
         let never_had = |node: &Uid| {
             let has_had =
                 |it: &StagedChange| it.exposed.contains_key(node) || it.returned.contains(node);
+            let is_taken_back = |it: &StagedChange| {
+                it.trials.contains_key(node) && change.units.iter().all(|unit| it.has_path(&unit.0))
+            };
             ended.iter().any(|it| it.waiting.contains(node) && !has_had(it))
+                && !ended.iter().any(is_taken_back)
         };
         let node =
             change.waiting.iter().find(|it| never_had(it)).and_then(|it| self.store.object(*it));
