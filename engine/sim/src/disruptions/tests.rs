@@ -199,3 +199,8 @@ fn a_new_version_of_what_an_undo_has_left_over_takes_no_second_canary() {
     let steps = [Step::Urgent("compute"), Step::Flash, Step::Undo, Step::Wait(2)];
     World::after(false, &steps).unwrap().settle().unwrap();
 }
+
+#[test]
+fn an_urgent_write_takes_no_correction_along_whose_rollout_has_yet_to_begin() {
+    super::check(44_550).unwrap();
+}

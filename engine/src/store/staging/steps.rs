@@ -299,10 +299,13 @@ impl Store {
         (changes, at): (&[Change], Millis),
     ) -> bool {
         let own = self.step_edits(disruption, changes);
-        let pending = self.staging.rollouts.get(&policy.uid).into_iter().flat_map(|it| &it.pending);
-        let through = Position::of(policy, at).through;
+        let Some(rollout) = self.staging.rollouts.get(&policy.uid) else { return true };
+        let Position { base, through, .. } = Position::of(policy, at);
+        let correction = rollout.history.open_record().filter(|it| it.revision > base);
+        let correction = correction.and_then(|it| Some((it, rollout.edits.get(&it.write)?)));
+        let pending = rollout.pending.iter().map(|it| (&it.0, &it.1)).chain(correction);
         let may_have_steps = |it: &Record| it.revision <= through || at <= it.at.after_ms(BEGIN_MS);
-        pending.filter(|it| may_have_steps(&it.0)).all(|(record, edits)| {
+        pending.filter(|it| may_have_steps(it.0)).all(|(record, edits)| {
             record.has_any(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
         })
     }
