@@ -15,7 +15,7 @@ use crate::{
     },
     store::{
         Change, Store,
-        policy::{POLICY_KIND, Policy, Position, Stand},
+        policy::{POLICY_KIND, Policy, Position},
         staging::changes_only_policies,
     },
 };
@@ -117,8 +117,7 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
     }
     let policy = store.step_policies().find(is_unguarded)?;
     // A new selector may be a typo, and must not pass a failure or a pause.
-    let waits = |it: &Position| it.is_held || it.is_stopped() || it.stand == Stand::Paused;
-    let is_doubtful = (policy.position.as_ref().is_some_and(waits)
+    let is_doubtful = (policy.position.as_ref().is_some_and(Position::awaits_operator)
         || after.rules().total(policy.uid) == 0)
         && after
             .rules()

@@ -7,13 +7,12 @@ use std::{
 
 use super::{
     check::{self, DueCheck},
-    trial::{Facts, Health, is_failing},
+    trial::{CutOff, Facts, Health, is_failing},
 };
 use crate::{
     model::{
         confirmation::notice_ms,
         id::{Name, Uid},
-        manifest::NODE_KIND,
         staging::{RolloutProgress, Verdict},
         time::whole_ms,
     },
@@ -54,6 +53,7 @@ impl Standing {
         change: &StagedChange,
         (policy, total): (&Governor, u32),
         reachable: &BTreeMap<Uid, bool>,
+        cut_off: &[CutOff<'_>],
     ) -> Self {
         let stages = if change.is_staged() { policy.stages(total) } else { Vec::new() };
         let stage = stages.get(change.progress.stage);
@@ -88,7 +88,7 @@ impl Standing {
         }
         this.count_returned(facts);
         this.count_leaving(facts);
-        this.count_cut_off(facts, policy);
+        this.count_cut_off(facts, cut_off);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
     }
@@ -191,26 +191,23 @@ impl Standing {
     }
 
     /// Counts the nodes that earlier changes may have cut off, until a resume. One that may yet
-    /// return by itself keeps a place. The others stop it if they are more than a stage has.
-    fn count_cut_off(&mut self, facts: &Facts<'_>, policy: &Governor) {
+    /// return by itself counts as a canary. The others stop it if they are more than a stage has.
+    fn count_cut_off(&mut self, facts: &Facts<'_>, cut_off: &[CutOff<'_>]) {
         let (Some((_, size)), store) = (self.stage, facts.store) else { return };
         let former = self.change.former_canaries.iter().filter_map(|it| store.object(*it));
         let former = former.filter(|it| it.frozen.is_none() && facts.reach(it).is_none());
         let mut lost: BTreeSet<&Name> = former.map(|it| &it.key.name).collect();
-        let resumed_at = store.staging().rollouts.get(&policy.uid).and_then(|it| it.resumed_at);
-        for node in store.of_kind(NODE_KIND).take_while(|_| policy.confirm_within().is_some()) {
-            let is_other = || {
-                policy.covers(node)
-                    && !self.change.trials.contains_key(&node.uid)
-                    && !self.failed.contains_key(&node.key.name)
-            };
-            match facts.is_overdue(node, resumed_at).filter(|_| is_other()) {
-                Some(true) if facts.reach(node).is_none() => lost.extend([&node.key.name]),
-                Some(false) => {
-                    self.begun += 1;
-                    self.in_flight.push(node.uid);
-                }
-                _ => {}
+        for (node, is_overdue) in cut_off {
+            if self.change.trials.contains_key(&node.uid)
+                || self.failed.contains_key(&node.key.name)
+            {
+                continue;
+            }
+            if !is_overdue {
+                self.begun += 1;
+                self.in_flight.push(node.uid);
+            } else if facts.reach(node).is_none() {
+                lost.insert(&node.key.name);
             }
         }
         for name in lost.iter().filter(|_| lost.len() > size) {

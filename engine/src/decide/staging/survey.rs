@@ -67,9 +67,10 @@ impl<'a> Survey<'a> {
         });
         let reachable: BTreeMap<Uid, bool> = held.collect();
         let changes = store.changes_under(policy);
+        let cut_off = if changes.is_empty() { Vec::new() } else { facts.cut_off(policy) };
         let changes: Vec<Standing> = changes
             .iter()
-            .map(|it| Standing::of(&facts, it, (policy, total), &reachable))
+            .map(|it| Standing::of(&facts, it, (policy, total), &reachable, &cut_off))
             .collect();
         let rollout = store.staging().rollouts.get(&policy.uid);
         let mut failed = rollout.map(|it| it.tolerated.clone()).unwrap_or_default();

@@ -22,6 +22,7 @@ use crate::{
         dsc::Dsc,
         id::{Revision, Uid},
         link::{LINK_PATH, up_link},
+        manifest::NODE_KIND,
         mutation::Lane,
         object::Object,
         reason::ReasonCode,
@@ -30,7 +31,10 @@ use crate::{
         status::{PhaseName, Status},
         time::{Millis, whole_ms},
     },
-    store::{Store, staging::Trial},
+    store::{
+        Store,
+        staging::{Governor, Trial},
+    },
 };
 
 /// How long a node may be disconnected before it has failed, in milliseconds. An agent restarts, or
@@ -70,7 +74,19 @@ pub(super) enum Health {
     Unknown,
 }
 
-impl Facts<'_> {
+/// A node that an unproven change may have cut off, and whether it has had its time to return.
+pub(super) type CutOff<'a> = (&'a Arc<Object>, bool);
+
+impl<'a> Facts<'a> {
+    /// The nodes of a policy that have been cut off since its last resume.
+    pub(super) fn cut_off(&self, policy: &Governor) -> Vec<CutOff<'a>> {
+        let rollout = self.store.staging().rollouts.get(&policy.uid);
+        let resumed_at = rollout.and_then(|it| it.resumed_at);
+        let nodes = self.store.of_kind(NODE_KIND).take_while(|_| policy.confirm_within().is_some());
+        let lost = nodes.filter_map(|it| Some((it, self.is_overdue(it, resumed_at)?)));
+        lost.filter(|it| policy.covers(it.0)).collect()
+    }
+
     fn is_connected(&self, node: &Object) -> bool {
         // The only member of a quorum has no link.
         self.seen.get(&node.uid).is_some_and(|dsc| {
@@ -90,7 +106,7 @@ impl Facts<'_> {
 
     /// For a node that is disconnected with an unproven change which it has got after a revision:
     /// whether it has had its time to return.
-    pub(super) fn is_overdue(&self, node: &Object, after: Option<Revision>) -> Option<bool> {
+    fn is_overdue(&self, node: &Object, after: Option<Revision>) -> Option<bool> {
         let mark = confirmation::Mark::of(&node.cfg).filter(|it| Some(it.release) > after)?;
         let link = self.seen.get(&node.uid).and_then(|it| it.get(LINK_PATH));
         let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));

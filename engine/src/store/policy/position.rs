@@ -175,6 +175,11 @@ impl Position {
         matches!(self.outcome, Some(Outcome::Failed | Outcome::Abandoned))
     }
 
+    /// Whether it goes on only after an operator has acted.
+    pub(crate) fn awaits_operator(&self) -> bool {
+        self.is_held || self.is_stopped() || self.stand == Stand::Paused
+    }
+
     /// Whether it has stages left to pass, or a failure holds it after them.
     pub(crate) fn is_staging(&self, policy: &Policy) -> bool {
         self.stage <= policy.limits.canary.len() && self.outcome != Some(Outcome::Undone)

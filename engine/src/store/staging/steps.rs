@@ -469,8 +469,7 @@ impl Store {
                 .pending
                 .last()
                 .filter(|it| it.0.revision == write)?;
-            let waits = |it: &Position| it.is_held || it.is_stopped() || it.stand == Stand::Paused;
-            Some((policy, policy.position.as_ref().is_some_and(waits)))
+            Some((policy, policy.position.as_ref().is_some_and(Position::awaits_operator)))
         })
     }
 
