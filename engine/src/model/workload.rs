@@ -78,6 +78,8 @@ pub const STARTS_ON: &str = "/startsOn";
 pub const TOSCA: &str = "/tosca";
 /// The parents of the node that a machine becomes.
 pub const JOIN_PARENTS: &str = "/join/parents";
+/// The check of a machine that its provider lists as switched off.
+pub const STOPPED: &str = "it is stopped";
 /// With `PLACEMENT_UID.HOOK`, names a derived secret: a line with the hook's token, and the CA.
 pub const HOOK_SECRET_PREFIX: &str = "kraken.hook.";
 /// With `MACHINE_UID.REQUEST`, names a derived secret: the node's name, a blank and a join token.

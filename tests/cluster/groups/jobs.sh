@@ -13,10 +13,10 @@ stays() { soon says "$2" why "$1" && [[ -e $(<"$1.machine") ]]; }
 kraken apply -f - <<END
 {kind: provider, name: p, cfg: {module: command, command: [bash, $PWD/provider.sh, $PWD/cloud], listMs: 0, settleMs: 500}}
 ---
-{kind: group, name: w, cfg: {size: 3, template: {kind: machine, labels: {role: w}, cfg: {provider: p, join: {parents: ['$1']}}}}}
+{kind: group, name: w, cfg: {size: 4, template: {kind: machine, labels: {role: w}, cfg: {provider: p, join: {parents: ['$1']}}}}}
 END
 profile w role=w "scheduler: {driver: command, command: [bash, '$(dirname "$0")/../slurm/scheduler.sh', queue, '$PWD']}"
-soon machines 3
+soon machines 4
 nodes=()
 for file in cloud/*.json; do
   # As cloud-init would: the user data has the node's name, its token and its parents.
@@ -30,11 +30,11 @@ for file in cloud/*.json; do
   agents+=($!)
 done
 for node in "${nodes[@]}"; do soon says 'contact: OK' kraken get nodes "$node" -o yaml; done
-soon says '3 of 3 healthy' kraken get group
+soon says '4 of 4 healthy' kraken get group
 
 # The idle one goes first, after its drain.
-kraken set group/default/w size=2
-soon machines 2
+kraken set group/default/w size=3
+soon machines 3
 says drained cat "${nodes[1]}.state"
 soon not kraken get nodes "${nodes[1]}"
 
@@ -44,6 +44,17 @@ kraken set group/default/w size=0
 stays "${nodes[2]}" 'jobs are still running'
 soon says 'is frozen' kraken why -k group default/w
 echo idle >"${nodes[2]}.jobs"
+soon machines 2
+
+# A disconnected one may have jobs, unless its provider says that it is switched off.
+unwell() { (flock 9 && jq --arg why "$2" '.unwell = $why' "$1" >new && mv new "$1") 9>cloud/.lock; }
+stays "${nodes[3]}" 'jobs are still running'
+kill -KILL "${agents[3]}"
+unset 'agents[3]'
+unwell "$(<"${nodes[3]}.machine")" 'it is migrating'
+soon says 'it is migrating' kraken get machine -o yaml
+stays "${nodes[3]}" 'the agent is disconnected'
+unwell "$(<"${nodes[3]}.machine")" 'it is stopped'
 soon machines 1
 
 # Deleting the group ends no job either, unless the scheduler is taken away.

@@ -8,7 +8,7 @@ use crate::{
         link::up_link,
         mutation::Instance,
         path::Path,
-        workload::{CHECK, MACHINE, PASS},
+        workload::{CHECK, MACHINE, STOPPED},
     },
     plan::{planner::drain, view::Subject},
     store::{
@@ -44,7 +44,7 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
         return None;
     }
     let (node, dsc) = subject.related.node(&parts_of(machine)?.first()?.0.name)?;
-    let is_stopped = subject.dsc.value(CHECK).is_some_and(|it| it.as_str() != Some(PASS));
+    let is_stopped = subject.dsc.value(CHECK).is_some_and(|it| it.as_str() == Some(STOPPED));
     let why = match Risk::of(&dsc) {
         _ if node.frozen.is_some() => "it is frozen".to_owned(),
         _ if !has_scheduler(Subject { object: &node, ..subject }) => return None,

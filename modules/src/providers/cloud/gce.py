@@ -89,7 +89,8 @@ class Provider(Cloud):
                         if key != "user-data"
                     }
                     name = f"{zone.removeprefix('zones/')}/{instance['name']}"
-                    yield listed(name, tags, addresses, instance["status"].lower())
+                    state = instance["status"].lower().replace("terminated", "stopped")
+                    yield listed(name, tags, addresses, state)
             if "nextPageToken" not in page:
                 return
             page = self.get("/aggregated/instances", pageToken=page["nextPageToken"])
