@@ -253,6 +253,7 @@ async fn an_application_is_deployed_repaired_and_moved_on_kubernetes() -> Result
         Box::pin(readiness::check(shell))
     )?;
     readiness::a_cluster_needs_a_ready_node(shell).await?;
+    readiness::a_running_job_stays_on_a_lost_cluster(shell).await?;
     data::a_namespace_stays_if_its_contents_cannot_be_listed(shell).await?;
     outages(shell, &mut kube).await?;
     shell.run(&format!("kraken delete -k application default/shop; {WAIT} --for deleted")).await?;

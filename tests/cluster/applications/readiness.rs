@@ -5,6 +5,9 @@ use kraken_testkit::shell::Shell;
 
 use super::{App, core, custom, definition};
 
+const JOB: &str = "{apiVersion: batch/v1, kind: Job, metadata: {name: train}, spec: {template: \
+                   {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}";
+
 pub(super) async fn check(shell: &Shell) -> Result<()> {
     tokio::try_join!(
         conditions_and_load_balancers_count(shell),
@@ -47,15 +50,28 @@ pub(super) async fn a_cluster_needs_a_ready_node(shell: &Shell) -> Result<()> {
     shell.run("./west delete node broken; kraken wait -k cluster default/west").await.map(drop)
 }
 
+/// So does this.
+pub(super) async fn a_running_job_stays_on_a_lost_cluster(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "lost").await?;
+    let job = JOB.replace("train", "lost");
+    app.apply_until(&[&job], "lostMs: 0", "Job lost: not Complete").await?;
+    set_status(shell, "job lost", r#"{"active": 1, "ready": 1}"#).await?;
+    app.reports("Job lost: the Job is running").await?;
+    let node = core("Node", "broken", "status: {conditions: [{type: Ready, status: 'False'}]}");
+    shell.run(&format!("./east create --validate=false -f - <<END\n---\n{node}\nEND")).await?;
+    app.reports("its Job may still be running").await?;
+    shell.fails("./west get job lost", "not found").await?;
+    shell.run("./east delete node broken; kraken wait -k cluster default/east").await?;
+    app.delete().await
+}
+
 async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
     let app = App::new(shell, "train").await?;
-    let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: train}, spec: {template: \
-               {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}";
-    app.apply_until(&[job], "", "Job train: not Complete").await?;
+    app.apply_until(&[JOB], "", "Job train: not Complete").await?;
     set_status(shell, "job train", r#"{"active": 1, "ready": 1}"#).await?;
     app.reports("Job train: the Job is running").await?;
     shell.run("kraken set metric/default/train values/west=1").await?;
-    app.apply_until(&[job], "graceMs: 0, rescheduleMs: 0", "the Job is running").await?;
+    app.apply_until(&[JOB], "graceMs: 0, rescheduleMs: 0", "the Job is running").await?;
     shell.run("kraken set application/default/train 'constraints/metrics=[train > 0.9]'").await?;
     app.reports("it moves when its Job has ended").await?;
     shell.fails("./west get job train", "not found").await?;

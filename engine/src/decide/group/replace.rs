@@ -31,6 +31,9 @@ use crate::{
 /// How long an application stays unless it says otherwise, in milliseconds.
 const RESCHEDULE_MS: u64 = 60_000;
 
+const JOB_LOST: &str =
+    "its Job may still be running; to run it again elsewhere, set migration=MAKE_FIRST";
+
 /// An object that has arrived at a goal.
 struct Arrived(Goal);
 
@@ -168,10 +171,11 @@ impl<'a> Round<'a> {
             return;
         }
         let world = self.scope.world;
-        members.retain(|(it, _)| {
-            it.health == Health::Lost
-                || !runs_job(world, &it.object)
-                || self.wait("it moves when its Job has ended".to_owned())
+        let may_rerun = self.group.object.cfg.get("/migration").is_some();
+        members.retain(|(it, _)| match it.health {
+            _ if !runs_job(world, &it.object) => true,
+            Health::Lost => may_rerun || self.wait(JOB_LOST.to_owned()),
+            _ => self.wait("it moves when its Job has ended".to_owned()),
         });
         if spec.order == Order::NewFirst {
             members.truncate(self.surge_room);
