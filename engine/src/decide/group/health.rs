@@ -63,8 +63,10 @@ pub(in crate::decide) struct Member {
     pub(super) is_leaving: bool,
     pub(super) is_outdated: bool,
     pub(super) lacks_parts: bool,
-    /// Its manifest has volume claims, or its objects were seen to own some.
-    pub(super) has_claims: bool,
+    /// Its manifest has volume claims.
+    pub(super) declares_claims: bool,
+    /// Its objects were last seen to own some.
+    pub(super) owns_claims: bool,
     /// Its cluster has refused its manifest as invalid.
     pub(super) is_refused: bool,
     pub(super) replaces: Option<Uid>,
@@ -292,8 +294,11 @@ impl Member {
             replaces: object.label(REPLACES_LABEL).and_then(|uid| uid.parse().ok()),
             spared: spared((world, sites), object, site.as_ref()),
             stranded: stranded(world, object, site.as_ref()),
-            has_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.has_claims)
-                || world.dsc(object.uid).texts(ON_REMOVAL).any(|it| it.contains(OWNS_CLAIM)),
+            declares_claims: alike.map_or_else(|| has_claims(&object.cfg), |it| it.declares_claims),
+            owns_claims: world.dsc(object.uid).value(ON_REMOVAL).map_or_else(
+                || before.is_some_and(|it| it.owns_claims),
+                |all| all.texts().any(|it| it.contains(OWNS_CLAIM)),
+            ),
             is_refused: health.is_unwell() && is_refused(world, object),
             eviction: None,
             lacks_parts,

@@ -50,7 +50,9 @@ impl Facts for Arrived {
 impl Group {
     /// Whether a copy of an application must stay with its data. The deployed manifest counts.
     pub(super) fn pins(&self, member: &Member) -> bool {
-        self.spec.is_application && member.has_claims && self.object.cfg.get("/migration").is_none()
+        self.spec.is_application
+            && (member.declares_claims || member.owns_claims)
+            && self.object.cfg.get("/migration").is_none()
     }
 
     /// Whether a member can be given the template where it is, without being absent on the way.
