@@ -1,6 +1,7 @@
 //! Groups of real processes and of a script's machines: a test for each thing that Kadende
 //! promised.
 
+mod costs;
 mod outages;
 mod warnings;
 

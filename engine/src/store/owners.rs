@@ -70,6 +70,7 @@ impl Staged<'_> {
             }
             next += 1;
         }
+        family[1..].iter().try_for_each(|it| self.check_not_protected(*it))?;
         for member in family.into_iter().rev() {
             // The removal of its last child may have taken it along.
             let Some(mut object) = self.current(member).cloned() else { continue };
@@ -90,6 +91,22 @@ impl Staged<'_> {
             self.stage(object)?;
         }
         Ok(())
+    }
+
+    /// Refuses to destroy a protected machine together with its owner.
+    fn check_not_protected(&self, uid: Uid) -> Result<(), Refusal> {
+        let machine = self.current(uid).filter(|it| {
+            self.store.level >= ROLLOUT_LEVEL
+                && !it.deleting
+                && it.label("protect") == Some("true")
+                && self.store.workload_kind(&it.key) == Some(MACHINE)
+        });
+        machine.map_or(Ok(()), |it| {
+            let why = "it would be destroyed with its group; remove that label first, or set \
+                       members=KEEP on the group";
+            let (object, path) = (it.key.clone(), "labels.protect".to_owned());
+            Err(Refusal::Invalid { object, path, why: why.to_owned() })
+        })
     }
 
     /// Whether an object is the node of a machine.
