@@ -63,6 +63,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::omitted,
     removals::left_behind,
     side_effects::departures,
+    side_effects::shrinking,
     profiles::inherited,
     profiles::not_undone,
     profiles::restored_late,
@@ -157,7 +158,7 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
 /// Those of them that a person is asked about.
 pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
     let write = Write { scope, before, after, edits: &scope.edits(before, after) };
-    [side_effects::all_departures, rollouts::released]
+    [side_effects::all_departures, side_effects::shrinking, rollouts::released]
         .into_iter()
         .flat_map(|source| Report::collect(|it| source(&write, it)))
         .collect()

@@ -20,3 +20,17 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell
+            .says(&format!("{SET} size=0 --plan 2>&1"), "this destroys 1 of its 1 machines")
+            .await?;
+        assert!(!shell.run(&format!("{SET} size=2 2>&1")).await?.contains("destroys"));
+        Ok(())
+    })
+    .await
+}

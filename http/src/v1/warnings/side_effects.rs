@@ -1,8 +1,14 @@
-//! Warnings about resources that a write stops or removes without declaring them absent.
+//! Warnings about resources and machines that a write stops or removes without naming them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_engine::model::{inherit, manifest::NODE_KIND, object::Object, resource};
+use kraken_engine::model::{
+    inherit,
+    manifest::NODE_KIND,
+    object::Object,
+    resource,
+    workload::{GROUP, MACHINE, TEMPLATE_LABEL},
+};
 
 use super::{Report, Write, report::list};
 
@@ -46,6 +52,30 @@ pub(super) fn all_departures(write: &Write<'_>, report: &mut Report) {
                     "this takes away {names}; what Kraken started or created is stopped or removed"
                 ),
             );
+        }
+    }
+}
+
+/// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
+pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
+    let size = |group: &Object| {
+        let size = group.cfg.count("/size").unwrap_or_default();
+        let size = size.max(group.cfg.count("/sizeMin").unwrap_or_default());
+        size.min(group.cfg.count("/sizeMax").unwrap_or(u64::MAX))
+    };
+    let is_machine = |it: &&Arc<Object>| {
+        it.key.kind.as_str() == MACHINE && !it.deleting && it.label(TEMPLATE_LABEL).is_some()
+    };
+    for (old, new) in write.edits.iter().filter_map(|it| it.before.zip(it.after)) {
+        if write.after.workload_kind(&new.key) == Some(GROUP)
+            && new.cfg.get("/track/metric").is_none()
+        {
+            let had =
+                size(old).min(write.after.owned_by(new.uid).filter(is_machine).count() as u64);
+            if size(new) < had {
+                let lost = had - size(new);
+                report.object(&new.key, format!("this destroys {lost} of its {had} machines"));
+            }
         }
     }
 }
