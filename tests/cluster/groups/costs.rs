@@ -34,3 +34,15 @@ async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_with_machines_keeps_its_region() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        shell.run("kraken set provider/east options/region=a").await?;
+        fleet.web(ONE).await?;
+        shell.says("! kraken set provider/east options/region=b 2>&1", "a second provider").await?;
+        shell.run("kraken set provider/east options/keyName=b").await.map(drop)
+    })
+    .await
+}

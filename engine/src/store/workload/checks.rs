@@ -58,6 +58,9 @@ pub(super) fn check_stem(name: &str, path: &str) -> Result<(), Fault> {
     )
 }
 
+/// The options of a provider that say where its machines are.
+const LOCATIONS: [&str; 2] = ["region", "project"];
+
 impl Staged<'_> {
     /// `depth`: within how many templates it stands.
     pub(super) fn check_workload(&self, object: &Object, depth: usize) -> Result<(), Fault> {
@@ -179,6 +182,19 @@ impl Staged<'_> {
                 Properties::bound_titles()
             ),
         )?;
+        for option in
+            LOCATIONS.into_iter().filter(|_| self.store.level >= crate::store::SAFETY_LEVEL)
+        {
+            let path = format!("/access/options/{option}");
+            ensure(
+                before.cfg.get(&path) == cfg.get(&path),
+                "/provider",
+                format_args!(
+                    "its options/{option} cannot change while it has machines, which would run on \
+                     unseen; create a second provider"
+                ),
+            )?;
+        }
         ensure(
             joins(&before.cfg) == joins(cfg),
             "/join",
