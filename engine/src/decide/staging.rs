@@ -281,8 +281,9 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
             let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
             let is_usable = is_exposed || facts.scheduler_obstacle(node).is_none();
             // A machine that is off or out of service proves little; one with more changes, more.
-            let rank =
-                (is_urgent, is_connected, is_usable, is_troubled, is_exposed, changes().count());
+            let worth = (is_connected, is_usable, is_troubled, is_exposed, changes().count());
+            let is_idle = !facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it));
+            let rank = (is_urgent, worth, is_idle);
             held.push((Reverse(rank), node, policies));
         }
     }

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 use super::{PlanView, Scene};
 use crate::{
     model::{
+        batch,
         command::{Command, OPS_MAX, Op, Outcome, Proposal, Refusal, Txn},
         dsc::{Dsc, Observed, Stamp},
         footprint::Footprint,
@@ -290,6 +291,7 @@ fn foresee(scene: &Scene, objects: &[ObjectChange], at: Millis) -> Forecast {
             Some(step) => {
                 let module = step.instance.mutation.id.module.clone();
                 let mut job = Job::new(rules, &change.object, module, plan.cost_ms);
+                job.has_jobs = batch::has_jobs(scene.dsc(job.uid));
                 // A node that is labelled out of its policy is still held by it.
                 let is_held = change.object.cfg.get(inherit::HELD_BY).is_some();
                 if let Some(old) =

@@ -34,6 +34,8 @@ pub(super) struct Machine {
     /// When it has booted that, or will have.
     booted: u64,
     switch: Option<AttemptId>,
+    /// Whether its scheduler has jobs for it.
+    pub(super) gets_jobs: bool,
     /// Until when a job runs.
     busy_until: u64,
     pub(super) is_drained: bool,
@@ -63,6 +65,7 @@ impl Machine {
             firmware: "first".to_owned(),
             booted: 0,
             switch: None,
+            gets_jobs: true,
             busy_until: 0,
             is_drained: false,
             is_dead: false,
@@ -117,6 +120,7 @@ impl Machine {
         self.is_dead =
             self.image.ends_with("dies") && now >= self.booted + LIFE && !self.has_console;
         if self.is_up()
+            && self.gets_jobs
             && !self.is_member()
             && !self.is_drained
             && !self.is_rejected()

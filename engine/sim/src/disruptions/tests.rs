@@ -204,3 +204,16 @@ fn a_new_version_of_what_an_undo_has_left_over_takes_no_second_canary() {
 fn an_urgent_write_takes_no_correction_along_whose_rollout_has_yet_to_begin() {
     super::check(44_550).unwrap();
 }
+
+#[test]
+fn an_idle_node_is_the_canary_before_busy_ones() {
+    for idle in ["c1", "c2", "c3", "c4"] {
+        let mut world = World::after(true, &[]).unwrap();
+        world.machines.values_mut().for_each(|it| it.gets_jobs = it.name.as_str() != idle);
+        for step in [Step::Wait(20), edit("good"), Step::Wait(40)] {
+            world.take(&step).unwrap();
+        }
+        let switched = world.machines.values().filter(|it| it.image.starts_with(char::is_numeric));
+        assert_eq!(switched.map(|it| it.name.as_str()).collect::<Vec<_>>(), [idle]);
+    }
+}

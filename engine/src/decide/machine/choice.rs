@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     model::{
+        batch,
         id::Name,
         link::{LINK_PATH, up_link},
         mutation::{From, Instance, relied_on},
@@ -26,6 +27,13 @@ use crate::{
     },
     store::policy::{Ask, CHANGES_PATH, Hold, POLICY_KIND, Verdict, gives_power},
 };
+
+/// What the gate is asked about a disruptive step.
+fn ask<'a>(plan: &Plan, subject: Subject<'a>, module: &'a Name, now: Millis) -> Ask<'a> {
+    let (differs, changes) = (differs(subject), digests(plan, subject));
+    let has_jobs = batch::has_jobs(subject.dsc);
+    Ask { object: subject.object, module, differs, has_jobs, changes, now }
+}
 
 impl Machine {
     /// Takes the first step that can go: the plan's first, or one that commutes with all before it.
@@ -129,10 +137,7 @@ impl Machine {
             return wait(Waiting::Policy { step, hold: Box::new(hold) }, until);
         }
         let (module, now) = (&mutation.id.module, scope.now);
-        let ask = || {
-            let (differs, changes) = (differs(subject), digests(plan, subject));
-            Ask { object: subject.object, module, differs, changes, now }
-        };
+        let ask = || ask(plan, subject, module, now);
         if mutation.disruptive
             && let Some(path) = self.unseen(instance, subject, scope.now)
         {

@@ -41,13 +41,15 @@ pub struct Job {
     pub cost_ms: u64,
     /// The policies that cover it.
     pub under: Vec<Cover>,
+    /// Whether it runs batch jobs, and so goes after idle objects.
+    pub has_jobs: bool,
 }
 
 impl Job {
     /// The job of an object.
     pub fn new(rules: &Rules, object: &Object, module: Name, cost_ms: u64) -> Self {
         let (uid, revision, under) = (object.uid, object.revision, rules.covering(object));
-        Self { uid, revision, module, cost_ms, under }
+        Self { uid, revision, module, cost_ms, under, has_jobs: false }
     }
 
     /// What policies are asked about it: nothing is known yet of how it would fare.
@@ -148,7 +150,11 @@ impl Run {
             let mut policies = job.under.iter().filter_map(|it| self.rules.policy(it.policy));
             let is_held =
                 policies.any(|it| it.limits.staged.is_some() && !it.limits.canary.is_empty());
-            let place = if is_held { index } else { self.rules.rank(job.uid, &job.under) };
+            let place = if is_held {
+                (u64::from(job.has_jobs) << 63) | index
+            } else {
+                self.rules.rank(job.uid, &job.under, job.has_jobs)
+            };
             let queue = queues.entry((job.under.clone(), job.module.clone())).or_default();
             queue.push((place, job));
         }

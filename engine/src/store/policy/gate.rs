@@ -3,8 +3,8 @@
 //! and what is not committed yet; a new leader counts the same from the ledger.
 //!
 //! Those who ask wait until the next round ([`Gate::round`]), so that who is first in the order
-//! goes first, and not who asked first. The order is drawn from the seed of the policy and stays
-//! the same for a rollout.
+//! goes first, and not who asked first. Nodes without batch jobs come first. Otherwise the
+//! order is drawn from the seed of the policy, and stays the same for a rollout.
 
 mod decisions;
 mod kinship;
@@ -60,6 +60,8 @@ pub struct Ask<'a> {
     pub module: &'a Name,
     /// Whether something that is seen of it is not what is asked.
     pub differs: bool,
+    /// Whether it runs batch jobs. Idle objects go first.
+    pub has_jobs: bool,
     /// The digests of its disruptive steps, by which a rollout knows its own change. From
     /// feature level 4.
     pub changes: BTreeSet<u64>,
@@ -135,6 +137,7 @@ struct Waiter {
     hold: Option<Hold>,
     /// Whether something other than a policy holds it back.
     is_parked: bool,
+    has_jobs: bool,
 }
 
 #[derive(Debug)]
@@ -222,7 +225,7 @@ impl Gate {
             std::mem::take(&mut self.waiters).into_iter().collect();
         self.ranks.clear();
         for ((_, uid), waiter) in ranks {
-            let rank = self.rules.rank(uid, &waiter.under);
+            let rank = self.rules.rank(uid, &waiter.under, waiter.has_jobs);
             self.ranks.insert(uid, rank);
             self.waiters.insert((rank, uid), waiter);
         }
@@ -353,7 +356,7 @@ impl Gate {
 
     /// May this step go?
     pub fn ask(&mut self, ask: Ask<'_>) -> Verdict {
-        let Ask { object, module, differs, changes, now } = ask;
+        let Ask { object, module, differs, has_jobs, changes, now } = ask;
         if let Some(hold) = self.lost.hold(&self.rules, object, differs, now) {
             if hold.on == On::MaxLost {
                 self.stranded.insert(object.uid);
@@ -375,7 +378,10 @@ impl Gate {
             Some(_) => drop(self.granted.remove(&object.uid)),
             None => {}
         }
-        let rank = self.rules.rank(object.uid, &under);
+        let rank = self.rules.rank(object.uid, &under, has_jobs);
+        if self.ranks.get(&object.uid) != Some(&rank) {
+            self.withdraw(object.uid);
+        }
         self.ranks.insert(object.uid, rank);
         let held = self.waiters.get(&(rank, object.uid));
         let same = held.filter(|held| {
@@ -387,7 +393,8 @@ impl Gate {
         if same.is_none() {
             self.dirty = true;
             let (module, revision) = (module.clone(), object.revision);
-            let waiter = Waiter { module, under, revision, changes, hold: None, is_parked: false };
+            let waiter =
+                Waiter { module, under, revision, changes, hold: None, is_parked: false, has_jobs };
             self.waiters.insert((rank, object.uid), waiter);
         }
         Verdict::Wait(hold.unwrap_or_else(turn))

@@ -90,10 +90,10 @@ impl Rules {
     }
 
     /// The place of an object in the order of the first policy that covers it.
-    pub(super) fn rank(&self, uid: Uid, under: &[Cover]) -> u64 {
+    pub(super) fn rank(&self, uid: Uid, under: &[Cover], has_jobs: bool) -> u64 {
         let first = under.first().and_then(|cover| self.policy(cover.policy));
         let seed = first.map_or(0, Policy::seed);
-        xxh3_64_with_seed(uid.to_string().as_bytes(), seed)
+        (u64::from(has_jobs) << 63) | (xxh3_64_with_seed(uid.to_string().as_bytes(), seed) >> 1)
     }
 
     /// Whether the same policies limit the same objects in the same way; how far their rollouts

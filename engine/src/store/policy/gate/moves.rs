@@ -85,6 +85,7 @@ impl MoveGate {
                         changes: BTreeSet::new(),
                         hold: None,
                         is_parked: false,
+                        has_jobs: false,
                     },
                 ));
             }
