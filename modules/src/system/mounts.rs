@@ -218,11 +218,20 @@ async fn restore_options(path: &str, live: &str) -> Result {
     Ok(tool::run(&["mount", "-o", &all, "--source", &now.source, "--target", path]).await?)
 }
 
+/// Mounts a file system where nothing else sees it. A typo must not take the present one away, at
+/// each attempt anew. The daemon of a FUSE file system would stay, so that is not tried.
+async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Result {
+    if fs_type.contains("fuse") || fs_type == "glusterfs" {
+        return Ok(());
+    }
+    let options: Vec<&str> = options.split(',').filter(|it| *it != "nofail").collect();
+    let mount =
+        ["mount", "-t", fs_type, "-o", &options.join(","), "--source", device, "--target", path];
+    Ok(tool::run(&[&["unshare", "--mount", "--"][..], &mount].concat()).await?)
+}
+
 /// Mounts `new` in place of `old`, or else `old` again.
 async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
-    if is_tag(&new.device) {
-        tool::query(&["findfs", &new.device]).await?;
-    }
     unmount(path).await?;
     let mounted = mount(path, new).await;
     if mounted.is_err() {
@@ -345,7 +354,9 @@ impl MountPoints {
                      correct device or type, or unmount it"
                 )
             };
-            return replace(path, old.ok_or_else(other)?, wanted).await;
+            let old = old.ok_or_else(other)?;
+            rehearse(path, wanted).await?;
+            return replace(path, old, wanted).await;
         }
         if point.text("options").is_none() {
             return Ok(());

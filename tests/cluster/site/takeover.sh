@@ -327,7 +327,7 @@ daemons() {
 }
 
 file_systems() {
-  local tmpfs='device: tmpfs, type: tmpfs'
+  local typo tmpfs='device: tmpfs, type: tmpfs'
   have disks "mounts: {inner: {path: /m/inner, $tmpfs}, data: {path: /data, $tmpfs, options: 'rw,nosuid'}}"
   [[ $(on n1 findmnt -no OPTIONS /data) != *@(noatime|size=2048k)* ]]
   on n1 mount -o remount,ro /data
@@ -342,6 +342,13 @@ file_systems() {
   have binds 'execs: {slow: {apply: [sleep, "2"]}}, mounts: {abind: {path: /abind, device: /vol/sub, options: bind},
     vol: {path: /vol, device: /disk, options: bind, after: [execs/slow]}}'
   says real on n1 cat /abind/f
+  on n1 systemd-run --unit bound --property BindsTo=vol.mount --property After=vol.mount sleep 300
+  for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw'; do
+    want binds "mounts: {vol: {path: /vol, $typo}}"
+    soon says 'failures:  [2-9]' kraken why n1
+    on n1 systemctl is-active bound
+  done
+  have binds ''
   on n1 sh -ec 'mkdir -p /far/sub; echo hidden >/far/sub/f; ln -s far /near'
   have links 'execs: {slower: {apply: [sleep, "2"]}}, mounts: {alink: {path: /alink, device: /near/sub, options: bind},
     far: {path: /far, device: /disk, options: bind, after: [execs/slower]}}'
