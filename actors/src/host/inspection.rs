@@ -116,7 +116,7 @@ impl Inspector {
             Arc::make_mut(&mut self.node).cfg = cfg;
         }
         let mut all = self.compare_with_modules(prefixes, is_plan).await;
-        self.add_refreshes(&mut all).await;
+        self.add_refreshes(&mut all, is_plan).await;
         let mut bytes = 0;
         for Comparison { differences, diff, warnings, error, .. } in all.values_mut() {
             bytes += diff.iter().map(String::len).sum::<usize>();
@@ -161,12 +161,15 @@ impl Inspector {
     }
 
     /// Adds the restarts and reloads that the differences would cause.
-    async fn add_refreshes(&self, all: &mut BTreeMap<String, Comparison>) {
-        let mut due = BTreeMap::new();
+    async fn add_refreshes(&self, all: &mut BTreeMap<String, Comparison>, is_plan: bool) {
+        let (mut due, mut of_enforced) = (BTreeMap::new(), BTreeSet::new());
         for (source, followers) in followers(&self.node) {
             for (follower, how) in
                 followers.into_iter().filter(|_| all.get(&source).is_some_and(|it| it.refreshes))
             {
+                if !resource::is_observed(&self.node.cfg, &source) {
+                    of_enforced.insert(follower.clone());
+                }
                 let most = due.entry(follower).or_insert(how);
                 *most = how.max(*most);
             }
@@ -176,6 +179,13 @@ impl Inspector {
         let others = self.compare_with_modules(&unasked, false).await;
         due.retain(|it, _| !all.get(it).or(others.get(it)).is_some_and(|it| it.skips_refresh));
         for (follower, how) in due {
+            if resource::is_observed(&self.node.cfg, &follower) {
+                let why = format!("it is only observed, so its {} waits", how.as_str());
+                if is_plan && of_enforced.contains(&follower) {
+                    all.entry(follower).or_default().warnings.push(why);
+                }
+                continue;
+            }
             let state =
                 self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);
             let (is_service, runs) =

@@ -999,6 +999,17 @@ second_lives() {
   [[ $(<n1/opt/read) = new ]]
   undo_to "$before"
   [[ $(<n1/opt/read) = old ]]
+
+  # One that is only observed is restarted once it is enforced.
+  have watching 'units: {reader: {}}'
+  kraken set profile/watching mode=observe
+  have lives 'files: {r: {path: /etc/read.conf, content: new, notify: [units/reader]}}'
+  exits 5 'units/reader: it was started with older files' kraken drift --exit-code
+  [[ $(<n1/opt/read) = old ]]
+  kraken set profile/watching mode=enforce
+  converged n1
+  [[ $(<n1/opt/read) = new ]]
+  undo_to "$before"
 }
 
 # The agent dies while a script of a package runs, and the installation is undone.

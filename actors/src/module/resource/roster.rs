@@ -88,12 +88,12 @@ pub fn withdrawn(node: &ObjectView, top: &str) -> Vec<(Path, Option<Value>)> {
     paths.filter(is_gone).map(|path| (path.clone(), None)).collect()
 }
 
-/// The followers of all resources of a node.
+/// The followers of all resources of a node. One that is only observed takes up their changes once
+/// it is enforced.
 pub fn followers(node: &ObjectView) -> Followers {
     let Some(types) = node.dsc.get(resource::REFRESHABLE) else { return Followers::new() };
     resource::followers(&node.cfg, |prefix| {
         types.texts().any(|it| it == resource::type_name(prefix))
-            && !resource::is_observed(&node.cfg, prefix)
     })
 }
 

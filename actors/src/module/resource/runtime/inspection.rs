@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_engine::model::resource::{
-    self,
-    inspection::{Comparison, Inspected, Inspection},
-};
+use kraken_engine::model::resource::inspection::{Comparison, Inspected, Inspection};
 
 use super::{Core, is_leaving, is_undone, reverts::Target};
 use crate::module::{
@@ -60,7 +57,7 @@ impl Core {
         let mut changing = Vec::new();
         for (instance, seen) in all.iter().zip(self.observe(&all).await) {
             let mut result = self.compare(instance, &seen);
-            if !is_plan && result.is_equal() && resource::is_enforced(&node.cfg, &instance.prefix) {
+            if !is_plan && result.is_equal() && !is_leaving(instance) {
                 let due = instance.refreshes.last_key_value();
                 result.differences.extend(due.map(|it| format!("it needs a {}", it.0.as_str())));
             }
