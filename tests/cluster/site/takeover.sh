@@ -889,8 +889,11 @@ second_lives() {
   have lives "users: {$(for name in former left stayed went; do echo "$name: {authorizedKeys: [$(key new)], exclusiveKeys: true},"; done)}"
   have lives "users: {$(for name in stayed went; do echo "$name: {authorizedKeys: [$(key new)]},"; done)}"
   on n1 sh -ec 'for name in former left stayed; do usermod -l ${name}2 $name; done; usermod -l went2 -m -d /home/went2 went'
-  soon says 'renamed to stayed2, which has its home' kraken why n1
-  soon logs_in new 22 went
+  soon says 'renamed to *2; rename it back' kraken why n1
+  want lives "users: {stayed2: {authorizedKeys: [$(key new)]}, went: {authorizedKeys: [$(key old)]}}"
+  soon not logs_in new 22 went2
+  have lives "users: {stayed2: {authorizedKeys: [$(key new)]}, went: {state: ABSENT}}"
+  not logs_in old 22 went2
   says 'renamed to left2' kraken rollback "$before" --all --plan
   undo_to "$before"
   for name in former left stayed went; do

@@ -32,6 +32,9 @@ pub(super) struct KeyOrigins {
     /// The ids that the user has had, each with all names that it had then.
     #[serde(default)]
     accounts: BTreeMap<String, BTreeSet<String>>,
+    /// Whether its key file had a block when keys were first declared, as after a rename.
+    #[serde(default)]
+    pub(super) has_inherited: bool,
 }
 
 fn digests<'a>(lines: impl IntoIterator<Item = &'a [u8]>) -> BTreeSet<u64> {
@@ -70,6 +73,8 @@ impl KeyOrigins {
         let (mut inside, mut outside) = key_lines(&old.contents());
         let [had, declared] =
             [digests(inside.iter().copied()), digests(keys.lines.iter().map(String::as_bytes))];
+        self.has_inherited |=
+            self.accounts.is_empty() && self.declared.is_empty() && !had.is_empty();
         let all = &had | &digests(outside.iter().copied());
         self.adopted.retain(|(location, line)| {
             (is_among(line, &declared) || keys.given_back.contains(line))

@@ -19,6 +19,7 @@ use super::{
     sshd::Sshd,
     table,
 };
+use crate::system::config_file;
 
 pub(super) const KEYS: &str = "authorizedKeys";
 pub(super) const EXCLUSIVE: &str = "exclusiveKeys";
@@ -35,6 +36,11 @@ struct Found {
     old: KeyFiles,
     obstacle: Option<String>,
     keys: KeyList,
+}
+
+/// Whether keys are declared for a user, or have been unset.
+fn is_managed(user: &Instance) -> bool {
+    user.value(KEYS).is_some() || user.unset.iter().any(|it| it == KEYS)
 }
 
 fn key_list(user: &Instance) -> KeyList {
@@ -124,6 +130,13 @@ impl Keys {
         KeyOrigins::read(&self.origins_path(name))
     }
 
+    fn given_back(&self, user: &Instance, old: &KeyFiles, keys: &KeyList) -> Vec<String> {
+        match &resource::dropped_items(&user.node.cfg, user.prefix(), KEYS)[..] {
+            [] => Vec::new(),
+            undone => self.origins(&user.name).given_back(old, keys, undone),
+        }
+    }
+
     async fn home(&self, row: &[String]) -> Result<Home> {
         Ok(Home::of(row, self.sshd.settings(row).await)?)
     }
@@ -133,8 +146,7 @@ impl Keys {
         if !self.unwritten.entries().is_empty() {
             self.taken(&user.name).read()?;
         }
-        let is_managed = user.value(KEYS).is_some() || user.unset.iter().any(|it| it == KEYS);
-        let Some(row) = users.get(&user.name).filter(|_| is_managed) else { return Ok(None) };
+        let Some(row) = users.get(&user.name).filter(|_| is_managed(user)) else { return Ok(None) };
         let (home, mut keys) = (self.home(row).await?, key_list(user));
         if home.has_key_file() {
             keys.lines = shared_keys(user, row, users);
@@ -144,10 +156,7 @@ impl Keys {
             return Ok(None);
         }
         let (old, obstacle) = read?;
-        let undone = resource::dropped_items(&user.node.cfg, user.prefix(), KEYS);
-        if !undone.is_empty() {
-            keys.given_back = self.origins(&user.name).given_back(&old, &keys, &undone);
-        }
+        keys.given_back = self.given_back(user, &old, &keys);
         match rival(user, &old, &keys) {
             None => Ok(Some(Found { home, old, obstacle, keys })),
             Some(_)
@@ -230,18 +239,59 @@ impl Keys {
     }
 
     /// The row of the account that a user has been renamed to by hand, if that has the user's block
-    /// and no declared keys of its own.
-    pub(super) async fn renamed(&self, name: &str, users: &Table) -> Option<Vec<String>> {
+    /// and no declared keys of its own. `is_undone` says of an account that an undo takes those back.
+    pub(super) async fn renamed(
+        &self,
+        name: &str,
+        users: &Table,
+        is_undone: impl Fn(&str) -> bool,
+    ) -> Option<Vec<String>> {
         let origins = self.origins(name);
         for row in origins.heirs(name, users) {
-            if !self.origins_path(&row[0]).exists()
-                && let Ok(home) = self.home(row).await
-                && home.read().await.is_ok_and(|it| origins.has_own_block(&it.0))
-            {
+            let is_renamed = if self.origins_path(&row[0]).exists() {
+                is_undone(&row[0]) && self.origins(&row[0]).has_inherited
+            } else {
+                let files = async { self.home(row).await.ok()?.read().await.ok() };
+                files.await.is_some_and(|it| origins.has_own_block(&it.0))
+            };
+            if is_renamed {
                 return Some(row.to_vec());
             }
         }
         None
+    }
+
+    /// Forgets the keys of such an account after their undo, which has brought back the block of its
+    /// former name.
+    pub(super) fn disinherit(&self, name: &str) -> Result {
+        if self.origins(name).has_inherited {
+            config_file::write(self.origins_path(name), None::<&str>)?;
+        }
+        Ok(())
+    }
+
+    /// Whether such an account has keys that the declaration of its former name revokes. With
+    /// `writes`, it loses them.
+    pub(super) async fn revoke_renamed(
+        &self,
+        user: &Instance,
+        row: &[String],
+        writes: bool,
+    ) -> Result<bool> {
+        if user.is_present && !is_managed(user) {
+            return Ok(false);
+        }
+        let home = self.home(row).await?;
+        let (old, mut keys) = (home.read().await?.0, key_list(user));
+        keys.lines.retain(|_| user.is_present);
+        keys.is_exclusive = false;
+        keys.given_back = self.given_back(user, &old, &keys);
+        let (new, replaced) = old.with(&keys);
+        let is_due = revokes(&keys, &replaced);
+        if is_due && writes {
+            self.taken(&user.name).write(&home, &old, new).await?;
+        }
+        Ok(is_due)
     }
 
     /// Takes back Kraken's changes of the keys of such an account.
@@ -251,6 +301,9 @@ impl Keys {
         row: &[String],
         saved: &Saved,
     ) -> Result {
+        if self.origins_path(&row[0]).exists() {
+            return Err(format!("it waits until users/{} is restored", row[0]).into());
+        }
         let (origins, home) = (self.origins(name), self.home(row).await?);
         for files in versions(saved) {
             let without_own = |now: &_, original: &_| origins.without_own(now, original);

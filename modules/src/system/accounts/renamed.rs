@@ -1,9 +1,7 @@
 //! Follows a user with declared keys whose account somebody has renamed.
 
-use std::path::Path;
-
 use kraken_actors::module::resource::{Actual, Instance, Result, Saved};
-use kraken_engine::model::resource;
+use kraken_engine::model::{resource, state::State};
 
 use super::{
     Table,
@@ -11,23 +9,57 @@ use super::{
     table,
 };
 
-/// The row of the renamed account, if an undo takes back all declared keys of a user.
-async fn undone(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
-    let (cfg, prefix) = (&user.node.cfg, user.prefix());
-    resource::undo_mark(cfg, prefix)
-        .filter(|it| resource::is_leaving(cfg, prefix) || it.texts().any(|key| key == KEYS))?;
-    keys.renamed(&user.name, users).await
+/// Whether an undo takes back all declared keys of a user.
+fn is_undone(cfg: &State, name: &str) -> bool {
+    let prefix = format!("/users/{name}/");
+    resource::undo_mark(cfg, &prefix)
+        .is_some_and(|it| resource::is_leaving(cfg, &prefix) || it.texts().any(|key| key == KEYS))
 }
 
-/// Adds what an undo does about that account to the actual state of the user.
-pub(super) async fn note(keys: &Keys, user: &Instance, users: &Table, actual: Actual) -> Actual {
-    let Some(row) = undone(keys, user, users).await else { return actual };
-    let why = format!("it has been renamed to {}", row[0]);
-    if actual.exists {
-        actual.remark(&format!("{why}, which loses the keys that Kraken gave it"))
-    } else {
-        actual.needed(Some(why))
+/// The row of the renamed account, if an undo takes back all declared keys of a user.
+async fn undone(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
+    let is_undone = |name: &str| is_undone(&user.node.cfg, name);
+    if is_undone(&user.name) { keys.renamed(&user.name, users, is_undone).await } else { None }
+}
+
+/// The same for a user that is declared and missing, unless the new name is declared too.
+async fn declared(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
+    let cfg = &user.node.cfg;
+    if users.contains_key(&user.name) || resource::is_leaving(cfg, user.prefix()) {
+        return None;
     }
+    let row = keys.renamed(&user.name, users, |_| false).await?;
+    (user.is_present || !resource::is_enforced(cfg, &format!("/users/{}/", row[0]))).then_some(row)
+}
+
+/// Adds what becomes of that account to the actual state of the user.
+pub(super) async fn note(
+    keys: &Keys,
+    user: &Instance,
+    users: &Table,
+    actual: Actual,
+) -> Result<Actual> {
+    if let Some(row) = undone(keys, user, users).await {
+        let why = format!("it has been renamed to {}", row[0]);
+        return Ok(if actual.exists {
+            actual.remark(&format!("{why}, which loses the keys that Kraken gave it"))
+        } else {
+            actual.needed(Some(why))
+        });
+    }
+    let Some(row) = declared(keys, user, users).await else { return Ok(actual) };
+    let why = format!("it has been renamed to {}", row[0]);
+    Ok(if keys.revoke_renamed(user, &row, false).await? {
+        actual.drift([format!("{why}, which has keys that are revoked")]).urgent(true)
+    } else {
+        actual.remark(&why)
+    })
+}
+
+/// Takes the revoked keys from that account.
+pub(super) async fn revoke(keys: &Keys, user: &Instance) -> Result {
+    let Some(row) = declared(keys, user, &table("/etc/passwd", 7)?).await else { return Ok(()) };
+    keys.revoke_renamed(user, &row, true).await.map(drop)
 }
 
 /// Restores the keys of that account. Returns whether there is one.
@@ -36,15 +68,16 @@ pub(super) async fn restore(keys: &Keys, user: &Instance, saved: &Saved) -> Resu
     keys.restore_renamed(&user.name, &row, saved).await.map(|()| true)
 }
 
-/// Refuses to create a user again with the home that its renamed account still has.
-pub(super) async fn check_home(keys: &Keys, user: &Instance, home: &Path) -> Result {
-    match keys.renamed(&user.name, &table("/etc/passwd", 7)?).await {
-        Some(row) if Path::new(&row[5]) == home => Err(format!(
-            "it has been renamed to {}, which has its home {}; rename it back, or declare the new \
-             name in its place",
-            row[0], row[5]
-        )
-        .into()),
-        _ => Ok(()),
-    }
+/// Lets the undo of a former name go on, once that of the new name is done.
+pub(super) fn finish(keys: &Keys, user: &Instance) -> Result {
+    if is_undone(&user.node.cfg, &user.name) { keys.disinherit(&user.name) } else { Ok(()) }
+}
+
+/// Refuses to create a user again. Its keys would be managed on one account, and work on two.
+pub(super) async fn check_creation(keys: &Keys, user: &Instance) -> Result {
+    let row = declared(keys, user, &table("/etc/passwd", 7)?).await;
+    row.map_or(Ok(()), |it| {
+        let remedy = "rename it back, or declare the new name in its place";
+        Err(format!("it has been renamed to {}; {remedy}", it[0]).into())
+    })
 }

@@ -216,9 +216,7 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
-        let home =
-            user.text("home").map_or_else(|| Path::new("/home").join(&user.name), PathBuf::from);
-        renamed::check_home(&self.keys, user, &home).await?;
+        renamed::check_creation(&self.keys, user).await?;
         let mut arguments =
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
@@ -241,6 +239,8 @@ impl Users {
             .any(|it| Some(&it[2]) == uid.as_ref() && user.text("home") == Some(&it[5]));
         let command: Vec<&str> =
             ["useradd", kind].into_iter().chain(is_second_name.then_some("--non-unique")).collect();
+        let home =
+            user.text("home").map_or_else(|| Path::new("/home").join(&user.name), PathBuf::from);
         self.creation(user).begin(kind == "--create-home" && !home.exists())?;
         if let Err(why) = run(&command, &arguments, &user.name).await {
             return row_of(user)?
@@ -394,7 +394,7 @@ impl Resource for Users {
                 Some(row) => self.observe_local(user, row, [&users, &groups], has_expired).await?,
                 None => remote(user, look_up(&user.name, User::from_name).await?.is_some())?,
             };
-            Ok(renamed::note(&self.keys, user, &users, actual).await)
+            renamed::note(&self.keys, user, &users, actual).await
         };
         let mut seen = Vec::new();
         for chunk in all.chunks(8) {
@@ -404,7 +404,7 @@ impl Resource for Users {
     }
 
     async fn recover(&self, user: &Instance) -> Result {
-        let Some(row) = row_of(user)? else { return Ok(()) };
+        let Some(row) = row_of(user)? else { return renamed::revoke(&self.keys, user).await };
         if !user.is_present {
             check_not_root(&row)?;
             return self.locks.lock(&user.name).await;
@@ -476,6 +476,7 @@ impl Resource for Users {
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
         if let Some(row) = row_of(user)? {
             self.warn(user, self.keys.restore(&row, saved).await?).await;
+            renamed::finish(&self.keys, user)?;
         }
         if user.is_present {
             changed?;
