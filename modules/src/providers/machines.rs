@@ -10,6 +10,7 @@
 mod history;
 mod kubeconfig;
 mod missing;
+mod requests;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,6 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     fs::{self, File},
-    os::unix::fs::OpenOptionsExt,
     path::PathBuf,
     rc::{Rc, Weak},
     sync::Arc,
@@ -41,8 +41,7 @@ use self::{
     session::{Access, Listing, Session},
 };
 use super::{
-    CHANGE_TIMEOUT, Change, Creation, Failure, Providers, Resource, command::Command,
-    qemu::Hypervisor,
+    CHANGE_TIMEOUT, Change, Failure, Providers, Resource, command::Command, qemu::Hypervisor,
 };
 use crate::{
     power::qemu::{self, Qemu},
@@ -242,98 +241,6 @@ impl Machines {
             sleep(pause).await;
             pause = PAUSES.1.min(pause * 2);
         }
-    }
-
-    async fn create(&self, machine: &Machine, provider: &Session) -> Result<(), Failure> {
-        missing::check_creation(machine, &provider.access)?;
-        let (view, history) = (machine.view(), machine.state.history.borrow().clone());
-        if let Some(id) = view.cfg_text(ADOPTS) {
-            return Err(Failure::Refused(format!("its provider lists no resource {id}")));
-        }
-        let token = history.token(view.uid);
-        let user_data = user_data::build(&view, token, self.kit.reporter.secrets()).await?;
-        let request = File::options()
-            .mode(0o600)
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(self.request_file(&view))?;
-        request.try_lock().map_err(std::io::Error::from)?;
-        File::open(&self.kit.data)?.sync_all()?;
-        machine.state.doubt.set(Doubt::Asking);
-        report(
-            &self.kit.reporter.look(),
-            view.uid,
-            [(PRESENCE, Some("UNSURE".into())), (CHECK, None)],
-        )
-        .await;
-        let answer = provider.create(&view, Creation { token, lock: request, user_data }).await;
-        machine.state.doubt.set(Doubt::OverSince(Instant::now()));
-        if matches!(answer, Err(Failure::Refused(_))) {
-            self.clear_doubt(machine);
-        }
-        let presence = self.until(machine, |_| true).await?.presence;
-        if presence == "ABSENT" && !matches!(answer, Err(Failure::Refused(_))) {
-            machine.state.has_late_request.set(true);
-        }
-        match (presence, answer) {
-            ("ABSENT", Ok(())) => Err(Failure::Refused(
-                "no listing shows what was created; is settleMs too short?".to_owned(),
-            )),
-            ("ABSENT", Err(why)) => Err(why),
-            // What a refusal has left is not what was asked for. But the cause of the refusal
-            // may be an earlier resource that is listed again.
-            (_, Err(why @ Failure::Refused(_))) => {
-                self.destroy(machine, provider, |id| history.rank(id).is_none()).await.and(Err(why))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Destroys duplicates that a late request explains. Any other may hold data, as a clone or
-    /// an original that a restore has forgotten does, and needs `duplicates: DELETE`.
-    async fn trim(&self, machine: &Machine, provider: &Session) -> Result<(), Failure> {
-        let view = machine.view();
-        let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
-        self.destroy(machine, provider, |id| {
-            let history = machine.state.history.borrow();
-            let is_blank = machine.state.has_late_request.get() && history.rank(id).is_none();
-            history.current.as_deref() != Some(id) && (deletes_all || is_blank)
-        })
-        .await?;
-        machine.state.has_late_request.set(false);
-        match &self.find(machine, machine.since).await?.resources[..] {
-            [first, second, ..] => Err(Failure::Refused(format!(
-                "{} is in use, and its duplicate {} may hold data too; destroy one at the provider, \
-                 or run kraken set provider/{} duplicates=DELETE",
-                first.id,
-                second.id,
-                view.cfg_text("/provider").unwrap_or_default()
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Destroys those of its resources whose ids are selected.
-    async fn destroy(
-        &self,
-        machine: &Machine,
-        provider: &Session,
-        selects: impl Fn(&str) -> bool,
-    ) -> Result<(), Failure> {
-        let mut doomed = self.until(machine, |_| true).await?.resources;
-        doomed.retain(|it| selects(&it.id));
-        machine.state.destroyed.take();
-        for resource in &doomed {
-            provider.change(Change::Destroy, &machine.view(), &resource.id).await?;
-            machine.state.destroyed.borrow_mut().push(resource.id.clone());
-        }
-        self.until(machine, |now| {
-            now.resources.iter().all(|it| doomed.iter().all(|gone| gone.id != it.id))
-        })
-        .await
-        .map(drop)
     }
 
     async fn list(&self, provider: &Machine, after: Instant) -> Result<(), Failure> {
