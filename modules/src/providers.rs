@@ -39,6 +39,28 @@ pub trait Provider: Send + Sync {
         request: Creation,
     ) -> Reply<'a, ()>;
 
+    /// Whether it has [`get`](Self::get) and [`create_with_id`](Self::create_with_id).
+    fn can_get(&self, _account: &Account) -> bool {
+        false
+    }
+
+    /// Creates a resource as [`create`](Self::create) does, and returns its id if that is known.
+    fn create_with_id<'a>(
+        &'a self,
+        account: &'a Account,
+        machine: &'a ObjectView,
+        request: Creation,
+    ) -> Reply<'a, Option<String>> {
+        Box::pin(async move { self.create(account, machine, request).await.map(|()| None) })
+    }
+
+    /// Reads a resource that a listing omits. `None` says that it does not exist.
+    fn get<'a>(&'a self, _account: &'a Account, _id: &'a str) -> Reply<'a, Option<Resource>> {
+        Box::pin(async {
+            Err(refused("the provider declares can_get, but does not implement get"))
+        })
+    }
+
     /// Changes the resource `id`. Repeating a change must be harmless.
     fn change<'a>(
         &'a self,
@@ -60,6 +82,8 @@ pub struct Account {
     pub options: BTreeMap<String, String>,
     /// The name of its secret, to be opened with `kit.reporter.secrets()`.
     pub secret: Option<String>,
+    /// Its `lookup`: whether its script has the operation `get`.
+    pub has_lookup: bool,
     /// The node, data directory and reporter of the module `machines`.
     pub kit: Kit,
 }

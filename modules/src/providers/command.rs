@@ -65,11 +65,34 @@ impl Provider for Command {
         machine: &'a ObjectView,
         creation: Creation,
     ) -> Reply<'a, ()> {
+        Box::pin(async move { self.create_with_id(account, machine, creation).await.map(drop) })
+    }
+
+    fn can_get(&self, account: &Account) -> bool {
+        account.has_lookup || matches!(self, Self::Cloud(..))
+    }
+
+    fn get<'a>(&'a self, account: &'a Account, id: &'a str) -> Reply<'a, Option<Resource>> {
+        Box::pin(async move {
+            let printed = run(self, account, "get", &json!({ "id": id }), scratch()?).await?;
+            let found: Result<Option<Resource>, _> = serde_json::from_slice(&printed);
+            let found = found.ok().filter(|it| it.as_ref().is_none_or(|it| it.id == id));
+            found.ok_or_else(|| refused(r#"get must print {"id": "..", "tag": ".."} or null"#))
+        })
+    }
+
+    fn create_with_id<'a>(
+        &'a self,
+        account: &'a Account,
+        machine: &'a ObjectView,
+        creation: Creation,
+    ) -> Reply<'a, Option<String>> {
         Box::pin(async move {
             let mut request = request(machine, None);
             request["uid"] = json!(creation.token);
             request["userData"] = json!(creation.user_data);
-            run(self, account, "create", &request, creation.lock).await.map(drop)
+            let printed = run(self, account, "create", &request, creation.lock).await?;
+            Ok(serde_json::from_slice(&printed).ok().map(|it: Resource| it.id))
         })
     }
 
@@ -131,7 +154,7 @@ async fn run(
     let (mut why, is_sure) = match command::capture(
         &call,
         input,
-        if verb == "list" { LIST_TIMEOUT } else { CHANGE_TIMEOUT },
+        if matches!(verb, "list" | "get") { LIST_TIMEOUT } else { CHANGE_TIMEOUT },
     )
     .await
     {

@@ -4,6 +4,9 @@
 //! request is sent, that is noted on disk and in Dsc. From then on the machine is `UNSURE` until a
 //! listing shows it, or one that began `settleMs` after the request was over does not.
 //!
+//! If the provider has accepted the request, nothing more is created until an operator says so, or
+//! until the provider answers that the id which it returned does not exist.
+//!
 //! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, then `ABSENT`.
 //! Another is created only when `recreate` names it.
 
@@ -28,6 +31,7 @@ use std::{
 
 use kraken_actors::module::{Kit, Mutate, MutateError, ObjectView};
 use kraken_engine::model::{
+    id::Uid,
     manifest::Manifest,
     value::Value,
     workload::{ADOPTS, CHECK, DIGEST, PASS, PRESENCE, PROVIDER, kinds, provider::CLOUDS},
@@ -73,6 +77,9 @@ pub(crate) struct Machines {
 pub(crate) struct State {
     provider: RefCell<Option<Rc<Session>>>,
     doubt: Cell<Doubt>,
+    /// The client token of a creation that was accepted without an id, until that is recorded.
+    accepted: Cell<Option<Uid>>,
+    looked_up: RefCell<Option<Lookup>>,
     /// It has given up a resource that never became its own.
     has_let_go: Cell<bool>,
     /// A request has brought nothing in time, so its resource may still turn up as a duplicate.
@@ -98,6 +105,8 @@ enum Doubt {
 }
 
 type Machine = Tracked<State>;
+/// When a listing began, the ids that it omits, and those of them that the provider has.
+type Lookup = (Instant, Vec<String>, Vec<Resource>);
 
 /// What a listing shows of one machine.
 struct Found {
@@ -162,21 +171,46 @@ impl Machines {
         matches!(doubt.get(), Doubt::Asking | Doubt::OverSince(_))
     }
 
-    /// Looks in a listing that began after a moment, and reports.
-    async fn find(&self, machine: &Machine, after: Instant) -> Result<Found, Failure> {
-        let provider = self.provider(machine);
-        let (listing, view, look) =
-            (provider.list(after).await?, machine.view(), self.kit.reporter.look());
+    /// The resources of a machine, and whether a request may still bring one about. A creation that
+    /// was accepted and has brought none is recorded.
+    async fn search(
+        &self,
+        machine: &Machine,
+        provider: &Session,
+        listing: &Listing,
+    ) -> Result<(Vec<Resource>, bool), Failure> {
+        let view = machine.view();
         let mut resources = listing
             .by_tag
             .get(view.cfg_text("/tag").unwrap_or_default())
             .cloned()
             .unwrap_or_default();
-        let is_in_doubt = self.is_in_doubt(machine, &listing, provider.access.settle);
+        if resources.is_empty() {
+            resources.extend(self.look_up(machine, provider, listing).await?);
+        }
+        let is_in_doubt = self.is_in_doubt(machine, listing, provider.access.settle);
+        if !resources.is_empty() {
+            machine.state.accepted.set(None);
+        } else if let Some(token) = machine.state.accepted.get().filter(|_| !is_in_doubt) {
+            let mut history = self.history(machine)?;
+            history.note_unlisted(token);
+            self.record(machine, &history);
+            machine.state.accepted.set(None);
+        }
+        Ok((resources, is_in_doubt))
+    }
+
+    /// Looks in a listing that began after a moment, and reports.
+    async fn find(&self, machine: &Machine, after: Instant) -> Result<Found, Failure> {
+        let provider = self.provider(machine);
+        let (listing, view, look) =
+            (provider.list(after).await?, machine.view(), self.kit.reporter.look());
+        let (mut resources, is_in_doubt) = self.search(machine, &provider, &listing).await?;
         self.follow(machine, &provider.access, listing.begun, &mut resources)?;
         let absence = machine.state.absence.get();
         let may_return = missing::awaited(machine).is_some()
-            && absence.is_some_and(|it| !it.is_confirmed(&provider.access));
+            && (machine.state.history.borrow().is_unlisted()
+                || absence.is_some_and(|it| !it.is_confirmed(&provider.access)));
         let adopted = || {
             view.cfg_text(ADOPTS)
                 .filter(|_| !machine.state.has_let_go.get())
@@ -238,6 +272,7 @@ impl Machines {
             if found.presence != "UNSURE" && is_clear(&found) {
                 return Ok(found);
             }
+            missing::check_listed(machine)?;
             sleep(pause).await;
             pause = PAUSES.1.min(pause * 2);
         }
@@ -292,6 +327,7 @@ impl Machines {
                 // Keep the kubeconfig if an unknown history is going to stop the rest.
                 self.history(machine)?;
                 self.store_kubeconfig(machine, "").await.map_err(Failure::Refused)?;
+                self.destroy_unlisted(machine, &provider).await?;
                 return self.destroy(machine, &provider, |_| true).await;
             }
             "Trim" => return self.trim(machine, &provider).await,

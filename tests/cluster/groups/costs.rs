@@ -46,3 +46,46 @@ async fn a_provider_with_machines_keeps_its_region() -> Result<()> {
     })
     .await
 }
+
+/// A provider that lists nothing while the file `blind` exists.
+async fn blind_provider(fleet: &Fleet, more: &str) -> Result<String> {
+    let script = r#"cd "${0%/*}"; [ "$2" = list -a -e blind ] && echo [] || "$1" east "$2""#;
+    fleet.shell.run(&format!("mkdir east; cat > cloud <<'END'\n{script}\nEND")).await?;
+    let cfg = format!("command: [bash, $PWD/cloud, {PROVIDER}], listMs: 0, settleMs: 200, {more}");
+    fleet.apply(&format!("{{kind: provider, name: east, cfg: {{module: command, {cfg}}}}}")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_is_never_listed_is_bought_once() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        blind_provider(fleet, "").await?;
+        shell.run("touch blind").await?;
+        fleet.apply(&format!("{{kind: group, name: web, cfg: {{graceMs: 0, {ONE}}}}}")).await?;
+        shell.soon("kraken events", "Create failed (try 3)").await?;
+        fleet.cluster.kill9("m1")?;
+        fleet.cluster.start_node("m1")?;
+        let why =
+            "kraken why -k machine default/$(kraken get machine -o json | jq -r .items[0].name)";
+        shell.soon(why, "does not list it").await?;
+        shell.says(COUNT, "<1>").await?;
+        shell.says(&format!("rm blind; {WAIT}; {COUNT}"), "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_is_not_listed_is_looked_up_and_destroyed_by_its_id() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        blind_provider(fleet, "lookup: true").await?;
+        shell.run("touch blind").await?;
+        fleet.web(ONE).await?;
+        let delete = format!("kraken delete -k group default/web; {WAIT} --for deleted; {COUNT}");
+        shell.says(&delete, "<0>").await?;
+
+        // Without a lookup, the request is sent for the id that was listed last.
+        shell.run("rm blind; kraken set provider/east lookup- missingMs=3000").await?;
+        fleet.web(ONE).await?;
+        shell.says(&format!("touch blind; {delete}"), "<0>").await
+    })
+    .await
+}

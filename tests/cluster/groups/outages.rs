@@ -7,8 +7,8 @@ use super::*;
 const CLOUD: &str = r#"cd "$(dirname "$0")"; request=$(cat); echo "$2" >> calls
 if [ "$2" = create ]; then mkdir "token-$(jq -r .uid <<<"$request")" || exit 0; fi
 "$1" east "$2" <<<"$request" | jq --rawfile hidden hidden --rawfile unhealthy unhealthy '
-  map(select(.id | inside($hidden) | not)
-    | if .id | inside($unhealthy) then .unwell = "no database" else . end)'"#;
+  if type == "array" then map(select(.id | inside($hidden) | not)
+    | if .id | inside($unhealthy) then .unwell = "no database" else . end) else . end'"#;
 const CALLS: &str = r#"echo "$(grep -c create calls) created, $(grep -c destroy calls) destroyed""#;
 const PRESENCES: &str = "kraken get machine -o json | jq -c '[.items[].dsc.presence] | unique'";
 const THREE: &str = "size: 3, graceMs: 6000, template: {kind: machine, cfg: {provider: east}}";
@@ -139,12 +139,12 @@ async fn a_task_that_runs_on_after_a_failed_update_is_not_replaced() -> Result<(
 async fn a_duplicate_is_destroyed_only_if_a_late_request_explains_it() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         cloud(fleet, "").await?;
-        // The first request to create is only put aside.
-        let delay = r#"[ "$2" != create -o -e late ] || { echo "$request" > late; exit; }"#;
+        // The first request to create is only put aside, and its answer is lost.
+        let delay = r#"[ "$2" != create -o -e late ] || { echo "$request" > late; exit 75; }"#;
         shell.run(&format!("sed -i '1a {delay}' cloud")).await?;
         fleet.apply("{kind: machine, name: a, cfg: {provider: east}}").await?;
         let wait = "kraken wait -k machine default/a";
-        let duplicate = format!("{PROVIDER} east create < late");
+        let duplicate = format!("{PROVIDER} east create < late > /dev/null");
         shell.run(wait).await?;
         let original = shell.run(&format!("ls east; {duplicate}")).await?;
         shell.soon("kraken events", "Trim done").await?;

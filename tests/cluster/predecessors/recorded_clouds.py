@@ -51,22 +51,35 @@ def listed_id(cloud: str) -> str:
     return ours["id"]
 
 
+def is_gone_at_404(cloud: str, path: str, resource: str) -> None:
+    """Only the cloud's own answer says that a resource does not exist."""
+    for status in (500, 404):
+        answer("GET", path, {"error": {"message": "no", "code": status}}, status=status)
+    call(cloud, "get", 75, id=resource)
+    assert call(cloud, "get", id=resource) is None
+
+
 @responses.activate
 def digitalocean() -> None:
     os.environ["KRAKEN_SECRET"] = "token"
     answer("POST", "/droplets", fixture("digitalocean_v2/error_invalid_image"), status=422)
     answer("POST", "/droplets", {"message": "gateway"}, status=504)
     answer("POST", "/droplets", {"message": "slow down"}, status=429)
-    answer("POST", "/droplets", fixture("digitalocean_v2/create_node"), status=202)
-    for status in (1, 75, 0):
+    answer("POST", "/droplets", fixture("digitalocean_v2/list_node"), status=202)
+    for status in (1, 75):
         call("digitalocean", "create", status)
+    assert call("digitalocean", "create")["id"].isdigit()
     tags = sent()["tags"]
     assert all(re.fullmatch("[a-z0-9:_-]+", tag) for tag in tags) and sent()["user_data"]
     droplet = {**fixture("digitalocean_v2/list_nodes")["droplets"][0], "tags": tags}
     answer("GET", "/droplets", fixture("digitalocean_v2/list_nodes_page_1"))
+    answer("GET", "/droplets", {"droplets": []})
     answer("GET", "/droplets", {"droplets": [droplet]})
     resource = listed_id("digitalocean")
+    assert "type=gpus" in responses.calls[-1].request.url
     answer("GET", f"/droplets/{resource}", {"droplet": droplet})
+    assert call("digitalocean", "get", id=resource)["tag"] == TAG
+    is_gone_at_404("digitalocean", "/droplets/7", "7")
     answer("POST", "/tags.*", {}, status=201)
     answer("DELETE", "/tags/kraken:team:web/resources", None, status=204)
     call("digitalocean", "update", id=resource, params={"team": "db"})
@@ -87,8 +100,10 @@ def gce() -> None:
         fixture("gce/operations_operation_zones_us-central1-a_instances_post"),
     )
     pending = fixture("gce/zones_us-central1-a_instances_post")
+    throttled = {"error": {"errors": [{"reason": "rateLimitExceeded", "message": "slow down"}]}}
+    answer("POST", "/projects/p/zones/z/instances", throttled, status=403)
     answer("POST", "/projects/p/zones/z/instances", pending)
-    call("gce", "create")
+    assert call("gce", "create")["id"] == "z/" + sent()["name"]
     assert re.fullmatch("[a-z][a-z0-9-]{1,62}", sent()["name"])
     instance = fixture("gce/zones_us-central1-a_instances_node-name")
     instance["metadata"].update(sent()["metadata"])
@@ -102,6 +117,8 @@ def gce() -> None:
     resource = listed_id("gce")
     call("gce", "list", 1)
     answer("GET", "/zones/z/instances/node-name", instance)
+    assert call("gce", "get", id=resource)["tag"] == TAG
+    is_gone_at_404("gce", "/instances/gone", "z/gone")
     answer("POST", "/node-name/setMetadata", pending)
     call("gce", "update", id=resource, params={"team": "db"})
     assert {it["value"] for it in sent()["items"]} == {"db", TAG, "#!/bin/sh"} and sent()[
@@ -133,7 +150,7 @@ def openstack() -> None:
         "OS_APPLICATION_CREDENTIAL_ID=i\nOS_APPLICATION_CREDENTIAL_SECRET=s",
     ):
         os.environ["KRAKEN_SECRET"] = url + login
-        call("openstack", "create")
+        assert call("openstack", "create") == {"id": "b"}
     created = sent()["server"]
     assert created["flavorRef"] == "7" and created["user_data"] == "IyEvYmluL3No"
     server = {
@@ -152,6 +169,11 @@ def openstack() -> None:
     answer("POST", "/servers/b/metadata", {})
     call("openstack", "update", id=listed_id("openstack"), params={"team": "db"})
     assert sent()["metadata"] == {"team": "db", "kraken": TAG}
+    for status, why in (("MIGRATING", None), ("ERROR", "it is in error: No valid host")):
+        found = {**server, "id": status, "status": status, "fault": {"message": "No valid host"}}
+        answer("GET", f"/servers/{status}", {"server": found})
+        assert call("openstack", "get", id=status)["unwell"] == why
+    is_gone_at_404("openstack", "/servers/gone", "gone")
     answer("DELETE", "/servers/b", None, status=204)
     call("openstack", "destroy", id="b")
 

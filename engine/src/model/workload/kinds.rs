@@ -2,6 +2,7 @@
 //! the leader go by their paths.
 
 mod level3;
+mod level4;
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::model::{
         Context, Extension, From, KindSpec, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To,
         Type::{self, Bool, Float, Text, Texts},
     },
-    resource::SITE_EXTENSION,
+    resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     state::State,
     time::whole_ms,
 };
@@ -132,10 +133,10 @@ fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest
     };
     manifest =
         manifest.extension(Extension { paths, ..Extension::new(EXTENSION).kind(kind) }).kind(spec);
-    if newer.is_empty() {
-        return manifest;
-    }
-    manifest.extension(Extension { paths: newer, ..Extension::new(SITE_EXTENSION).kind(kind) })
+    let levels = [(SITE_EXTENSION, newer), (RESOURCE_EXTENSION, level4::paths(kind))];
+    let levels = levels.into_iter().filter(|it| !it.1.is_empty());
+    let extension = |(name, paths)| Extension { paths, ..Extension::new(name).kind(kind) };
+    levels.map(extension).fold(manifest, Manifest::extension)
 }
 
 fn remote(kind: &str, name: &str) -> MutationSpec {

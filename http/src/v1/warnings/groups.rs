@@ -213,5 +213,8 @@ impl Check<'_> {
             let paths = ["/command", "/secret", "/zones", "/missingMs"];
             self.unused(&paths, "the module qemu does not use it");
         }
+        if self.object.cfg.text("/module").is_some_and(|it| it != "command") {
+            self.unused(&["/lookup"], "it applies to the module command only");
+        }
     }
 }

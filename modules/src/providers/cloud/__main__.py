@@ -7,7 +7,7 @@ import json
 import os
 import sys
 
-from base import Cloud, Json, Refused, Settings
+from base import Cloud, Json, Refused, Settings, status_of
 
 # The exit status that tells Kraken that a request may have taken effect.
 OUTCOME_UNKNOWN = 75
@@ -32,12 +32,24 @@ def connect(name: str, options: dict[str, str]) -> Cloud:
     return cloud
 
 
+def look_up(cloud: Cloud, resource: str) -> Json | None:
+    """Return a resource, or None if the cloud says that it does not exist."""
+    try:
+        return cloud.get(resource)
+    except Exception as error:
+        if status_of(error) == 404:
+            return None
+        raise
+
+
 def serve(cloud: Cloud, verb: str, request: Json) -> None:
     """Carry out one request."""
     if verb == "list":
         sys.stdout.write(json.dumps(list(cloud.resources())))
+    elif verb == "get":
+        sys.stdout.write(json.dumps(look_up(cloud, request["id"])))
     elif verb == "create":
-        cloud.create(request)
+        sys.stdout.write(json.dumps({"id": cloud.create(request)}))
     elif verb == "destroy":
         cloud.destroy(request["id"])
     else:
@@ -53,7 +65,9 @@ def main() -> int:
         cloud = connect(name, request["options"])
         serve(cloud, verb, request)
     except Exception as error:
-        sys.stderr.write(f"{str(error) or type(error).__name__:.1000}\n")
+        # Libcloud cannot print an error whose message is not a string.
+        why = getattr(error, "message", None) or str(error) or type(error).__name__
+        sys.stderr.write(f"{why!s:.1000}\n")
         is_final = cloud is None or isinstance(error, Refused) or cloud.is_refusal(error)
         return 1 if is_final else OUTCOME_UNKNOWN
     return 0

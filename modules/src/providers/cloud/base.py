@@ -48,8 +48,12 @@ class Cloud(ABC):
         """List all resources, or fail."""
 
     @abstractmethod
-    def create(self, machine: Json) -> None:
-        """Create and tag a resource in one request."""
+    def get(self, resource: str) -> Json | None:
+        """Read one resource. None, or an error with the status 404, says that it is gone."""
+
+    @abstractmethod
+    def create(self, machine: Json) -> str:
+        """Create and tag a resource in one request, and return its id."""
 
     @abstractmethod
     def update(self, machine: Json) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from base import (
 from libcloud.compute.providers import get_driver
 
 OPTIONS = ("sshKeys", "vpc")
+STATES = {"active": "running", "new": "pending", "off": "stopped"}
 TAG = re.compile(r"kraken:([a-z0-9_-]+):([a-z0-9_-]*)")
 
 
@@ -44,6 +46,14 @@ def decode(tags: list[str]) -> dict[str, str]:
     return {unescaped(match[1]): unescaped(match[2]) for match in map(TAG.fullmatch, tags) if match}
 
 
+def describe(droplet: Json) -> Json:
+    """Describe a droplet to Kraken."""
+    cards = sorted(droplet.get("networks", {}).get("v4", []), key=lambda it: it["type"] != "public")
+    state = STATES.get(droplet["status"], str(droplet["status"]))
+    tags = decode(droplet.get("tags", []))
+    return listed(str(droplet["id"]), tags, [it["ip_address"] for it in cards], state)
+
+
 class Provider(Cloud):
     """One team. The secret is an API token."""
 
@@ -55,24 +65,28 @@ class Provider(Cloud):
         self.driver: Any = get_driver("digitalocean")(secret.strip())
         self.driver.connection.timeout = TIMEOUT_SECONDS
 
-    def request(self, method: str, path: str, body: Json | None = None) -> None:
+    def request(self, method: str, path: str, body: Json | None = None, **params: object) -> Json:
         """Send a request through the driver's authenticated connection."""
-        patiently(
+        response = patiently(
             lambda: self.driver.connection.request(
-                f"/v2/{path}", method=method, data=body and json.dumps(body)
+                f"/v2/{path}", method=method, data=body and json.dumps(body), params=dict(params)
             )
         )
+        return dict(response.object or {})
 
     def resources(self) -> Iterator[Json]:
-        for node in patiently(self.driver.list_nodes):
-            yield listed(
-                node.id,
-                decode(node.extra.get("tags", [])),
-                node.public_ips + node.private_ips,
-                str(node.state),
-            )
+        # Droplets with GPUs are listed only on request, and then no others are.
+        for kind in ({}, {"type": "gpus"}):
+            for number in itertools.count(1):
+                page = self.request("GET", "droplets", None, page=number, **kind)
+                yield from map(describe, page["droplets"])
+                if "next" not in page.get("links", {}).get("pages", {}):
+                    break
 
-    def create(self, machine: Json) -> None:
+    def get(self, resource: str) -> Json | None:
+        return describe(self.request("GET", f"droplets/{resource}")["droplet"])
+
+    def create(self, machine: Json) -> str:
         keys = self.options.words("sshKeys")
         known = (
             {key.name: key.fingerprint for key in patiently(self.driver.list_key_pairs)}
@@ -89,12 +103,11 @@ class Provider(Cloud):
             "ssh_keys": [known.get(key, key) for key in keys],
             "vpc_uuid": self.options.get("vpc"),
         }
-        self.request("POST", "droplets", {key: value for key, value in droplet.items() if value})
+        body = {key: value for key, value in droplet.items() if value}
+        return str(self.request("POST", "droplets", body)["droplet"]["id"])
 
     def update(self, machine: Json) -> None:
-        held = patiently(lambda: self.driver.ex_get_node_details(machine["id"])).extra.get(
-            "tags", []
-        )
+        held = self.request("GET", f"droplets/{machine['id']}")["droplet"].get("tags", [])
         droplet = {"resources": [{"resource_id": machine["id"], "resource_type": "droplet"}]}
         for key, value in tags_of(machine).items():
             tag = encode(key, value)

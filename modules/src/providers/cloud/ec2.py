@@ -19,6 +19,13 @@ def pairs(tags: dict[str, str]) -> list[Json]:
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
+def describe(instance: Json) -> Json:
+    """Describe an instance to Kraken."""
+    tags = {tag["Key"]: tag["Value"] for tag in instance.get("Tags", [])}
+    addresses = [instance.get("PublicIpAddress", ""), instance.get("PrivateIpAddress", "")]
+    return listed(instance["InstanceId"], tags, addresses, instance["State"]["Name"])
+
+
 class Provider(Cloud):
     """One region of an account."""
 
@@ -48,9 +55,17 @@ class Provider(Cloud):
             PaginationConfig={"PageSize": 1000},
         )
         for instance in pages.search("Reservations[].Instances[]"):
-            tags = {tag["Key"]: tag["Value"] for tag in instance.get("Tags", [])}
-            addresses = [instance.get("PublicIpAddress"), instance.get("PrivateIpAddress")]
-            yield listed(instance["InstanceId"], tags, addresses, instance["State"]["Name"])
+            yield describe(instance)
+
+    def get(self, resource: str) -> Json | None:
+        try:
+            reservations = self.client.describe_instances(InstanceIds=[resource])["Reservations"]
+        except ClientError as error:
+            if error.response["Error"]["Code"] == "InvalidInstanceID.NotFound":
+                return None
+            raise
+        found = (instance for it in reservations for instance in it["Instances"])
+        return next((describe(it) for it in found if it["State"]["Name"] in LIVE), None)
 
     def subnet(self, zone: str | None) -> str | None:
         """Choose the subnet that lies in a zone."""
@@ -61,7 +76,7 @@ class Provider(Cloud):
         by_zone = {f"a subnet of {it['AvailabilityZone']}": it["SubnetId"] for it in described}
         return str(Settings("options/subnets", by_zone)[f"a subnet of {zone}"])
 
-    def create(self, machine: Json) -> None:
+    def create(self, machine: Json) -> str:
         zone, profile = machine.get("zone"), self.options.get("instanceProfile")
         optional = {
             "UserData": machine.get("userData"),
@@ -71,7 +86,7 @@ class Provider(Cloud):
             "Placement": zone and {"AvailabilityZone": zone},
             "IamInstanceProfile": profile and {"Name": profile},
         }
-        self.client.run_instances(
+        created = self.client.run_instances(
             ImageId=machine["image"],
             InstanceType=machine["size"],
             MinCount=1,
@@ -85,6 +100,7 @@ class Provider(Cloud):
             ],
             **{key: value for key, value in optional.items() if value},
         )
+        return str(created["Instances"][0]["InstanceId"])
 
     def update(self, machine: Json) -> None:
         self.client.create_tags(Resources=[machine["id"]], Tags=pairs(tags_of(machine)))

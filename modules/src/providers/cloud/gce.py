@@ -42,6 +42,15 @@ def path_of(resource: str) -> str:
     return "/zones/" + resource.replace("/", "/instances/")
 
 
+def describe(resource: str, instance: Json) -> Json:
+    """Describe an instance to Kraken."""
+    card = instance["networkInterfaces"][0]
+    addresses = [it.get("natIP") for it in card.get("accessConfigs", [])] + [card.get("networkIP")]
+    tags = {key: value for key, value in metadata_of(instance).items() if key != "user-data"}
+    state = instance["status"].lower().replace("terminated", "stopped")
+    return listed(resource, tags, addresses, state)
+
+
 class Provider(Cloud):
     """One project. The secret is the JSON key of a service account."""
 
@@ -67,35 +76,31 @@ class Provider(Cloud):
         # This also limits the wait for an operation.
         self.connection.timeout = 300
 
-    def get(self, path: str, **params: str) -> Json:
+    def read(self, path: str, **params: str) -> Json:
         """Read a resource, or one page of a list."""
         return dict(patiently(lambda: self.connection.request(path, params=params)).object)
 
     def resources(self) -> Iterator[Json]:
-        page = self.get("/aggregated/instances")
+        page = self.read("/aggregated/instances")
         while True:
             if page.get("unreachables"):
                 why = f"cannot list {', '.join(page['unreachables'])}"
                 raise Refused(why)
             for zone, scope in page.get("items", {}).items():
                 for instance in scope.get("instances", []):
-                    card = instance["networkInterfaces"][0]
-                    addresses = [it.get("natIP") for it in card.get("accessConfigs", [])] + [
-                        card.get("networkIP")
-                    ]
-                    tags = {
-                        key: value
-                        for key, value in metadata_of(instance).items()
-                        if key != "user-data"
-                    }
-                    name = f"{zone.removeprefix('zones/')}/{instance['name']}"
-                    state = instance["status"].lower().replace("terminated", "stopped")
-                    yield listed(name, tags, addresses, state)
+                    yield describe(f"{zone.removeprefix('zones/')}/{instance['name']}", instance)
             if "nextPageToken" not in page:
                 return
-            page = self.get("/aggregated/instances", pageToken=page["nextPageToken"])
+            page = self.read("/aggregated/instances", pageToken=page["nextPageToken"])
 
-    def create(self, machine: Json) -> None:
+    def get(self, resource: str) -> Json | None:
+        return describe(resource, self.read(path_of(resource)))
+
+    def write(self, method: str, path: str, body: Json | None = None) -> None:
+        """Start an operation, and wait for its end. It may be repeated if it was throttled."""
+        patiently(lambda: self.connection.async_request(path, method=method, data=body))
+
+    def create(self, machine: Json) -> str:
         zone = machine["zone"]
         card = {key: self.options[key] for key in ("network", "subnetwork") if key in self.options}
         card["accessConfigs"] = (
@@ -117,19 +122,20 @@ class Provider(Cloud):
                 "items": items({**tags_of(machine), "user-data": machine.get("userData", "")})
             },
         }
-        self.connection.async_request(f"/zones/{zone}/instances", method="POST", data=instance)
+        self.write("POST", f"/zones/{zone}/instances", instance)
+        return f"{zone}/{instance['name']}"
 
     def update(self, machine: Json) -> None:
         path = path_of(machine["id"])
-        instance = self.get(path)
+        instance = self.read(path)
         metadata = {
             **instance["metadata"],
             "items": items({**metadata_of(instance), **tags_of(machine)}),
         }
-        self.connection.async_request(f"{path}/setMetadata", method="POST", data=metadata)
+        self.write("POST", f"{path}/setMetadata", metadata)
 
     def destroy(self, resource: str) -> None:
-        self.connection.async_request(path_of(resource), method="DELETE")
+        self.write("DELETE", path_of(resource))
 
     def is_refusal(self, error: Exception) -> bool:
         # Any status can also be that of a poll for an operation that goes on.

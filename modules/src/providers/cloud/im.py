@@ -52,14 +52,14 @@ class Provider(Cloud):
         }
 
     def request(self, method: str, path: str, body: bytes | None = None) -> Json:
-        """Send a request, and return the result of a GET."""
+        """Send a request, and return its result if that is a JSON object."""
         timeout = TIMEOUT_SECONDS if method == "GET" else CHANGE_SECONDS
         response = requests.request(
             method, self.url + path, data=body, headers=self.headers, timeout=timeout
         )
         if not response.ok:
             raise StatusError(response)
-        return dict(response.json()) if method == "GET" else {}
+        return dict(response.json()) if method == "GET" or response.text.startswith("{") else {}
 
     def describe(self, resource: str) -> Json:
         """Read the tags, state and kubeconfig of one infrastructure."""
@@ -95,8 +95,17 @@ class Provider(Cloud):
         with ThreadPoolExecutor(8) as pool:
             yield from pool.map(self.describe, resources)
 
-    def create(self, machine: Json) -> None:
-        self.request("POST", "?async=true", template_of(machine))
+    def get(self, resource: str) -> Json | None:
+        try:
+            return self.describe(resource)
+        except StatusError as error:
+            if "Deleted infrastructure" in str(error):
+                return None
+            raise
+
+    def create(self, machine: Json) -> str:
+        created = self.request("POST", "?async=true", template_of(machine))
+        return str(created.get("uri", "")).rsplit("/", 1)[-1]
 
     def update(self, machine: Json) -> None:
         # The server keeps a template also if it cannot apply it, so success is recorded afterwards.

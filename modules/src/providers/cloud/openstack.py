@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
+from ipaddress import ip_address
 from typing import Any
 from urllib.parse import quote
 
@@ -21,6 +22,22 @@ from base import (
 from libcloud.compute.providers import get_driver
 
 OPTIONS = ("region", "keyName", "networks", "securityGroups")
+# In all of the first four, the guest runs.
+STATES = dict.fromkeys(("ACTIVE", "MIGRATING", "PASSWORD", "VERIFY_RESIZE"), "running")
+STATES.update(BUILD="pending", SHUTOFF="stopped", SHELVED="stopped", SHELVED_OFFLOADED="stopped")
+
+
+def describe(server: Json) -> Json | None:
+    """Describe a server to Kraken, unless it is deleted."""
+    status = server["status"]
+    if status in ("DELETED", "SOFT_DELETED"):
+        return None
+    state = STATES.get(status, status.lower())
+    if status == "ERROR":
+        state = f"in error: {server.get('fault', {}).get('message', 'no cause is given'):.100}"
+    addresses = [it["addr"] for network in server.get("addresses", {}).values() for it in network]
+    addresses.sort(key=lambda it: (not ip_address(it).is_global, ":" in it))
+    return listed(server["id"], server["metadata"], addresses, state)
 
 
 class Provider(Cloud):
@@ -51,21 +68,26 @@ class Provider(Cloud):
         # Libcloud would insist on the names of a development installation.
         self.driver.connection.service_name = self.driver.connection.service_region = None
 
-    def request(self, method: str, path: str, body: Json | None = None) -> None:
+    def request(self, method: str, path: str, body: Json | None = None, **params: str) -> Json:
         """Send a request through the driver's authenticated connection."""
-        patiently(lambda: self.driver.connection.request(path, method=method, data=body))
+        connection = self.driver.connection
+        response = patiently(
+            lambda: connection.request(path, method=method, data=body, params=dict(params))
+        )
+        return dict(response.object or {})
 
     def resources(self) -> Iterator[Json]:
-        for node in patiently(self.driver.list_nodes):
-            if node.extra.get("vm_state") not in ("deleted", "soft-delete"):
-                yield listed(
-                    node.id,
-                    node.extra["metadata"],
-                    node.public_ips + node.private_ips,
-                    str(node.state),
-                )
+        page = self.request("GET", "/servers/detail")
+        while True:
+            yield from filter(None, map(describe, page["servers"]))
+            if not any(it["rel"] == "next" for it in page.get("servers_links", [])):
+                return
+            page = self.request("GET", "/servers/detail", marker=page["servers"][-1]["id"])
 
-    def create(self, machine: Json) -> None:
+    def get(self, resource: str) -> Json | None:
+        return describe(self.request("GET", f"/servers/{quote(resource)}")["server"])
+
+    def create(self, machine: Json) -> str:
         flavors = {flavor.name: flavor.id for flavor in patiently(self.driver.list_sizes)}
         server = {
             "name": host_name(machine),
@@ -79,9 +101,8 @@ class Provider(Cloud):
             "security_groups": [{"name": group} for group in self.options.words("securityGroups")],
         }
         # create_node reads the server back, and an error of that would look like a refusal.
-        self.request(
-            "POST", "/servers", {"server": {key: value for key, value in server.items() if value}}
-        )
+        body = {"server": {key: value for key, value in server.items() if value}}
+        return str(self.request("POST", "/servers", body)["server"]["id"])
 
     def update(self, machine: Json) -> None:
         self.request(

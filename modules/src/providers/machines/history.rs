@@ -14,6 +14,8 @@ use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+/// Stands for the id of a resource whose creation was accepted, and that no listing has shown.
+const UNLISTED: &str = "unlisted-";
 /// Ids that are remembered of one machine: the first and the latest ones.
 const IDS_MAX: usize = 16;
 
@@ -71,6 +73,33 @@ impl History {
         if self.ids.len() > IDS_MAX {
             self.ids.remove(1);
         }
+    }
+
+    /// Makes a listed resource the current one.
+    pub(super) fn serve(&mut self, id: &str) {
+        self.ids.retain(|it| !it.starts_with(UNLISTED));
+        self.add(id);
+        self.current = Some(id.to_owned());
+    }
+
+    /// Notes that the request with a client token has created a resource whose id is unknown.
+    pub(super) fn note_unlisted(&mut self, token: Uid) {
+        let id = format!("{UNLISTED}{:08x}", xxh3_64(&token.to_bytes()) >> 32);
+        self.add(&id);
+        self.current = Some(id);
+    }
+
+    /// Whether that is the current one.
+    pub(super) fn is_unlisted(&self) -> bool {
+        self.current.as_ref().is_some_and(|it| it.starts_with(UNLISTED))
+    }
+
+    /// The ids of the resource that should exist, and of the one that was created last.
+    pub(super) fn latest(&self) -> Vec<String> {
+        let mut ids: Vec<String> = self.current.iter().chain(self.ids.last()).cloned().collect();
+        ids.retain(|it| !it.starts_with(UNLISTED));
+        ids.dedup();
+        ids
     }
 
     /// The client token of the next creation. A cloud answers a used one with the old resource.

@@ -6,7 +6,11 @@ use kraken_actors::module::ObjectView;
 use kraken_engine::model::workload::{PRESENCE, RECREATE, called, provider::Properties};
 use tokio::time::Instant;
 
-use super::{Machine, Machines, history::History, session::Access};
+use super::{
+    Machine, Machines,
+    history::History,
+    session::{Access, Listing, Session},
+};
 use crate::providers::{Failure, Resource};
 
 /// Listings in a row that must omit a resource, however far apart they are.
@@ -41,8 +45,27 @@ pub(super) fn awaited(machine: &Machine) -> Option<String> {
     current.filter(|id| machine.view().cfg_text(RECREATE) != Some(id))
 }
 
+/// Refuses to go on with a machine that was created and never listed, as it may cost money.
+pub(super) fn check_listed(machine: &Machine) -> Result<(), Failure> {
+    let (view, history) = (machine.view(), machine.state.history.borrow());
+    let id = history.current.as_ref().filter(|_| history.is_unlisted());
+    let Some(id) = id.filter(|it| view.cfg_text(RECREATE) != Some(it)) else { return Ok(()) };
+    let name = called(&view.key);
+    let remedy = if view.cfg_text(PRESENCE) == Some("ABSENT") {
+        format!("kraken delete -k machine {name} --force")
+    } else {
+        format!("kraken set machine/{name} recreate={id}")
+    };
+    Err(Failure::Refused(format!(
+        "its provider has accepted its creation, but does not list it; look for the tag {} there. \
+         If no such resource exists, run: {remedy}",
+        view.cfg_text("/tag").unwrap_or_default()
+    )))
+}
+
 /// Refuses to create a machine whose resource may still exist.
 pub(super) fn check_creation(machine: &Machine, access: &Access) -> Result<(), Failure> {
+    check_listed(machine)?;
     awaited(machine).map_or(Ok(()), |id| {
         Err(Failure::Refused(format!(
             "{id} is no longer listed; it is created again after {} s, unless healing is paused, \
@@ -81,6 +104,28 @@ impl Machines {
         })
     }
 
+    /// Asks the provider for the latest resources of a machine, if a listing omits them.
+    pub(super) async fn look_up(
+        &self,
+        machine: &Machine,
+        provider: &Session,
+        listing: &Listing,
+    ) -> Result<Vec<Resource>, Failure> {
+        let mut ids = self.history(machine)?.latest();
+        ids.retain(|it| provider.can_get() && !listing.by_id.contains_key(it));
+        let known = machine.state.looked_up.borrow().clone();
+        if let Some((.., found)) = known.filter(|it| it.0 == listing.begun && it.1 == ids) {
+            return Ok(found);
+        }
+        let mut found = Vec::new();
+        for id in &ids {
+            found.extend(provider.get(id).await?);
+        }
+        found.retain(|it| machine.view().cfg_text("/tag") == Some(&it.tag));
+        machine.state.looked_up.replace(Some((listing.begun, ids, found.clone())));
+        Ok(found)
+    }
+
     /// Records what a listing shows of a machine, and puts the resource that served first in front.
     pub(super) fn follow(
         &self,
@@ -90,24 +135,30 @@ impl Machines {
         resources: &mut [Resource],
     ) -> Result<(), Failure> {
         let (view, state) = (machine.view(), &machine.state);
-        let (file, mut history) = (self.history_file(&view), self.history(machine)?);
+        let mut history = self.history(machine)?;
         resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
         let absence = Absence::extend(state.absence.take(), begun);
         if let Some(Resource { id, .. }) = resources.first() {
-            history.add(id);
-            history.current = Some(id.clone());
+            history.serve(id);
         } else if let Some(id) = &history.current {
             let is_gone = Properties::of(Some(&access.module)).is_bound_to_host
                 || state.destroyed.take().contains(id)
-                || view.cfg_text(PRESENCE) == Some("ABSENT") && absence.is_confirmed(access);
+                || view.cfg_text(PRESENCE) == Some("ABSENT")
+                    && absence.is_confirmed(access)
+                    && (!history.is_unlisted() || view.cfg_text(RECREATE) == Some(id));
             history.current.take_if(|_| is_gone);
             state.absence.set((!is_gone).then_some(absence));
         }
-        if state.history.replace(history.clone()) != history
+        self.record(machine, &history);
+        Ok(())
+    }
+
+    pub(super) fn record(&self, machine: &Machine, history: &History) {
+        let file = self.history_file(&machine.view());
+        if machine.state.history.replace(history.clone()) != *history
             && let Err(error) = history.save(&file)
         {
             tracing::warn!(%error, file = %file.display(), "cannot record the id of a machine");
         }
-        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::OpenOptionsExt};
 
-use kraken_engine::model::workload::{ADOPTS, CHECK, PRESENCE};
+use kraken_engine::model::workload::{ADOPTS, CHECK, PRESENCE, provider::Properties};
 use tokio::time::Instant;
 
 use super::{Doubt, Machine, Machines, missing, session::Session, user_data};
@@ -45,13 +45,23 @@ impl Machines {
         if matches!(answer, Err(Failure::Refused(_))) {
             self.clear_doubt(machine);
         }
+        if let Ok(Some(id)) = &answer {
+            let mut history = machine.state.history.borrow().clone();
+            history.add(id);
+            self.record(machine, &history);
+        }
+        let properties = Properties::of(Some(&provider.access.module));
+        machine
+            .state
+            .accepted
+            .set((matches!(answer, Ok(None)) && !properties.is_bound_to_host).then_some(token));
         let presence = self.until(machine, |_| true).await?.presence;
         if presence == "ABSENT" && !matches!(answer, Err(Failure::Refused(_))) {
             machine.state.has_late_request.set(true);
         }
         match (presence, answer) {
-            ("ABSENT", Ok(())) => Err(Failure::Refused(
-                "no listing shows what was created; is settleMs too short?".to_owned(),
+            ("ABSENT", Ok(_)) => Err(Failure::Refused(
+                "its provider does not have what it has created; is settleMs too short?".to_owned(),
             )),
             ("ABSENT", Err(why)) => Err(why),
             // What a refusal has left is not what was asked for. But the cause of the refusal
@@ -84,6 +94,32 @@ impl Machines {
                 view.cfg_text("/provider").unwrap_or_default()
             ))),
             _ => Ok(()),
+        }
+    }
+
+    /// Asks a provider that cannot look ids up to destroy a resource that listings omit. A refusal
+    /// is expected if it is gone.
+    pub(super) async fn destroy_unlisted(
+        &self,
+        machine: &Machine,
+        provider: &Session,
+    ) -> Result<(), Failure> {
+        let (view, after) = (machine.view(), Instant::now());
+        let id = self.history(machine)?.current.filter(|_| !provider.can_get());
+        let Some(id) = id.filter(|_| !machine.state.history.borrow().is_unlisted()) else {
+            return Ok(());
+        };
+        if !self.find(machine, after).await?.resources.is_empty()
+            || provider.list(after).await?.by_id.contains_key(&id)
+        {
+            return Ok(());
+        }
+        match provider.change(Change::Destroy, &view, &id).await {
+            Err(Failure::Refused(why)) => {
+                tracing::info!(id, why, "a machine that is not listed cannot be destroyed");
+                Ok(())
+            }
+            result => result,
         }
     }
 

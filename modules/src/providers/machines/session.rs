@@ -34,6 +34,7 @@ pub(super) struct Access {
     command: Vec<String>,
     options: BTreeMap<String, String>,
     secret: Option<String>,
+    has_lookup: bool,
     pub(super) settle: Duration,
     pub(super) every: Duration,
     /// How long listings must omit a resource until it counts as gone.
@@ -75,6 +76,7 @@ impl Access {
                 .map(|(key, value)| (key.to_owned(), value.to_string()))
                 .collect(),
             secret: cfg.text(&at("secret")).map(str::to_owned),
+            has_lookup: cfg.is_true(&at("lookup")),
             missing: span("missingMs").unwrap_or(2 * (settle + every)),
             settle,
             every,
@@ -92,6 +94,21 @@ impl Resource {
     }
 }
 
+fn check_size(all: &[Resource]) -> Result<(), Failure> {
+    let is_long = |it: &Resource| {
+        [Some(&it.id), Some(&it.tag), it.address.as_ref(), it.unhealthy.as_ref()]
+            .into_iter()
+            .flatten()
+            .any(|text| text.len() > ID_BYTES_MAX)
+    };
+    if all.len() > RESOURCES_MAX || all.iter().any(is_long) {
+        return Err(refused(format!(
+            "a listing is limited to {RESOURCES_MAX} resources, a string to {ID_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
 async fn within<T>(limit: Duration, reply: Reply<'_, T>) -> Result<T, Failure> {
     let result = timeout(limit + TIMEOUT_GRACE, reply).await;
     result.map_err(|_| Failure::Unsure(format!("no answer within {limit:?}")))?
@@ -99,10 +116,10 @@ async fn within<T>(limit: Duration, reply: Reply<'_, T>) -> Result<T, Failure> {
 
 impl Session {
     pub(super) fn new(access: Access, providers: &Providers, kit: Kit) -> Self {
-        let Access { name, command, options, secret, .. } = access.clone();
+        let Access { name, command, options, secret, has_lookup, .. } = access.clone();
         Self {
             provider: providers.get(access.module.as_str()).cloned(),
-            account: Account { name, command, options, secret, kit },
+            account: Account { name, command, options, secret, has_lookup, kit },
             access,
             last: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
@@ -140,28 +157,29 @@ impl Session {
 
     async fn resources(&self) -> Result<Vec<Resource>, Failure> {
         let all = within(LIST_TIMEOUT, self.provider()?.list(&self.account)).await?;
-        let is_long = |it: &Resource| {
-            [Some(&it.id), Some(&it.tag), it.address.as_ref(), it.unhealthy.as_ref()]
-                .into_iter()
-                .flatten()
-                .any(|text| text.len() > ID_BYTES_MAX)
-        };
-        if all.len() > RESOURCES_MAX || all.iter().any(is_long) {
-            return Err(refused(format!(
-                "a listing is limited to {RESOURCES_MAX} resources, a string to {ID_BYTES_MAX} \
-                 bytes"
-            )));
-        }
-        Ok(all)
+        check_size(&all).map(|()| all)
     }
 
+    pub(super) fn can_get(&self) -> bool {
+        self.provider().is_ok_and(|it| it.can_get(&self.account))
+    }
+
+    pub(super) async fn get(&self, id: &str) -> Result<Option<Resource>, Failure> {
+        let _turn = self.requests.acquire().await;
+        let found = within(LIST_TIMEOUT, self.provider()?.get(&self.account, id)).await?;
+        check_size(found.as_slice()).map(|()| found)
+    }
+
+    /// Returns the id of the new resource, if that can be looked up.
     pub(super) async fn create(
         &self,
         machine: &ObjectView,
         request: Creation,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<String>, Failure> {
         let _turn = self.requests.acquire().await;
-        within(CHANGE_TIMEOUT, self.provider()?.create(&self.account, machine, request)).await
+        let created = self.provider()?.create_with_id(&self.account, machine, request);
+        let is_valid = |id: &String| self.can_get() && (1..=ID_BYTES_MAX).contains(&id.len());
+        Ok(within(CHANGE_TIMEOUT, created).await?.filter(is_valid))
     }
 
     pub(super) async fn change(
