@@ -120,7 +120,7 @@ fn request(machine: &ObjectView, id: Option<&str>) -> Json {
     json!({
         "id": id, "uid": machine.uid, "name": machine.key.name, "tag": text("/tag"),
         "image": text("/image"), "size": text("/size"), "zone": text("/zone"), "params": params,
-        "tosca": text("/tosca"),
+        "tosca": text("/tosca"), "diskGiB": machine.cfg.count("/diskGiB"),
     })
 }
 

@@ -103,7 +103,10 @@ def gce() -> None:
     throttled = {"error": {"errors": [{"reason": "rateLimitExceeded", "message": "slow down"}]}}
     answer("POST", "/projects/p/zones/z/instances", throttled, status=403)
     answer("POST", "/projects/p/zones/z/instances", pending)
-    assert call("gce", "create")["id"] == "z/" + sent()["name"]
+    options = {"networkTags": "a, b", "serviceAccount": "a@p.example"}
+    assert call("gce", "create", diskGiB=40, options=options)["id"] == "z/" + sent()["name"]
+    assert sent()["disks"][0]["initializeParams"]["diskSizeGb"] == 40
+    assert sent()["tags"]["items"] == ["a", "b"] and sent()["serviceAccounts"][0]["scopes"]
     assert re.fullmatch("[a-z][a-z0-9-]{1,62}", sent()["name"])
     instance = fixture("gce/zones_us-central1-a_instances_node-name")
     instance["metadata"].update(sent()["metadata"])
@@ -153,6 +156,10 @@ def openstack() -> None:
         assert call("openstack", "create") == {"id": "b"}
     created = sent()["server"]
     assert created["flavorRef"] == "7" and created["user_data"] == "IyEvYmluL3No"
+    call("openstack", "create", diskGiB=40)
+    volume = sent()["server"]["block_device_mapping_v2"][0]
+    assert (volume["uuid"], volume["volume_size"]) == ("i", 40)
+    assert "imageRef" not in sent()["server"]
     server = {
         "name": "n",
         "status": "ACTIVE",

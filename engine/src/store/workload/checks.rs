@@ -422,5 +422,7 @@ fn check_cloud_settings(cfg: &State, module: Option<&str>) -> Result<(), Fault> 
         JOIN_PARENTS,
         "name the members, as [m1.example.org:3144]",
     )?;
+    let has_fixed_disk = !has_cloud_init || module == Some("digitalocean");
+    ensure(!has("/diskGiB") || !has_fixed_disk, "/diskGiB", "this provider cannot choose it")?;
     ensure(has("/join/url") == has("/join/sha256"), "/join/sha256", "write both url and sha256")
 }

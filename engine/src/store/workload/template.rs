@@ -20,7 +20,8 @@ use crate::{
 };
 
 /// The paths of a machine that are settled when it is made.
-pub(crate) const FIXED: [&str; 5] = ["/provider", "/image", "/size", "/zone", "/userData"];
+pub(crate) const FIXED: [&str; 6] =
+    ["/provider", "/image", "/size", "/diskGiB", "/zone", "/userData"];
 
 /// A template, with its flavours laid over it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -6,7 +6,17 @@ import os
 from collections.abc import Iterator
 
 import boto3
-from base import REFUSALS, TIMEOUT_SECONDS, Cloud, Json, Settings, listed, tags_of, variables
+from base import (
+    REFUSALS,
+    TIMEOUT_SECONDS,
+    Cloud,
+    Json,
+    Refused,
+    Settings,
+    listed,
+    tags_of,
+    variables,
+)
 from botocore.config import Config
 from botocore.exceptions import ClientError, ParamValidationError
 
@@ -76,6 +86,15 @@ class Provider(Cloud):
         by_zone = {f"a subnet of {it['AvailabilityZone']}": it["SubnetId"] for it in described}
         return str(Settings("options/subnets", by_zone)[f"a subnet of {zone}"])
 
+    def boot_disk(self, machine: Json) -> Json:
+        """Return the mapping that gives the root device of a machine's image its size."""
+        images = self.client.describe_images(ImageIds=[machine["image"]])["Images"]
+        if not images:
+            why = f"there is no image {machine['image']}"
+            raise Refused(why)
+        volume = {"VolumeSize": machine["diskGiB"], "DeleteOnTermination": True}
+        return {"DeviceName": images[0]["RootDeviceName"], "Ebs": volume}
+
     def create(self, machine: Json) -> str:
         zone, profile = machine.get("zone"), self.options.get("instanceProfile")
         optional = {
@@ -85,6 +104,7 @@ class Provider(Cloud):
             "SecurityGroupIds": self.options.words("securityGroups"),
             "Placement": zone and {"AvailabilityZone": zone},
             "IamInstanceProfile": profile and {"Name": profile},
+            "BlockDeviceMappings": "diskGiB" in machine and [self.boot_disk(machine)],
         }
         created = self.client.run_instances(
             ImageId=machine["image"],

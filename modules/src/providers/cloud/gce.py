@@ -22,7 +22,9 @@ from base import (
 )
 from libcloud.compute.drivers.gce import GCENodeDriver
 
-OPTIONS = ("project", "network", "subnetwork", "publicAddress")
+OPTIONS = ("project", "network", "subnetwork", "publicAddress", "networkTags", "serviceAccount")
+# With this scope, only the roles of a service account limit it.
+SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 
 
 def metadata_of(instance: Json) -> dict[str, str]:
@@ -106,18 +108,18 @@ class Provider(Cloud):
         card["accessConfigs"] = (
             [] if self.options.get("publicAddress") == "false" else [{"type": "ONE_TO_ONE_NAT"}]
         )
+        disk = {"sourceImage": machine["image"]}
+        if "diskGiB" in machine:
+            disk["diskSizeGb"] = machine["diskGiB"]
+        account = self.options.get("serviceAccount")
         # Names are unique in a zone, so a repeated request creates nothing.
         instance = {
             "name": host_name(machine),
             "machineType": f"zones/{zone}/machineTypes/{machine['size']}",
-            "disks": [
-                {
-                    "boot": True,
-                    "autoDelete": True,
-                    "initializeParams": {"sourceImage": machine["image"]},
-                }
-            ],
+            "disks": [{"boot": True, "autoDelete": True, "initializeParams": disk}],
             "networkInterfaces": [card],
+            "tags": {"items": self.options.words("networkTags")},
+            "serviceAccounts": [{"email": account, "scopes": [SCOPE]}] if account else [],
             "metadata": {
                 "items": items({**tags_of(machine), "user-data": machine.get("userData", "")})
             },

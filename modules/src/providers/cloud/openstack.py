@@ -100,6 +100,10 @@ class Provider(Cloud):
             "networks": [{"uuid": network} for network in self.options.words("networks")],
             "security_groups": [{"name": group} for group in self.options.words("securityGroups")],
         }
+        if "diskGiB" in machine:
+            volume = {"source_type": "image", "destination_type": "volume", "boot_index": 0}
+            volume.update(uuid=server.pop("imageRef"), volume_size=machine["diskGiB"])
+            server["block_device_mapping_v2"] = [{**volume, "delete_on_termination": True}]
         # create_node reads the server back, and an error of that would look like a refusal.
         body = {"server": {key: value for key, value in server.items() if value}}
         return str(self.request("POST", "/servers", body)["server"]["id"])

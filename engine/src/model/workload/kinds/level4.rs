@@ -6,12 +6,16 @@ use crate::model::{
     workload::{MACHINE, PROVIDER},
 };
 
+fn machine() -> Vec<PathSpec> {
+    vec![input("/diskGiB", Type::Int { min: 1, max: 1 << 16 }, "The size of its boot disk.")]
+}
+
 /// The paths of one kind.
 pub(super) fn paths(kind: &str) -> Vec<PathSpec> {
     let access = vec![input("/lookup", Type::Bool, "Whether its script has the operation get.")];
     match kind {
         PROVIDER => access,
-        MACHINE => inherited(&access),
+        MACHINE => [machine(), inherited(&access)].concat(),
         _ => Vec::new(),
     }
 }
