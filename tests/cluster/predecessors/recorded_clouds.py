@@ -148,6 +148,14 @@ def openstack() -> None:
         {"flavors": [{"id": "7", "name": "s", "ram": 1, "disk": 1, "vcpus": 1, "swap": ""}]},
     )
     answer("POST", "/servers", {"server": {"id": "b"}}, status=202)
+    for project, scope in (
+        ("OS_PROJECT_ID=7", {"id": "7"}),
+        ("OS_PROJECT_NAME=x\nOS_PROJECT_DOMAIN_NAME=d", {"name": "x", "domain": {"name": "d"}}),
+    ):
+        os.environ["KRAKEN_SECRET"] = f"{url}OS_USERNAME=u\nOS_PASSWORD=p\n{project}"
+        call("openstack", "create")
+        login = [it.request for it in responses.calls if "tokens" in it.request.url][-1]
+        assert json.loads(login.body)["auth"]["scope"] == {"project": scope}
     for login in (
         "OS_USERNAME=u\nOS_PASSWORD='p w'\nOS_PROJECT_NAME=x",
         "OS_APPLICATION_CREDENTIAL_ID=i\nOS_APPLICATION_CREDENTIAL_SECRET=s",

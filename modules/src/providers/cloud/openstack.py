@@ -8,10 +8,12 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import quote
 
+import libcloud.security
 from base import (
     TIMEOUT_SECONDS,
     Cloud,
     Json,
+    Refused,
     Settings,
     host_name,
     listed,
@@ -22,9 +24,32 @@ from base import (
 from libcloud.compute.providers import get_driver
 
 OPTIONS = ("region", "keyName", "networks", "securityGroups")
+# Older ones crash on application credentials, and drop the path of Keystone's URL.
+LIBCLOUD = (3, 9)
 # In all of the first four, the guest runs.
 STATES = dict.fromkeys(("ACTIVE", "MIGRATING", "PASSWORD", "VERIFY_RESIZE"), "running")
 STATES.update(BUILD="pending", SHUTOFF="stopped", SHELVED="stopped", SHELVED_OFFLOADED="stopped")
+
+
+def domain(given: Settings, of: str) -> Json:
+    """Return the domain of the USER or the PROJECT."""
+    if f"OS_{of}_DOMAIN_ID" in given:
+        return {"id": given[f"OS_{of}_DOMAIN_ID"]}
+    name = given.get(f"OS_{of}_DOMAIN_NAME")
+    return {"name": name} if name else {"id": "default"}
+
+
+def password_login(given: Settings) -> Json:
+    """Return the request for a token."""
+    user = {"name": given["OS_USERNAME"], "password": given["OS_PASSWORD"]}
+    project: Json = (
+        {"id": given["OS_PROJECT_ID"]}
+        if "OS_PROJECT_ID" in given
+        else {"name": given["OS_PROJECT_NAME"], "domain": domain(given, "PROJECT")}
+    )
+    password = {"user": {**user, "domain": domain(given, "USER")}}
+    identity = {"methods": ["password"], "password": password}
+    return {"auth": {"identity": identity, "scope": {"project": project}}}
 
 
 def describe(server: Json) -> Json | None:
@@ -46,17 +71,18 @@ class Provider(Cloud):
     def __init__(self, options: Settings, secret: str) -> None:
         self.options = options
         given = variables(secret)
+        if tuple(map(int, libcloud.__version__.split(".")[:2])) < LIBCLOUD:
+            remedy = "install it in a virtual environment, and set modules.machines.python"
+            why = f"OpenStack needs apache-libcloud 3.9, not {libcloud.__version__}; {remedy}"
+            raise Refused(why)
+        if "OS_CACERT" in given:
+            libcloud.security.CA_CERTS_PATH = given["OS_CACERT"]
         if "OS_APPLICATION_CREDENTIAL_ID" in given:
             login = given["OS_APPLICATION_CREDENTIAL_ID"], given["OS_APPLICATION_CREDENTIAL_SECRET"]
             scope = {"ex_force_auth_version": "3.x_appcred"}
         else:
             login = given["OS_USERNAME"], given["OS_PASSWORD"]
-            scope = {
-                "ex_force_auth_version": "3.x_password",
-                "ex_tenant_name": given["OS_PROJECT_NAME"],
-                "ex_domain_name": given.get("OS_USER_DOMAIN_NAME", "Default"),
-                "ex_tenant_domain_id": given.get("OS_PROJECT_DOMAIN_ID", "default"),
-            }
+            scope = {"ex_force_auth_version": "3.x_password", "ex_tenant_name": "in the request"}
         self.driver: Any = get_driver("openstack")(
             *login,
             api_version="2.0",
@@ -65,6 +91,10 @@ class Provider(Cloud):
             timeout=TIMEOUT_SECONDS,
             **scope,
         )
+        if "ex_tenant_name" in scope:
+            # Libcloud can name a project's domain only by id, and a project only by name.
+            request = password_login(given)
+            self.driver.connection.get_auth_class()._get_auth_data = lambda: request
         # Libcloud would insist on the names of a development installation.
         self.driver.connection.service_name = self.driver.connection.service_region = None
 
