@@ -108,6 +108,11 @@ pub trait Resource: Sized + 'static {
         Err("the type declares refresh, but does not implement it".into())
     }
 
+    /// Is called in place of [`refresh`](Self::refresh) for an instance that did not run.
+    async fn refresh_stopped(&self, _instance: &Instance<Self::Settings>) -> Result {
+        Ok(())
+    }
+
     /// Does only the [urgent](Actual::urgent) part of a change, while the rest waits for other
     /// resources. The type must declare [`ResourceType::recover()`].
     async fn recover(&self, _instance: &Instance<Self::Settings>) -> Result {

@@ -30,7 +30,7 @@ use self::{
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
     record::{Inputs, Record, Records},
-    systemd::{Unit, drop_ins, load, show, show_one, start, systemctl},
+    systemd::{Unit, drop_ins, load, reread, show, show_one, start, systemctl},
 };
 use super::{config_file, name, observe_alone, validate, values};
 
@@ -117,6 +117,7 @@ async fn stop_and_load(desired: &Instance) -> Result<Unit> {
     if !desired.is_present && needs_stop(&show_one(name(desired)).await?).await? {
         systemctl("stop", name(desired)).await?;
     }
+    reread(desired).await?;
     load(name(desired), &drop_ins(desired)).await
 }
 
@@ -392,8 +393,13 @@ impl Resource for Units {
         if desired.is_enforced {
             return Ok(());
         }
+        reread(desired).await?;
         let found = show_one(name(desired)).await?.drop_ins()?;
         self.restart_once(desired, command(how), &load(name(desired), &found).await?).await
+    }
+
+    async fn refresh_stopped(&self, desired: &Instance) -> Result {
+        reread(desired).await
     }
 
     async fn save(&self, desired: &Instance) -> Result<Saved> {

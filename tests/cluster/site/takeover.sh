@@ -1016,6 +1016,26 @@ second_lives() {
 }
 
 # The agent dies while a script of a package runs, and the installation is undone.
+# Unit files that are declared as files take effect, and so does their undo.
+unit_files() {
+  local before units=/etc/systemd/system
+  printf '[Service]\nExecStart=sleep 1000\n' | tee n1/lib/systemd/system/{hidden,extended}.service
+  printf '[Service]\nType=oneshot\nExecStart=touch /opt/original\n' >n1$units/job.service
+  printf '[Timer]\nOnCalendar=daily\n' >n1$units/job.timer
+  on n1 systemctl start hidden extended job.timer
+  before=$(revision)
+  have own "files: {a: {path: $units/hidden.service, content: \"[Service]\nExecStart=sleep 2000\"},
+      b: {path: $units/extended.service.d/b.conf, content: \"[Service]\nExecStart=\nExecStart=sleep 3000\", notify: [units/extended]},
+      c: {path: $units/job.service, content: \"[Service]\nType=oneshot\nExecStart=touch /opt/ours\"}},
+    units: {hidden: {restartOn: [files/a]}, extended: {}, job: {state: STOP, restartOn: [files/c]}}"
+  on n1 pgrep --full --exact 'sleep 2000'
+  on n1 pgrep --full --exact 'sleep 3000'
+  says /opt/ours on n1 systemctl show job -p ExecStart
+  undo_to "$before"
+  says 2 on n1 pgrep --count --full --exact 'sleep 1000'
+  says /opt/original on n1 systemctl show job -p ExecStart
+}
+
 interrupted_package() {
   local before
   on n1 sh -ec 'mkdir -p /slow/hangs/DEBIAN; cd /slow
@@ -1038,6 +1058,7 @@ interrupted_package() {
 returning_things() {
   set_up_by_hand
   second_lives
+  unit_files
   interrupted_package
 }
 

@@ -229,6 +229,18 @@ pub(super) fn is_of_type(name: &str, ending: &str) -> bool {
     name.rsplit('.').next() == Some(ending)
 }
 
+/// Has systemd read all unit files again, if a change that a unit follows may have been one of them.
+/// systemd does not notice a new folder of drop-ins, nor a file that hides that of a package.
+pub(super) async fn reread(desired: &Instance) -> Result {
+    let mut paths = desired.node.cfg.below("/files/").filter(|it| it.0.ends_with("/path"));
+    let has_unit_files =
+        paths.any(|it| it.1.as_str().is_some_and(|it| it.contains("/systemd/system")));
+    if has_unit_files && !desired.refreshes.is_empty() {
+        tool::run(&["systemctl", "daemon-reload"]).await?;
+    }
+    Ok(())
+}
+
 /// Writes the drop-ins of a unit, and has systemd read what has changed.
 pub(super) async fn load(name: &str, new: &BTreeMap<String, String>) -> Result<Unit> {
     let unit = show_one(name).await?;

@@ -163,10 +163,11 @@ impl Core {
         }
     }
 
-    /// Restarts or reloads an instance if that is due and `is_needed`.
-    pub(super) async fn refresh(&self, instance: &Instance, is_needed: bool) -> Result<(), String> {
-        if let Some((how, _)) = instance.refreshes.last_key_value().filter(|_| is_needed) {
-            self.driver.act(instance, Action::Refresh(*how)).await?;
+    /// Restarts or reloads an instance if that is due and it `ran`.
+    pub(super) async fn refresh(&self, instance: &Instance, ran: bool) -> Result<(), String> {
+        if let Some((how, _)) = instance.refreshes.last_key_value() {
+            let action = if ran { Action::Refresh(*how) } else { Action::RefreshStopped };
+            self.driver.act(instance, action).await?;
         }
         for (how, id) in &instance.refreshes {
             self.refreshes.finish(&instance.prefix, *how, id);

@@ -15,6 +15,7 @@ pub(super) enum Action<'a> {
     Restore(&'a Saved),
     Leave { was_created: bool },
     Refresh(Refresh),
+    RefreshStopped,
     Recover,
 }
 
@@ -95,6 +96,7 @@ impl<R: Resource> Driver for Timed<R> {
                 Action::Restore(saved) => self.resource.restore(instance, saved).await,
                 Action::Leave { was_created } => self.resource.leave(instance, was_created).await,
                 Action::Refresh(how) => self.resource.refresh(instance, how).await,
+                Action::RefreshStopped => self.resource.refresh_stopped(instance).await,
                 Action::Recover => self.resource.recover(instance).await,
             };
             result.map_err(text)
