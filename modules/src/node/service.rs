@@ -51,7 +51,7 @@ mod ending;
 mod keeper;
 mod log;
 pub(crate) mod members;
-mod probe;
+pub(crate) mod probe;
 pub(crate) mod process;
 mod record;
 mod slot;

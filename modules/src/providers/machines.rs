@@ -10,6 +10,7 @@
 //! A resource that was listed and no longer is stays `UNSURE` for `missingMs`, then `ABSENT`.
 //! Another is created only when `recreate` names it.
 
+mod health;
 mod history;
 mod kubeconfig;
 mod missing;
@@ -40,6 +41,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use self::{
+    health::Health,
     history::History,
     missing::Absence,
     session::{Access, Listing, Session},
@@ -85,6 +87,7 @@ pub(crate) struct State {
     /// A request has brought nothing in time, so its resource may still turn up as a duplicate.
     has_late_request: Cell<bool>,
     history: RefCell<History>,
+    health: Health,
     /// An unreadable history is logged once, not at every poll.
     has_logged_damage: Cell<bool>,
     absence: Cell<Option<Absence>>,
@@ -236,6 +239,10 @@ impl Machines {
             && let Err(why) = self.store_kubeconfig(machine, &kubeconfig).await
         {
             first.unhealthy = Some(why);
+        }
+        if let Some(first) = resources.first_mut().filter(|it| it.unhealthy.is_none()) {
+            first.unhealthy =
+                machine.state.health.failure(&view.cfg, first.address.as_deref()).await;
         }
         let first = resources.first();
         if first.is_some()

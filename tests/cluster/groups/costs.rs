@@ -89,3 +89,30 @@ async fn a_machine_that_is_not_listed_is_looked_up_and_destroyed_by_its_id() -> 
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_stays_until_its_successor_passes_the_health_checks() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        shell
+            .run(&format!(r#"sed 's/tag, zone/address: "127.0.0.1", &/' {PROVIDER} > cloud"#))
+            .await?;
+        let cfg = "module: command, command: [bash, $PWD/cloud, $PWD/east], listMs: 0";
+        fleet.apply(&format!("{{kind: provider, name: east, cfg: {{{cfg}}}}}")).await?;
+        let port = shell.run("touch 127.0.0.1; echo ${KRAKEN_SERVER%%,*} | sed 's/.*://'").await?;
+        let health = format!(
+            "{{tcp: '{{address}}:{port}', http: 'http://{{address}}:{port}/readyz', \
+             exec: [test, -e, '$PWD/{{address}}']}}"
+        );
+        fleet.web(&ONE.replace("east", &format!("east, health: {health}"))).await?;
+        let first = shell.run("ls east").await?;
+        let missing = format!("'template/cfg/health/http=http://{{address}}:{port}/none'");
+        shell.run(&format!("{SET} template/cfg/image=next {missing}")).await?;
+        shell.soon("kraken get machine -o yaml", "answered 404").await?;
+        shell.says("ls east", &first).await?;
+        shell.run(&format!("{SET} template/cfg/health/http-; {WAIT}")).await?;
+        shell.soon(&format!("test ! -e east/{first}; {COUNT}"), "<1>").await?;
+        shell.run("rm 127.0.0.1").await?;
+        shell.soon("kraken get machine -o yaml", "health check: ").await
+    })
+    .await
+}

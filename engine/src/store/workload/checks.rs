@@ -354,6 +354,8 @@ impl Staged<'_> {
                 )?;
                 // Its labels select profiles, and those name secrets.
                 need(cfg.get(JOIN_PARENTS).is_none(), "the role admin: it joins as a node")?;
+                let has_check = cfg.below("/health/").next().is_some();
+                need(!has_check, "the role admin: members may run its health check")?;
                 need(cfg.get(TOSCA).is_none() || view.may(Verb::Manage), "manage")?;
                 let provider = site_of(MACHINE, cfg).map(|it| format!("/providers/{}", it.name));
                 placed(&provider.unwrap_or_default())
@@ -408,7 +410,7 @@ fn check_hooks(cfg: &State) -> Result<(), Fault> {
     )
 }
 
-/// Checks that a machine's provider can use its template, user data and join settings.
+/// Checks a machine's health check, and that its provider can use its other settings.
 fn check_cloud_settings(cfg: &State, module: Option<&str>) -> Result<(), Fault> {
     let has = |path| cfg.get(path).is_some();
     let is_infrastructure = module == Some(OF_CLUSTERS);
@@ -422,6 +424,11 @@ fn check_cloud_settings(cfg: &State, module: Option<&str>) -> Result<(), Fault> 
         JOIN_PARENTS,
         "name the members, as [m1.example.org:3144]",
     )?;
+    let port = |it: &str| it.rsplit_once(':')?.1.parse::<u16>().ok();
+    let is_address = cfg.text("/health/tcp").is_none_or(|it| port(it).is_some());
+    ensure(is_address, "/health/tcp", "write it as \"{address}:22\"")?;
+    let is_url = cfg.text("/health/http").is_none_or(|it| it.starts_with("http://"));
+    ensure(is_url, "/health/http", "write it as http://{address}/health")?;
     let has_fixed_disk = !has_cloud_init || module == Some("digitalocean");
     ensure(!has("/diskGiB") || !has_fixed_disk, "/diskGiB", "this provider cannot choose it")?;
     ensure(has("/join/url") == has("/join/sha256"), "/join/sha256", "write both url and sha256")

@@ -52,7 +52,7 @@ pub(super) async fn attempt(
 }
 
 /// Tries a TCP or HTTP probe once. Other probes have nothing to connect to.
-pub(super) async fn connect(probe: &Probe, limit: Duration) -> Result<(), String> {
+pub(crate) async fn connect(probe: &Probe, limit: Duration) -> Result<(), String> {
     let tried = match probe {
         Probe::Alive | Probe::Exec(_) => return Ok(()),
         Probe::Tcp(address) => timeout(limit, tcp(address)).await,

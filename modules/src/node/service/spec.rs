@@ -194,7 +194,7 @@ pub(super) struct Ready {
 
 /// How readiness is found out.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Probe {
+pub(crate) enum Probe {
     /// Not at all: running is enough.
     Alive,
     /// This command ends with code 0.

@@ -7,7 +7,13 @@ use crate::model::{
 };
 
 fn machine() -> Vec<PathSpec> {
-    vec![input("/diskGiB", Type::Int { min: 1, max: 1 << 16 }, "The size of its boot disk.")]
+    let check = |path, of, what| input(path, of, &format!("Health check: {what}.")).code();
+    vec![
+        input("/diskGiB", Type::Int { min: 1, max: 1 << 16 }, "The size of its boot disk."),
+        check("/health/exec", Type::Texts, "a command that must exit with status 0"),
+        check("/health/tcp", Type::Text, "a host:port that must accept connections"),
+        check("/health/http", Type::Text, "a URL that must return a status below 400"),
+    ]
 }
 
 /// The paths of one kind.
