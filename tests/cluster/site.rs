@@ -290,6 +290,11 @@ async fn checks_and_urgent_writes_need_permissions() -> Result<()> {
     cluster.pass()
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_template_gets_the_address_of_the_boot_card_and_of_each_interface() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "interfaces").await
+}
+
 /// Runs a scenario of `machines.sh` in namespaces of its own.
 async fn on_machines(name: &str) -> Result<()> {
     let debian = Path::new(ROOT).join("target/site/debian");

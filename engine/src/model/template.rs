@@ -34,17 +34,34 @@ pub struct NodeEntry {
     pub name: Name,
     /// Its labels.
     pub labels: Labels,
-    /// Its declared IPv4 addresses; if it has none, the reported ones.
+    /// Its declared IPv4 addresses, first those that it can boot from; if it has none, the reported
+    /// ones.
     pub addresses: Vec<String>,
+    /// The declared ones by interface.
+    #[serde(default)]
+    pub interfaces: BTreeMap<String, String>,
+}
+
+/// Whether a machine can boot from an interface: it, or a member of its bond, is an Ethernet card
+/// with a declared MAC address.
+fn may_boot(cfg: &State, interface: &str) -> bool {
+    let members = format!("/ipv4/ifaces/{interface}/bond/members");
+    let has_mac = |it: &str| cfg.get(&format!("/ipv4/ifaces/{it}/eth/mac")).is_some();
+    cfg.texts(&members).chain([interface]).any(|it| has_mac(it) && !it.starts_with("ib"))
 }
 
 impl NodeEntry {
     /// Reads the entry of a node.
     pub fn of(node: &Object, dsc: Option<&Dsc>) -> Self {
-        let declared = node.cfg.below("/ipv4/ifaces/").filter(|(path, _)| path.ends_with("/ip/ip"));
-        let addresses = declared.filter_map(|(_, ip)| ip.as_str()).map(on_one_line).collect();
+        let declared = node.cfg.below("/ipv4/ifaces/").filter_map(|(path, ip)| {
+            Some((path.strip_suffix("/ip/ip")?.to_owned(), on_one_line(ip.as_str()?)))
+        });
+        let mut declared: Vec<_> = declared.collect();
+        declared.sort_by_key(|it| !may_boot(&node.cfg, &it.0));
+        let addresses = declared.iter().map(|it| it.1.clone()).collect();
         let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
-        Self { name: node.key.name.clone(), labels: labels.collect(), addresses }.or_reported(dsc)
+        let (name, interfaces) = (node.key.name.clone(), declared.into_iter().collect());
+        Self { name, labels: labels.collect(), addresses, interfaces }.or_reported(dsc)
     }
 
     /// The same with the reported addresses, unless it has declared ones.
@@ -77,7 +94,8 @@ pub(crate) fn reads_changes(source: &str, changes: &[EntryChange]) -> bool {
     NodeQueries::of(source).is_some_and(|queries| {
         changes.iter().any(|change| match change {
             (Some(old), Some(new))
-                if old.addresses == new.addresses || !queries.reads_addresses() =>
+                if (&old.addresses, &old.interfaces) == (&new.addresses, &new.interfaces)
+                    || !queries.reads_addresses() =>
             {
                 queries.depends_on(&old.labels, &new.labels)
             }

@@ -182,6 +182,7 @@ fn select(nodes: &[NodeEntry], selectors: &[String]) -> Result<Jinja, Error> {
             ("name", node.name.as_str().into()),
             ("labels", labels(&node.labels)),
             ("addresses", addresses().collect()),
+            ("interfaces", Jinja::from_pairs(node.interfaces.iter().map(|it| (&**it.0, &**it.1)))),
         ];
         Jinja::from_pairs(
             fields.into_iter().chain(addresses().next().map(|it| ("address", it.into()))),

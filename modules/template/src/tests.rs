@@ -19,6 +19,7 @@ fn render(source: &str) -> Result<String, String> {
         name: Name::constant(&format!("c00{n}")),
         labels: [(Name::constant("odd"), (n % 2).to_string())].into(),
         addresses: vec![format!("10.0.0.{n}")],
+        interfaces: [("ib0".to_owned(), format!("10.3.0.{n}"))].into(),
     };
     job(source).render(&(1..=3).map(node).collect())
 }
@@ -29,6 +30,7 @@ fn templates_read_their_context() {
         ("{{ node.name }} in {{ node.labels.rack }}\n", "c001 in r1\n"),
         ("{{ vars.ntp.server }} {{ facts.cpu.count * 2 }}", "10.1.0.1 16"),
         ("{{ node.cfg.vars.ntp.server }}", "10.1.0.1"),
+        ("{{ nodes()[1].interfaces.ib0 }}", "10.3.0.2"),
         ("{{ vars.raw }}", "{{ 1 + 1 }} <&>"),
         ("{{ vars.missing | default(3) }}", "3"),
         ("{% for k, v in vars.ntp.items() %}\n{{ k }}\n{% endfor %}\n", "server\n"),

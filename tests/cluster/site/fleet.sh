@@ -495,5 +495,14 @@ upgraded_agent() {
 }
 
 source "$(dirname "$0")/resources.sh"
+# A second interface does not change the address of a node.
+interfaces() {
+  kraken set n1 ipv4/ifaces/mgmt/{eth/mac=52:54:00:00:01:01,ip/ip=10.1.0.1} ipv4/ifaces/ib0/ip/ip=10.3.0.1
+  kraken label n1 role=host
+  profile hosts role=host "files: {h: {path: $PWD/hosts,
+    template: \"{% for h in nodes('role=host') %}{{ h.address }} {{ h.interfaces.ib0 }}{% endfor %}\"}}"
+  soon says '10.1.0.1 10.3.0.1' cat hosts
+}
+
 source "$(dirname "$0")/rollouts.sh"
 "$@"

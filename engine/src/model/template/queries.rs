@@ -42,7 +42,8 @@ impl NodeQueries {
         let has_neighbours = ["previtem", "nextitem"].iter().any(|word| mentions(&code, word));
         let mut uses = Uses { code: &code, followed: BTreeSet::new(), left: USES_MAX };
         let labels = named.filter(|_| !has_neighbours && uses.name_fields("nodes", Kind::List));
-        let names_addresses = ["address", "addresses"].iter().any(|word| mentions(source, word));
+        let names_addresses =
+            ["address", "addresses", "interfaces"].iter().any(|word| mentions(source, word));
         (!queries.is_empty()).then_some(Self { queries, labels, names_addresses })
     }
 
