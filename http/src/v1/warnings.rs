@@ -44,6 +44,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     profiles::references,
     network::interfaces,
     network::boot,
+    network::disks,
     groups::ineffective,
     policies::ignored,
     power::ignored,

@@ -50,6 +50,10 @@ impl<'a> Partition<'a> {
         self.required("format").unwrap_or("ext4")
     }
 
+    fn mount_point(&self) -> Option<&'a Path> {
+        self.required("mount").ok().filter(|_| self.format() != "swap").map(Path::new)
+    }
+
     fn type_id(&self) -> String {
         format!("{TYPE_PREFIX}{:012x}", xxh3_64(self.name.as_bytes()) >> 16)
     }
@@ -140,17 +144,33 @@ pub(super) async fn apply(cfg: &State) -> BTreeMap<String, String> {
             Err(why) => errors.extend([(partition.difference(), why)]),
         }
     }
-    for (disk, partitions) in disks {
-        let created = create(&disk, &partitions).await;
-        for partition in partitions {
-            // Existing partitions are used even if a new one does not fit.
-            let error = partition.activate(&disk).await.err();
-            errors.extend(
-                error.map(|why| (partition.difference(), created.clone().err().unwrap_or(why))),
-            );
-        }
+    let mut created = BTreeMap::new();
+    for (disk, partitions) in &disks {
+        let result = create(disk, partitions).await;
+        created.extend(partitions.iter().map(|it| (it.name, (disk, result.clone()))));
+    }
+    for (partition, rival) in mount_order(cfg) {
+        let Some((disk, created)) = created.remove(partition.name) else { continue };
+        // Existing partitions are used even if a new one does not fit.
+        let result = match rival {
+            Some(other) => Err(format!("the disk {other} has the same mount point")),
+            None => partition.activate(disk).await.map_err(|why| created.err().unwrap_or(why)),
+        };
+        errors.extend(result.err().map(|why| (partition.difference(), why)));
     }
     errors
+}
+
+/// All partitions, each after those whose mount points lie above its own, and with the name of an
+/// earlier one that it would hide.
+fn mount_order(cfg: &State) -> Vec<(Partition<'_>, Option<&str>)> {
+    let mut all: Vec<_> = Partition::all(cfg).map(|it| (it, None)).collect();
+    all.sort_by_key(|it| it.0.mount_point());
+    for index in 1..all.len() {
+        let (earlier, point) = (&all[index - 1].0, all[index].0.mount_point());
+        all[index].1 = (point.is_some() && point == earlier.mount_point()).then_some(earlier.name);
+    }
+    all
 }
 
 /// The number and the type of each partition of a disk.
@@ -245,6 +265,18 @@ async fn create(disk: &str, partitions: &[Partition<'_>]) -> Result<(), String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_disk_is_mounted_over_another() {
+        let mut cfg = State::new();
+        for (name, point) in
+            [("cache", "/scratch/cache"), ("scratch", "/scratch"), ("twin", "/scratch/")]
+        {
+            cfg.put(&format!("/boot/disks/{name}/mount"), Some(point.into()));
+        }
+        let order: Vec<_> = mount_order(&cfg).into_iter().map(|it| (it.0.name, it.1)).collect();
+        assert_eq!(order, [("scratch", None), ("twin", Some("scratch")), ("cache", None)]);
+    }
 
     #[test]
     fn only_blank_disks_and_our_own_are_partitioned() {

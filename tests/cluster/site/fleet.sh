@@ -502,6 +502,7 @@ interfaces() {
   profile hosts role=host "files: {h: {path: $PWD/hosts,
     template: \"{% for h in nodes('role=host') %}{{ h.address }} {{ h.interfaces.ib0 }}{% endfor %}\"}}"
   soon says '10.1.0.1 10.3.0.1' cat hosts
+  says 'a and b both have the mount point /s' kraken set n1 boot/disks/{a,b}/mount=/s --plan
 }
 
 source "$(dirname "$0")/rollouts.sh"

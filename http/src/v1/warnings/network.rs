@@ -1,6 +1,6 @@
 //! Warnings about network, boot and legacy settings that are stored but not applied.
 
-use std::net::Ipv4Addr;
+use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use kraken_engine::{
     model::{
@@ -20,6 +20,7 @@ use super::{
 };
 
 const INTERFACES: &str = "/ipv4/ifaces/";
+const DISKS: &str = "/boot/disks/";
 const STORED_ONLY: &str = "it is stored, but no built-in module applies it";
 /// What DHCP needs of an interface.
 const LEASE_KEYS: [&str; 3] = ["eth/mac", "ip/ip", "ip/subnet"];
@@ -131,6 +132,23 @@ pub(super) fn boot(store: &Store, object: &Object, found: &mut Vec<Finding>) {
     if !legacy.is_empty() {
         let text = format!("stored for the legacy API, with no effect on the node: {legacy}");
         found.push(Finding::new("/old/", text));
+    }
+}
+
+/// Reports disks that have the same mount point.
+pub(super) fn disks(store: &Store, object: &Object, found: &mut Vec<Finding>) {
+    let mut used = BTreeMap::new();
+    for name in names(&object.cfg, DISKS)
+        .into_iter()
+        .filter(|_| object.key.is_node() && has_boot_module(store))
+    {
+        let Some(point) = object.cfg.text(&format!("{DISKS}{name}/mount")) else { continue };
+        if let Some(other) = used.insert(std::path::Path::new(point), name) {
+            let text = format!(
+                "the disks {other} and {name} both have the mount point {point}; only one is used"
+            );
+            found.push(Finding::new(DISKS, text));
+        }
     }
 }
 
