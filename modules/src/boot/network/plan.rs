@@ -122,12 +122,14 @@ impl<'a> Comparison<'a> {
             .any(|field| self.value(key, field).is_some())
     }
 
-    /// The link of an interface: by MAC address if it has one, and else by name.
+    /// The link of an interface: by MAC address if it has one, and else by name. Of the 20 bytes of
+    /// an InfiniBand card, the last 6 are enough.
     fn find(&self, key: &str) -> Option<(&'a String, &'a Link)> {
         match self.text(key, "eth/mac").filter(|_| !self.is_virtual(key)) {
             Some(mac) => {
-                let mac = Some(mac.to_lowercase().replace([':', '-'], ""));
-                self.actual.links.iter().find(|(_, link)| link.mac == mac)
+                let mac = mac.to_lowercase().replace([':', '-'], "");
+                let is_meant = |it: &String| it.ends_with(&mac) && mac.len() >= 12;
+                self.actual.links.iter().find(|(_, link)| link.mac.as_ref().is_some_and(is_meant))
             }
             None => self.actual.links.get_key_value(self.text(key, "eth/iface").unwrap_or(key)),
         }
@@ -258,6 +260,26 @@ impl<'a> Comparison<'a> {
         lines.extend((!search.is_empty()).then(|| format!("search {}\n", search.join(" "))));
         if !lines.is_empty() && lines.concat() != self.actual.resolver {
             self.add("/etc/resolv.conf differs".to_owned(), [Action::SetResolver(lines.concat())]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_infiniband_card_is_found_by_the_end_of_its_address() {
+        let mac = Some("00001029fe800000000000000c42a10300a1b2c3".to_owned());
+        let links = [("ibp59s0".to_owned(), Link { mac, ..Link::default() })].into();
+        let actual = Actual { links, ..Actual::default() };
+        for (mac, expected) in [
+            ("A1:03:00:A1:B2:C3", "ib0 is down"),
+            ("a1:03:00:a1:b2:c4", "there is no interface ib0"),
+        ] {
+            let mut cfg = State::new();
+            cfg.put("/ipv4/ifaces/ib0/eth/mac", Some(mac.into()));
+            assert_eq!(differences(&cfg, &actual, None)[0].what, expected);
         }
     }
 }
