@@ -87,8 +87,8 @@ impl Machines {
         machine.state.has_late_request.set(false);
         match &self.find(machine, machine.since).await?.resources[..] {
             [first, second, ..] => Err(Failure::Refused(format!(
-                "{} is in use, and its duplicate {} may hold data too; destroy one at the provider, \
-                 or run kraken set provider/{} duplicates=DELETE",
+                "{} is in use, and its duplicate {} may hold data too; destroy one at the \
+                 provider, or run kraken set provider/{} duplicates=DELETE",
                 first.id,
                 second.id,
                 view.cfg_text("/provider").unwrap_or_default()

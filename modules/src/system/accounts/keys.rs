@@ -90,8 +90,8 @@ fn rival<'a>(user: &'a Instance, old: &KeyFiles, keys: &KeyList) -> Option<&'a s
     })
 }
 
-/// The saved key files. What `exclusiveKeys` has saved comes first, as it may be later and have more
-/// keys.
+/// The saved key files. What `exclusiveKeys` has saved comes first, as it may be later and have
+/// more keys.
 fn versions(saved: &Saved) -> Vec<&String> {
     let mut all: Vec<&String> = [EXCLUSIVE, KEYS].iter().filter_map(|it| saved.get(*it)).collect();
     all.dedup();
@@ -239,7 +239,7 @@ impl Keys {
     }
 
     /// The row of the account that a user has been renamed to by hand, if that has the user's block
-    /// and no declared keys of its own. `is_undone` says of an account that an undo takes those back.
+    /// and no declared keys of its own. `is_undone` says whether an undo takes those back.
     pub(super) async fn renamed(
         &self,
         name: &str,
@@ -261,8 +261,8 @@ impl Keys {
         None
     }
 
-    /// Forgets the keys of such an account after their undo, which has brought back the block of its
-    /// former name.
+    /// Forgets the keys of such an account after their undo, which has brought back the block of
+    /// its former name.
     pub(super) fn disinherit(&self, name: &str) -> Result {
         if self.origins(name).has_inherited {
             config_file::write(self.origins_path(name), None::<&str>)?;

@@ -229,7 +229,7 @@ pub(super) fn is_of_type(name: &str, ending: &str) -> bool {
     name.rsplit('.').next() == Some(ending)
 }
 
-/// Has systemd read all unit files again, if a change that a unit follows may have been one of them.
+/// Has systemd read all unit files again, if a unit may follow a change of one of them.
 /// systemd does not notice a new folder of drop-ins, nor a file that hides that of a package.
 pub(super) async fn reread(desired: &Instance) -> Result {
     let mut paths = desired.node.cfg.below("/files/").filter(|it| it.0.ends_with("/path"));
