@@ -448,3 +448,23 @@ fn a_corrected_selector_does_not_try_a_version_again_while_its_canary_is_lost() 
 fn a_node_that_joins_during_an_undo_gets_nothing_that_was_undone() {
     check(41_056).unwrap();
 }
+
+fn take_all(world: &mut World, steps: &[Step]) {
+    for step in steps {
+        world.take(step).and_then(|()| world.pass(1)).unwrap();
+    }
+}
+
+#[test]
+fn a_mistyped_label_gives_no_waiting_node_an_unproven_input() {
+    for input in [Step::Secret("fails"), Step::List("fails")] {
+        let mut world = World::new(Rules { inputs: true, ..Rules::default() }).unwrap();
+        set_policy(&mut world, "/selector", "role!=typo".into());
+        let [typo, corrected] = ["typo", "web"].map(|it| Step::Label(2, it));
+        take_all(
+            &mut world,
+            &[input, Step::Wait(20), typo, Step::Wait(5), corrected, Step::Wait(60)],
+        );
+        assert_eq!(world.machines.values().filter(|it| it.is_bad()).count(), 1);
+    }
+}

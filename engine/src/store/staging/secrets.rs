@@ -48,11 +48,13 @@ impl Store {
         self.input_policies().next().is_some()
     }
 
-    /// Whether a node keeps the inputs of its templates while it is held.
+    /// Whether a node keeps the inputs of its templates while it is held. The labels on which it is
+    /// held count too.
     pub(super) fn stages_inputs(&self, node: &Object) -> bool {
+        let held = self.staging.held.get(&node.uid);
         self.input_policies().any(|it| {
             let live = self.rules.policy(it.uid).filter(|live| live.revision == it.revision);
-            live.is_none_or(|it| it.covers(node))
+            live.is_none_or(|it| it.covers(node) || held.is_some_and(|held| it.covers(held)))
         })
     }
 
