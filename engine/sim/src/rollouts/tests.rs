@@ -468,3 +468,28 @@ fn a_mistyped_label_gives_no_waiting_node_an_unproven_input() {
         assert_eq!(world.machines.values().filter(|it| it.is_bad()).count(), 1);
     }
 }
+
+#[test]
+fn the_undo_of_a_reverted_change_keeps_a_later_write_to_its_profile() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let [bad, other] = [(2, true, "fails"), (2, false, "good")].map(|it| Step::Edit(vec![it]));
+    take_all(&mut world, &[bad, Step::Wait(20), other, Step::Wait(20)]);
+    let store = world.log.store.clone();
+    let policy = store.governors()[0].uid;
+    let first = store.rollout_history(policy).last().unwrap().revision;
+    let undo = store.undo_write(policy, store.undoable_write(policy, first)).unwrap();
+    world.apply(Command::Txn(undo)).and_then(|()| world.pass(180)).unwrap();
+    assert!(world.machines.values().all(|it| !it.is_bad() && it.running.contains("7 good")));
+}
+
+#[test]
+fn an_urgent_write_does_not_retry_a_reverted_change() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "fails")]), Step::Wait(20)]);
+    let edit = merge(key("profile", "base"), &[("/node/things/d/version", "9 urgent good")]);
+    world.write(vec![Op::Now, edit]).unwrap();
+    for _ in 0..20 {
+        world.pass(1).unwrap();
+        assert!(world.machines.values().all(|it| !it.is_bad()));
+    }
+}

@@ -121,6 +121,10 @@ impl<'a> Recorder<'a> {
         rollout.changes.retain_mut(|old| {
             let had_units = !old.units.is_empty();
             let is_corrected = self.correct(old, &touched, nodes);
+            if self.retries(old) {
+                old.reverted.clear();
+                rollout.history.reopen(old.write);
+            }
             // A write that sets a secret is undone on its own, with that secret's later versions.
             let secret = rollout.secrets.get(&old.write).map(|it| &it.0);
             let is_alike = secret == self.write.secret.map(|it| it.0);
@@ -381,6 +385,16 @@ impl<'a> Recorder<'a> {
         })
     }
 
+    /// Whether the write is a reason to try a reverted change again: it has a new value in its
+    /// profile. It stays a write of its own, as it may be somebody else's.
+    fn retries(&self, old: &StagedChange) -> bool {
+        let mut sources = old.units.iter().filter(|it| !is_context(&it.0)).flat_map(|it| &it.1);
+        !old.reverted.is_empty()
+            && !self.write.is_urgent
+            && self.write.undone.is_none()
+            && sources.any(|it| self.changes_profile(it, "/node/"))
+    }
+
     /// Takes from an earlier change the resources that the write replaces. Returns whether it does.
     fn correct(
         &self,
@@ -405,13 +419,9 @@ impl<'a> Recorder<'a> {
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
                     && (unit.1.is_none() || old.waiting.is_empty() && !is_deselected(unit))
         };
-        // Any new value in its profile is a reason to try a reverted change again.
-        let has_new_values = |profile: &Name| self.changes_profile(profile, "/node/");
-        let mut sources = old.units.iter().filter(|it| !is_context(&it.0)).flat_map(|it| &it.1);
-        let is_retried = !old.reverted.is_empty() && sources.any(has_new_values);
         let rest: BTreeSet<Unit> =
             old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
-        let is_corrected = rest.len() < old.units.len() || is_retried;
+        let is_corrected = rest.len() < old.units.len();
         if is_corrected {
             old.units = Arc::new(rest);
             old.reverted.clear();
