@@ -493,3 +493,14 @@ fn an_urgent_write_does_not_retry_a_reverted_change() {
         assert!(world.machines.values().all(|it| !it.is_bad()));
     }
 }
+
+#[test]
+fn an_undo_after_the_old_values_were_written_spares_another_write() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let bad = Step::Edit(vec![(2, true, "fails")]);
+    take_all(&mut world, &[bad, Step::Wait(20), Step::Urgent, Step::Wait(5)]);
+    let old = merge(key("profile", "base"), &[("/node/things/c/version", "4 good")]);
+    world.write(vec![old]).and_then(|()| world.pass(60)).unwrap();
+    let (store, policy) = (&world.log.store, world.log.store.governors()[0].uid);
+    assert!(store.bystander(policy, store.undone_write(policy).unwrap()).is_some());
+}

@@ -100,7 +100,6 @@ impl<'a> Recorder<'a> {
             (rollout.exposed, rollout.tolerated) = <_>::default();
         }
         let undone = self.write.undone.filter(|it| it.0 == policy).map(|it| it.1);
-        rollout.undone_at = undone.map(|_| self.store.revision).or(rollout.undone_at);
         let mut ended: Vec<_> =
             rollout.changes.extract_if(.., |it| Some(it.write) == undone).collect();
         for mut rest in ended.iter().filter_map(|it| self.remainder(it)) {
@@ -172,6 +171,7 @@ impl<'a> Recorder<'a> {
         undo::append(&mut edits, own);
         let is_empty = self.write.secret.is_none() && edits.values().all(Edit::is_empty);
         let is_undo = is_undo || !writes.is_empty() && is_empty;
+        rollout.undone_at = is_undo.then_some(revision).or(rollout.undone_at);
         match self.write.secret {
             Some(_) if is_undo => drop(rollout.secrets.remove(&write)),
             Some((name, Some(version))) => {
