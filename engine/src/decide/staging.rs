@@ -97,9 +97,11 @@ impl<'a> Budget<'a> {
                 && self.has_room(node)
     }
 
-    /// Whether a node has a change under way, or an earlier version of one.
+    /// Whether a node has a change under way, or an earlier version of one. A write with `--now`
+    /// does not count, because no stage has limited its nodes.
     fn has_exposed(&self, node: Uid) -> bool {
-        let mut changes = self.survey.changes.iter().map(|it| &it.change);
+        let mut changes =
+            self.survey.changes.iter().map(|it| &it.change).filter(|it| !it.is_urgent());
         changes.any(|it| {
             it.exposed.contains_key(&node)
                 || it.trials.contains_key(&node)

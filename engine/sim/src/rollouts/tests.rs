@@ -504,3 +504,18 @@ fn an_undo_after_the_old_values_were_written_spares_another_write() {
     let (store, policy) = (&world.log.store, world.log.store.governors()[0].uid);
     assert!(store.bystander(policy, store.undone_write(policy).unwrap()).is_some());
 }
+
+#[test]
+fn nodes_that_fail_on_an_urgent_write_get_the_next_one_in_stages() {
+    let mut world = World::new(Rules::default()).unwrap();
+    let urgent = |version| {
+        vec![Op::Now, put(key("profile", "u"), state(&[("/node/things/u/version", version)]))]
+    };
+    world.write(urgent("9 urgent fails")).unwrap();
+    take_all(&mut world, &[Step::Wait(10), Step::Edit(vec![(2, true, "crashes")]), Step::Wait(20)]);
+    assert!(world.machines.values().filter(|it| it.runs("crashes")).count() <= 1);
+    let corrected = urgent("10 urgent good").split_off(1);
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "good")])]);
+    world.write(corrected).and_then(|()| world.pass(180)).unwrap();
+    assert!(world.machines.values().all(|it| !it.is_bad()));
+}
