@@ -89,6 +89,8 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
         && earlier.outcome.is_none()
         && earlier.through > earlier.base
         && facts.begun > 0;
+    // An order in which nothing has begun may be that of a correction.
+    let is_unused = policy.position.is_some() && earlier.stage == 1 && facts.begun == 0;
     // A write with `--now` takes no step of an earlier change past the stages.
     let is_urgent = has_urgent_steps(&earlier, facts)
         && facts.own + facts.mixed == 0
@@ -96,7 +98,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     Position {
         base,
         through: base,
-        seed: if is_correction || is_tried { earlier.seed } else { drawn },
+        seed: if is_correction || is_tried || is_unused { earlier.seed } else { drawn },
         stage: if is_urgent { policy.limits.canary.len() + 1 } else { 1 },
         since: facts.now,
         is_held: earlier.is_held,
@@ -304,6 +306,13 @@ mod tests {
             let next = advance(&policy, &facts(1, 0, 3, 9));
             assert_eq!(next.map(|next| next.stage), goes.then_some(2), "{resume:?}");
         }
+    }
+
+    #[test]
+    fn a_write_before_the_first_canary_keeps_the_order() {
+        let later = Facts { newest: Revision::new(6), ..facts(0, 0, 3, 9) };
+        let next = advance(&policy("1 pause", Some(at(1, Stand::Open, 0))), &later).unwrap();
+        assert_eq!((next.base, next.seed), (Revision::new(6), 7));
     }
 
     #[test]
