@@ -519,3 +519,28 @@ fn nodes_that_fail_on_an_urgent_write_get_the_next_one_in_stages() {
     world.write(corrected).and_then(|()| world.pass(180)).unwrap();
     assert!(world.machines.values().all(|it| !it.is_bad()));
 }
+
+#[test]
+fn a_good_correction_is_never_shown_as_stopped() {
+    let mut world = World::new(Rules::default()).unwrap();
+    let both = Step::Edit(vec![(2, true, "fails"), (0, true, "good")]);
+    take_all(
+        &mut world,
+        &[both, Step::Wait(10), Step::Edit(vec![(0, true, "good")]), Step::Wait(9)],
+    );
+    world.take(&Step::Edit(vec![(2, true, "good")])).unwrap();
+    for _ in 0..120 {
+        let seen = world.machines.iter().map(|(uid, it)| (*uid, it.reported.clone())).collect();
+        let (now, watched_since) = (millis(world.now), millis(0));
+        let facts = Facts {
+            store: &world.log.store,
+            seen: &seen,
+            checks: &world.checks,
+            now,
+            watched_since,
+        };
+        assert_ne!(Overview::all(facts)[0].state, RolloutState::Stopped, "at {}", world.now);
+        world.pass(1).unwrap();
+    }
+    assert!(!is_pending(&world.log.store));
+}

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DueCheck, standing::Standing, trial::Facts};
+use super::{
+    DueCheck,
+    standing::Standing,
+    trial::{Facts, is_failing},
+};
 use crate::{
     model::{
         id::{Name, Revision, Uid},
@@ -116,6 +120,33 @@ impl<'a> Survey<'a> {
         failed.len() > tolerated.unwrap_or_default() as usize || changes().any(Standing::has_failed)
     }
 
+    /// Whether all nodes on which a change has failed get a correction of its write, and have not
+    /// failed on that.
+    fn is_being_corrected(&self, failed: &Standing) -> bool {
+        let corrects = |other: &Standing, uid: &Uid, since: Revision| {
+            let is_failing = || {
+                let status = self.facts.store.object(*uid).and_then(|it| self.facts.status(it));
+                status.as_ref().is_some_and(is_failing)
+            };
+            match other.change.trials.get(uid) {
+                Some(it) => it.revision > since && !other.failed.contains_key(&it.name),
+                None => {
+                    other.change.exposed.contains_key(uid)
+                        && self.waiting.contains(uid)
+                        && self.changes_of(*uid).all(|it| it.change.removes == 0)
+                        && is_failing()
+                }
+            }
+        };
+        let is_corrected = |name: &Name| {
+            let mut others =
+                self.changes.iter().filter(|it| it.change.write == failed.change.write);
+            let trial = failed.change.trials.iter().find(|it| it.1.name == *name && !it.1.is_final);
+            trial.is_some_and(|(uid, it)| others.any(|other| corrects(other, uid, it.revision)))
+        };
+        !self.is_reverted() && failed.failed.keys().all(is_corrected)
+    }
+
     pub(super) fn is_window_open(&self) -> bool {
         let mut lists = self.policy.versions.iter().map(|it| &it.limits.windows);
         lists.all(|all| all.is_empty() || all.iter().any(|it| it.is_open(self.facts.now)))
@@ -135,8 +166,10 @@ impl<'a> Survey<'a> {
         // After an election, no node may be known to be connected for a moment.
         let is_paused_unseen =
             |it: &Standing| it.change.progress.awaits_resume && it.healthy.is_empty();
-        if self.stops(|_| true) {
+        if self.stops(|it| !self.is_being_corrected(it)) {
             RolloutState::Stopped
+        } else if self.stops(|_| true) {
+            RolloutState::Running
         } else if self.is_paused {
             RolloutState::Paused
         } else if self.waiting.iter().any(is_admitted) {
