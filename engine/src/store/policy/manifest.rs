@@ -60,6 +60,7 @@ fn newer_position() -> Extension {
         ("/rollout/through", Type::count(), "The latest write that has not restarted it."),
         (CHANGES_PATH, Type::Texts, "The digests of the steps that it rolls out."),
         ("/rollout/tried", Type::Texts, "Those of them that its first canaries have got."),
+        ("/rollout/follows", Type::count(), "The base of a rollout whose canaries go first."),
         ("/rollout/held", Type::Bool, "Whether an operator has paused it."),
         ("/rollout/urgent", Type::count(), "A write that is to skip the stages."),
         ("/rollout/outcome", outcomes, "What has happened to its canaries."),

@@ -32,6 +32,8 @@ pub struct Position {
     pub changes: BTreeSet<String>,
     /// Those of them that the canaries of its first stage have got.
     pub tried: BTreeSet<String>,
+    /// The base of the rollout that it corrects. That one's canaries go first.
+    pub follows: Option<Revision>,
     /// Whether an operator has paused it.
     pub is_held: bool,
     /// A write with `--now`. It waits for its rollout if it is after `base`.
@@ -101,6 +103,7 @@ impl Position {
             through: Revision::new(cfg.count("/rollout/through").unwrap_or(base)),
             changes: cfg.texts(CHANGES_PATH).map(str::to_owned).collect(),
             tried: cfg.texts("/rollout/tried").map(str::to_owned).collect(),
+            follows: cfg.count("/rollout/follows").map(Revision::new),
             is_held: cfg.is_true("/rollout/held"),
             urgent: cfg.count("/rollout/urgent").map(Revision::new),
             outcome: outcome.map(|it| it.0),
@@ -108,7 +111,7 @@ impl Position {
     }
 
     /// Its paths with their values. Those of feature level 4 have none unless that is in use.
-    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 13] {
+    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 14] {
         let list = |all: &BTreeSet<String>| {
             all.first().map(|_| all.iter().map(|it| Value::from(it.as_str())).collect())
         };
@@ -124,6 +127,7 @@ impl Position {
             ("/rollout/through", (self.through > self.base).then(|| number(self.through.get()))),
             (CHANGES_PATH, list(&self.changes)),
             ("/rollout/tried", list(&self.tried)),
+            ("/rollout/follows", self.follows.map(|it| number(it.get()))),
             ("/rollout/held", self.is_held.then(|| true.into())),
             ("/rollout/urgent", self.urgent.map(|it| number(it.get()))),
             ("/rollout/outcome", outcome.map(|it| it.1.into())),
@@ -201,13 +205,14 @@ mod tests {
             through: Revision::new(9),
             changes: ["a".to_owned()].into(),
             tried: ["a".to_owned()].into(),
+            follows: Some(Revision::new(3)),
             is_held: true,
             urgent: Some(Revision::new(10)),
             outcome: Some(Outcome::Abandoned),
             ..plain.at(Stand::Baking, Millis::new(77))
         };
         for (position, stored, unset) in
-            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 7)]
+            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 8)]
         {
             let written = position.write(stored);
             assert_eq!(

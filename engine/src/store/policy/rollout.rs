@@ -91,6 +91,8 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
         && facts.begun > 0;
     // An order in which nothing has begun may be that of a correction.
     let is_unused = policy.position.is_some() && earlier.stage == 1 && facts.begun == 0;
+    let keeps_order = is_correction || is_tried || is_unused;
+    let follows = if facts.begun > 0 { Some(earlier.base) } else { earlier.follows };
     // A write with `--now` takes no step of an earlier change past the stages.
     let is_urgent = has_urgent_steps(&earlier, facts)
         && facts.own + facts.mixed == 0
@@ -98,7 +100,8 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     Position {
         base,
         through: base,
-        seed: if is_correction || is_tried || is_unused { earlier.seed } else { drawn },
+        seed: if keeps_order { earlier.seed } else { drawn },
+        follows: follows.filter(|_| keeps_order && !earlier.changes.is_empty()),
         stage: if is_urgent { policy.limits.canary.len() + 1 } else { 1 },
         since: facts.now,
         is_held: earlier.is_held,
