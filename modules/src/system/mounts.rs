@@ -4,6 +4,7 @@
 mod fstab;
 mod options;
 mod origin;
+mod preview;
 
 use std::{
     cell::RefCell,
@@ -121,19 +122,6 @@ fn stacked(point: &Instance, mount: Option<&Mount>) -> Option<String> {
 
 fn is_tag(device: &str) -> bool {
     ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="].iter().any(|it| device.starts_with(it))
-}
-
-/// Says so if the device of a mount is a path or a tag that the node does not have.
-async fn missing_device(point: &Instance) -> Option<(String, String)> {
-    let device = point.text("device").filter(|_| point.is_present)?;
-    let is_missing = if is_tag(device) {
-        tool::query(&["findfs", device]).await.is_err()
-    } else {
-        // A share of CIFS begins with two slashes.
-        let is_path = device.starts_with('/') && !device.starts_with("//");
-        is_path && !probe(device, Path::exists).await.ok()?
-    };
-    is_missing.then(|| (point.name.clone(), format!("it fails until {device} exists")))
 }
 
 /// Says so if a link leads from a device to a declared mount point that is not mounted yet. The
@@ -459,7 +447,11 @@ impl Resource for MountPoints {
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
-        join_all(differing.iter().map(missing_device)).await.into_iter().flatten().collect()
+        join_all(differing.iter().map(preview::missing_device))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     async fn save(&self, point: &Instance) -> Result<Saved> {
