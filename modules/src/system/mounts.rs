@@ -213,9 +213,11 @@ async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Res
         return Ok(());
     }
     let options: Vec<&str> = options.split(',').filter(|it| *it != "nofail").collect();
-    let mount =
-        ["mount", "-t", fs_type, "-o", &options.join(","), "--source", device, "--target", path];
-    Ok(tool::run(&[&["unshare", "--mount", "--"][..], &mount].concat()).await?)
+    // The source may be on the present file system, or hidden by it.
+    let script = r#"umount -cinl -- "$0" && exec mount --no-mtab --target "$0" "$@""#;
+    let shell = ["unshare", "--mount", "--", "sh", "-c", script, path];
+    let mount = ["-t", fs_type, "-o", &options.join(","), "--source", device];
+    Ok(tool::run(&[&shell[..], &mount].concat()).await?)
 }
 
 /// Mounts `new` in place of `old`, or else `old` again.

@@ -342,8 +342,9 @@ file_systems() {
   have binds 'execs: {slow: {apply: [sleep, "2"]}}, mounts: {abind: {path: /abind, device: /vol/sub, options: bind},
     vol: {path: /vol, device: /disk, options: bind, after: [execs/slow]}}'
   says real on n1 cat /abind/f
+  mkdir n1/disk/only
   on n1 systemd-run --unit bound --property BindsTo=vol.mount --property After=vol.mount sleep 300
-  for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw'; do
+  for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw' 'device: /vol/only, options: bind'; do
     want binds "mounts: {vol: {path: /vol, $typo}}"
     soon says 'failures:  [2-9]' kraken why n1
     on n1 systemctl is-active bound
