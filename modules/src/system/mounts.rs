@@ -449,11 +449,8 @@ impl Resource for MountPoints {
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
-        join_all(differing.iter().map(preview::missing_device))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        let warning = async |it| preview::missing_device(it).await.or(self.bound_units(it).await);
+        join_all(differing.iter().map(warning)).await.into_iter().flatten().collect()
     }
 
     async fn save(&self, point: &Instance) -> Result<Saved> {

@@ -344,6 +344,7 @@ file_systems() {
   says real on n1 cat /abind/f
   mkdir n1/disk/only
   on n1 systemd-run --unit bound --property BindsTo=vol.mount --property After=vol.mount sleep 300
+  says 'unmounting stops bound.service' kraken set n1 mounts/vol/device=/opt --plan
   for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw' 'device: /vol/only, options: bind'; do
     want binds "mounts: {vol: {path: /vol, $typo}}"
     soon says 'failures:  [2-9]' kraken why n1

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kraken_actors::module::resource::Instance;
 
-use super::{is_tag, probe};
+use super::{MountPoints, entry, fstab, is_tag, mount_point, mounted, probe, table};
 use crate::runtime::tool;
 
 /// Says so if the device of a mount is a path or a tag that the node does not have.
@@ -18,4 +18,23 @@ pub(super) async fn missing_device(point: &Instance) -> Option<(String, String)>
         is_path && !probe(device, Path::exists).await.ok()?
     };
     is_missing.then(|| (point.name.clone(), format!("it fails until {device} exists")))
+}
+
+impl MountPoints {
+    /// Names the units that systemd stops when a mount is removed or replaced.
+    pub(super) async fn bound_units(&self, point: &Instance) -> Option<(String, String)> {
+        let path = &*mount_point(point).await.ok()?;
+        let mount = mounted(path).await.ok()??;
+        if point.is_present {
+            let listed = fstab::find(&table().ok()?, path);
+            let wanted = entry(point, listed.as_ref(), Some(&mount)).ok()?;
+            if self.is_same(path, &mount, &wanted).await.ok()? {
+                return None;
+            }
+        }
+        let command = ["systemctl", "show", "--value", "--property", "BoundBy", "--", path];
+        let units = tool::query(&command).await.ok()?;
+        let units = Some(units.trim()).filter(|it| !it.is_empty())?;
+        Some((point.name.clone(), format!("unmounting stops {units}, and no undo starts that")))
+    }
 }
