@@ -1015,6 +1015,16 @@ second_lives() {
   converged n1
   [[ $(<n1/opt/read) = new ]]
   undo_to "$before"
+
+  # The same holds for a version that an operator restores.
+  have lives 'files: {r: {path: /etc/read.conf, content: new, notify: [units/reader]}}, units: {reader: {}}'
+  kraken set profile/lives mode=observe
+  converged n1
+  kraken resource restore n1 files/r
+  exits 5 'units/reader: it was started with older files' kraken drift --exit-code
+  says 'an earlier restart is due' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  [[ $(<n1/opt/read) = old ]]
 }
 
 # The agent dies while a script of a package runs, and the installation is undone.

@@ -69,11 +69,12 @@ impl Keeper {
             }
         }
         if let Inspection::Restore(_, number) = request {
-            let revert = ledger.revert_to(&claim.identity, number, &self.roster(&node))?;
+            let roster = self.roster(&node);
+            let revert = ledger.revert_to(&claim.identity, number, &roster)?;
             let (keeper, name) =
                 (self.clone(), Name::new(&claim.name).map_err(|it| it.to_string())?);
             let work = move |_: &Path, ()| {
-                keeper.folder.restore(&name, &revert).map_err(|it| it.to_string())
+                keeper.folder.restore_version(&name, &revert, &roster).map_err(|it| it.to_string())
             };
             for done in self
                 .mounts

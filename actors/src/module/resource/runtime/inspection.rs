@@ -69,6 +69,8 @@ impl Core {
                 let Comparison { state, warnings, .. } = result;
                 result = Comparison { state, warnings, ..Comparison::default() };
             }
+            let due = instance.refreshes.last_key_value().filter(|_| is_leaving(instance));
+            result.warnings.extend(due.map(|it| format!("an earlier {} is due", it.0.as_str())));
             if let Err(why) = self.add_reverts(instance, &roster, &mut result, &mut changing).await
             {
                 result = Comparison::failed(why);

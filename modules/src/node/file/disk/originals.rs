@@ -11,6 +11,7 @@ use std::{
 
 use kraken_actors::module::resource::{
     ledger::{Revert, STATE},
+    refreshes::Follower,
     roster::{Claim, Roster},
 };
 use kraken_engine::model::{
@@ -174,7 +175,15 @@ impl Folder {
         path: &Path,
         change: impl FnOnce() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let followers = target.roster.followers(&target.prefix());
+        self.announced_to(target.roster.followers(&target.prefix()), path, change)
+    }
+
+    fn announced_to<T>(
+        &self,
+        followers: &[Follower],
+        path: &Path,
+        change: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         if followers.is_empty() {
             return change();
         }
@@ -237,8 +246,20 @@ impl Folder {
         Ok(warnings)
     }
 
+    /// Writes the version that an operator asks for, and makes the file's followers due.
+    pub(in crate::node::file) fn restore_version(
+        &self,
+        name: &Name,
+        revert: &Revert,
+        roster: &Roster,
+    ) -> Result<(), Error> {
+        let Some(route) = route(revert) else { return Ok(()) };
+        let followers = roster.followers(&format!("{TOP}/{name}/"));
+        self.announced_to(followers, &route.path, || self.restore(name, revert))
+    }
+
     /// Saves what is there, unless this module wrote it, and writes the earlier version.
-    pub(in crate::node::file) fn restore(&self, name: &Name, revert: &Revert) -> Result<(), Error> {
+    fn restore(&self, name: &Name, revert: &Revert) -> Result<(), Error> {
         let Some(Restoration { found, original: Some(mut original), is_secret, route }) =
             self.restoration(name, revert)?
         else {
