@@ -905,6 +905,14 @@ second_lives() {
   done
   logs_in old 22 former2
 
+  # The old name may be given to a new account.
+  on n1 useradd -m -p '*' reused
+  have lives "users: {reused: {authorizedKeys: [$(key old), $(key new)]}}"
+  on n1 sh -ec 'usermod -l reused2 -m -d /home/reused2 reused; groupmod -n reused2 reused; useradd -m -p "*" reused'
+  have lives "users: {reused: {authorizedKeys: [$(key old)]}}"
+  not logs_in new 22 reused2
+  undo_to "$before"
+
   # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
   cat n1/root/{old,new}.pub >n1/home/carol/.ssh/authorized_keys

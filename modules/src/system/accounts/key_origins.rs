@@ -98,9 +98,13 @@ impl KeyOrigins {
 
     /// The accounts that have an id which a user has lost, and a name that it did not have then.
     pub(super) fn heirs<'a>(&self, name: &str, users: &'a Table) -> Vec<&'a [String]> {
+        let is_lost = |id: &String| users.get(name).is_none_or(|own| own[2] != *id);
+        if !self.accounts.keys().any(is_lost) {
+            return Vec::new();
+        }
         let is_heir = |row: &&Vec<String>| {
             self.accounts.get(&row[2]).is_some_and(|names| !names.contains(&row[0]))
-                && users.get(name).is_none_or(|own| own[2] != row[2])
+                && is_lost(&row[2])
         };
         users.values().filter(is_heir).map(Vec::as_slice).collect()
     }

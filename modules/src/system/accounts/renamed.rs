@@ -22,10 +22,11 @@ async fn undone(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<Strin
     if is_undone(&user.name) { keys.renamed(&user.name, users, is_undone).await } else { None }
 }
 
-/// The same for a user that is declared and missing, unless the new name is declared too.
+/// The same for a user that is declared, unless the new name is declared too. Its old name may
+/// belong to another account by now.
 async fn declared(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
     let cfg = &user.node.cfg;
-    if users.contains_key(&user.name) || resource::is_leaving(cfg, user.prefix()) {
+    if resource::is_leaving(cfg, user.prefix()) {
         return None;
     }
     let row = keys.renamed(&user.name, users, |_| false).await?;

@@ -404,12 +404,13 @@ impl Resource for Users {
     }
 
     async fn recover(&self, user: &Instance) -> Result {
-        let Some(row) = row_of(user)? else { return renamed::revoke(&self.keys, user).await };
+        let mut result = renamed::revoke(&self.keys, user).await;
+        let Some(row) = row_of(user)? else { return result };
         if !user.is_present {
             check_not_root(&row)?;
-            return self.locks.lock(&user.name).await;
+            return result.and(self.locks.lock(&user.name).await);
         }
-        let mut result = self.keys.write(user, true).await;
+        result = result.and(self.keys.write(user, true).await);
         for argument in revocations(user, &settings(user, &row, &table("/etc/group", 4)?).await) {
             result = result.and(run(&["usermod"], &[argument], &user.name).await);
         }
