@@ -822,7 +822,7 @@ difficult_undos() {
 
 # Things that are removed, and come back in another form.
 second_lives() {
-  local before ids gid name
+  local before ids gid name present
   on n1 sh -ec 'mkdir -p /opt/kinds/folder /source /bound; echo 1 >/opt/kinds/file; echo here >/source/f; mount --bind /source /bound
     groupadd -g 2500 project; useradd -m -p "*" carol; useradd later; useradd -g users erin; mkfifo /opt/pipe'
   before=$(revision) ids=$(on n1 id carol)
@@ -912,6 +912,19 @@ second_lives() {
   have lives "users: {reused: {authorizedKeys: [$(key old)]}}"
   not logs_in new 22 reused2
   undo_to "$before"
+
+  # The undo of ABSENT creates no second account.
+  on n1 useradd -m -p '*' wed
+  have lives "users: {wed: {authorizedKeys: [$(key new)]}}"
+  present=$(revision)
+  on n1 usermod -l wed2 -m -d /home/wed2 wed
+  have lives 'users: {wed: {state: ABSENT}}'
+  kraken rollback "$present" --all
+  soon says 'renamed to wed2; rename it back' kraken why n1
+  not on n1 id wed
+  on n1 usermod -l wed -m -d /home/wed wed2
+  undo_to "$before"
+  not logs_in new 22 wed
 
   # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"

@@ -261,6 +261,12 @@ impl Keys {
         None
     }
 
+    /// The row of an account without declared keys that has the former id of a user.
+    pub(super) fn heir(&self, name: &str, users: &Table) -> Option<Vec<String>> {
+        let mut heirs = self.origins(name).heirs(name, users).into_iter();
+        heirs.find(|it| !self.origins_path(&it[0]).exists()).map(<[String]>::to_vec)
+    }
+
     /// Forgets the keys of such an account after their undo, which has brought back the block of
     /// its former name.
     pub(super) fn disinherit(&self, name: &str) -> Result {

@@ -75,8 +75,13 @@ pub(super) fn finish(keys: &Keys, user: &Instance) -> Result {
 }
 
 /// Refuses to create a user again. Its keys would be managed on one account, and work on two.
-pub(super) async fn check_creation(keys: &Keys, user: &Instance) -> Result {
-    let row = declared(keys, user, &table("/etc/passwd", 7)?).await;
+/// `was_removed` says whether Kraken has removed the user.
+pub(super) async fn check_creation(keys: &Keys, user: &Instance, was_removed: bool) -> Result {
+    let users = table("/etc/passwd", 7)?;
+    // `ABSENT` has taken the block by which the account is known.
+    let is_back = !was_removed && resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
+    let heir = || keys.heir(&user.name, &users).filter(|_| is_back);
+    let row = declared(keys, user, &users).await.or_else(heir);
     row.map_or(Ok(()), |it| {
         let remedy = "rename it back, or declare the new name in its place";
         Err(format!("it has been renamed to {}; {remedy}", it[0]).into())

@@ -216,7 +216,7 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
-        renamed::check_creation(&self.keys, user).await?;
+        renamed::check_creation(&self.keys, user, self.uid_marker(user).exists()).await?;
         let mut arguments =
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
