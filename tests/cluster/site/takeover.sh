@@ -912,6 +912,8 @@ second_lives() {
   have lives "users: {reused: {authorizedKeys: [$(key old)]}}"
   not logs_in new 22 reused2
   undo_to "$before"
+  not logs_in old 22 reused
+  not logs_in old 22 reused2
 
   # The undo of ABSENT creates no second account.
   on n1 useradd -m -p '*' wed

@@ -239,7 +239,8 @@ impl Taken<'_> {
         Ok(config_file::write(self.stamp(), home.modified().await)?)
     }
 
-    async fn replace(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
+    /// The same, without noting their location for an undo.
+    pub(super) async fn replace(&self, home: &Home, old: &KeyFiles, new: KeyFiles) -> Result {
         let (removed, added) = (old.lines_beyond(&new), new.lines_beyond(old));
         let all = &self.read()? | &removed;
         // A full disk must not prevent a revocation.

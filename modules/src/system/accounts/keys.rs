@@ -295,7 +295,7 @@ impl Keys {
         let (new, replaced) = old.with(&keys);
         let is_due = revokes(&keys, &replaced);
         if is_due && writes {
-            self.taken(&user.name).write(&home, &old, new).await?;
+            self.taken(&user.name).replace(&home, &old, new).await?;
         }
         Ok(is_due)
     }
@@ -316,6 +316,13 @@ impl Keys {
             self.taken(name).restore_current(&home, files, without_own).await?;
         }
         Ok(())
+    }
+
+    /// Takes Kraken's keys from a new account of the former name. The saved ones are not its own.
+    pub(super) async fn restore_namesake(&self, row: &[String]) -> Result {
+        let (origins, taken) = (self.origins(&row[0]), self.taken(&row[0]));
+        let without_own = |now: &_, original: &_| origins.without_own(now, original);
+        taken.restore_current(&self.home(row).await?, &taken.save(None)?, without_own).await
     }
 
     /// Writes the declared keys. Without any, it only removes the block.

@@ -452,7 +452,8 @@ impl Resource for Users {
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
-        if renamed::restore(&self.keys, user, saved).await? && row_of(user)?.is_none() {
+        let is_renamed = renamed::restore(&self.keys, user, saved).await?;
+        if is_renamed && row_of(user)?.is_none() {
             return Ok(());
         }
         let mut new_group = None;
@@ -476,7 +477,11 @@ impl Resource for Users {
         // The keys are restored whatever else fails.
         let changed = if user.is_present { self.change(user).await } else { Ok(()) };
         if let Some(row) = row_of(user)? {
-            self.warn(user, self.keys.restore(&row, saved).await?).await;
+            if is_renamed {
+                self.keys.restore_namesake(&row).await?;
+            } else {
+                self.warn(user, self.keys.restore(&row, saved).await?).await;
+            }
             renamed::finish(&self.keys, user)?;
         }
         if user.is_present {
