@@ -165,15 +165,18 @@ impl Staging {
             let limits = rules.policy(*policy).map(|it| &it.limits);
             let has_steps = limits.is_some_and(|it| !it.canary.is_empty());
             let stepping: Vec<_> = rollout.history.open_writes().filter(|_| has_steps).collect();
+            let mut closed = rollout.edited_writes();
             let Rollout { changes, edits, guard, history, secrets, hides_inputs, .. } = rollout;
             changes.retain(|it| !it.is_empty());
             let is_open = |write: &Revision| {
                 stepping.contains(write) || changes.iter().any(|it| it.is_of(*write))
             };
             history.end_others(is_open);
-            let latest = edits.keys().rfind(|it| !is_open(it)).copied();
+            closed.retain(|it| !is_open(it));
+            let latest = closed.last().copied();
             // The undo of a later write leaves this one to be undone.
-            let kept = edits.iter().rfind(|it| !is_open(it.0) && !it.1.is_empty()).map(|it| *it.0);
+            let kept =
+                closed.into_iter().rfind(|it| edits.get(it).is_some_and(|it| !it.is_empty()));
             let kept = kept.filter(|_| latest.is_some_and(|it| !secrets.contains_key(&it)));
             edits.retain(|write, _| is_open(write) || [latest, kept].contains(&Some(*write)));
             secrets.retain(|write, _| edits.contains_key(write));

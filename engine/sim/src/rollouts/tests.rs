@@ -544,3 +544,15 @@ fn a_good_correction_is_never_shown_as_stopped() {
     }
     assert!(!is_pending(&world.log.store));
 }
+
+#[test]
+fn a_finished_correction_is_later_than_a_write_before_it() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    let [bad, good] = ["fails", "good"].map(|it| Step::Edit(vec![(2, true, it)]));
+    take_all(&mut world, &[bad, Step::Wait(20), Step::Urgent, Step::Wait(5), good]);
+    world.pass(180).unwrap();
+    let (store, policy) = (&world.log.store, world.log.store.governors()[0].uid);
+    let latest = store.rollout_history(policy).map(|it| it.revision).max().unwrap();
+    let latest = store.undoable_write(policy, latest);
+    assert_eq!((store.undone_write(policy), is_pending(store)), (latest, false));
+}

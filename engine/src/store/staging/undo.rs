@@ -146,6 +146,15 @@ impl Rollout {
             || self.secrets.contains_key(&write)
     }
 
+    /// The writes that have edits, oldest first. A corrected one is as new as its correction.
+    pub(super) fn edited_writes(&self) -> Vec<Revision> {
+        let mut all: Vec<Revision> = self.edits.keys().copied().collect();
+        all.sort_by_cached_key(|it| {
+            if self.is_restorable(*it) { self.history.revision_of(*it) } else { *it }
+        });
+        all
+    }
+
     /// Makes earlier writes part of the one that corrects or undoes them. Returns those that stay
     /// in force, because `undone` names another.
     pub(super) fn supersede(
@@ -222,7 +231,7 @@ impl Store {
         let is_latest =
             rollout.history.open_record().is_some_and(|it| it.revision == rollout.revision);
         let latest = open.filter(|_| is_latest).max(rollout.pending.last().map(|it| it.0.write));
-        let done = rollout.edits.keys().next_back().copied();
+        let done = rollout.edited_writes().pop();
         let failed = rollout.history.failed_record().map(|it| it.write);
         let failed = failed
             .filter(|it| position.is_some_and(Position::is_stopped) && rollout.is_restorable(*it));
