@@ -225,7 +225,9 @@ async fn status(
         Format::Name => lines(all.iter().map(|it| &it.policy)),
         Format::Table | Format::Wide => all.iter().map(describe).collect::<Vec<_>>().join("\n"),
     })?;
-    if waits && all.iter().any(|it| it.state != "Done") {
+    // A change without a bake may be done before its nodes fail.
+    let has_failed = |it: &RolloutView| it.updated.is_empty() && !it.failed.is_empty();
+    if waits && all.iter().any(|it| it.state != "Done" || has_failed(it)) {
         Err(Failure::silent(Exit::Failed))
     } else {
         Ok(())

@@ -360,6 +360,8 @@ repaired_crash_loop() {
   kraken set profile/app node/files/conf/content=fixed
   kraken rollout status --wait
   others_hold fixed
+  kraken set profile/app node/files/conf/content=bad --now
+  soon fails 'failed: *n1' kraken rollout status --wait
 }
 
 # A policy with the default scope, on simulated machines.
