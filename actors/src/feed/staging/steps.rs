@@ -48,7 +48,19 @@ impl Steps {
         let transitions = |policy: &Policy| {
             let Overview { state, revision, .. } = Overview::of_steps(facts, policy);
             let new = Observation { policy: policy.revision, write: revision, state };
-            let Some(old) = self.0.insert(policy.uid, new) else { return [None, None] };
+            // A quick rollout may have ended before the first observation of its policy.
+            let unseen = || {
+                let mut records = facts.store.rollout_history(policy.uid);
+                let is_watched = records.next().is_some_and(|it| it.at >= facts.watched_since);
+                is_watched.then(|| Observation {
+                    policy: Revision::default(),
+                    write: Revision::default(),
+                    state: RolloutState::Done,
+                })
+            };
+            let Some(old) = self.0.insert(policy.uid, new).or_else(unseen) else {
+                return [None, None];
+            };
             let goes_on = rests(old.state) && old.state != RolloutState::Done && !rests(state);
             let ends = state == RolloutState::Done && (old.state, old.write) != (state, revision);
             // The next write may have begun since the last observation.
