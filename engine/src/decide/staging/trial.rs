@@ -156,7 +156,8 @@ impl<'a> Facts<'a> {
                 })
             }
             Some(it) if is_failing(&it) && is_recovering(trial) => {
-                Health::Lost(it.last_error.or(it.reason).unwrap_or_default())
+                let why = it.last_error.or(it.reason).unwrap_or_default();
+                Health::Lost(format!("{why}; the node was failing before this change too"))
             }
             Some(it) if is_failing(&it) => {
                 Health::Failing(it.last_error.or(it.reason).unwrap_or_default(), it.step)
