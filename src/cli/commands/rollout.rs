@@ -226,7 +226,8 @@ async fn status(
         Format::Table | Format::Wide => all.iter().map(describe).collect::<Vec<_>>().join("\n"),
     })?;
     // A change without a bake may be done before its nodes fail.
-    let has_failed = |it: &RolloutView| it.updated.is_empty() && !it.failed.is_empty();
+    let has_failed =
+        |it: &RolloutView| !it.failed.is_empty() && (it.updated.is_empty() || it.reason.is_some());
     if waits && all.iter().any(|it| it.state != "Done" || has_failed(it)) {
         Err(Failure::silent(Exit::Failed))
     } else {

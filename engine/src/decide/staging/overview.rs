@@ -12,6 +12,7 @@ use crate::{
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
         mutation::Lane,
+        nodeset,
         object::Object,
         status::{PhaseName, Status},
     },
@@ -39,7 +40,7 @@ pub struct Overview {
     pub skipped: BTreeSet<Uid>,
     /// The error of each one that has failed.
     pub failed: BTreeMap<Name, String>,
-    /// Why it waits for an operator, if it does.
+    /// Why it needs an operator, if it does.
     pub reason: Option<String>,
 }
 
@@ -66,8 +67,9 @@ impl Overview {
     }
 
     fn of_survey(survey: Survey<'_>) -> Self {
-        let (policy, state, reason) =
+        let (policy, state, mut reason) =
             (survey.policy.name.clone(), survey.state(), survey.obstacle());
+        let (max_failed, mut late) = (survey.max_failed(), Vec::new());
         let Survey {
             facts, revision, mut updated, in_flight, waiting, skipped, mut failed, ..
         } = survey;
@@ -77,8 +79,14 @@ impl Overview {
             let Some(status) = facts.status(node).filter(is_failing) else { return true };
             let error = status.last_error.or(status.reason).unwrap_or_default();
             failed.insert(node.key.name.clone(), error);
+            late.push(node.key.name.as_str());
             false
         });
+        let is_broken = failed.len() > max_failed || updated.is_empty();
+        if state == RolloutState::Done && is_broken && !late.is_empty() {
+            let nodes = nodeset::fold(late);
+            reason = Some(format!("{nodes} failed after the rollout; see `kraken why`"));
+        }
         Self {
             policy,
             holds_nodes: true,

@@ -111,17 +111,22 @@ impl<'a> Survey<'a> {
         self.changes.iter().any(|it| !it.change.reverted.is_empty())
     }
 
-    /// Whether too many nodes have failed among those of some changes.
-    pub(super) fn stops(&self, counts: impl Fn(&Standing) -> bool) -> bool {
+    /// How many nodes may fail.
+    pub(super) fn max_failed(&self) -> usize {
         let limits = self.policy.versions.iter().map(|it| it.limits.max_failed);
-        let tolerated = limits.map(|it| it.map_or(0, |share| share.at_most(self.total))).min();
-        let changes = || self.changes.iter().filter(|it| counts(it));
-        let failed: BTreeSet<&Name> = changes().flat_map(|it| it.failed.keys()).collect();
-        failed.len() > tolerated.unwrap_or_default() as usize || changes().any(Standing::has_failed)
+        let least = limits.map(|it| it.map_or(0, |share| share.at_most(self.total))).min();
+        least.unwrap_or_default() as usize
     }
 
-    /// Whether all nodes on which a change has failed get a correction of its write, and have not
-    /// failed on that.
+    /// Whether too many nodes have failed among those of some changes.
+    pub(super) fn stops(&self, counts: impl Fn(&Standing) -> bool) -> bool {
+        let changes = || self.changes.iter().filter(|it| counts(it));
+        let failed: BTreeSet<&Name> = changes().flat_map(|it| it.failed.keys()).collect();
+        failed.len() > self.max_failed() || changes().any(Standing::has_failed)
+    }
+
+    /// Whether all nodes on which a change has failed get a correction of its write or an undo, and
+    /// have not failed on that.
     fn is_being_corrected(&self, failed: &Standing) -> bool {
         let corrects = |other: &Standing, uid: &Uid, since: Revision| {
             let is_failing = || {
@@ -139,8 +144,10 @@ impl<'a> Survey<'a> {
             }
         };
         let is_corrected = |name: &Name| {
-            let mut others =
-                self.changes.iter().filter(|it| it.change.write == failed.change.write);
+            let mut others = self.changes.iter().filter(|it| {
+                it.change.write == failed.change.write
+                    || it.change.is_exempt() && !it.change.is_urgent()
+            });
             let trial = failed.change.trials.iter().find(|it| it.1.name == *name && !it.1.is_final);
             trial.is_some_and(|(uid, it)| others.any(|other| corrects(other, uid, it.revision)))
         };
