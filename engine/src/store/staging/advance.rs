@@ -195,11 +195,11 @@ impl Store {
             change.leaving.remove(uid);
         }
         for (uid, verdict) in &step.verdicts {
-            if let Some(trial) = change.trials.get_mut(uid) {
-                trial.verdict = verdict.clone();
-                if let Some(why) = &verdict.failure {
-                    rollout.history.note_failure(change.write, || format!("{}: {why}", trial.name));
-                }
+            let Some(trial) = change.trials.get_mut(uid) else { continue };
+            trial.verdict = verdict.clone();
+            let trial = &change.trials[uid];
+            if let Some(why) = verdict.failure.as_ref().filter(|_| !change.is_bystander(trial)) {
+                rollout.history.note_failure(change.write, || format!("{}: {why}", trial.name));
             }
         }
         if step.progress.is_done {
@@ -257,8 +257,16 @@ impl Store {
             let Some(node) = self.objects.get(&uid).cloned() else { continue };
             // It also loses the other changes that it has got since.
             let is_later = |it: &Trial| it.revision > previous.revision && !it.is_final;
+            let has_urgent = self.staging.changes().any(StagedChange::is_urgent);
+            let lost = if has_urgent { self.units(&previous, &node) } else { <_>::default() };
             for change in self.staging.rollouts.values_mut().flat_map(|it| &mut it.changes) {
-                if let Some(trial) = change.trials.get(&uid).filter(|it| is_later(it)) {
+                if change.is_urgent() && !lost.iter().any(|it| change.has_path(&it.0)) {
+                    // It keeps a write with `--now`, and is judged anew on that.
+                    if let Some(trial) = change.trials.get_mut(&uid) {
+                        *trial =
+                            Trial { was_failing: true, ..Trial::new(index, trial.name.clone()) };
+                    }
+                } else if let Some(trial) = change.trials.get(&uid).filter(|it| is_later(it)) {
                     // It may be the cause, whichever change is blamed.
                     if trial.verdict.failure.is_some() {
                         change.restart();

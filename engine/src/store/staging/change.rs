@@ -189,8 +189,17 @@ impl StagedChange {
 
     /// Whether a node was failing before it got the change, and fails on a resource of another.
     pub(crate) fn has_foreign_failure(&self, trial: &Trial) -> bool {
-        let is_own = |key: &str| self.units.iter().any(|it| it.0.segments().nth(1) == Some(key));
-        trial.had_failed && trial.verdict.culprit.as_deref().is_some_and(|it| !is_own(it))
+        trial.had_failed && trial.verdict.culprit.as_deref().is_some_and(|it| !self.has_key(it))
+    }
+
+    /// The same, if nothing that it changes restarts or reloads that resource either.
+    pub(super) fn is_bystander(&self, trial: &Trial) -> bool {
+        self.has_foreign_failure(trial) && !trial.verdict.sources.iter().any(|it| self.has_key(it))
+    }
+
+    /// Whether it changes a resource of this name.
+    fn has_key(&self, key: &str) -> bool {
+        self.units.iter().any(|it| it.0.segments().nth(1) == Some(key))
     }
 
     /// The nodes that have it or a version that it replaces, each with the state to return to.

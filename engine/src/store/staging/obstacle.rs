@@ -1,6 +1,6 @@
 //! Why a rollout waits for an operator, as far as the store knows it.
 
-use super::{Rollout, StagedChange};
+use super::{Rollout, StagedChange, Trial};
 use crate::{
     model::{
         id::{Name, Uid},
@@ -20,7 +20,8 @@ impl StagedChange {
             [] => String::new(),
             all => format!(", which also had the change of revision {}", all.join(" and ")),
         };
-        let failed = self.trials.values().filter(|it| it.verdict.failure.is_some());
+        let has_failed = |it: &&Trial| it.verdict.failure.is_some() && !self.is_bystander(it);
+        let failed = self.trials.values().filter(has_failed);
         let failed = nodeset::fold(failed.map(|it| it.name.as_str()));
         let what = if !self.reverted.is_empty() {
             let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
