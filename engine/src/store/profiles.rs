@@ -15,6 +15,7 @@ use std::{
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use self::merge::{Merged, add_default_states, observed_marks, overlay};
 pub(super) use self::profile::Profile;
@@ -198,6 +199,36 @@ impl Store {
         let id = departures.after(&mut self.profiles, Some(enforced), enforced, &cfg);
         cfg.put(inherit::DEPARTURES, id.ok().flatten());
         cfg
+    }
+
+    /// The id of a version of a profile that is `earlier` with the edit from one version to
+    /// another. `carry` does that to their values. The id ends with the revision of `earlier`.
+    pub(super) fn patch_profile(
+        &mut self,
+        earlier: &str,
+        (old, new): (&str, &str),
+        carry: fn(&State, &State, &State) -> State,
+    ) -> String {
+        if earlier == old {
+            return new.to_owned();
+        }
+        let base = earlier.rsplit('@').next().unwrap_or_default();
+        let id = format!("{new}-{:x}@{base}", xxh3_64(earlier.as_bytes()));
+        if !self.profiles.versions.contains_key(&id) {
+            let versions = [earlier, old, new].map(|it| self.profiles.version(it));
+            let [Some(kept), Some(before), Some(after)] = versions else {
+                return earlier.to_owned();
+            };
+            let values = carry(&kept.values, &before.values, &after.values);
+            let patched = kept.patched((before, after), values);
+            self.profiles.versions.insert(id.clone(), Arc::new(patched));
+        }
+        if self.profiles.version(&id) == self.profiles.version(new) { new.to_owned() } else { id }
+    }
+
+    /// Keeps the merged profiles of a node for all nodes that have the same.
+    pub(super) fn share_profiles(&mut self, cfg: &State) {
+        self.profiles.share(&layers_of(cfg));
     }
 
     /// Whether there are profiles, or nodes that still refer to deleted ones.

@@ -7,9 +7,9 @@ use kraken_engine::{
     model::{
         command::{Command, Op, Target, Targets},
         id::{Revision, Uid},
-        inherit::PROFILE_KIND,
+        inherit::{PROFILE_KIND, PROFILES as PROFILES_PATH},
         manifest::NODE_KIND,
-        object::ObjectRef,
+        object::{Object, ObjectRef},
         path::Path,
         state::State,
     },
@@ -275,13 +275,24 @@ impl World {
     }
 
     /// An urgent write reaches all connected machines at once. The judge sees what it takes along.
+    /// Every other one edits a profile that may have a change under way.
     fn urgent(&mut self) -> Result<(), String> {
         let (object, version) = (
             key(PROFILE_KIND, &format!("u{}", self.log.index)),
             format!("{} urgent good", 1_000 + self.log.index),
         );
-        let cfg = state(&[(&format!("/node/things/{}/version", object.name), &version)]);
-        self.write(vec![Op::Now, Op::Put { object, labels: None, owner: None, cfg }])?;
+        let path = format!("/node/things/{}/version", object.name);
+        let has_base =
+            |node: &Object| node.cfg.texts(PROFILES_PATH).any(|it| it.starts_with("base@"));
+        let store = &self.log.store;
+        let edits = self.log.index.is_multiple_of(2)
+            && store.of_kind(NODE_KIND).all(|it| has_base(it) && has_base(&store.enforced(it)));
+        let op = if edits {
+            merge(key(PROFILE_KIND, "base"), &[(&path, &version)])
+        } else {
+            put(object, state(&[(&path, &version)]))
+        };
+        self.write(vec![Op::Now, op])?;
         self.pass(1)?;
         // The leader has yet to hear of one that reconnects later.
         let connected = self.machines.iter().filter(|it| it.1.cut_since.is_none());

@@ -14,6 +14,7 @@ use kraken_engine::{
         status::{PhaseName, Status},
         value::Value,
     },
+    store::staging::Ending,
 };
 
 use super::{Rules, Step, World, check};
@@ -530,16 +531,7 @@ fn a_good_correction_is_never_shown_as_stopped() {
     );
     world.take(&Step::Edit(vec![(2, true, "good")])).unwrap();
     for _ in 0..120 {
-        let seen = world.machines.iter().map(|(uid, it)| (*uid, it.reported.clone())).collect();
-        let (now, watched_since) = (millis(world.now), millis(0));
-        let facts = Facts {
-            store: &world.log.store,
-            seen: &seen,
-            checks: &world.checks,
-            now,
-            watched_since,
-        };
-        assert_ne!(Overview::all(facts)[0].state, RolloutState::Stopped, "at {}", world.now);
+        assert_ne!(overview(&world).state, RolloutState::Stopped, "at {}", world.now);
         world.pass(1).unwrap();
     }
     assert!(!is_pending(&world.log.store));
@@ -555,4 +547,74 @@ fn a_finished_correction_is_later_than_a_write_before_it() {
     let latest = store.rollout_history(policy).map(|it| it.revision).max().unwrap();
     let latest = store.undoable_write(policy, latest);
     assert_eq!((store.undone_write(policy), is_pending(store)), (latest, false));
+}
+
+fn overview(world: &World) -> Overview {
+    let seen = world.machines.iter().map(|(uid, it)| (*uid, it.reported.clone())).collect();
+    let (store, now) = (&world.log.store, millis(world.now));
+    let facts = Facts { store, seen: &seen, checks: &world.checks, now, watched_since: millis(0) };
+    Overview::all(facts).remove(0)
+}
+
+fn write_now(world: &mut World, path: &str, value: &str) {
+    let edit = merge(key("profile", "base"), &[(path, value)]);
+    world.write(vec![Op::Now, edit]).and_then(|()| world.pass(3)).unwrap();
+}
+
+fn count_running(world: &World, behaviour: &str) -> usize {
+    world.machines.values().filter(|it| it.runs(behaviour)).count()
+}
+
+#[test]
+fn an_urgent_edit_passes_a_change_of_its_profile_and_outlasts_the_revert() {
+    for (bad, wait) in [("crashes", 3), ("fails", 20)] {
+        let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+        take_all(&mut world, &[Step::Edit(vec![(2, true, bad)]), Step::Wait(wait)]);
+        write_now(&mut world, "/node/things/d/version", "90 first good");
+        write_now(&mut world, "/node/things/d/version", "91 urgent good");
+        assert_eq!(count_running(&world, "urgent good"), 6);
+        take_all(&mut world, &[Step::LoseLeader(1), Step::Join("web"), Step::Wait(120)]);
+        assert_eq!([bad, "urgent good"].map(|it| count_running(&world, it)), [0, 7]);
+        let (store, policy) = (&world.log.store, world.log.store.governors()[0].uid);
+        let endings: Vec<_> = store.rollout_history(policy).map(|it| it.ending).collect();
+        assert_eq!((endings[0], endings[2]), (Ending::Done, Ending::Reverted));
+        take_all(&mut world, &[Step::Undo, Step::Wait(10)]);
+        assert_eq!([bad, "urgent good"].map(|it| count_running(&world, it)), [0, 7]);
+        assert!(!is_pending(&world.log.store));
+    }
+}
+
+#[test]
+fn an_urgent_edit_leaves_the_unproven_settings_of_its_resource_behind() {
+    let mut world = World::new(Rules::default()).unwrap();
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "fails")]), Step::Wait(10)]);
+    write_now(&mut world, "/node/things/c/state", "PRESENT");
+    world.pass(90).unwrap();
+    assert_eq!(count_running(&world, "fails"), 1);
+}
+
+#[test]
+fn the_undo_of_an_urgent_edit_passes_a_change_of_its_profile() {
+    let mut world = World::new(Rules { pauses: true, ..Rules::default() }).unwrap();
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "good")]), Step::Wait(5)]);
+    write_now(&mut world, "/node/things/d/version", "90 urgent fails");
+    let urgent = world.log.store.rollout_history(world.log.store.governors()[0].uid).next();
+    let (policy, write) = (world.log.store.governors()[0].uid, urgent.unwrap().revision);
+    let undo = world.log.store.undo_write(policy, Some(write)).unwrap();
+    world.apply(Command::Txn(undo)).and_then(|()| world.pass(5)).unwrap();
+    assert_eq!(["fails", "6 good"].map(|it| count_running(&world, it)), [0, 1]);
+}
+
+#[test]
+fn a_node_that_fails_after_its_rollout_is_reported() {
+    let mut world = World::new(Rules::default()).unwrap();
+    write_now(&mut world, "/node/things/d/version", "90 urgent good");
+    assert_eq!(overview(&world).reason, None);
+    let dsc = Arc::make_mut(&mut world.machines.values_mut().next().unwrap().reported);
+    let status = Status { phase: PhaseName::BackingOff, attempts: 1, ..Status::of(dsc).unwrap() };
+    for (path, value) in status.to_values(Lane::Itself) {
+        let stamp = Stamp { ms: 99, counter: 0, writer: Name::constant("m1") };
+        dsc.merge(path, Observed { value, stamp, seen_at: millis(world.now) });
+    }
+    assert!(overview(&world).reason.unwrap().contains("failed after the rollout"));
 }

@@ -144,7 +144,7 @@ impl Staged<'_> {
 
 impl Part<Profiles> {
     /// Keeps the merged state of these layers for all nodes that have them.
-    fn share(&mut self, layers: &Layers) {
+    pub(super) fn share(&mut self, layers: &Layers) {
         if !self.merged.contains_key(layers) {
             let merged = self.merged(layers);
             self.merged.insert(layers.clone(), merged);

@@ -103,6 +103,30 @@ impl Profile {
         Self { name, selector, priority, values, resources, is_observed, default_states, joined }
     }
 
+    /// This version with other values, and with the settings that differ between two later ones.
+    pub(super) fn patched(&self, (old, new): (&Self, &Self), values: State) -> Self {
+        let source = |is_same: bool| if is_same { self } else { new };
+        let all: BTreeSet<&str> =
+            self.resources.iter().chain(&new.resources).map(|it| &**it).collect();
+        let is_kept = |prefix: &&str| all.contains(prefix);
+        let resources: Vec<String> =
+            resource::prefixes(&values).into_iter().filter(is_kept).map(str::to_owned).collect();
+        let mut default_states = self.default_states.clone();
+        default_states.extend(new.default_states.clone());
+        default_states.retain(|name, _| resources.iter().any(|it| resource::type_name(it) == name));
+        let joined = self.joined.union(&new.joined).filter(|it| values.get(it.as_str()).is_some());
+        Self {
+            name: self.name.clone(),
+            selector: source(old.selector == new.selector).selector.clone(),
+            priority: source(old.priority == new.priority).priority,
+            is_observed: source(old.is_observed == new.is_observed).is_observed,
+            joined: joined.cloned().collect(),
+            values,
+            resources,
+            default_states,
+        }
+    }
+
     /// Its resources, each with its default state.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, &str)> {
         self.resources.iter().filter_map(|prefix| {

@@ -44,7 +44,7 @@ pub(super) fn is_context(path: &Path) -> bool {
     resource::split(path.as_str()).is_some_and(|it| it.1 == "context")
 }
 
-fn differing<'a>(old: &'a State, new: &'a State) -> impl Iterator<Item = &'a Path> {
+pub(super) fn differing<'a>(old: &'a State, new: &'a State) -> impl Iterator<Item = &'a Path> {
     let changed = new.iter().filter(|it| old.get(it.0.as_str()) != Some(it.1));
     let gone = old.iter().filter(|it| new.get(it.0.as_str()).is_none());
     changed.chain(gone).map(|it| it.0).filter(|it| !inherit::is_recorded(it))

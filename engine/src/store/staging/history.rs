@@ -7,7 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{change::Unit, difference::resource_of};
 use crate::{
-    model::{command::Proposal, id::Revision, time::Millis},
+    model::{
+        command::{Op, Proposal},
+        id::Revision,
+        time::Millis,
+    },
     store::history::caller,
 };
 
@@ -54,6 +58,9 @@ pub struct Record {
     pub ending: Ending,
     /// The first failure, with its node.
     pub failure: Option<String>,
+    /// Whether it was written with `--now`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_urgent: bool,
 }
 
 /// Oldest first.
@@ -80,6 +87,7 @@ impl Record {
             nodes,
             ending: Ending::Open,
             failure: None,
+            is_urgent: proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now)),
         }
     }
 

@@ -58,6 +58,7 @@ impl Store {
             self.keep_guards(changes);
             self.pin_node_lists(changes, write);
         }
+        self.overtake(changes, write);
         let (governors, mut moved, mut joined) = (self.governors(), Vec::new(), Vec::new());
         for change in changes.iter_mut() {
             let uid = change.object().uid;
@@ -65,9 +66,6 @@ impl Store {
                 self.staging.held.contains_key(&uid) || self.staging.rollouts.contains_key(&uid);
             match change {
                 Change::Put { object, before: Some(before) } if object.key.is_node() => {
-                    if write.is_urgent {
-                        self.overtake(before, object, write.proposal.command.undo().is_some());
-                    }
                     moved.extend(self.hold(before, object, &governors));
                 }
                 Change::Put { object, before: None } if object.key.is_node() && is_current => {

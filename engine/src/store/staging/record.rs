@@ -419,8 +419,13 @@ impl<'a> Recorder<'a> {
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
                     && (unit.1.is_none() || old.waiting.is_empty() && !is_deselected(unit))
         };
-        let rest: BTreeSet<Unit> =
-            old.units.iter().filter(|it| !is_replaced(it)).cloned().collect();
+        let passed = if self.write.is_urgent { passed_units(nodes) } else { BTreeSet::new() };
+        let rest: BTreeSet<Unit> = old
+            .units
+            .iter()
+            .filter(|it| passed.contains(it) || !is_replaced(it))
+            .cloned()
+            .collect();
         let is_corrected = rest.len() < old.units.len();
         if is_corrected {
             old.units = Arc::new(rest);
@@ -475,6 +480,19 @@ fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
     resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
         key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
     })
+}
+
+/// What held nodes still wait for, although they have got what a write with `--now` changes in
+/// the same resources.
+fn passed_units<'a>(nodes: &Nodes<'a>) -> BTreeSet<&'a Unit> {
+    let mut passed = BTreeSet::new();
+    for (Difference { touched, pending, .. }, _) in groups(nodes) {
+        let written = paths(touched);
+        let missing = pending.iter().filter(|it| written.contains(&it.0));
+        let missing: BTreeSet<&str> = missing.map(|it| resource_of(&it.0)).collect();
+        passed.extend(pending.iter().filter(|it| !missing.contains(resource_of(&it.0))));
+    }
+    passed
 }
 
 /// Whether a write changes all nodes of an earlier change.

@@ -1,22 +1,54 @@
 //! Lets a write with `--now` pass the changes that its nodes wait for, without taking those along.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use super::{steer::permit_resume, undo::carry};
+use super::{
+    Write,
+    difference::{differing, resource_of},
+    steer::permit_resume,
+    undo::carry,
+};
 use crate::{
     model::{
         command::Refusal,
         inherit,
         object::Object,
+        path::Path,
+        resource,
         security::{Pin, View},
+        state::State,
         value::Value,
     },
-    store::Store,
+    store::{Change, Store},
 };
 
 /// The ids of a node's profiles, by name.
 fn profiles_of(node: &Object) -> BTreeMap<&str, &str> {
     node.cfg.texts(inherit::PROFILES).map(|id| (id.split('@').next().unwrap_or(id), id)).collect()
+}
+
+/// Writes to `earlier` the values that differ between `before` and `after`. A resource is taken
+/// whole if the write corrects an unproven change of it, because its settings depend on each other.
+fn carry_values(earlier: &State, before: &State, after: &State) -> State {
+    let written: BTreeSet<&Path> = differing(before, after).collect();
+    let unproven: BTreeSet<&Path> = differing(before, earlier).collect();
+    let is_whole = |path: &&&Path| {
+        unproven.contains(**path)
+            || [earlier, before, after].iter().any(|it| !resource::exists(it, resource_of(path)))
+    };
+    let whole: BTreeSet<&str> = written.iter().filter(is_whole).map(|it| resource_of(it)).collect();
+    let rest = unproven.iter().filter(|it| whole.contains(resource_of(it)));
+    let mut paths: Vec<&str> = written.iter().chain(rest).map(|it| it.as_str()).collect();
+    // Removals come first, as a value may take the place of a subtree.
+    paths.sort_by_key(|it| after.get(it).is_some());
+    let mut next = earlier.clone();
+    for path in paths {
+        next.put(path, after.get(path).cloned());
+    }
+    next
 }
 
 impl Store {
@@ -27,12 +59,47 @@ impl Store {
         all.try_for_each(|it| permit_resume(view, it, "skip the stages of"))
     }
 
-    /// Does the write to what a node enforces while it is held, and to what a revert gives it.
-    pub(super) fn overtake(&mut self, before: &Arc<Object>, after: &Arc<Object>, is_undo: bool) {
+    /// Does a write with `--now`, or its undo, to what held nodes enforce, to what a revert gives
+    /// them, and to what joining nodes get.
+    pub(super) fn overtake(&mut self, changes: &[Change], write: &Write<'_>) {
+        let is_undo = write.proposal.command.undo().is_some();
+        let undoes_urgent = is_undo
+            && write.undone.is_some_and(|(policy, undone)| {
+                let mut records = self.undone_records(policy, undone).peekable();
+                records.peek().is_some() && records.all(|it| it.is_urgent)
+            });
+        if !write.is_urgent && !undoes_urgent {
+            return;
+        }
+        let mut edited = BTreeMap::new();
+        for change in changes {
+            let Change::Put { object: after, before: Some(before) } = change else { continue };
+            let [old, new] = [before, after].map(|it| profiles_of(it));
+            // An undo must not give a node a profile that has been changed since.
+            let is_plain = || old.keys().eq(new.keys()) && before.labels == after.labels;
+            if after.key.is_node() && (write.is_urgent || is_plain()) {
+                self.overtake_node(before, after, is_undo);
+                edited.extend(old.iter().filter_map(|(name, id)| {
+                    Some((*name, (*id, *new.get(name).filter(|it| *it != id)?)))
+                }));
+            }
+        }
+        let mut rollouts = std::mem::take(&mut self.staging.rollouts);
+        let changes = rollouts.values_mut().flat_map(|it| &mut it.changes);
+        for (name, proven) in changes.flat_map(|it| &mut it.proven) {
+            if let Some((id, edit)) = proven.as_mut().zip(edited.get(name.as_str())) {
+                *id = self.patch_profile(id, *edit, carry_values);
+            }
+        }
+        self.staging.rollouts = rollouts;
+    }
+
+    fn overtake_node(&mut self, before: &Arc<Object>, after: &Arc<Object>, is_undo: bool) {
         let uid = after.uid;
         if let Some(held) = self.staging.held.get(&uid).cloned() {
             let next = self.rebased(&held, before, after);
             let cfg = self.with_departures(self.revision, &held, &next.cfg, is_undo);
+            self.share_profiles(&cfg);
             self.staging.held.insert(uid, Arc::new(next.with_cfg(cfg)));
         }
         let mut rollouts = std::mem::take(&mut self.staging.rollouts);
@@ -45,24 +112,36 @@ impl Store {
         self.staging.rollouts = rollouts;
     }
 
-    /// An earlier version of a node with what a write has changed. A profile of which it has an
-    /// earlier version stays so, as the write's version may have a change that is not proven.
-    fn rebased(&self, earlier: &Arc<Object>, before: &Arc<Object>, after: &Arc<Object>) -> Object {
+    /// An earlier version of a node with what a write has changed, also in its earlier versions of
+    /// profiles.
+    fn rebased(
+        &mut self,
+        earlier: &Arc<Object>,
+        before: &Arc<Object>,
+        after: &Arc<Object>,
+    ) -> Object {
         let [from, to, onto] = [before, after, earlier].map(|it| Some(it.clone()));
-        let mut next = Object::clone(carry(&from, &to, &onto).0.as_ref().unwrap_or(earlier));
-        let [old, new, mut ids] = [before, after, earlier].map(|it| profiles_of(it));
-        for name in old.keys().chain(new.keys()) {
-            if ids.get(name) == old.get(name) || !old.contains_key(name) {
-                ids.remove(name);
-                ids.extend(new.get_key_value(name));
-            }
+        let carried = carry(&from, &to, &onto).0;
+        let cfg = carry_values(&earlier.cfg, &before.cfg, &after.cfg);
+        let mut next = carried.as_ref().unwrap_or(earlier).with_cfg(cfg);
+        let [old, new, kept] = [before, after, earlier].map(|it| profiles_of(it));
+        let names: BTreeSet<&str> = kept.keys().chain(new.keys()).copied().collect();
+        let mut ids = Vec::new();
+        for name in names {
+            let [old, new, kept] = [&old, &new, &kept].map(|it| it.get(name).copied());
+            ids.extend(match (kept, old, new) {
+                _ if old == new => kept.map(str::to_owned),
+                (Some(kept), Some(old), Some(new)) => {
+                    Some(self.patch_profile(kept, (old, new), carry_values))
+                }
+                // A change that is not proven gives it this profile.
+                (None, Some(_), _) => None,
+                _ => new.map(str::to_owned),
+            });
         }
-        let mut ids = ids.into_values().collect::<Vec<_>>();
         ids.sort_by_key(|id| self.profiles.version(id).map(|it| it.priority));
-        next.cfg.put(
-            inherit::PROFILES,
-            (!ids.is_empty()).then(|| ids.into_iter().map(Value::from).collect()),
-        );
+        let ids = (!ids.is_empty()).then(|| ids.iter().map(|it| Value::from(&**it)).collect());
+        next.cfg.put(inherit::PROFILES, ids);
         for name in Pin::changed(&before.cfg, &after.cfg) {
             Pin::put(&mut next.cfg, name, Pin::of(&after.cfg, name));
         }
