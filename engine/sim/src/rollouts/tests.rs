@@ -515,6 +515,7 @@ fn nodes_that_fail_on_an_urgent_write_get_the_next_one_in_stages() {
     world.write(urgent("9 urgent fails")).unwrap();
     take_all(&mut world, &[Step::Wait(10), Step::Edit(vec![(2, true, "crashes")]), Step::Wait(20)]);
     assert!(world.machines.values().filter(|it| it.runs("crashes")).count() <= 1);
+    assert!(overview(&world).reason.unwrap().contains("has failed on"));
     let corrected = urgent("10 urgent good").split_off(1);
     take_all(&mut world, &[Step::Edit(vec![(2, true, "good")])]);
     world.write(corrected).and_then(|()| world.pass(180)).unwrap();

@@ -54,6 +54,7 @@ impl Store {
         // It names the write that an undo would take back, if that is in the way.
         let undone = self.undone_write(policy);
         let first = awaited().filter(|it| Some(it.write) == undone);
-        first.chain(awaited()).find_map(|it| it.obstacle(rollout)).or_else(paused)
+        let unstaged = rollout.changes.iter().filter(|it| it.is_exempt());
+        first.chain(awaited()).chain(unstaged).find_map(|it| it.obstacle(rollout)).or_else(paused)
     }
 }
