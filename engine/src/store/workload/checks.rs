@@ -68,30 +68,7 @@ impl Staged<'_> {
         match self.store.workload_kind(&object.key).unwrap_or_default() {
             GROUP => self.check_group(object, depth),
             APPLICATION => self.check_application(object),
-            kind @ (TASK | SOLO) => {
-                Wishes::read(cfg)?;
-                ensure(
-                    matches!(cfg.text("/state"), None | Some("RUN" | "STOP")),
-                    "/state",
-                    "write RUN or STOP",
-                )?;
-                let grace_ms = cfg.count("/stop/graceMs").filter(|_| kind == SOLO);
-                ensure(
-                    grace_ms <= Some(SOLO_GRACE_MS_MAX),
-                    "/stop/graceMs",
-                    format_args!("that of a singleton is limited to {SOLO_GRACE_MS_MAX}"),
-                )?;
-                if let Some(user) =
-                    self.quota_of(&object.key).and_then(|quota| quota.cfg.text("/user"))
-                {
-                    ensure(
-                        cfg.text("/user") == Some(user),
-                        "/user",
-                        format_args!("the quota of its namespace requires user: {user}"),
-                    )?;
-                }
-                require(cfg, "/command")
-            }
+            kind @ (TASK | SOLO) => self.check_task(object, kind),
             MACHINE => self.check_machine(object, depth),
             PROVIDER if Properties::of(cfg.text("/module")).is_bound_to_host => {
                 require(cfg, "/via")
@@ -135,6 +112,30 @@ impl Staged<'_> {
         }
     }
 
+    fn check_task(&self, object: &Object, kind: &str) -> Result<(), Fault> {
+        let cfg = &object.cfg;
+        Wishes::read(cfg)?;
+        ensure(
+            matches!(cfg.text("/state"), None | Some("RUN" | "STOP")),
+            "/state",
+            "write RUN or STOP",
+        )?;
+        let grace_ms = cfg.count("/stop/graceMs").filter(|_| kind == SOLO);
+        ensure(
+            grace_ms <= Some(SOLO_GRACE_MS_MAX),
+            "/stop/graceMs",
+            format_args!("that of a singleton is limited to {SOLO_GRACE_MS_MAX}"),
+        )?;
+        if let Some(user) = self.quota_of(&object.key).and_then(|quota| quota.cfg.text("/user")) {
+            ensure(
+                cfg.text("/user") == Some(user),
+                "/user",
+                format_args!("the quota of its namespace requires user: {user}"),
+            )?;
+        }
+        require(cfg, "/command")
+    }
+
     fn check_machine(&self, machine: &Object, depth: usize) -> Result<(), Fault> {
         let cfg = &machine.cfg;
         let provider = &self
@@ -171,11 +172,16 @@ impl Staged<'_> {
                 "it identifies a single machine; see kraken adopt",
             );
         }
+        self.check_machine_update(machine, properties.is_bound_to_host)
+    }
+
+    /// Refuses the changes after which an existing machine would be lost, and created again.
+    fn check_machine_update(&self, machine: &Object, is_bound_to_host: bool) -> Result<(), Fault> {
         let Some(before) = self.store.objects.get(&machine.uid) else { return Ok(()) };
-        // Its resource would be out of sight, and be made again.
+        let cfg = &machine.cfg;
         let is_same = |path| before.cfg.get(path) == cfg.get(path);
         ensure(
-            is_same("/access/module") && (is_same("/via") || !properties.is_bound_to_host),
+            is_same("/access/module") && (is_same("/via") || !is_bound_to_host),
             "/provider",
             format_args!(
                 "its module, and the via of {}, cannot change while it has machines",
