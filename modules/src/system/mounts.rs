@@ -220,12 +220,29 @@ async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Res
     Ok(tool::run(&[&shell[..], &mount].concat()).await?)
 }
 
-/// Mounts `new` in place of `old`, or else `old` again.
+/// The active units that systemd stops when a mount point is unmounted.
+async fn bound_units(path: &str) -> Vec<String> {
+    let command = ["systemctl", "show", "--value", "--property", "BoundBy", "--", path];
+    let mut active = Vec::new();
+    for unit in tool::query(&command).await.unwrap_or_default().split_whitespace() {
+        let is_active = tool::query(&["systemctl", "is-active", "--", unit]).await.is_ok();
+        active.extend(is_active.then(|| unit.to_owned()));
+    }
+    active
+}
+
+/// Mounts `new` in place of `old`, or else `old` again, and restarts the units bound to it.
 async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
+    let units = bound_units(path).await;
     unmount(path).await?;
     let mounted = mount(path, new).await;
     if mounted.is_err() {
         mount(path, old).await?;
+    }
+    for unit in &units {
+        if let Err(error) = tool::run(&["systemctl", "restart", "--no-block", "--", unit]).await {
+            tracing::warn!(%unit, %error, "a unit of a replaced mount was not restarted");
+        }
     }
     mounted
 }

@@ -343,13 +343,20 @@ file_systems() {
     vol: {path: /vol, device: /disk, options: bind, after: [execs/slow]}}'
   says real on n1 cat /abind/f
   mkdir n1/disk/only
-  on n1 systemd-run --unit bound --property BindsTo=vol.mount --property After=vol.mount sleep 300
-  says 'unmounting stops bound.service' kraken set n1 mounts/vol/device=/opt --plan
+  printf '[Unit]\nBindsTo=vol.mount\nAfter=vol.mount\n[Service]\nExecStart=sh -c "ls /vol >/run/bound; exec sleep 300"\n' \
+    >n1/etc/systemd/system/bound.service
+  on n1 systemctl start bound
+  says 'unmounting stops bound.service' kraken set n1 mounts/vol/state=ABSENT --plan
+  says 'replacing it restarts bound.service' kraken set n1 mounts/vol/device=/opt --plan
   for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw' 'device: /vol/only, options: bind'; do
     want binds "mounts: {vol: {path: /vol, $typo}}"
     soon says 'failures:  [2-9]' kraken why n1
     on n1 systemctl is-active bound
   done
+  mkdir -p n1/second/replaced
+  have binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
+  soon says replaced on n1 cat /run/bound
+  on n1 systemctl is-active bound
   have binds ''
   on n1 sh -ec 'mkdir -p /far/sub; echo hidden >/far/sub/f; ln -s far /near'
   have links 'execs: {slower: {apply: [sleep, "2"]}}, mounts: {alink: {path: /alink, device: /near/sub, options: bind},

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kraken_actors::module::resource::Instance;
 
-use super::{MountPoints, entry, fstab, is_tag, mount_point, mounted, probe, table};
+use super::{MountPoints, bound_units, entry, fstab, is_tag, mount_point, mounted, probe, table};
 use crate::runtime::tool;
 
 /// Says so if the device of a mount is a path or a tag that the node does not have.
@@ -32,9 +32,12 @@ impl MountPoints {
                 return None;
             }
         }
-        let command = ["systemctl", "show", "--value", "--property", "BoundBy", "--", path];
-        let units = tool::query(&command).await.ok()?;
-        let units = Some(units.trim()).filter(|it| !it.is_empty())?;
-        Some((point.name.clone(), format!("unmounting stops {units}, and no undo starts that")))
+        let units = Some(bound_units(path).await.join(", ")).filter(|it| !it.is_empty())?;
+        let text = if point.is_present {
+            format!("replacing it restarts {units}")
+        } else {
+            format!("unmounting stops {units}, and no undo starts that")
+        };
+        Some((point.name.clone(), text))
     }
 }
