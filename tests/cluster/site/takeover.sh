@@ -1055,6 +1055,13 @@ second_lives() {
   says 'an earlier restart is due' kraken rollback "$before" --all --plan
   undo_to "$before"
   [[ $(<n1/opt/read) = old ]]
+
+  # A file that is no longer declared restarts the unit that it has notified.
+  have lives 'files: {r: {path: /etc/read.conf, content: new, notify: [units/reader]}}, units: {reader: {}}'
+  have lives 'units: {reader: {}}'
+  [[ $(<n1/opt/read) = new ]]
+  kraken resource restore n1 files/r
+  soon grep -x old n1/opt/read
 }
 
 # The agent dies while a script of a package runs, and the installation is undone.

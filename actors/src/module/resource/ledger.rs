@@ -18,7 +18,7 @@ use std::{
 
 use kraken_engine::model::{
     mutex::lock,
-    resource::{self, inspection::SavedVersion},
+    resource::{self, Refresh, inspection::SavedVersion},
     state::State,
     time::{Millis, whole_ms},
     value::Value,
@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::entry::Revert;
 use self::{
-    entry::{Entry, Since, Version},
+    entry::{Entry, Followers, Since, Version},
     start::Start,
 };
 use super::{
@@ -74,6 +74,8 @@ struct Index {
     entries: BTreeMap<String, Entry>,
     /// The identities that each key in Cfg has had.
     names: BTreeMap<String, BTreeSet<String>>,
+    /// By identity, for the resources of the latest Cfg that have any.
+    followers: BTreeMap<String, Followers>,
 }
 
 impl Index {
@@ -163,6 +165,7 @@ impl Ledger {
                 return Err(io::Error::other("it is damaged; move it and its versions away"));
             }
             let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));
+            index.followers.get(identity).inspect(|it| entry.followers.clone_from(it));
             entry.has_differed |= old.is_none() && !claim.changes.is_empty();
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let version = Version::of(snapshot, Millis::new(whole_ms(now)));
@@ -203,7 +206,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Follows renamed keys, and notes what Cfg no longer manages.
+    /// Follows renamed keys and new followers, and notes what Cfg no longer manages.
     pub fn follow(&self, roster: &Roster) {
         let mut index = lock(&self.index);
         index.revision = roster.revision;
@@ -217,8 +220,24 @@ impl Ledger {
             }
             index.start = Some(start);
         }
-        let changed: Vec<Entry> =
-            index.entries.values().filter_map(|it| it.following(roster)).collect();
+        index.followers.clear();
+        for (identity, followers) in roster.followers_by_identity() {
+            let known = index.followers.entry(identity.clone()).or_default();
+            for (prefix, how) in followers {
+                *known.entry(prefix.clone()).or_default() |= *how == Refresh::Restart;
+            }
+        }
+        let updated = |entry: &Entry| {
+            let (next, identity) = (entry.following(roster), &entry.identity);
+            let followers = index.followers.get(identity).cloned().unwrap_or_default();
+            if followers == entry.followers || !roster.declares(identity) {
+                return next;
+            }
+            let mut next = next.unwrap_or_else(|| entry.clone());
+            next.followers = followers;
+            Some(next)
+        };
+        let changed: Vec<Entry> = index.entries.values().filter_map(updated).collect();
         for entry in changed {
             if let Err(error) = self.write(&mut index, entry) {
                 tracing::warn!(folder = ?self.folder, %error, "cannot update the ledger");
@@ -402,6 +421,16 @@ impl Ledger {
             .flat_map(|it| &it.versions)
             .map(show)
             .collect()
+    }
+
+    /// Gives a thing that is no longer declared the followers that it had.
+    pub fn add_former_followers(&self, claim: &Claim, roster: &mut Roster) {
+        let index = lock(&self.index);
+        let entry = index.entries.get(&claim.identity).filter(|it| !roster.declares(&it.identity));
+        let followers = entry.into_iter().flat_map(|it| &it.followers).map(|(prefix, restarts)| {
+            (prefix.clone(), if *restarts { Refresh::Restart } else { Refresh::Reload })
+        });
+        roster.add_followers(&claim.name, followers);
     }
 
     /// The revert to a version that an operator has chosen.

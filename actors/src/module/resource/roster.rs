@@ -52,6 +52,8 @@ pub struct Roster {
     pub pending: BTreeSet<String>,
     /// By key: why a resource cannot be enforced beside another.
     pub conflicts: BTreeMap<String, String>,
+    /// The name of the type.
+    top: String,
     followers: Followers,
 }
 
@@ -113,6 +115,7 @@ impl Roster {
     ) -> Self {
         let (cfg, names, mut roster) = (&node.cfg, names(node, &of.name), Self::default());
         roster.revision = basis(node).map_or(0, |it| it.1.0);
+        roster.top.clone_from(&of.name);
         if !names.is_empty() {
             roster.followers = followers(node);
         }
@@ -148,9 +151,27 @@ impl Roster {
         roster
     }
 
+    /// Whether a resource has this identity, enforced or only observed.
+    pub(super) fn declares(&self, identity: &str) -> bool {
+        self.claims.contains_key(identity) || self.observed.contains_key(identity)
+    }
+
     /// The followers of a resource.
     pub fn followers(&self, prefix: &str) -> &[Follower] {
         self.followers.get(prefix).map_or(&[], Vec::as_slice)
+    }
+
+    /// The followers of the declared resources that have any, by identity.
+    pub(super) fn followers_by_identity(&self) -> impl Iterator<Item = (&String, &[Follower])> {
+        let names = self.claims.iter().map(|it| (it.0, &it.1.name)).chain(&self.observed);
+        let names = names.take_while(|_| !self.followers.is_empty());
+        let all = names.map(|(id, name)| (id, self.followers(&format!("/{}/{name}/", self.top))));
+        all.filter(|it| !it.1.is_empty())
+    }
+
+    /// Adds followers to the resource with this key.
+    pub(super) fn add_followers(&mut self, name: &str, followers: impl Iterator<Item = Follower>) {
+        self.followers.entry(format!("/{}/{name}/", self.top)).or_default().extend(followers);
     }
 }
 

@@ -69,7 +69,9 @@ impl Keeper {
             }
         }
         if let Inspection::Restore(_, number) = request {
-            let roster = self.roster(&node);
+            let mut roster = self.read_roster(&node);
+            ledger.add_former_followers(&claim, &mut roster);
+            let roster = Arc::new(roster);
             let revert = ledger.revert_to(&claim.identity, number, &roster)?;
             let (keeper, name) =
                 (self.clone(), Name::new(&claim.name).map_err(|it| it.to_string())?);

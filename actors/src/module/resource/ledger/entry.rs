@@ -39,10 +39,16 @@ pub(super) struct Entry {
     /// Whether it was absent, as declared, when it was last enforced.
     #[serde(default)]
     pub(super) is_removed: bool,
+    /// The resources that followed it when it was last declared.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) followers: Followers,
     /// By [location](Claim::location).
     #[serde(default)]
     originals: BTreeMap<String, Originals>,
 }
+
+/// By prefix: whether a follower is restarted, and not only reloaded.
+pub(super) type Followers = BTreeMap<String, bool>;
 
 /// The versions that an undo goes back to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

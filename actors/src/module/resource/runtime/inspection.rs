@@ -33,7 +33,8 @@ impl Core {
             versions.retain(|it| it.number == number);
         }
         if let Inspection::Restore(_, number) = request {
-            let roster = self.roster(&node);
+            let mut roster = self.read_roster(&node);
+            self.ledger.add_former_followers(&claim, &mut roster);
             let revert = self.ledger.revert_to(&claim.identity, number, &roster)?;
             self.restore(&Instance::of(&self.of, &node, &claim.name)?, &revert, &roster).await?;
         }
