@@ -97,7 +97,7 @@ impl Core {
             .collect()
     }
 
-    /// `changing` gets what is to be created or removed, and the processes that change.
+    /// `changing` gets the things that the reverts change.
     async fn add_reverts(
         &self,
         of: &Instance,
@@ -123,7 +123,7 @@ impl Core {
             let drift =
                 if is_switched { Vec::new() } else { self.unset(&revert, &instance, &actual) };
             let mut found = self.compare(&instance, &Ok(Actual { drift, ..actual }));
-            if is_switched || self.of.process && !found.is_equal() {
+            if is_switched || !found.is_equal() {
                 changing.push(instance.clone());
             }
             let differs = saved.iter().any(|(key, data)| now.get(key) != Some(data));
@@ -142,6 +142,7 @@ impl Core {
             result.refreshes |= !found.is_equal();
             result.differences.extend(found.differences.iter().map(|it| format!("{other}{it}")));
             result.diff.extend(found.diff);
+            found.warnings.retain(|it| !result.warnings.contains(it));
             result.warnings.extend(found.warnings);
         }
         Ok(())
