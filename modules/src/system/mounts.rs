@@ -1,6 +1,7 @@
 //! The module `mounts`. A file system is mounted before its line is written to `/etc/fstab`, so
 //! that a wrong line cannot stop the next boot. Nothing is unmounted by force.
 
+mod bound_units;
 mod fstab;
 mod options;
 mod origin;
@@ -25,7 +26,7 @@ use kraken_actors::module::{
 use kraken_engine::model::resource;
 use rustix::fs::{major, minor};
 
-use self::{fstab::Entry, origin::is_hidden};
+use self::{bound_units::BoundUnits, fstab::Entry, origin::is_hidden};
 use super::{config_file, validate, values};
 use crate::runtime::{
     mounts::{
@@ -220,30 +221,15 @@ async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Res
     Ok(tool::run(&[&shell[..], &mount].concat()).await?)
 }
 
-/// The active units that systemd stops when a mount point is unmounted.
-async fn bound_units(path: &str) -> Vec<String> {
-    let command = ["systemctl", "show", "--value", "--property", "BoundBy", "--", path];
-    let mut active = Vec::new();
-    for unit in tool::query(&command).await.unwrap_or_default().split_whitespace() {
-        let is_active = tool::query(&["systemctl", "is-active", "--", unit]).await.is_ok();
-        active.extend(is_active.then(|| unit.to_owned()));
-    }
-    active
-}
-
 /// Mounts `new` in place of `old`, or else `old` again, and restarts the units bound to it.
 async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
-    let units = bound_units(path).await;
+    let units = BoundUnits::of(path).await;
     unmount(path).await?;
     let mounted = mount(path, new).await;
     if mounted.is_err() {
         mount(path, old).await?;
     }
-    for unit in &units {
-        if let Err(error) = tool::run(&["systemctl", "restart", "--no-block", "--", unit]).await {
-            tracing::warn!(%unit, %error, "a unit of a replaced mount was not restarted");
-        }
-    }
+    units.restart().await;
     mounted
 }
 

@@ -345,8 +345,9 @@ file_systems() {
   mkdir n1/disk/only
   printf '[Unit]\nBindsTo=vol.mount\nAfter=vol.mount\n[Service]\nExecStart=sh -c "ls /vol >/run/bound; exec sleep 300"\n' \
     >n1/etc/systemd/system/bound.service
-  on n1 systemctl start bound
-  says 'unmounting stops bound.service' kraken set n1 mounts/vol/state=ABSENT --plan
+  printf '[Unit]\nRequires=bound.service\n[Service]\nExecStart=sleep 300\n' >n1/etc/systemd/system/needs.service
+  on n1 systemctl start bound needs
+  says 'unmounting stops bound.service, needs.service' kraken set n1 mounts/vol/state=ABSENT --plan
   says 'replacing it restarts bound.service' kraken set n1 mounts/vol/device=/opt --plan
   for typo in 'device: /dsik, options: "bind,nofail"' 'device: tmpfs, type: tmfs, options: rw' 'device: /vol/only, options: bind'; do
     want binds "mounts: {vol: {path: /vol, $typo}}"
@@ -356,7 +357,10 @@ file_systems() {
   mkdir -p n1/second/replaced
   have binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
   soon says replaced on n1 cat /run/bound
-  on n1 systemctl is-active bound
+  soon on n1 systemctl is-active needs
+  have binds 'mounts: {vol: {path: /vol, device: /disk, options: bind}}'
+  soon says only on n1 cat /run/bound
+  soon on n1 systemctl is-active needs
   have binds ''
   on n1 sh -ec 'mkdir -p /far/sub; echo hidden >/far/sub/f; ln -s far /near'
   have links 'execs: {slower: {apply: [sleep, "2"]}}, mounts: {alink: {path: /alink, device: /near/sub, options: bind},

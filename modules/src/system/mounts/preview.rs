@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kraken_actors::module::resource::Instance;
 
-use super::{MountPoints, bound_units, entry, fstab, is_tag, mount_point, mounted, probe, table};
+use super::{BoundUnits, MountPoints, entry, fstab, is_tag, mount_point, mounted, probe, table};
 use crate::runtime::tool;
 
 /// Says so if the device of a mount is a path or a tag that the node does not have.
@@ -32,7 +32,8 @@ impl MountPoints {
                 return None;
             }
         }
-        let units = Some(bound_units(path).await.join(", ")).filter(|it| !it.is_empty())?;
+        let units =
+            Some(BoundUnits::of(path).await.names.join(", ")).filter(|it| !it.is_empty())?;
         let text = if point.is_present {
             format!("replacing it restarts {units}")
         } else {
