@@ -128,6 +128,7 @@ fn ipv4() -> Extension {
 }
 
 /// The names of all drivers.
-pub(crate) const DRIVERS: [&str; 5] = ["command", "ipmi", "powerman", "qemu", "redfish"];
+pub(crate) const DRIVERS: [&str; 6] =
+    ["command", "ipmi", "powerapi", "powerman", "qemu", "redfish"];
 
 pub(crate) const TEMPERATURES: &str = "/bmc/temperatures/";

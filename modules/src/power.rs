@@ -9,7 +9,7 @@
 //!
 //! | path | values | meaning |
 //! |---|---|---|
-//! | `/power/driver` | command, ipmi, powerman, qemu, redfish | how the machine is switched |
+//! | `/power/driver` | command, ipmi, powerapi, powerman, qemu, redfish | how the machine is switched |
 //! | `/power/address` | host:port | where its BMC or switch is reached; with `qemu` its MAC |
 //! | `/power/plug` | text | what it is called there; the node's name where absent |
 //! | `/power/secret` | text | the name of a secret in `[modules.power.secrets]` |
@@ -53,6 +53,7 @@ mod driver;
 mod ipmi;
 mod measured;
 mod observation;
+mod powerapi;
 mod powerman;
 pub mod qemu;
 mod queues;

@@ -274,3 +274,19 @@ async fn sixty_machines_are_switched_on_by_powerman() -> Result<()> {
     switch_on(&cluster, "powerman").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sixty_machines_are_switched_on_and_off_by_powerapi() -> Result<()> {
+    let Some(python) = program("python3") else { return needs("python3", false).map(drop) };
+    let (mut lab, at) = (Lab::new()?, ports::free()?);
+    let server = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/predecessors/powerapi.py");
+    lab.power = vec![format!("driver: powerapi, address: \"{at}\""); MACHINES];
+    lab.start("powerapi", &python, &[server, &at.port().to_string()])?;
+    let cluster = lab.cluster().await?;
+    switch_on(&cluster, "powerapi").await?;
+    let shell = cluster.shell()?;
+    shell.run("kraken set b1 physState=POWER_OFF && kraken wait b1 --timeout 40s").await?;
+    shell.run("kraken set b2 power/plug=typo").await?;
+    shell.soon("kraken why b2", "has no system typo").await?;
+    cluster.pass()
+}

@@ -7,8 +7,8 @@ use futures_util::future::BoxFuture;
 use kraken_engine::model::id::Name;
 
 use super::{
-    command::Command, config::Config, ipmi::Ipmi, measured::Measured, powerman::Powerman,
-    qemu::Hypervisor, redfish::Redfish,
+    command::Command, config::Config, ipmi::Ipmi, measured::Measured, powerapi::PowerApi,
+    powerman::Powerman, qemu::Hypervisor, redfish::Redfish,
 };
 use crate::base::DRIVERS;
 
@@ -167,9 +167,10 @@ pub(crate) type Drivers = BTreeMap<&'static str, Arc<dyn Driver>>;
 
 /// All drivers. What one has to keep, it keeps in a folder.
 pub(super) fn drivers(config: &Config, folder: &Path) -> Drivers {
-    let drivers: [Arc<dyn Driver>; 5] = [
+    let drivers: [Arc<dyn Driver>; 6] = [
         Arc::new(Command::new(config.command.clone())),
         Arc::new(Ipmi::default()),
+        Arc::new(PowerApi),
         Arc::new(Powerman::default()),
         Arc::new(Hypervisor(config.qemu.clone())),
         Arc::new(Redfish::new(folder)),

@@ -43,6 +43,7 @@ pub(super) fn ignored(store: &Store, node: &Object, found: &mut Vec<Finding>) {
             warn("/power/graceMs", "has no effect: powerman cuts the power at once");
             warn("/power/secret", "has no effect: powerman takes no password");
         }
+        Some("powerapi") => warn("/power/secret", "has no effect: PowerAPI takes no password"),
         Some("qemu") => warn("/power/secret", "has no effect: QEMU takes no password"),
         Some("ipmi") if text("/power/plug") != Some("bios") => {
             warn("/power/plug", "has no effect: the only value that ipmi uses is bios");
