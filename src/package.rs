@@ -57,7 +57,7 @@ pub(crate) fn built_in() -> Vec<Manifest> {
     [kraken_modules::base()]
         .into_iter()
         .chain(modules)
-        .chain([kraken_actors::host::manifest()])
+        .chain([kraken_actors::host::manifest(), kraken_http::old::manifest()])
         .collect()
 }
 

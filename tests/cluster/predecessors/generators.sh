@@ -13,6 +13,26 @@ compile() {
   rustc --edition 2024 -D warnings -L "dependency=$DEPS" -L . --extern "kraken=$library" "${words[@]}" "${@:2}"
 }
 
+# A power module that an operator chooses by the platform of a node.
+switch_module() (
+  mkdir modules/switch
+  cd modules/switch
+  mutation() { echo "  $1: {mutates: {/PhysState: {from: $2, to: $3}}, requires: {/Platform: test}, timeout: 10s}"; }
+  {
+    printf 'package_url: example.org/site/modules/switch\nmutations:\n'
+    mutation Discover PHYS_UNKNOWN POWER_OFF
+    mutation On POWER_OFF POWER_ON
+    mutation Off POWER_ON POWER_OFF
+  } >module.yaml
+  kraken module generate --sdk "$ROOT"
+  [[ $(grep -c '"disruptive": true' src/generated.rs) = 1 ]]
+  for step in discover:OFF on:ON off:OFF; do
+    sed -i 's|// \(kraken::module::report.*\)values|\1[("/physState", Some("POWER_'"${step#*:}"'".into()))]|; s|^ *Err(.*|Ok(())|' \
+      "src/handlers/${step%:*}.rs"
+  done
+  sed -i '/^modules:/a\  - example.org/site/modules/switch' ../../tester/kraken.yaml
+)
+
 quickstart() {
   cp -r "$ROOT"/examples/hpc-kraken/* .
   (cd tester && fails 'kraken.yaml: line *kraken extension generate' kraken app generate --sdk "$ROOT")
@@ -30,10 +50,13 @@ quickstart() {
   echo '  Break: {mutates: {/PhysState: {from: POWER_ON, to: ASLEEP}}, timeout: 5s}' >>module.yaml
   fails "module.yaml: line $(wc -l <module.yaml): *ASLEEP" kraken module update
   not grep -r Break src
-  cd ../../tester
+  cd ../..
+  switch_module
+  cd tester
   says 'restapi is built in*app "tester" generated at "."' kraken app generate --sdk "$ROOT"
   compile ../extensions/rack
   compile ../modules/door
+  compile ../modules/switch
   compile . -o kraken
   says 'tester version: v1.0.0*extensions/rack*modules/door' ./kraken -version
 }
@@ -43,6 +66,9 @@ converge() {
   converged n1
   kraken set n1 door=OPEN
   soon says 'Open is not implemented' kraken why n1
+  not says warning kraken apply -f - <<<'{kind: node, name: c1, cfg: {old: {platform: test}, physState: POWER_ON}}'
+  converged c1
+  says 'switch/On' kraken events c1
 }
 
 "$1"

@@ -75,6 +75,20 @@ fn path(url: &str) -> String {
     url.strip_prefix("type.googleapis.com/").unwrap_or(url).split('/').map(segment).collect()
 }
 
+/// The path that a condition reads. In hpc/kraken, an operator sets `/Platform` to choose a module.
+fn condition_path(url: &str) -> String {
+    Some(path(url)).filter(|it| it != "/platform").unwrap_or_else(|| "/old/platform".to_owned())
+}
+
+/// Whether a change switches off or restarts a machine that may be at work.
+fn is_disruptive((path, change): (&String, &Json)) -> bool {
+    match (path.as_str(), change["from"].as_str().unwrap_or_default()) {
+        ("/physState", "unknown" | "POWER_OFF") => false,
+        ("/physState", _) => change["to"] != "POWER_ON",
+        (path, from) => (path, from) == ("/runState", "SYNC"),
+    }
+}
+
 /// The zero of a protobuf enumeration, which stood for what nobody has looked at.
 fn is_unknown(value: &str) -> bool {
     value.is_empty() || value.ends_with("UNKNOWN")
@@ -107,8 +121,8 @@ impl Converter {
                 ("mutates", _) => new["changes"] = self.changes(value, is_of_parent),
                 (sort @ ("requires" | "excludes"), _) => {
                     for (url, value) in entries(Some(value)) {
-                        let (sort, guard) =
-                            self.guard(sort, &path(&url.text), value.text().unwrap_or_default());
+                        let value = value.text().unwrap_or_default();
+                        let (sort, guard) = self.guard(sort, &condition_path(&url.text), value);
                         guards.entry(sort).or_default().push(guard);
                     }
                 }
@@ -132,6 +146,9 @@ impl Converter {
         }
         for (sort, guards) in guards {
             new[sort] = guards.into();
+        }
+        if new["changes"].as_object().is_some_and(|it| it.iter().any(is_disruptive)) {
+            new["disruptive"] = true.into();
         }
         new
     }

@@ -127,7 +127,12 @@ pub(super) fn boot(store: &Store, object: &Object, found: &mut Vec<Finding>) {
             format!("/scheduler has no effect without {}", batch::DRIVER),
         ));
     }
-    let legacy = cfg.below("/old/").filter(|(rest, _)| *rest != "id");
+    let is_condition = |rest: &str| {
+        let (path, modules) = (format!("/old/{rest} "), store.manifests().values());
+        let mut all = modules.flat_map(|it| &it.mutations);
+        all.any(|it| it.requires.iter().chain(&it.excludes).any(|it| it.starts_with(&path)))
+    };
+    let legacy = cfg.below("/old/").filter(|(rest, _)| *rest != "id" && !is_condition(rest));
     let legacy = list(legacy.map(|(rest, _)| format!("/old/{rest}")));
     if !legacy.is_empty() {
         let text = format!("stored for the legacy API, with no effect on the node: {legacy}");
