@@ -16,6 +16,8 @@ use crate::{
     terminal::console::Console,
 };
 
+const LIBRARY: &str = "src/lib.rs";
+
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The definition, if it does not have the usual name
@@ -44,7 +46,22 @@ impl Args {
     }
 
     pub(super) fn extension(&self, console: &Console) -> Result<(), Failure> {
-        self.run(("extension", "extension.yaml"), hpc_kraken::extension, console)
+        let library = fs::read_to_string(self.output.join(LIBRARY)).ok();
+        let generate =
+            |text: &str, kraken: &str| hpc_kraken::extension_in(text, kraken, library.as_deref());
+        self.run(("extension", "extension.yaml"), generate, console)
+    }
+
+    /// Adds a line to the end of the package's library, unless it has that.
+    fn add_to_library(&self, line: &str, console: &Console) -> Result<(), Failure> {
+        let path = self.output.join(LIBRARY);
+        let text = paths::text(&path)?;
+        if !text.lines().any(|it| it == line) {
+            fs::write(&path, format!("{}\n\n{line}\n", text.trim_end()))
+                .with_context(|| format!("cannot write {}", path.display()))?;
+            console.note(format!("added it to {LIBRARY}; run kraken app generate again"));
+        }
+        Ok(())
     }
 
     fn run(
@@ -59,7 +76,7 @@ impl Args {
         let is_unused = sort != "app" && self.output.join("Cargo.toml").exists();
         let kraken =
             if is_unused { String::new() } else { self.source.dependency(".".as_ref())? };
-        let Package { name, mut files, notes } =
+        let Package { name, mut files, library_line, notes } =
             generate(&text, &kraken).map_err(|why| Failure::failed(why).within(file.display()))?;
         files.push(("Cargo.lock".to_owned(), LOCK.to_owned()));
         for (path, text) in files {
@@ -73,6 +90,7 @@ impl Args {
                 console.note(format!("kept your {path}"));
             }
         }
+        library_line.map_or(Ok(()), |it| self.add_to_library(&it, console))?;
         for note in notes {
             console.note(format!("{}: {note}", file.display()));
         }

@@ -38,6 +38,8 @@ quickstart() {
   (cd tester && fails 'kraken.yaml: line *kraken extension generate' kraken app generate --sdk "$ROOT")
   is kraken.yaml ls tester
   (cd extensions/rack && says 'extension "Rack.Position" generated at "."' kraken extension generate --sdk "$ROOT")
+  printf 'package_url: example.org/site/extensions/rack\nname: Feed\n' >extensions/rack/feed.yaml
+  for definition in feed feed extension; do (cd extensions/rack && kraken extension generate -c $definition.yaml); done
   cd modules/door
   # The update below adds this mutation again.
   sed -i '/^  Shut:/,$d' module.yaml
@@ -62,7 +64,7 @@ quickstart() {
 }
 
 converge() {
-  kraken set n1 door=SHUT rack/slot=a7
+  kraken set n1 door=SHUT rack/slot=a7 rack/feed=b
   converged n1
   kraken set n1 door=OPEN
   soon says 'Open is not implemented' kraken why n1

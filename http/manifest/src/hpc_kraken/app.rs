@@ -4,15 +4,16 @@ use std::{fs, path::Path};
 
 use serde_json::json;
 
-use super::{MARK, Package, cargo_toml, crate_name, identifier};
+use super::{EXTENSION_MARK, MARK, Package, cargo_toml, identifier};
 use crate::parse::{foreign, tree::Tree};
 
 /// The packages of hpc/kraken and kraken-layercake whose work is built in, and what does it.
-const BUILT_IN: [(&[&str], &str); 5] = [
+const BUILT_IN: [(&[&str], &str); 6] = [
     (&["restapi", "websocket"], "the legacy API; see [old] in the configuration"),
     (&["ipv4"], "the paths below /ipv4"),
     (&["pxe", "pxeboot"], "network boot; see [boot] in the configuration"),
-    (&["ipmipower", "ipmi", "powermancontrol", "powerman"], "the module power"),
+    (&["ipmipower", "ipmi", "powermancontrol", "powerman", "powerapi"], "the module power"),
+    (&["imageapi"], "kraken image add, and /image; settings of ImageAPI have no effect"),
     (&["hostthermaldiscovery", "hostthermal"], "the module thermal"),
 ];
 
@@ -24,14 +25,30 @@ fn locate(folder: &Path, sort: &str, url: &str) -> Option<(String, String)> {
     let mut paths = ["", "../", "../../"]
         .iter()
         .flat_map(|up| tails.iter().map(move |tail| format!("{up}{tail}")));
-    paths.find_map(|path| {
-        let definition =
-            foreign::document(&fs::read(folder.join(&path).join(format!("{sort}.yaml"))).ok()?)
-                .ok()?;
-        let is_it = definition.require_text("package_url") == Ok(url)
-            && folder.join(&path).join("Cargo.toml").exists();
-        is_it.then_some((crate_name(&definition, sort).ok()?, path))
-    })
+    paths.find_map(|path| Some((package_in(&folder.join(&path), url)?, path)))
+}
+
+/// The name of the Cargo package in a folder, if a definition there has this import path.
+fn package_in(folder: &Path, url: &str) -> Option<String> {
+    let is_definition = |file: &Path| {
+        let is_yaml = file.extension().is_some_and(|it| it == "yaml" || it == "yml");
+        let definition = is_yaml.then(|| foreign::document(&fs::read(file).ok()?).ok()).flatten();
+        definition.is_some_and(|it| it.require_text("package_url") == Ok(url))
+    };
+    fs::read_dir(folder).ok()?.flatten().find(|it| is_definition(&it.path()))?;
+    let cargo = fs::read_to_string(folder.join("Cargo.toml")).ok()?;
+    let name = cargo.lines().find_map(|it| it.strip_prefix("name")?.split('"').nth(1))?;
+    Some(name.to_owned())
+}
+
+/// The calls that return the modules of a package.
+fn factories_of(name: &str, folder: &Path) -> Vec<String> {
+    let library = fs::read_to_string(folder.join("src/lib.rs")).unwrap_or_default();
+    let further = library.lines().filter_map(|it| {
+        Some(format!("{}::", it.strip_prefix("pub mod ")?.strip_suffix(EXTENSION_MARK)?))
+    });
+    let all = [String::new()].into_iter().chain(further);
+    all.map(|module| format!("{}::{module}factory()", name.replace('-', "_"))).collect()
 }
 
 /// Generates an app in `folder`. `kraken` is the Cargo dependency.
@@ -66,7 +83,7 @@ pub fn generate(text: &str, folder: &Path, kraken: &str) -> Result<Package, Stri
                     return Err(item.error(format_args!("two packages would be called {name}")));
                 }
                 cargo.push(format!("{name} = {{ path = {} }}\n", json!(path)));
-                factories.push(format!("{name}::factory()"));
+                factories.extend(factories_of(&name, &folder.join(&path)));
             } else if let Some((_, ours)) =
                 BUILT_IN.iter().find(|it| is_upstream && it.0.contains(&last))
             {

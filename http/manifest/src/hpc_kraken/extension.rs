@@ -1,10 +1,18 @@
 //! `extension.yaml` becomes a module that only declares paths.
 
-use super::{Package, camel_case, cargo_toml, crate_name, identifier, package_name, words};
+use super::{
+    EXTENSION_MARK, Package, camel_case, cargo_toml, crate_name, identifier, package_name, words,
+};
 use crate::parse::{foreign, tree::Tree};
 
 /// Generates an extension. `kraken` is the Cargo dependency.
 pub fn generate(text: &str, kraken: &str) -> Result<Package, String> {
+    generate_in(text, kraken, None)
+}
+
+/// The same in a folder that may have a `src/lib.rs`. If that `library` is of another extension,
+/// this one gets a file of its own.
+pub fn generate_in(text: &str, kraken: &str, library: Option<&str>) -> Result<Package, String> {
     let definition = foreign::document(text.as_bytes())?;
     definition.allow_keys(&[
         "package_url",
@@ -40,8 +48,13 @@ pub fn generate(text: &str, kraken: &str) -> Result<Package, String> {
         "Cargo.toml".to_owned(),
         cargo_toml(&crate_name(&definition, "extension")?, kraken),
     ));
+    let mut file = "lib".to_owned();
+    if library.is_some_and(|it| !it.contains(&format!("\"{name}\""))) {
+        file = format!("{}_extension", words(message).join("_"));
+        package.library_line = Some(format!("pub mod {file}{EXTENSION_MARK}"));
+    }
     package.add(
-        "src/lib.rs",
+        &format!("src/{file}.rs"),
         include_str!("templates/extension.txt"),
         &[("name", &name), ("paths", &paths.concat())],
     );
