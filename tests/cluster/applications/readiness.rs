@@ -12,6 +12,7 @@ pub(super) async fn check(shell: &Shell) -> Result<()> {
     tokio::try_join!(
         conditions_and_load_balancers_count(shell),
         a_running_job_is_left_to_finish(shell),
+        two_applications_share_a_namespace(shell),
         an_adopted_object_loses_the_fields_that_leave_its_manifest(shell)
     )
     .map(drop)
@@ -87,4 +88,20 @@ async fn an_adopted_object_loses_the_fields_that_leave_its_manifest(shell: &Shel
     app.deploy(&[&core("ConfigMap", "heir", "data: {new: x}")], "adopt: true").await?;
     shell.soon("./east get cm heir -o jsonpath={.data}", r#"{"new":"x","theirs":"stays"}"#).await?;
     app.delete().await
+}
+
+async fn two_applications_share_a_namespace(shell: &Shell) -> Result<()> {
+    let (first, second) = (App::new(shell, "host").await?, App::new(shell, "guest").await?);
+    let namespace = |labels| {
+        format!(
+            "{{apiVersion: v1, kind: Namespace, metadata: {{name: both, labels: {{{labels}}}}}}}"
+        )
+    };
+    let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: guest, namespace: both}}";
+    first.deploy(&[&namespace("team: a")], "").await?;
+    second.apply_until(&[&namespace("team: b"), map], "", "declare them in both").await?;
+    second.deploy(&[&namespace("team: a"), map], "").await?;
+    first.delete().await?;
+    shell.run("./east get cm guest -n both").await?;
+    second.delete().await
 }

@@ -47,6 +47,24 @@ impl Deployment<'_> {
         text(&live["metadata"]["labels"][LABEL]).parse() == Ok(self.view.uid)
     }
 
+    /// Whether an object is another application's namespace that already has all that this one
+    /// declares of it. It is then used as it is.
+    pub(super) fn shares(&self, object: &Json, live: &Json) -> bool {
+        let has_all = |field: &str| {
+            let mut declared = object["metadata"][field].as_object().into_iter().flatten();
+            declared.all(|(key, value)| key == LABEL || live["metadata"][field][key] == *value)
+        };
+        let is_theirs = if live["metadata"]["labels"][LABEL].is_string() {
+            !self.is_ours(live)
+        } else {
+            kept::owner(live).is_some() && !kept::is_for(live, self.view)
+        };
+        object["kind"] == NAMESPACE
+            && is_theirs
+            && !self.view.cfg.is_true("/adopt")
+            && ["labels", "annotations"].into_iter().all(has_all)
+    }
+
     /// Whether this manifest has already been applied whole.
     pub(super) fn is_repair(&self, inventory: &Inventory) -> bool {
         self.view.cfg_text(DIGEST) == Some(&inventory.digest)
@@ -139,7 +157,7 @@ impl Deployment<'_> {
     }
 
     /// Adds an object to the inventory, or fails if it is somebody else's. Returns whether it is
-    /// to be applied: a Job that has run and was removed is not.
+    /// to be applied: a shared namespace is not, nor is a Job that has run and was removed.
     pub(super) fn admit(
         &self,
         inventory: &mut Inventory,
@@ -156,6 +174,7 @@ impl Deployment<'_> {
         let meta = &live["metadata"];
         let refuse = |whose: &str| Err(format!("it {whose}; adopt: true takes it over").into());
         let is_adopted = match (meta["labels"][LABEL].is_string(), kept::owner(live)) {
+            _ if self.shares(object, live) => return Ok(false),
             _ if self.is_ours(live) => inventory.is_adopted(path, live),
             (false, _) if kept::is_for(live, self.view) => kept::was_adopted(live),
             // Somebody has removed our label, or has replaced the object with their own.
@@ -164,6 +183,10 @@ impl Deployment<'_> {
                     || items(&meta["managedFields"]).all(|it| it["manager"] != MANAGER)
             }
             _ if self.view.cfg.is_true("/adopt") => true,
+            (true, _) if object["kind"] == NAMESPACE => {
+                let why = "another application has it with other labels or annotations";
+                return Err(format!("{why}; declare them in both").into());
+            }
             (true, _) => return refuse("belongs to another placement"),
             (false, Some(owner)) => return refuse(&format!("was kept for application {owner}")),
             (false, None) => return refuse("exists"),

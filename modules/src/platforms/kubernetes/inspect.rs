@@ -237,6 +237,10 @@ impl Inspection {
             (self.finding, self.read_at) = (self.removed_job(object, run), read_at);
             return Ok(self.finding.clone());
         };
+        if deployment.shares(object, &live) {
+            (self.finding, self.read_at) = (Finding::default(), read_at);
+            return Ok(self.finding.clone());
+        }
         if job::has_ttl(object) {
             inventory.jobs.insert(key(path), Run::new(object, &live));
         }
