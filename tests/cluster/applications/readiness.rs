@@ -13,6 +13,7 @@ pub(super) async fn check(shell: &Shell) -> Result<()> {
         conditions_and_load_balancers_count(shell),
         a_running_job_is_left_to_finish(shell),
         two_applications_share_a_namespace(shell),
+        a_finished_helm_hook_runs_again_with_a_new_image(shell),
         an_adopted_object_loses_the_fields_that_leave_its_manifest(shell)
     )
     .map(drop)
@@ -104,4 +105,21 @@ async fn two_applications_share_a_namespace(shell: &Shell) -> Result<()> {
     first.delete().await?;
     shell.run("./east get cm guest -n both").await?;
     second.delete().await
+}
+
+async fn a_finished_helm_hook_runs_again_with_a_new_image(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "hook").await?;
+    let old = JOB.replace("train", "hook, annotations: {helm.sh/hook: 'pre-install,pre-upgrade'}");
+    let new = old.replace("image: i", "image: second");
+    app.apply_until(&[&old], "", "Job hook: not Complete").await?;
+    app.apply_until(&[&new], "", "its previous version has not finished").await?;
+    let time = "2024-01-01T00:00:00Z";
+    let status = format!(
+        r#"{{"startTime": "{time}", "completionTime": "{time}", "succeeded": 1, "conditions": [
+            {{"type": "SuccessCriteriaMet", "status": "True"}},
+            {{"type": "Complete", "status": "True"}}]}}"#
+    );
+    set_status(shell, "job hook", &status).await?;
+    shell.soon("./east get job hook -o yaml", "image: second").await?;
+    app.delete().await
 }

@@ -8,7 +8,7 @@ use kraken_engine::model::workload::{
     DIGEST, PRESENCE,
     resource::{CRD, NAMESPACE, items, keep_annotation, text},
 };
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
@@ -226,10 +226,18 @@ impl Deployment<'_> {
             live = Some(self.api.merge(path, &patch).await?);
         }
         let sent = object::leaving_unchanged(object, live.as_ref(), self.view.cfg.texts("/leave"));
-        if let Some(secret) = live.and_then(|live| with_unowned_keys(&sent, &live)) {
+        if let Some(secret) = live.as_ref().and_then(|live| with_unowned_keys(&sent, live)) {
             self.api.apply(path, &secret, false).await?;
         }
-        let applied = self.api.apply(path, &sent, false).await?;
+        let applied = match (self.api.apply(path, &sent, false).await, &live) {
+            (Err(why), Some(live))
+                if !self.is_repair(inventory) && job::needs_recreation(object, &why) =>
+            {
+                self.delete_finished_job(path, live).await?;
+                self.api.apply(path, object, false).await?
+            }
+            (applied, _) => applied?,
+        };
         if job::has_ttl(object) {
             inventory.jobs.insert(key(path), Run::new(object, &applied));
             inventory.save(self.api).await?;
@@ -238,6 +246,15 @@ impl Deployment<'_> {
             kept::unmark(self.api, path).await?;
         }
         Ok(applied)
+    }
+
+    async fn delete_finished_job(&self, path: &str, live: &Json) -> Result<(), Error> {
+        job::check_ended(live)?;
+        let options = json!({
+            "propagationPolicy": "Background",
+            "preconditions": { "uid": live["metadata"]["uid"] },
+        });
+        self.api.ask(Method::DELETE, path, JSON, Some(&options)).await.map(drop)
     }
 
     pub(super) async fn undeploy(&self) -> Result<(), Error> {

@@ -12,6 +12,7 @@ use super::{
     api::{Error, JSON},
     deploy::Deployment,
     inventory::Inventory,
+    job,
     object::{self, DRY_RUN, called, essence},
 };
 
@@ -126,7 +127,13 @@ impl<'a> DryRun<'a> {
         let live = api.get(&path).await?;
         if deployment.admit(inventory, &path, object, live.as_ref())? {
             let sent = object::leaving(object, live.as_ref(), view.cfg.texts("/leave"));
-            let applied = api.apply(&path, &sent, true).await?;
+            let applied = match (api.apply(&path, &sent, true).await, &live) {
+                (Err(why), Some(live)) if job::needs_recreation(object, &why) => {
+                    job::check_ended(live)?;
+                    return validate_elsewhere(deployment, object).await.map(|()| true);
+                }
+                (applied, _) => applied?,
+            };
             let content =
                 |it: &Json| if object["kind"] == CRD { it["spec"].clone() } else { essence(it) };
             if live.as_ref().map(content) != Some(content(&applied)) {
@@ -137,7 +144,7 @@ impl<'a> DryRun<'a> {
     }
 }
 
-/// Validates an object of a namespace that does not exist yet, in the namespace of the kubeconfig.
+/// Validates an object that cannot be created yet, in the namespace of the kubeconfig.
 /// Name conflicts and admission policies there say nothing about the object, and are ignored.
 async fn validate_elsewhere(deployment: &Deployment<'_>, object: &Json) -> Result<(), Error> {
     let (api, mut object) = (deployment.api, object.clone());

@@ -4,7 +4,7 @@ use kraken_engine::model::workload::resource::{items, text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::object;
+use super::{api::Error, object};
 
 /// One run of such a Job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,23 @@ pub(super) enum Outcome {
 /// Such a Job would run again and again if its absence were repaired.
 pub(super) fn has_ttl(object: &Json) -> bool {
     !object["spec"]["ttlSecondsAfterFinished"].is_null()
+}
+
+/// Whether the server has refused a new version of an upgrade hook, which Helm would delete first.
+pub(super) fn needs_recreation(object: &Json, why: &Error) -> bool {
+    let annotations = &object["metadata"]["annotations"];
+    let policy = annotations["helm.sh/hook-delete-policy"].as_str();
+    object["kind"] == "Job"
+        && text(&annotations["helm.sh/hook"]).contains("upgrade")
+        && policy.is_none_or(|it| it.contains("before-hook-creation") || it.contains("succeeded"))
+        && why.is_invalid()
+        && why.text.contains("field is immutable")
+}
+
+/// Refuses to replace a Job that has not finished.
+pub(super) fn check_ended(live: &Json) -> Result<(), Error> {
+    let why = "its previous version has not finished; wait for that, or delete that Job";
+    Outcome::of(live).map(drop).ok_or_else(|| why.to_owned().into())
 }
 
 /// Whether an object is a Job with a pod at work, if only in an init container.
