@@ -12,9 +12,10 @@ use kraken_engine::{
         attempt::{Attempted, Dispatch, START_WITHIN_MS},
         command::{Command, Intent, Outcome, Proposal, engine_at},
         event::{EventKind, Happening},
-        id::{AttemptId, Name, Term},
+        id::{AttemptId, Name, Term, Uid},
         mutation::Lane,
         security::By,
+        status::PhaseName,
     },
 };
 
@@ -68,7 +69,12 @@ impl Driver {
                 }
                 Action::Look(uid) => self.host.look(uid),
                 Action::Route(input) => drop(self.orders.try_tell(input)),
-                Action::Publish(lane, uid, status) => words.push((uid, status.to_values(lane))),
+                Action::Publish(lane, uid, status) => {
+                    if lane == Lane::Itself {
+                        revisited.extend(self.note_phase(uid, status.phase));
+                    }
+                    words.push((uid, status.to_values(lane)));
+                }
                 Action::Presume(uid, values) => words.push((uid, values)),
                 Action::Happened(_, happening) => {
                     log(&happening);
@@ -105,6 +111,16 @@ impl Driver {
             self.open_intents(term, intents);
         }
         self.begin(starts);
+    }
+
+    /// Returns an object that has just settled. Its modules were shown it before that decision, and
+    /// a status alone does not mark it.
+    fn note_phase(&mut self, uid: Uid, phase: PhaseName) -> Option<Uid> {
+        let is_settled =
+            matches!(phase, PhaseName::Converged | PhaseName::Waiting | PhaseName::Stuck);
+        let settled = is_settled.then_some(uid);
+        let before = std::mem::replace(&mut self.settled, settled);
+        settled.filter(|_| before != settled)
     }
 
     /// An attempt as its module is asked for it.

@@ -79,6 +79,7 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         term: None,
         shown: BTreeMap::new(),
         has_led: false,
+        settled: None,
     };
     let heard = Heard { ends: options.ends, answered, updates: options.updates };
     task::spawn_local(driver.run(heard, options.stop));
@@ -104,6 +105,8 @@ pub(super) struct Driver {
     shown: BTreeMap<Uid, (Revision, &'static [Looker], u64)>,
     /// Whether this member leads, or has led.
     has_led: bool,
+    /// The hosted object whose status was published last, if it has no step of its own left.
+    pub(super) settled: Option<Uid>,
 }
 
 /// What the driver hears of attempts.

@@ -89,6 +89,14 @@ scenario() {
   kraken set n2 physState-
   converged n2
   says 'on?held' cat n2.power q2.state
+
+  # A drained node is resumed as soon as its last failing resource is corrected.
+  kraken set n1 drainState=DRAINED
+  soon says drained cat q1.state
+  kraken set n1 drainState- files/motd/{path="$PWD/n1.power/motd",content=hello,state=PRESENT}
+  soon says 'failures:  [3-9]' kraken why n1
+  kraken set n1 files/motd/path="$PWD/motd"
+  soon says active cat q1.state
 }
 
 "$@"
