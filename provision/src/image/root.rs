@@ -2,18 +2,22 @@
 //! whatever holds one.
 
 use std::{
-    fs::{self, File},
+    ffi::OsString,
+    fs::{self, File, Permissions},
     io::{self, BufRead as _, BufReader, BufWriter, Read},
+    os::unix::fs::{PermissionsExt as _, chown},
     path::Path,
-    process::{Command, Stdio},
+    process::{Child, Command, Output, Stdio},
     thread,
+    time::{Duration, UNIX_EPOCH},
 };
 
-use anyhow::{Context as _, Error, Result};
+use anyhow::{Context as _, Error, Result, ensure};
 
 use super::{
     architecture, cpio, folder,
-    layers::{Source, decompressed, is_compressed},
+    inode::Inode,
+    layers::{Layers, Source, decompressed, is_compressed},
     losses::Loss,
     tool::{self, Meter, Metered, ended, started},
     tree::resolve,
@@ -104,10 +108,7 @@ fn pack_folder(from: &Path, to: &Path, discard: &[Loss]) -> Result<Vec<String>> 
     })?;
     let (losses, overrides) = folder::inspect(from)?;
     let discarded = losses.accept(discard)?;
-    let mut packing = Command::new("mksquashfs");
-    packing.arg(from).arg(to).arg("-noappend").args(OPTIONS).args(LEVEL).args(overrides);
-    tool::run(PACKAGE, packing.env_remove(TIME_VARIABLE))?;
-    Ok(discarded)
+    make_squashfs(from, to, overrides).map(|()| discarded)
 }
 
 fn pack_layers(
@@ -122,18 +123,75 @@ fn pack_layers(
     let root = layers.tree.root().context("the source contains no files")?;
     let mut packing = Command::new("sqfstar");
     packing.args(OPTIONS).args(folder::overrides(Path::new(""), root, true)).arg(to);
-    packing.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut packing = started(PACKAGE, packing.env_remove(TIME_VARIABLE).spawn())?;
-    let input = packing.stdin.take().context("sqfstar has no input")?;
+    match spawn_reader(packing.env_remove(TIME_VARIABLE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            pack_through_folder(&layers, root, to, meter)?;
+        }
+        packing => drop(feed(("sqfstar", started(PACKAGE, packing)?), &layers, meter)?),
+    }
+    Ok(discarded)
+}
+
+/// Starts a program that reads an archive from its standard input.
+fn spawn_reader(command: &mut Command) -> io::Result<Child> {
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()
+}
+
+/// Writes the layers to such a program as one archive, and waits for its end.
+fn feed(
+    (name, mut program): (&str, Child),
+    layers: &Layers<'_>,
+    meter: Meter<'_>,
+) -> Result<Output> {
+    let input = program.stdin.take().with_context(|| format!("{name} has no input"))?;
     let input =
         Metered { inner: input, phase: "packed", done: 0, total: layers.tree.bytes(), meter };
     // Its messages are read meanwhile, as it would block on a full pipe.
-    let output = thread::spawn(|| packing.wait_with_output());
+    let output = thread::spawn(|| program.wait_with_output());
     let written = layers.write(BufWriter::new(input)).context("cannot write the file system");
-    let output = output.join().ok().context("sqfstar")?.context("sqfstar")?;
-    match (written, ended("sqfstar", &output)) {
-        // Where it ended early, that is why it could not be written to.
+    let output = output.join().ok().and_then(Result::ok).context(name.to_owned())?;
+    match (written, ended(name, &output)) {
+        // If it has ended early, that is why the write failed.
         (Err(written), Err(ended)) => Err(written.hint(format!("{ended:#}"))),
-        (written, ended) => written.and(ended).map(|()| discarded),
+        (written, ended) => written.and(ended).map(|()| output),
     }
+}
+
+/// Unpacks the layers and packs that folder, for a squashfs-tools before 4.5, which has no sqfstar.
+fn pack_through_folder(
+    layers: &Layers<'_>,
+    root: &Inode,
+    to: &Path,
+    meter: Meter<'_>,
+) -> Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        let why = "without sqfstar, only root can keep the owners of an archive's files";
+        return Err(Error::msg(why).hint("run it as root, or install squashfs-tools 4.5 or later"));
+    }
+    // Other users must not reach the setuid programs and the devices in it.
+    let private = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(to.parent().unwrap_or(to))
+        .context("cannot create a temporary folder")?;
+    let folder = private.path().join("root");
+    fs::create_dir(&folder).context("cannot create a temporary folder")?;
+    let mut tar = Command::new("tar");
+    tar.args(["--extract", "--file=-", "--same-permissions", "--numeric-owner", "--xattrs"]);
+    tar.args(["--xattrs-include=*", "--delay-directory-restore", "--warning=no-timestamp"]);
+    let tar = started("tar", spawn_reader(tar.arg("--directory").arg(&folder)))?;
+    // tar only warns of an attribute that the file system does not take.
+    let warnings = feed(("tar", tar), layers, meter)?.stderr;
+    ensure!(warnings.is_empty(), "{}", String::from_utf8_lossy(&warnings).trim());
+    let time = UNIX_EPOCH + Duration::from_secs(root.mtime.try_into().unwrap_or_default());
+    chown(&folder, Some(root.uid), Some(root.gid))
+        .and_then(|()| fs::set_permissions(&folder, Permissions::from_mode(root.mode)))
+        .and_then(|()| File::open(&folder)?.set_modified(time))
+        .with_context(|| format!("cannot change {}", folder.display()))?;
+    make_squashfs(&folder, to, Vec::new())
+}
+
+fn make_squashfs(from: &Path, to: &Path, overrides: Vec<OsString>) -> Result<()> {
+    let mut packing = Command::new("mksquashfs");
+    packing.arg(from).arg(to).arg("-noappend").args(OPTIONS).args(LEVEL).args(overrides);
+    tool::run(PACKAGE, packing.env_remove(TIME_VARIABLE))
 }
