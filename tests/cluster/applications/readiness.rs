@@ -100,8 +100,9 @@ async fn two_applications_share_a_namespace(shell: &Shell) -> Result<()> {
     };
     let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: guest, namespace: both}}";
     first.deploy(&[&namespace("team: a")], "").await?;
-    second.apply_until(&[&namespace("team: b"), map], "", "declare them in both").await?;
-    second.deploy(&[&namespace("team: a"), map], "").await?;
+    let east = "constraints: {metrics: [guest > 0.1]}";
+    second.apply_until(&[&namespace("team: b"), map], east, "declare them in both").await?;
+    second.deploy(&[&namespace("team: a"), map], east).await?;
     first.delete().await?;
     shell.run("./east get cm guest -n both").await?;
     second.delete().await

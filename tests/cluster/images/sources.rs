@@ -41,8 +41,7 @@ async fn an_image_equals_what_tar_unpacks() -> Result<()> {
     let Some((cluster, shell)) = start().await? else { return Ok(()) };
     shell.run("make_tar; add t all.tar.gz; compare t by-tar").await?;
     shell.says("stat -c %a image-t", "755").await?;
-    let hide =
-        "mkdir old; cp -s /usr/bin/* old 2>/dev/null; rm old/sqfstar; cp -s $(which kraken) old";
+    let hide = "mkdir old; ln -s /usr/bin/* old; rm old/sqfstar; ln -sf $(which kraken) old";
     shell.run(&format!("{hide}; PATH=$PWD/old add u all.tar.gz; compare u by-tar")).await?;
     shell.fails("head -c 100000 all.tar > cut.tar; add t cut.tar", "truncated").await?;
     cluster.pass()
