@@ -21,7 +21,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 pub use self::{
     check::{Checked, DueCheck},
-    guard::{Unguarded, may_unguard, unguarded_by},
+    guard::{Repetition, Unguarded, may_unguard, repeated_by, unguarded_by},
     overview::Overview,
     survey::{RolloutState, Survey},
     trial::Facts,

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::{
-    decide::staging::{Facts, Overview, RolloutState, is_pending},
+    decide::staging::{Facts, Overview, RolloutState, is_pending, repeated_by},
     model::{
-        command::{Command, Op, Target},
+        command::{Command, Op, Target, Txn},
         dsc::{Observed, Stamp},
         id::Name,
         inherit::CONFIRM,
@@ -618,4 +618,20 @@ fn a_node_that_fails_after_its_rollout_is_reported() {
         dsc.merge(path, Observed { value, stamp, seen_at: millis(world.now) });
     }
     assert!(overview(&world).reason.unwrap().contains("failed after the rollout"));
+}
+
+#[test]
+fn an_urgent_write_that_repeats_a_staged_one_is_found() {
+    let mut world = World::new(Rules { pauses: true, ..Rules::default() }).unwrap();
+    let write = |path| merge(key("profile", "base"), &[(path, "90 good")]);
+    let [staged, other] = ["/node/things/c/version", "/node/things/d/version"];
+    world.write(vec![write(staged)]).and_then(|()| world.pass(5)).unwrap();
+    let seen = world.machines.iter().map(|(uid, it)| (*uid, it.reported.clone())).collect();
+    let (store, now) = (&world.log.store, millis(world.now));
+    let facts = Facts { store, seen: &seen, checks: &world.checks, now, watched_since: millis(0) };
+    let found = [vec![staged], vec![staged, other], vec![other]].map(|paths| {
+        let txn = Txn { ops: paths.into_iter().map(write).collect(), ..Txn::default() };
+        repeated_by(facts, &txn).map(|it| it.has_changes)
+    });
+    assert_eq!(found, [Some(false), Some(true), None]);
 }

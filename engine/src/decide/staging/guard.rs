@@ -80,14 +80,39 @@ fn deselecting(before: &Store, after: &Store) -> Option<Name> {
     before.staging_policies().find(is_deselecting).map(|it| it.name.clone())
 }
 
-/// Says so if a write would release waiting steps, by a label or by a change of their policy.
-pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
-    let (store, next) =
-        (facts.store, Revision::new(facts.store.revision().get().saturating_add(1)));
-    let (mut after, command) = (store.clone(), Command::Txn(txn.clone()));
+/// A copy of the store after a transaction, and what that changes.
+fn dry_run(facts: Facts<'_>, txn: &Txn) -> (Store, Vec<Change>) {
+    let next = Revision::new(facts.store.revision().get().saturating_add(1));
+    let (mut after, command) = (facts.store.clone(), Command::Txn(txn.clone()));
     let by = Some(By::new("", Proof::Owner));
     let proposal = Proposal { request: None, by, author: String::new(), at: facts.now, command };
     let changes = after.apply(next, Term::default(), &proposal).changes;
+    (after, changes)
+}
+
+/// A staged write whose nodes still wait, although a write with `--now` repeats its values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Repetition {
+    /// The revision of the staged write.
+    pub revision: Revision,
+    /// Whether the write with `--now` changes anything else.
+    pub has_changes: bool,
+}
+
+/// Says so if a write with `--now` repeats a staged one. It skips only the stages of its changes.
+pub fn repeated_by(facts: Facts<'_>, txn: &Txn) -> Option<Repetition> {
+    let all = Overview::all(facts);
+    let waits = |policy: Uid| {
+        let name = facts.store.object(policy).map(|it| &it.key.name);
+        all.iter().any(|it| Some(&it.policy) == name && it.waiting.len() + it.skipped.len() > 0)
+    };
+    let (_, revision) = facts.store.repeated_writes(txn).find(|it| waits(it.0))?;
+    Some(Repetition { revision, has_changes: !dry_run(facts, txn).1.is_empty() })
+}
+
+/// Says so if a write would release waiting steps, by a label or by a change of their policy.
+pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
+    let (store, (after, changes)) = (facts.store, dry_run(facts, txn));
     let is_unguarded = |policy: &&Policy| {
         let new = after.rules().policy(policy.uid).filter(|it| !it.limits.canary.is_empty());
         let is_freed = |uid: &Uid| {

@@ -131,7 +131,7 @@ pub(super) fn append(all: &mut Edits, later: Edits) {
 }
 
 impl Rollout {
-    fn edits_of(&self, write: Revision) -> Option<&Edits> {
+    pub(super) fn edits_of(&self, write: Revision) -> Option<&Edits> {
         let pending = || self.pending.iter().find(|it| it.0.write == write).map(|it| &it.1);
         self.edits.get(&write).or_else(pending)
     }

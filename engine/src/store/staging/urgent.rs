@@ -6,16 +6,17 @@ use std::{
 };
 
 use super::{
-    Write,
+    Ending, Record, Write,
     difference::{differing, resource_of},
     steer::permit_resume,
-    undo::carry,
+    undo::{Edit, carry},
 };
 use crate::{
     model::{
-        command::Refusal,
+        command::{Op, Refusal, Target, Txn},
+        id::{Revision, Uid},
         inherit,
-        object::Object,
+        object::{Object, ObjectRef},
         path::Path,
         resource,
         security::{Pin, View},
@@ -51,7 +52,46 @@ fn carry_values(earlier: &State, before: &State, after: &State) -> State {
     next
 }
 
+/// Whether an operation writes a value again that an edit has written.
+fn repeats(op: &Op, key: &ObjectRef, Edit { before, after }: &Edit) -> bool {
+    let is_meant = |target: &Target| match target {
+        Target::One(it) => it == key,
+        Target::Matching { kind, selector } => {
+            *kind == key.kind && after.as_ref().is_some_and(|it| selector.matches(&it.labels))
+        }
+    };
+    let empty = State::new();
+    let [old, new] = [before, after].map(|it| it.as_ref().map_or(&empty, |it| &it.cfg));
+    let sets = |set: &State, path: &Path| set.get(path.as_str()) == new.get(path.as_str());
+    let [old_labels, new_labels] = [before, after].map(|it| it.as_ref().map(|it| &it.labels));
+    match op {
+        Op::Put { object, cfg, labels, .. } if object == key => {
+            differing(old, new).any(|it| sets(cfg, it))
+                || old_labels != new_labels && labels.as_ref() == new_labels
+        }
+        Op::Merge { target, set, unset } if is_meant(target) => differing(old, new).any(|path| {
+            let is_unset = || unset.iter().any(|it| path.as_str().starts_with(it.as_str()));
+            sets(set, path) && (set.get(path.as_str()).is_some() || is_unset())
+        }),
+        Op::Label { target, .. } => is_meant(target) && old_labels != new_labels,
+        _ => false,
+    }
+}
+
 impl Store {
+    /// The staged writes under way of which a transaction repeats a value, each with its policy.
+    pub fn repeated_writes<'a>(&'a self, txn: &'a Txn) -> impl Iterator<Item = (Uid, Revision)> {
+        self.staging.rollouts.iter().flat_map(move |(policy, rollout)| {
+            let is_repeated = move |it: &&Record| {
+                let mut edits = rollout.edits_of(it.write).into_iter().flatten();
+                matches!(it.ending, Ending::Open | Ending::Reverted)
+                    && !it.is_urgent
+                    && edits.any(|(key, edit)| txn.ops.iter().any(|op| repeats(op, key, edit)))
+            };
+            self.rollout_history(*policy).filter(is_repeated).map(|it| (*policy, it.revision))
+        })
+    }
+
     /// Refuses a caller who may not resume all rollouts.
     pub(in crate::store) fn permit_urgency(&self, view: &View) -> Result<(), Refusal> {
         let stepping = self.step_policies().filter_map(|it| self.objects.get(&it.uid));

@@ -9,7 +9,9 @@ use std::{
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{Facts, Overview, RolloutState, may_unguard, unguarded_by},
+    decide::staging::{
+        Facts, Overview, Repetition, RolloutState, may_unguard, repeated_by, unguarded_by,
+    },
     fleet::Fleet,
     model::{
         command::{Command, Targets, Txn},
@@ -133,6 +135,26 @@ pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<Option<String>, Prob
         "nothing was written, because it would release {steps}; finish or undo that rollout first, \
          delete the policy in a write of its own, or add --now"
     );
+    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
+}
+
+/// Refuses a write with `--now` that only repeats a staged one, and so would not speed it up. One
+/// that also changes something gets a warning instead.
+pub(super) async fn guard_urgent(call: &Call, txn: &Txn) -> Result<Option<String>, Problem> {
+    if call.read(Consistency::Stale, |it| it.repeated_writes(txn).next().is_none()).await? {
+        return Ok(None);
+    }
+    let txn = txn.clone();
+    let found = with_facts(call, move |facts| repeated_by(facts, &txn)).await?;
+    let Some(Repetition { revision, has_changes }) = found else { return Ok(None) };
+    let text = format!(
+        "revision {revision} has already written some of these values, and keeps its stages; to \
+         skip them, run `kraken rollout undo --revision {revision}`, and then this write again"
+    );
+    if has_changes {
+        return Ok(Some(text));
+    }
+    let text = format!("nothing was written, because {text}");
     Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
 

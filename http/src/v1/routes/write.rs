@@ -148,9 +148,11 @@ impl WriteOptions {
         txn = call.admit_txn(txn).await?;
         halt::check(call, &txn).await?;
         super::images::guard(call, &mut txn).await?;
-        if !self.now {
-            self.warnings.extend(Box::pin(super::rollouts::guard(call, &txn)).await?);
-        }
+        self.warnings.extend(if self.now {
+            Box::pin(super::rollouts::guard_urgent(call, &txn)).await?
+        } else {
+            Box::pin(super::rollouts::guard(call, &txn)).await?
+        });
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;
         }
