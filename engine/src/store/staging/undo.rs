@@ -253,6 +253,14 @@ impl Store {
         (Some(record.revision) < rollout.undone_at && !waits).then_some(record.revision)
     }
 
+    /// The revision of a write with `--now` that has corrected only a part of a staged write. An
+    /// undo takes back both.
+    pub fn urgent_correction(&self, policy: Uid, write: Revision) -> Option<Revision> {
+        let mut changes = self.staging.rollouts.get(&policy)?.changes.iter();
+        changes.find(|it| it.write == write && it.is_staged())?;
+        self.undone_records(policy, write).find(|it| it.is_urgent).map(|it| it.revision)
+    }
+
     /// The write of a revision in the history of a policy, if an undo can take it back.
     pub fn undoable_write(&self, policy: Uid, revision: Revision) -> Option<Revision> {
         let write = self.rollout_history(policy).find(|it| it.revision == revision)?.write;

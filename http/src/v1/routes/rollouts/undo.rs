@@ -51,6 +51,13 @@ fn choose(
     let Some(write) = store.undone_write(policy).filter(|_| failed.is_none()) else {
         return Ok(failed);
     };
+    if let Some(revision) = store.urgent_correction(policy, write) {
+        return Err(conflict(format!(
+            "nothing was undone, because that would also take back revision {revision}, which was \
+             written with --now and may revoke access; correct the change with a write, or take \
+             back both with --revision {revision}"
+        )));
+    }
     store.bystander(policy, write).map_or(Ok(Some(write)), |revision| {
         Err(conflict(format!(
             "nothing was undone, because another undo came first, and revision {revision} has not \
