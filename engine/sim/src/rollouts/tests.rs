@@ -635,3 +635,14 @@ fn an_urgent_write_that_repeats_a_staged_one_is_found() {
     });
     assert_eq!(found, [Some(false), Some(true), None]);
 }
+
+#[test]
+fn held_nodes_that_fail_on_an_urgent_write_are_reported() {
+    let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "fails")]), Step::Wait(20)]);
+    write_now(&mut world, "/node/things/d/version", "90 urgent fails");
+    assert_eq!(overview(&world).failed.len(), 6);
+    take_all(&mut world, &[Step::Undo, Step::Wait(60)]);
+    let Overview { failed, reason, .. } = overview(&world);
+    assert_eq!((failed.len(), reason.is_some()), (6, true));
+}

@@ -69,19 +69,22 @@ impl Overview {
     fn of_survey(survey: Survey<'_>) -> Self {
         let (policy, state, mut reason) =
             (survey.policy.name.clone(), survey.state(), survey.obstacle());
-        let (max_failed, mut late) = (survey.max_failed(), Vec::new());
+        let (uid, max_failed, mut late) = (survey.policy.uid, survey.max_failed(), Vec::new());
         let Survey {
             facts, revision, mut updated, in_flight, waiting, skipped, mut failed, ..
         } = survey;
         // A node may fail after its change is done.
-        updated.retain(|uid| {
-            let Some(node) = facts.store.object(*uid) else { return true };
-            let Some(status) = facts.status(node).filter(is_failing) else { return true };
-            let error = status.last_error.or(status.reason).unwrap_or_default();
-            failed.insert(node.key.name.clone(), error);
-            late.push(node.key.name.as_str());
-            false
-        });
+        let rollout = facts.store.staging().rollouts.get(&uid);
+        let held = rollout.into_iter().flat_map(|it| &it.exposed).filter(|it| waiting.contains(it));
+        let changed: Vec<Uid> = updated.iter().chain(held).copied().collect();
+        for node in changed.into_iter().filter_map(|it| facts.store.object(it)) {
+            if let Some(status) = facts.status(node).filter(is_failing) {
+                let error = status.last_error.or(status.reason).unwrap_or_default();
+                failed.entry(node.key.name.clone()).or_insert(error);
+                late.push(node.key.name.as_str());
+                updated.remove(&node.uid);
+            }
+        }
         let is_broken = failed.len() > max_failed || updated.is_empty();
         if state == RolloutState::Done && is_broken && !late.is_empty() {
             let nodes = nodeset::fold(late);

@@ -111,6 +111,11 @@ impl<'a> Recorder<'a> {
         let skipped = rollout.changes.iter().filter(|it| it.kind == Kind::Proven);
         let skipped: BTreeSet<Uid> = skipped.flat_map(|it| it.exposed.keys()).copied().collect();
         let alike = self.follow(rollout, nodes);
+        if self.write.is_urgent {
+            // Those that it has reached while they are held get no trial.
+            let waiting: BTreeSet<&Uid> = alike.values().flatten().collect();
+            rollout.exposed.extend(nodes.keys().filter(|it| !waiting.contains(it)).copied());
+        }
         let (mut new, mut writes) = (distinct(&alike), BTreeSet::from_iter(undone));
         for change in &mut new {
             change.proven = self.proven(change, nodes);
