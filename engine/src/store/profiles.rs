@@ -207,7 +207,7 @@ impl Store {
         &mut self,
         earlier: &str,
         (old, new): (&str, &str),
-        carry: fn(&State, &State, &State) -> State,
+        carry: fn(Option<&Schema>, [&State; 3]) -> State,
     ) -> String {
         if earlier == old {
             return new.to_owned();
@@ -219,7 +219,8 @@ impl Store {
             let [Some(kept), Some(before), Some(after)] = versions else {
                 return earlier.to_owned();
             };
-            let values = carry(&kept.values, &before.values, &after.values);
+            let values =
+                carry(self.catalog.node_schema(), [kept, before, after].map(|it| &it.values));
             let patched = kept.patched((before, after), values);
             self.profiles.versions.insert(id.clone(), Arc::new(patched));
         }

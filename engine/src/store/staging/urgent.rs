@@ -19,6 +19,7 @@ use crate::{
         object::{Object, ObjectRef},
         path::Path,
         resource,
+        schema::Schema,
         security::{Pin, View},
         state::State,
         value::Value,
@@ -33,14 +34,25 @@ fn profiles_of(node: &Object) -> BTreeMap<&str, &str> {
 
 /// Writes to `earlier` the values that differ between `before` and `after`. A resource is taken
 /// whole if the write corrects an unproven change of it, because its settings depend on each other.
-fn carry_values(earlier: &State, before: &State, after: &State) -> State {
+/// That includes the key which it had before such a change renamed it.
+fn carry_values(schema: Option<&Schema>, [earlier, before, after]: [&State; 3]) -> State {
     let written: BTreeSet<&Path> = differing(before, after).collect();
     let unproven: BTreeSet<&Path> = differing(before, earlier).collect();
     let is_whole = |path: &&&Path| {
         unproven.contains(**path)
             || [earlier, before, after].iter().any(|it| !resource::exists(it, resource_of(path)))
     };
-    let whole: BTreeSet<&str> = written.iter().filter(is_whole).map(|it| resource_of(it)).collect();
+    let mut whole: BTreeSet<&str> =
+        written.iter().filter(is_whole).map(|it| resource_of(it)).collect();
+    let identity = |cfg: &State, prefix: &str| {
+        let of = schema?.resource_type(prefix).filter(|_| resource::exists(cfg, prefix))?;
+        Some((&of.name, of.identity(cfg, prefix)))
+    };
+    let things: BTreeSet<_> = whole.iter().filter_map(|it| identity(before, it)).collect();
+    whole.extend(unproven.iter().map(|it| resource_of(it)).filter(|it| {
+        !resource::exists(before, it)
+            && identity(earlier, it).is_some_and(|it| things.contains(&it))
+    }));
     let rest = unproven.iter().filter(|it| whole.contains(resource_of(it)));
     let mut paths: Vec<&str> = written.iter().chain(rest).map(|it| it.as_str()).collect();
     // Removals come first, as a value may take the place of a subtree.
@@ -162,7 +174,8 @@ impl Store {
     ) -> Object {
         let [from, to, onto] = [before, after, earlier].map(|it| Some(it.clone()));
         let carried = carry(&from, &to, &onto).0;
-        let cfg = carry_values(&earlier.cfg, &before.cfg, &after.cfg);
+        let cfg =
+            carry_values(self.catalog.node_schema(), [earlier, before, after].map(|it| &it.cfg));
         let mut next = carried.as_ref().unwrap_or(earlier).with_cfg(cfg);
         let [old, new, kept] = [before, after, earlier].map(|it| profiles_of(it));
         let names: BTreeSet<&str> = kept.keys().chain(new.keys()).copied().collect();
