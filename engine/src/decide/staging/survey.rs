@@ -230,6 +230,10 @@ impl<'a> Survey<'a> {
         // The verdicts that name it are committed first.
         let reverted_on: BTreeSet<&Name> =
             self.changes.iter().flat_map(|it| it.change.reverted.keys()).collect();
+        // An error that names a resource of a write with `--now` is no fault of a staged change.
+        let is_urgent_named = self.changes.iter().any(|it| {
+            it.change.is_urgent() && it.change.blame().is_some_and(|it| it.0 == Evidence::Resource)
+        });
         let blamed = self.changes.iter().enumerate().filter_map(|(index, it)| {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
@@ -248,7 +252,8 @@ impl<'a> Survey<'a> {
                 revision,
                 store.revision_of(policy, write),
             );
-            (it.change.is_staged() && can_revert).then_some((rank, usize::MAX - index))
+            (it.change.is_staged() && can_revert && (evidence > Evidence::Node || !is_urgent_named))
+                .then_some((rank, usize::MAX - index))
         });
         let reverted = blamed.max().filter(|_| is_stopped && self.policy.reverts());
         let step = |(index, it): (usize, &Standing)| {
