@@ -364,6 +364,21 @@ repaired_crash_loop() {
   soon fails 'failed: *n1' kraken rollout status --wait
 }
 
+# A key is rotated with --now while another change of its profile waits.
+urgent_rotation() {
+  local node
+  staged 'canary: 1 pause'
+  kraken set profile/app node/files/key/content=old --now
+  converged 'n[1-3]'
+  kraken set profile/app node/files/conf/content=next node/files/key/content=staged
+  soon says Paused kraken rollout status
+  exits 4 'has already written*rollout undo --revision' kraken set profile/app node/files/key/content=staged --now
+  kraken set profile/app node/files/key/content=rotated --now
+  for node in n1 n2 n3; do soon holds $node key rotated; done
+  others_hold good
+  exits 4 'written with --now' kraken rollout undo
+}
+
 # A policy with the default scope, on simulated machines.
 disruptive_steps() {
   # shellcheck disable=SC2329 # soon calls it

@@ -193,7 +193,7 @@ fn status_names_a_frozen_canary_and_the_latest_correction() {
     };
     let [good, bad] = ["good", "fails"].map(|it| Step::Edit(vec![(2, true, it)]));
     assert!(reason(&[good, Step::Freeze(0)]).0.contains("kraken thaw n"));
-    let (text, latest) = reason(&[bad.clone(), bad]);
+    let (text, latest) = reason(&[bad.clone(), bad, Step::Wait(30)]);
     assert!(text.contains(&format!("revision {latest} has failed")), "{text}");
 }
 

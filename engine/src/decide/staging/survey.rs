@@ -136,7 +136,8 @@ impl<'a> Survey<'a> {
             match other.change.trials.get(uid) {
                 Some(it) => it.revision > since && !other.failed.contains_key(&it.name),
                 None => {
-                    other.change.exposed.contains_key(uid)
+                    (other.change.exposed.contains_key(uid)
+                        || other.change.is_exempt() && other.change.waiting.contains(uid))
                         && self.waiting.contains(uid)
                         && self.changes_of(*uid).all(|it| it.change.removes == 0)
                         && is_failing()

@@ -64,8 +64,8 @@ pub(super) enum Health {
     /// The error, and the step that has it.
     Failing(String, Option<String>),
     /// It is disconnected, its batch scheduler cannot use it, or it still fails as it did before
-    /// the change. The text is for when that lasts.
-    Lost(String),
+    /// the change. The text and the failing step are for when that lasts.
+    Lost(String, Option<String>),
     /// It is at work.
     Pending(Option<String>),
     /// It waits for something that is not its fault.
@@ -141,7 +141,7 @@ impl<'a> Facts<'a> {
         match status.filter(|it| it.revision >= trial.revision) {
             Some(it) if it.phase == PhaseName::Converged => {
                 if let Some(why) = self.scheduler_obstacle(node).filter(|_| !trial.was_unusable) {
-                    return Health::Lost(why);
+                    return Health::Lost(why, None);
                 }
                 let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
                 let reason = own.as_ref().and_then(|it| it.reason.as_deref());
@@ -157,13 +157,13 @@ impl<'a> Facts<'a> {
             }
             Some(it) if is_failing(&it) && is_recovering(trial) => {
                 let why = it.last_error.or(it.reason).unwrap_or_default();
-                Health::Lost(format!("{why}; the node was failing before this change too"))
+                Health::Lost(format!("{why}; the node was failing before this change too"), it.step)
             }
             Some(it) if is_failing(&it) => {
                 Health::Failing(it.last_error.or(it.reason).unwrap_or_default(), it.step)
             }
             _ if !self.is_connected(node) && !is_restarting() => {
-                Health::Lost("it disconnected after the change".to_owned())
+                Health::Lost("it disconnected after the change".to_owned(), None)
             }
             Some(it)
                 if matches!(it.reason_code, Some(ReasonCode::Held | ReasonCode::Scheduled))
@@ -225,10 +225,11 @@ impl<'a> Facts<'a> {
                 (next.failure, next.culprit) = (Some(failure), next.culprit.or(culprit));
                 false
             }
-            Health::Lost(why) => {
+            Health::Lost(why, step) => {
                 let since = *next.lost_since.insert(old.lost_since.unwrap_or(self.now));
                 if self.watched_ms(since) >= LOST_MS {
-                    next.failure = Some(why.clone());
+                    let (failure, culprit) = explain(why, step.as_deref());
+                    (next.failure, next.culprit) = (Some(failure), next.culprit.or(culprit));
                 }
                 false
             }

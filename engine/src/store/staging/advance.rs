@@ -98,6 +98,9 @@ impl Rollout {
             }
         }
         for change in self.changes.iter_mut().filter(|it| it.waiting.contains(&uid)) {
+            // A correction or an undo finds its node in the back-off of the earlier failure.
+            let was_failing = was_failing
+                || is_failing && (change.is_exempt() || change.exposed.contains_key(&uid));
             let previous = change.exposed.get(&uid).cloned().flatten();
             let previous = policy.reverts().then(|| previous.unwrap_or_else(|| held.clone()));
             change.stop_waiting(uid);
