@@ -257,6 +257,11 @@ async fn the_repair_of_a_crash_loop_is_not_blamed_for_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_urgent_write_passes_a_change_of_its_own_profile() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "urgent_rotation").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pause_of_disruptive_steps_outlasts_labels_and_other_undos() -> Result<()> {
     let more = "[modules.sim]\n".to_owned();
     on_a_fleet(Shape { more, ..Shape::of(1, 0) }, "disruptive_steps").await
