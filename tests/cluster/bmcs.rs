@@ -286,7 +286,10 @@ async fn sixty_machines_are_switched_on_and_off_by_powerapi() -> Result<()> {
     switch_on(&cluster, "powerapi").await?;
     let shell = cluster.shell()?;
     shell.run("kraken set b1 physState=POWER_OFF && kraken wait b1 --timeout 40s").await?;
-    shell.run("kraken set b2 power/plug=typo physState=POWER_OFF").await?;
-    shell.soon("kraken why b2", "has no system typo").await?;
+    let cfg = format!("{{power: {{{}}}, physState: POWER_ON}}", lab.power[0]);
+    shell
+        .run(&format!("echo '{{kind: node, name: typo, cfg: {cfg}}}' | kraken apply -f -"))
+        .await?;
+    shell.soon("kraken why typo", "has no system typo").await?;
     cluster.pass()
 }
