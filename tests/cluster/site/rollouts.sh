@@ -532,7 +532,9 @@ innocent_write() {
   soon says Stopped kraken rollout status
   profile other role=app 'files: {other: {content: good}}'
   soon holds n1 other good
-  soon eval "kraken rollout history | grep 'files/other.*n1: '"
+  # Time in which the leader judges the second write on its failing node.
+  sleep 4
+  not eval "kraken rollout history | grep 'files/other.*n1: '"
   says 'takes back*services/app' kraken rollout undo
   soon says Baking kraken rollout status
   exits 4 'would release' kraken set policy/app selector=role=typo
