@@ -9,7 +9,7 @@
 //!
 //! | path | values | meaning |
 //! |---|---|---|
-//! | `/power/driver` | command, ipmi, powerapi, powerman, qemu, redfish | how the machine is switched |
+//! | `/power/driver` | command, ipmi, powerapi, powerman, qemu, redfish | what switches it |
 //! | `/power/address` | host:port | where its BMC or switch is reached; with `qemu` its MAC |
 //! | `/power/plug` | text | what it is called there; the node's name where absent |
 //! | `/power/secret` | text | the name of a secret in `[modules.power.secrets]` |

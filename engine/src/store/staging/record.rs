@@ -24,6 +24,7 @@ use super::{
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     readers::is_input,
     undo::{self, Edit, Edits},
+    urgent::passed_units,
 };
 use crate::{
     model::{
@@ -485,19 +486,6 @@ fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
     resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
         key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
     })
-}
-
-/// What held nodes still wait for, although they have got what a write with `--now` changes in
-/// the same resources.
-fn passed_units<'a>(nodes: &Nodes<'a>) -> BTreeSet<&'a Unit> {
-    let mut passed = BTreeSet::new();
-    for (Difference { touched, pending, .. }, _) in groups(nodes) {
-        let written = paths(touched);
-        let missing = pending.iter().filter(|it| written.contains(&it.0));
-        let missing: BTreeSet<&str> = missing.map(|it| resource_of(&it.0)).collect();
-        passed.extend(pending.iter().filter(|it| !missing.contains(resource_of(&it.0))));
-    }
-    passed
 }
 
 /// Whether a write changes all nodes of an earlier change.

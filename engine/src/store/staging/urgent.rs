@@ -7,7 +7,10 @@ use std::{
 
 use super::{
     Ending, Record, Write,
-    difference::{differing, resource_of},
+    change::Unit,
+    difference::{Difference, differing, paths, resource_of},
+    losses::groups,
+    record::Nodes,
     steer::permit_resume,
     undo::{Edit, carry},
 };
@@ -62,6 +65,19 @@ fn carry_values(schema: Option<&Schema>, [earlier, before, after]: [&State; 3]) 
         next.put(path, after.get(path).cloned());
     }
     next
+}
+
+/// What held nodes still wait for, although they have got what a write with `--now` changes in
+/// the same resources.
+pub(super) fn passed_units<'a>(nodes: &Nodes<'a>) -> BTreeSet<&'a Unit> {
+    let mut passed = BTreeSet::new();
+    for (Difference { touched, pending, .. }, _) in groups(nodes) {
+        let written = paths(touched);
+        let missing = pending.iter().filter(|it| written.contains(&it.0));
+        let missing: BTreeSet<&str> = missing.map(|it| resource_of(&it.0)).collect();
+        passed.extend(pending.iter().filter(|it| !missing.contains(resource_of(&it.0))));
+    }
+    passed
 }
 
 /// Whether an operation writes a value again that an edit has written.
