@@ -62,7 +62,9 @@ impl Core {
                 let due = instance.refreshes.last_key_value();
                 result.differences.extend(due.map(|it| format!("it needs a {}", it.0.as_str())));
             }
-            if !is_leaving(instance) && !is_undone(instance) && !result.differences.is_empty() {
+            // A revert of its settings is previewed in its place. An undo mark alone may be spent.
+            let is_reverted = || self.reverts(instance, &roster).iter().any(|it| !it.ends);
+            if !is_leaving(instance) && !result.differences.is_empty() && !is_reverted() {
                 changing.push(Instance { is_enforced: true, ..instance.clone() });
             }
             if is_leaving(instance) && (is_undone(instance) || !self.was_created(instance, &roster))
