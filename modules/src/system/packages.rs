@@ -44,9 +44,10 @@ const DPKG_FORMAT: &str =
     "--showformat=${db:Status-Status} ${Package} ${Package}:${Architecture} ${Version}\n";
 const RPM_FORMAT: &str = "installed %{NAME} %{NAME}.%{ARCH} %{VERSION}-%{RELEASE} \
     %{VERSION} %{EPOCHNUM}:%{VERSION}-%{RELEASE}\n";
-/// Files of which one changes with each transaction.
-const DATABASES: [&str; 3] =
-    ["/var/lib/dpkg/status", "/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages"];
+/// Files of which one changes with each transaction. An interrupted one changes only the journal.
+const DPKG_DATABASE: [&str; 2] = ["/var/lib/dpkg/status", "/var/lib/dpkg/updates"];
+const RPM_DATABASE: [&str; 3] =
+    ["/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/rpmdb.sqlite-wal", "/var/lib/rpm/Packages"];
 
 /// The ways to write the installed versions, by name. None for a half-installed package.
 type Installed = BTreeMap<String, Vec<String>>;
@@ -73,7 +74,12 @@ pub(super) struct Packages {
 
 fn uses_apt() -> bool {
     Path::new("/usr/bin/apt-get").exists()
-        && fs::metadata(DATABASES[0]).is_ok_and(|it| it.len() > 0)
+        && fs::metadata(DPKG_DATABASE[0]).is_ok_and(|it| it.len() > 0)
+}
+
+/// Whether dpkg has been interrupted, or is at work. A simulation does not read its journal.
+fn has_journal() -> bool {
+    fs::read_dir(DPKG_DATABASE[1]).is_ok_and(|mut it| it.next().is_some())
 }
 
 fn parse(listing: &str) -> Installed {
@@ -134,6 +140,7 @@ async fn simulate(command: &[&str], packages: &[&Instance], limit: Duration) -> 
     };
     let mut asked = packages.iter().filter(|it| it.is_present && command.contains(&name(it)));
     match asked.find(|it| !is_planned(name(it))) {
+        Some(_) if has_journal() => Err(INTERRUPTED.into()),
         Some(it) => Err(format!("{} is a virtual package; declare its provider", name(it)).into()),
         None => Ok(plan),
     }
@@ -197,9 +204,9 @@ fn has_version(installed: &Installed, name: &str, version: Option<&str>) -> bool
 impl Packages {
     async fn installed(&self) -> Result<Rc<Installed>> {
         let (databases, command) = if uses_apt() {
-            (&DATABASES[..1], &["dpkg-query", "--show", DPKG_FORMAT][..])
+            (&DPKG_DATABASE[..], &["dpkg-query", "--show", DPKG_FORMAT][..])
         } else {
-            (&DATABASES[1..], &["rpm", "--query", "--all", "--queryformat", RPM_FORMAT][..])
+            (&RPM_DATABASE[..], &["rpm", "--query", "--all", "--queryformat", RPM_FORMAT][..])
         };
         let modified =
             databases.iter().filter_map(|it| fs::metadata(it).ok()?.modified().ok()).max();
@@ -276,7 +283,7 @@ impl Packages {
 
     async fn install(&self, packages: &[&Instance]) -> Result {
         let Err(error) = self.try_install(packages).await else { return Ok(()) };
-        let remedy = if error.to_string().contains(INTERRUPTED) {
+        let remedy = if error.to_string().contains(INTERRUPTED) || has_journal() {
             transaction(&[&["dpkg", "--force-confold", "--configure", "--pending"]]).await
         } else if self.refreshed.get().is_none_or(|at| at.elapsed() > REFRESH_INTERVAL) {
             self.refreshed.set(Some(Instant::now()));
