@@ -45,7 +45,7 @@ pub(crate) fn factories() -> [Factory; 7] {
         factory(
             MountPoints::declaration(),
             "Mounts file systems and keeps them in /etc/fstab.",
-            |_| MountPoints::default(),
+            |kit| MountPoints::new(kit.data.clone()),
         ),
         factory(Sysctl::declaration(), "Sets kernel parameters, now and at each boot.", |_| Sysctl),
         factory(

@@ -26,8 +26,8 @@ use kraken_actors::module::{
 use kraken_engine::model::resource;
 use rustix::fs::{major, minor};
 
-use self::{bound_units::BoundUnits, fstab::Entry, origin::is_hidden};
-use super::{config_file, validate, values};
+use self::{fstab::Entry, origin::is_hidden};
+use super::{config_file, units::boot_id, validate, values};
 use crate::runtime::{
     mounts::{
         self, Mounts, Touched,
@@ -41,8 +41,10 @@ const FSTAB: &str = "/etc/fstab";
 /// How long a file system may take to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Default)]
 pub(super) struct MountPoints {
+    /// The module's directory, and the id of this boot.
+    data: PathBuf,
+    boot: String,
     /// For each mount point: a mount, and the label or UUID that it is known to have.
     confirmed: RefCell<BTreeMap<PathBuf, (Mount, String)>>,
 }
@@ -119,6 +121,11 @@ fn stacked(point: &Instance, mount: Option<&Mount>) -> Option<String> {
         .iter()
         .find(|it| it.id == top.parent && it.point == top.point && it.fs_type != "autofs")?;
     Some(format!("{} is mounted below it at the same path; unmount them by hand", lower.source))
+}
+
+/// For some types, only the table shows that the device has changed.
+fn is_renamed(mount: &Mount, listed: &Entry, wanted: &Entry) -> bool {
+    !mount.source.starts_with('/') && listed.device != wanted.device
 }
 
 fn is_tag(device: &str) -> bool {
@@ -221,19 +228,11 @@ async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Res
     Ok(tool::run(&[&shell[..], &mount].concat()).await?)
 }
 
-/// Mounts `new` in place of `old`, or else `old` again, and restarts the units bound to it.
-async fn replace(path: &str, old: &Entry, new: &Entry) -> Result {
-    let units = BoundUnits::of(path).await;
-    unmount(path).await?;
-    let mounted = mount(path, new).await;
-    if mounted.is_err() {
-        mount(path, old).await?;
-    }
-    units.restart().await;
-    mounted
-}
-
 impl MountPoints {
+    pub(super) fn new(data: PathBuf) -> Self {
+        Self { data, boot: boot_id(), confirmed: RefCell::default() }
+    }
+
     pub(super) fn declaration() -> ResourceType {
         let path = Setting::text("The mount point. It is created if it is missing.");
         let device = Setting::text("What is mounted, such as server:/home or LABEL=scratch.");
@@ -311,7 +310,7 @@ impl MountPoints {
             }
             (Some(current), None) => {
                 stacked(point, Some(&current)).map_or(Ok(()), Err)?;
-                unmount(path).await?;
+                self.remove(path).await?;
             }
             (Some(current), Some(wanted)) => {
                 self.remount(point, &current, listed.as_ref(), wanted).await?;
@@ -336,9 +335,7 @@ impl MountPoints {
             Some(old) if !is_in_memory && self.is_same(path, current, old).await? => Some(old),
             _ => None,
         };
-        // For some types, only the table shows that the device has changed.
-        let is_renamed =
-            !current.source.starts_with('/') && old.is_some_and(|it| it.device != wanted.device);
+        let is_renamed = old.is_some_and(|it| is_renamed(current, it, wanted));
         if is_renamed || !self.is_same(path, current, wanted).await? {
             let (source, device) = (&current.source, &wanted.device);
             let other = || {
@@ -349,14 +346,15 @@ impl MountPoints {
             };
             let old = old.ok_or_else(other)?;
             rehearse(path, wanted).await?;
-            return replace(path, old, wanted).await;
+            return self.replace(path, old, wanted).await;
         }
         if point.text("options").is_none() {
             return Ok(());
         }
         if let Some(option) = options::needs_new_mount(current, &wanted.options) {
             let why = || format!("a remount cannot set {option}; unmount {path}");
-            return replace(path, old.filter(|it| *it != wanted).ok_or_else(why)?, wanted).await;
+            let old = old.filter(|it| *it != wanted).ok_or_else(why)?;
+            return self.replace(path, old, wanted).await;
         }
         let before = listed.map_or("defaults", |it| &it.options);
         if (before == wanted.options
@@ -415,6 +413,7 @@ impl Resource for MountPoints {
                     .and_then(|it| options::missing(mount, it))
                     .map(|it| format!("it is mounted without {it}")),
             );
+            drift.extend(self.stopped(path).drift(point));
             if !self.is_same(path, mount, &wanted).await? {
                 drift.push(format!("{} is mounted there", mount.source));
                 let is_lost = is_undone(point) && mount.fs_type == "tmpfs" && mount.root == "/";
@@ -448,11 +447,11 @@ impl Resource for MountPoints {
         if fstab::find(&table, path) != wanted {
             config_file::write(FSTAB, Some(fstab::with(&table, path, wanted.as_ref())))?;
         }
-        Ok(())
+        if point.is_present { self.stopped(path).start(point).await } else { Ok(()) }
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
-        let warning = async |it| preview::missing_device(it).await.or(self.bound_units(it).await);
+        let warning = async |it| preview::missing_device(it).await.or(self.side_effects(it).await);
         join_all(differing.iter().map(warning)).await.into_iter().flatten().collect()
     }
 
@@ -478,9 +477,12 @@ impl Resource for MountPoints {
         } else {
             self.apply(point).await?;
         }
-        match saved.get("options").filter(|_| point.is_present) {
-            Some(live) => restore_options(path, live).await,
-            None => Ok(()),
+        if !point.is_present {
+            return Ok(());
         }
+        if let Some(live) = saved.get("options") {
+            restore_options(path, live).await?;
+        }
+        self.stopped(path).start(point).await
     }
 }

@@ -8,6 +8,7 @@ mod health;
 mod links;
 mod overrides;
 mod record;
+mod stopped;
 mod systemd;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
@@ -24,8 +25,9 @@ use kraken_engine::model::{
     resource::{self, PROCESSES_MAX},
 };
 
+pub(super) use self::stopped::{StoppedUnits, boot_id};
 use self::{
-    bystanders::{excluded_by, stopped_by},
+    bystanders::{excluded_by, stopped_by, stopped_by_leaving},
     directives::Directives,
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
@@ -99,7 +101,12 @@ fn contradiction(desired: &Instance, unit: &Unit) -> Option<String> {
 fn remark(desired: &Instance, unit: &Unit, has_drop_ins: bool) -> Option<&'static str> {
     let (cfg, prefix) = (&desired.node.cfg, desired.prefix());
     if resource::is_leaving(cfg, prefix) {
-        (has_drop_ins && !resource::is_restored(cfg, prefix)).then_some("its drop-ins are removed")
+        let text = if unit.is_active() && !is_declared(desired, unit.get("Id")) {
+            "its drop-ins are removed, without a restart"
+        } else {
+            "its drop-ins are removed"
+        };
+        (has_drop_ins && !resource::is_restored(cfg, prefix)).then_some(text)
     } else {
         (!desired.is_present && unit.get("LoadState") == "not-found")
             .then_some("no such unit is installed; check its name")
@@ -158,7 +165,8 @@ impl Units {
     }
 
     async fn compare(&self, desired: &Instance, unit: &Unit) -> Result<Actual> {
-        let exists = if desired.is_present { unit.is_active() } else { needs_stop(unit).await? };
+        let is_up = unit.is_active() || unit.is_queued();
+        let exists = if desired.is_present { is_up } else { needs_stop(unit).await? };
         let inputs = self.records.inputs(desired);
         let record = self.records.follow(desired, unit, &inputs)?;
         let enabled = match desired.flag("enabled") {
@@ -170,6 +178,8 @@ impl Units {
         let (found, declared) = (unit.drop_ins()?, drop_ins(desired));
         let drift = if desired.is_present && !exists && unit.get("LoadState") == "not-found" {
             Some("no such unit is installed yet".to_owned())
+        } else if desired.is_present && unit.is_queued() {
+            Some("systemd has yet to start it".to_owned())
         } else if exists != desired.is_present {
             let (state, detail) = (unit.get("ActiveState"), unit.get("SubState"));
             (!matches!(state, "active" | "inactive")).then(|| format!("it is {state} ({detail})"))
@@ -198,6 +208,11 @@ impl Units {
         let has_ended = desired.is_present && unit.is_stopped() && self.records.has_run(&record);
         let mut actual = Actual::new(exists, settings).drift(drift).urgent(has_ended);
         actual.drift.extend(contradiction(desired, unit).or(overrides::drift(unit, &declared)));
+        if exists == desired.is_present
+            && !resource::is_observed(&desired.node.cfg, desired.prefix())
+        {
+            actual.drift.extend(self.records.stopped(unit, !exists).drift(desired));
+        }
         if has_drop_ins && !declared.is_empty() {
             actual.drift.extend(directives::refusal(unit).await);
         }
@@ -205,6 +220,13 @@ impl Units {
             actual.drift.extend(too_young(desired, unit).or(failed_check(desired).await));
         }
         actual = remark(desired, unit, has_drop_ins).into_iter().fold(actual, Actual::remark);
+        if !record.ran_before {
+            actual = stopped_by_leaving(desired, unit)
+                .await?
+                .as_deref()
+                .into_iter()
+                .fold(actual, Actual::remark);
+        }
         let is_gone = unit.get("LoadState") == "not-found";
         actual = actual.keep(is_gone.then(|| "it is no longer installed".to_owned()));
         (actual.was_created, actual.skips_refresh) = (!record.ran_before, unit.is_group());
@@ -249,30 +271,16 @@ impl Units {
         if desired.is_present { self.run(desired, &unit, record, inputs).await } else { Ok(()) }
     }
 
-    /// Does work that gives a unit its desired state, and looks after the units that it affects.
-    async fn switch(
-        &self,
-        desired: &Instance,
-        unit: &str,
-        work: impl Future<Output = Result>,
-    ) -> Result {
-        let is_declared = |it: &str| is_declared(desired, it);
-        self.records
-            .bystanders()
-            .switch((unit, desired.is_present), is_declared, Box::pin(work))
-            .await
-    }
-
     /// Says whether a change restarts a unit, and which others it stops or starts again.
     async fn side_effects(&self, desired: &Instance) -> Option<String> {
         let unit = show_one(name(desired)).await.ok()?;
         let stopped = stopped_by(&unit, desired.is_present).await.ok()?;
-        let mut started = self.records.bystanders().noted(&unit, !desired.is_present);
-        started.retain(|it| !is_declared(desired, it));
-        let all =
-            [("stops", stopped), ("starts", started)].into_iter().filter(|it| !it.1.is_empty());
-        let all =
-            all.map(|(verb, units)| format!("it also {verb} {}", Vec::from_iter(units).join(", ")));
+        let started =
+            self.records.stopped(&unit, !desired.is_present).startable(desired).await.ok()?;
+        let all = [("stops", Vec::from_iter(stopped)), ("starts", started)]
+            .into_iter()
+            .filter(|it| !it.1.is_empty());
+        let all = all.map(|(verb, units)| format!("it also {verb} {}", units.join(", ")));
         let restarts = desired.is_present
             && unit.is_active()
             && !unit.is_group()
@@ -365,7 +373,7 @@ impl Resource for Units {
     }
 
     async fn apply(&self, desired: &Instance) -> Result {
-        self.switch(desired, name(desired), self.enforce(desired)).await
+        self.records.switch(desired, name(desired), self.enforce(desired)).await
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
@@ -424,7 +432,7 @@ impl Resource for Units {
         if desired.is_enforced {
             self.apply(desired).await
         } else {
-            self.switch(desired, name(desired), self.give_back(desired)).await
+            self.records.switch(desired, name(desired), self.give_back(desired)).await
         }?;
         if let Some(links) = links { links.restore().await } else { Ok(()) }
     }
@@ -444,7 +452,7 @@ impl Resource for Units {
             if (was_created || is_bare && !record.ran_before)
                 && !show_one(&record.name).await?.is_stopped()
             {
-                self.switch(desired, &record.name, systemctl("stop", &record.name)).await?;
+                self.records.switch(desired, &record.name, systemctl("stop", &record.name)).await?;
             }
             let unit = load(&record.name, &BTreeMap::new()).await?;
             if record.was_enabled_here && unit.is_enabled().await? == Some(true) {

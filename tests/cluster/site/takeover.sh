@@ -301,6 +301,17 @@ daemons() {
   not on n1 systemctl is-active web old
   undo_to "$before"
   for unit in db web old; do on n1 systemctl is-active $unit; done
+  have rivals 'units: {db: {state: STOP}}'
+  echo ExecStartPre=false >>n1/etc/systemd/system/web.service
+  want rivals 'units: {db: {}}'
+  soon says 'failures:  [2-9]*web.service does not start again' kraken why n1
+  daemon web Requires=db.service && on n1 systemctl daemon-reload
+  undo_to "$before"
+  on n1 systemctl is-active web
+  daemon cache && daemon shop Requires=cache.service
+  have cache 'units: {cache: {}}'
+  on n1 systemctl start shop
+  says 'also stops shop.service' kraken delete profile cache --plan
   want rivals 'units: {db: {state: STOP}, web: {}}'
   soon says 'which is declared' kraken why n1
   on n1 systemctl is-active db web
@@ -312,7 +323,7 @@ daemons() {
   undo_to "$before"
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
-  says 'its drop-ins are removed' kraken set profile/one node- --plan
+  says 'its drop-ins are removed, without a restart' kraken set profile/one node- --plan
   have two 'units: {old.service: {dropIns: {b: "[Service]\nUMask=077"}}}'
   converged n1
   ls n1/etc/systemd/system/old.service.d/kraken-{a,b}.conf
@@ -324,6 +335,37 @@ daemons() {
   [[ $(grep -a Commandline n1/var/log/apt/history.log | tail -1) = *nginx*=*nginx*=* ]]
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
+}
+
+# The units bound and needs run on /vol.
+bound_units() {
+  local before
+  before=$(revision)
+  have binds 'mounts: {vol: {path: /vol, state: ABSENT}}'
+  soon not on n1 systemctl is-active bound needs
+  says 'also starts bound.service, needs.service' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  on n1 systemctl is-active needs
+  says 'replacing it restarts bound.service' kraken set n1 mounts/vol/device=/opt --plan
+
+  on n1 systemd-run --quiet --unit once -p BindsTo=vol.mount -p After=vol.mount sleep 300
+  says 'ends for good the transient once.service' kraken set n1 mounts/vol/device=/opt --plan
+  printf '[Service]\nExecStart=\nExecStart=sh -ec "test -e /vol/only; exec sleep 300"\n' >>n1/etc/systemd/system/bound.service
+  on n1 systemctl daemon-reload
+  want binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
+  soon says 'failures:  [2-9]*bound.service does not start again' kraken why n1
+  says 'also starts bound.service' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  on n1 systemctl is-active needs
+
+  on n1 sh -ec 'cp /usr/bin/systemctl /systemctl; mount --bind /bin/false /usr/bin/systemctl'
+  says 'this fails: cannot find the units' kraken set n1 mounts/vol/state=ABSENT --plan
+  want binds 'mounts: {vol: {path: /vol, state: ABSENT}}'
+  soon says 'cannot find the units' kraken why n1
+  on n1 /systemctl is-active bound
+  kraken rollback "$before" --all
+  on n1 umount /usr/bin/systemctl
+  converged n1
 }
 
 file_systems() {
@@ -361,6 +403,7 @@ file_systems() {
   have binds 'mounts: {vol: {path: /vol, device: /disk, options: bind}}'
   soon says only on n1 cat /run/bound
   soon on n1 systemctl is-active needs
+  bound_units
   have binds ''
   on n1 sh -ec 'mkdir -p /far/sub; echo hidden >/far/sub/f; ln -s far /near'
   have links 'execs: {slower: {apply: [sleep, "2"]}}, mounts: {alink: {path: /alink, device: /near/sub, options: bind},
@@ -1106,6 +1149,14 @@ interrupted_package() {
   on n1 systemctl kill --signal KILL kraken-agent
   converged n1
   not says 'half-configured' on n1 dpkg-query --status hangs
+
+  # A dpkg that somebody else has killed leaves its last state in the journal only.
+  have hangs 'packages: {probe-lib: {}}'
+  on n1 sh -ec 'dpkg-query --status probe-lib | sed "s/ok installed/ok half-configured/" >/entry; mv /entry /var/lib/dpkg/updates/0000'
+  soon says 'ok installed' on n1 dpkg-query --status probe-lib
+  on n1 sh -ec 'dpkg-query --status probe-lib | sed "s/ok installed/ok unpacked/; s/probe-lib/local/" >/entry
+    touch /var/lib/dpkg/info/local.list; mv /entry /var/lib/dpkg/updates/0000'
+  have hangs 'packages: {local: {}}'
 }
 
 returning_things() {

@@ -2,9 +2,12 @@
 
 use std::path::Path;
 
-use kraken_actors::module::resource::Instance;
+use kraken_actors::module::resource::{Instance, Result};
 
-use super::{BoundUnits, MountPoints, entry, fstab, is_tag, mount_point, mounted, probe, table};
+use super::{
+    Mount, MountPoints, bound_units::BoundUnits, entry, fstab, is_renamed, is_tag, mount_point,
+    mounted, options, probe, table,
+};
 use crate::runtime::tool;
 
 /// Says so if the device of a mount is a path or a tag that the node does not have.
@@ -21,24 +24,40 @@ pub(super) async fn missing_device(point: &Instance) -> Option<(String, String)>
 }
 
 impl MountPoints {
-    /// Names the units that systemd stops when a mount is removed or replaced.
-    pub(super) async fn bound_units(&self, point: &Instance) -> Option<(String, String)> {
-        let path = &*mount_point(point).await.ok()?;
-        let mount = mounted(path).await.ok()??;
-        if point.is_present {
-            let listed = fstab::find(&table().ok()?, path);
-            let wanted = entry(point, listed.as_ref(), Some(&mount)).ok()?;
-            if self.is_same(path, &mount, &wanted).await.ok()? {
-                return None;
-            }
+    /// Names the units that are stopped, restarted or started together with a change of a mount.
+    pub(super) async fn side_effects(&self, point: &Instance) -> Option<(String, String)> {
+        let effects = self.effects_on_units(point).await;
+        let text = effects.map_or_else(|error| format!("this fails: {error}"), |it| it.join("; "));
+        (!text.is_empty()).then(|| (point.name.clone(), text))
+    }
+
+    async fn effects_on_units(&self, point: &Instance) -> Result<Vec<String>> {
+        let path = &*mount_point(point).await?;
+        let mut bound = BoundUnits::default();
+        if let Some(mount) = mounted(path).await?
+            && (!point.is_present || self.needs_replacing(point, &mount).await == Some(true))
+        {
+            bound = BoundUnits::of(path).await?;
         }
-        let units =
-            Some(BoundUnits::of(path).await.names.join(", ")).filter(|it| !it.is_empty())?;
-        let text = if point.is_present {
-            format!("replacing it restarts {units}")
-        } else {
-            format!("unmounting stops {units}, and no undo starts that")
-        };
-        Some((point.name.clone(), text))
+        let mut effects = bound.describe(point.is_present).await?;
+        if point.is_present {
+            let mut started = self.stopped(path).startable(point).await?;
+            started.retain(|it| !bound.names.contains(it));
+            effects.extend(
+                (!started.is_empty()).then(|| format!("it also starts {}", started.join(", "))),
+            );
+        }
+        Ok(effects)
+    }
+
+    /// Whether a remount cannot turn a mount into the wanted one.
+    async fn needs_replacing(&self, point: &Instance, mount: &Mount) -> Option<bool> {
+        let path = &*mount_point(point).await.ok()?;
+        let listed = fstab::find(&table().ok()?, path);
+        let wanted = &entry(point, listed.as_ref(), Some(mount)).ok()?;
+        let has_fixed_option = point.text("options").is_some()
+            && options::needs_new_mount(mount, &wanted.options).is_some();
+        let is_renamed = listed.is_some_and(|it| is_renamed(mount, &it, wanted));
+        Some(has_fixed_option || is_renamed || !self.is_same(path, mount, wanted).await.ok()?)
     }
 }

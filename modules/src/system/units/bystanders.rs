@@ -1,12 +1,16 @@
 //! The units that systemd stops because Kraken stops or starts another one. They are started again
 //! when Kraken does the opposite.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::collections::BTreeSet;
 
-use kraken_actors::module::resource::Result;
+use kraken_actors::module::resource::{Instance, Result};
+use kraken_engine::model::resource;
 
-use super::systemd::{Unit, show, show_one, systemctl};
-use crate::system::config_file;
+use super::{
+    is_declared,
+    record::Records,
+    systemd::{Unit, show, show_one},
+};
 
 /// The properties with the units that stop together with a unit, and when it starts.
 const DEPENDENTS: [&str; 3] = ["RequiredBy", "BoundBy", "ConsistsOf"];
@@ -20,6 +24,20 @@ pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<Str
 /// Those of them that cannot be started again without taking that back.
 pub(super) async fn excluded_by(unit: &Unit, starts: bool) -> Result<BTreeSet<String>> {
     follow(unit, starts, &DEPENDENTS[..2]).await
+}
+
+/// Names those that stop with a unit which Kraken has started, when that leaves its node. A
+/// restore has a preview instead.
+pub(super) async fn stopped_by_leaving(desired: &Instance, unit: &Unit) -> Result<Option<String>> {
+    let (cfg, prefix) = (&desired.node.cfg, desired.prefix());
+    if !resource::is_leaving(cfg, prefix)
+        || resource::is_restored(cfg, prefix)
+        || is_declared(desired, unit.get("Id"))
+    {
+        return Ok(None);
+    }
+    let units = Vec::from_iter(stopped_by(unit, false).await?).join(", ");
+    Ok((!units.is_empty()).then(|| format!("it also stops {units}")))
 }
 
 async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeSet<String>> {
@@ -44,41 +62,18 @@ async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeS
     Ok(found)
 }
 
-/// The module's directory, and the id of this boot. A note from another boot means nothing.
-pub(super) struct Bystanders(pub(super) PathBuf, pub(super) String);
-
-impl Bystanders {
-    fn path(&self, unit: &Unit, starts: bool) -> PathBuf {
-        self.0.join(format!("{}.{}", unit.get("Id"), if starts { "rivals" } else { "dependents" }))
-    }
-
-    /// Those that the last start, or stop, of a unit has stopped.
-    pub(super) fn noted(&self, unit: &Unit, starts: bool) -> BTreeSet<String> {
-        let text = config_file::text(self.path(unit, starts)).unwrap_or_default();
-        text.strip_prefix(&self.1).unwrap_or_default().lines().map(str::to_owned).collect()
-    }
-
-    /// Does work that starts or stops a unit. `is_declared` says which units are not its business.
+impl Records {
+    /// Does work that gives a unit its desired state, and looks after the units that it affects.
     pub(super) async fn switch(
         &self,
-        (name, starts): (&str, bool),
-        is_declared: impl Fn(&str) -> bool,
+        desired: &Instance,
+        name: &str,
         work: impl Future<Output = Result>,
     ) -> Result {
-        let unit = show_one(name).await?;
-        let mut stopped = stopped_by(&unit, starts).await?;
-        if !stopped.is_empty() {
-            stopped.extend(self.noted(&unit, starts));
-            let lines = Vec::from_iter(stopped).join("\n");
-            config_file::write(self.path(&unit, starts), Some([&*self.1, &lines].concat()))?;
-        }
-        work.await?;
-        for other in self.noted(&unit, !starts).iter().filter(|it| !is_declared(it)) {
-            // It may have been masked or removed since.
-            if let Err(error) = systemctl("start", other).await {
-                tracing::warn!(unit = other, %error, "cannot start a unit again");
-            }
-        }
-        Ok(config_file::write(self.path(&unit, !starts), None::<&str>)?)
+        let (unit, starts) = (show_one(name).await?, desired.is_present);
+        let (stopped, note) = (stopped_by(&unit, starts).await?, self.stopped(&unit, starts));
+        note.write(note.read().into_iter().chain(stopped).collect())?;
+        Box::pin(work).await?;
+        self.stopped(&unit, !starts).start(desired).await
     }
 }

@@ -8,7 +8,7 @@ use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    bystanders::Bystanders,
+    stopped::{StoppedUnits, boot_id},
     systemd::{STEADY_SECONDS, Unit, drop_ins, uptime},
 };
 use crate::{
@@ -37,7 +37,7 @@ pub(super) struct Inputs {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Record {
     pub(super) name: String,
-    /// Whether the unit was running when it was first observed.
+    /// Whether the unit was running or about to when it was first observed.
     pub(super) ran_before: bool,
     pub(super) was_enabled_here: bool,
     /// Whether it exited right after its last start.
@@ -95,12 +95,13 @@ impl Records {
     }
 
     pub(super) fn new(directory: PathBuf) -> Self {
-        let boot = config_file::text("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        Self { directory, boot }
+        Self { directory, boot: boot_id() }
     }
 
-    pub(super) fn bystanders(&self) -> Bystanders {
-        Bystanders(self.directory.clone(), self.boot.clone())
+    /// The units that the last start, or stop, of a unit has stopped.
+    pub(super) fn stopped(&self, unit: &Unit, starts: bool) -> StoppedUnits<'_> {
+        let name = format!("{}.{}", unit.get("Id"), if starts { "rivals" } else { "dependents" });
+        StoppedUnits { path: self.directory.join(name), boot: &self.boot }
     }
 
     /// Records that a unit will start with the files as they are now, so that it needs no restart
@@ -194,7 +195,7 @@ impl Records {
         let mut record =
             self.find(desired).or_else(|| self.inherit(desired)).unwrap_or_else(|| Record {
                 name: name(desired).to_owned(),
-                ran_before: !unit.is_stopped(),
+                ran_before: !unit.is_stopped() || unit.is_queued(),
                 taken: at_boot().map_or_else(found, |it| it.taken),
                 ..Record::default()
             });

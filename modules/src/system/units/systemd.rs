@@ -17,7 +17,7 @@ const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
-    Requires,BindsTo,DropInPaths";
+    Requires,BindsTo,DropInPaths,CanStart,Job";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -43,6 +43,11 @@ impl Unit {
 
     pub(super) fn is_stopped(&self) -> bool {
         matches!(self.get("ActiveState"), "inactive" | "failed")
+    }
+
+    /// Whether systemd is going to start it once the units before it are done, as during a boot.
+    pub(super) fn is_queued(&self) -> bool {
+        self.is_stopped() && !self.get("Job").is_empty()
     }
 
     pub(super) fn is_masked(&self) -> bool {
