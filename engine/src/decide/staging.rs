@@ -98,10 +98,14 @@ impl<'a> Budget<'a> {
     }
 
     /// Whether a node has a change under way, or an earlier version of one. A write with `--now`
-    /// does not count, because no stage has limited its nodes.
+    /// and its undo do not count, because no stage has limited their nodes.
     fn has_exposed(&self, node: Uid) -> bool {
-        let mut changes =
-            self.survey.changes.iter().map(|it| &it.change).filter(|it| !it.is_urgent());
+        let mut changes = self
+            .survey
+            .changes
+            .iter()
+            .map(|it| &it.change)
+            .filter(|it| !it.is_urgent() && !it.undoes_urgent);
         changes.any(|it| {
             it.exposed.contains_key(&node)
                 || it.trials.contains_key(&node)

@@ -17,6 +17,7 @@ mod obstacle;
 mod readers;
 mod record;
 mod removals;
+mod returns;
 mod secrets;
 mod steer;
 mod steps;

@@ -370,13 +370,23 @@ urgent_rotation() {
   staged 'canary: 1 pause'
   kraken set profile/app node/files/key/content=old --now
   converged 'n[1-3]'
+  exits 4 'made with --now*--revision' kraken rollout undo
   kraken set profile/app node/files/conf/content=next node/files/key/content=staged
   soon says Paused kraken rollout status
   exits 4 'has already written*rollout undo --revision' kraken set profile/app node/files/key/content=staged --now
+  kraken label n1 rack=one
+  kraken label n1 row=two --now
   kraken set profile/app node/files/key/content=rotated --now
   for node in n1 n2 n3; do soon holds $node key rotated; done
   others_hold good
   exits 4 'written with --now' kraken rollout undo
+  kraken rollout resume
+  soon says Done kraken rollout status
+  kraken set profile/app node/files/conf/content=last
+  soon says Paused kraken rollout status
+  kraken set n3 files/key/owner=nosuchuser --now
+  soon says 'failed: *n3' kraken rollout status
+  exits 4 'the failure may come from revision*--now' kraken rollout undo
 }
 
 # A policy with the default scope, on simulated machines.

@@ -165,7 +165,11 @@ impl Machine {
 
     fn report(&mut self, phase: PhaseName, since: u64, now: u64) {
         let is_failing = phase == PhaseName::BackingOff;
-        let (step, reason, reason_code, waits_for, next_retry) = <_>::default();
+        let (reason, reason_code, waits_for, next_retry) = <_>::default();
+        // Only the errors of urgent versions name their resource.
+        let mut values = self.cfg.iter().filter(|_| is_failing).flat_map(|it| it.cfg.iter());
+        let named = values.find(|it| it.1.as_str().is_some_and(|it| it.ends_with("urgent fails")));
+        let step = named.and_then(|it| Some(format!("things/Apply({})", it.0.segments().nth(1)?)));
         let status = Status {
             phase,
             revision: self.revision,

@@ -646,3 +646,64 @@ fn held_nodes_that_fail_on_an_urgent_write_are_reported() {
     let Overview { failed, reason, .. } = overview(&world);
     assert_eq!((failed.len(), reason.is_some()), (6, true));
 }
+
+fn undo_latest(world: &mut World) {
+    let policy = world.log.store.governors()[0].uid;
+    let write = world.log.store.rollout_history(policy).next().unwrap().revision;
+    let undo = world.log.store.undo_write(policy, Some(write)).unwrap();
+    world.apply(Command::Txn(undo)).unwrap();
+}
+
+#[test]
+fn the_undo_of_an_urgent_profile_reaches_held_nodes_and_takes_nothing_along() {
+    for (staged, reverts) in [("crashes", false), ("good", false), ("good", true)] {
+        for urgent in ["90 urgent fails", "90 urgent good"] {
+            let mut world =
+                World::new(Rules { pauses: true, reverts, ..Rules::default() }).unwrap();
+            take_all(&mut world, &[Step::Edit(vec![(2, true, staged)]), Step::Wait(40)]);
+            let profile = put(key("profile", "u"), state(&[("/node/things/u/version", urgent)]));
+            world.write(vec![Op::Now, profile]).and_then(|()| world.pass(5)).unwrap();
+            assert_eq!(count_running(&world, urgent), 6);
+            undo_latest(&mut world);
+            world.pass(90).unwrap();
+            let counts = [urgent, &format!("6 {staged}")].map(|it| count_running(&world, it));
+            assert_eq!(counts, [0, 1], "{staged} {reverts} {urgent}");
+        }
+    }
+}
+
+#[test]
+fn the_undo_of_an_urgent_deletion_takes_no_held_change_to_failing_nodes() {
+    let mut world = World::new(Rules { pauses: true, ..Rules::default() }).unwrap();
+    let [mut upper, lower] =
+        ["91 upper good", "90 lower fails"].map(|it| state(&[("/node/things/u/version", it)]));
+    upper.put("/priority", Some(1.into()));
+    let profiles =
+        vec![Op::Now, put(key("profile", "upper"), upper), put(key("profile", "lower"), lower)];
+    world.write(profiles).and_then(|()| world.pass(5)).unwrap();
+    take_all(&mut world, &[Step::Edit(vec![(2, true, "good")]), Step::Wait(40)]);
+    let deletion = Op::Delete { object: key("profile", "upper"), force: true };
+    world.write(vec![Op::Now, deletion]).and_then(|()| world.pass(5)).unwrap();
+    undo_latest(&mut world);
+    world.pass(60).unwrap();
+    assert_eq!(count_running(&world, "6 good"), 1);
+}
+
+#[test]
+fn a_staged_change_goes_on_once_a_failing_urgent_write_is_corrected_or_undone() {
+    for is_undone in [false, true] {
+        let mut world = World::new(Rules { reverts: true, ..Rules::default() }).unwrap();
+        take_all(&mut world, &[Step::Edit(vec![(2, true, "good")]), Step::Wait(3)]);
+        write_now(&mut world, "/node/things/u/version", "90 urgent fails");
+        if is_undone {
+            undo_latest(&mut world);
+        } else {
+            write_now(&mut world, "/node/things/u/version", "91 urgent good");
+        }
+        world.pass(120).unwrap();
+        assert_eq!(["6 good", "fails"].map(|it| count_running(&world, it)), [6, 0]);
+        let (store, policy) = (&world.log.store, world.log.store.governors()[0].uid);
+        let staged = store.rollout_history(policy).find(|it| it.paths != ["things/u"]).unwrap();
+        assert_eq!((staged.ending, &staged.failure), (Ending::Done, &None));
+    }
+}

@@ -145,11 +145,13 @@ impl<'a> Survey<'a> {
             }
         };
         let is_corrected = |name: &Name| {
+            let trial = failed.change.trials.iter().find(|it| it.1.name == *name && !it.1.is_final);
+            // If the node had failed before, it is another change that has to be corrected.
+            let had_failed = trial.is_some_and(|it| it.1.had_failed);
             let mut others = self.changes.iter().filter(|it| {
                 it.change.write == failed.change.write
-                    || it.change.is_exempt() && !it.change.is_urgent()
+                    || (it.change.is_exempt() || had_failed) && !it.change.is_urgent()
             });
-            let trial = failed.change.trials.iter().find(|it| it.1.name == *name && !it.1.is_final);
             trial.is_some_and(|(uid, it)| others.any(|other| corrects(other, uid, it.revision)))
         };
         !self.is_reverted() && failed.failed.keys().all(is_corrected)
@@ -231,10 +233,6 @@ impl<'a> Survey<'a> {
         // The verdicts that name it are committed first.
         let reverted_on: BTreeSet<&Name> =
             self.changes.iter().flat_map(|it| it.change.reverted.keys()).collect();
-        // An error that names a resource of a write with `--now` is no fault of a staged change.
-        let is_urgent_named = self.changes.iter().any(|it| {
-            it.change.is_urgent() && it.change.blame().is_some_and(|it| it.0 == Evidence::Resource)
-        });
         let blamed = self.changes.iter().enumerate().filter_map(|(index, it)| {
             let can_revert =
                 it.change.trials.values().any(|it| it.previous.is_some() && !it.is_final);
@@ -253,8 +251,7 @@ impl<'a> Survey<'a> {
                 revision,
                 store.revision_of(policy, write),
             );
-            (it.change.is_staged() && can_revert && (evidence > Evidence::Node || !is_urgent_named))
-                .then_some((rank, usize::MAX - index))
+            (it.change.is_staged() && can_revert).then_some((rank, usize::MAX - index))
         });
         let reverted = blamed.max().filter(|_| is_stopped && self.policy.reverts());
         let step = |(index, it): (usize, &Standing)| {

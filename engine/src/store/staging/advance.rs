@@ -51,6 +51,7 @@ impl Rollout {
         let place = self.changes.iter().position(is_rest).unwrap_or(index);
         let rest = &mut self.changes[place];
         (rest.write, rest.kind) = (rest.write.max(done.write), kind);
+        rest.undoes_urgent |= done.undoes_urgent;
         rest.waiting.extend(done.waiting);
         rest.exposed.extend(done.exposed);
         Arc::make_mut(&mut rest.units).extend(done.units.iter().cloned());
@@ -201,7 +202,8 @@ impl Store {
             let Some(trial) = change.trials.get_mut(uid) else { continue };
             trial.verdict = verdict.clone();
             let trial = &change.trials[uid];
-            if let Some(why) = verdict.failure.as_ref().filter(|_| !change.is_bystander(trial)) {
+            let is_own = !change.has_unrelated_failure(trial) && !trial.has_urgent_culprit();
+            if let Some(why) = verdict.failure.as_ref().filter(|_| is_own) {
                 rollout.history.note_failure(change.write, || format!("{}: {why}", trial.name));
             }
         }

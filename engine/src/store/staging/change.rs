@@ -77,6 +77,9 @@ pub(crate) struct StagedChange {
     pub(crate) leaving: OrdMap<Uid, Revision>,
     /// While `maxRemoved` holds it: from how many nodes its write takes resources.
     pub(crate) removes: usize,
+    /// Whether it takes back a write with `--now`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) undoes_urgent: bool,
 }
 
 /// A node that has a change.
@@ -101,6 +104,9 @@ pub(crate) struct Trial {
     pub(super) loss: Option<Loss>,
     /// With `onFailure: revert`: what it enforced before.
     pub(crate) previous: Option<Arc<Object>>,
+    /// The other resources that writes with `--now` have changed since, each with the revision.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) overtaken: BTreeMap<String, Revision>,
 }
 
 /// What links a change to a failure, weakest first.
@@ -142,7 +148,19 @@ impl Trial {
             was_failing,
             loss,
             previous,
+            overtaken: BTreeMap::new(),
         }
+    }
+
+    /// Those of them that its failure names, or that restart or reload what it names.
+    pub(super) fn urgent_causes(&self) -> impl Iterator<Item = (&str, Revision)> {
+        let named = self.verdict.culprit.iter().chain(&self.verdict.sources);
+        named.filter_map(|key| Some((key.as_str(), *self.overtaken.get(key)?)))
+    }
+
+    /// Whether its failure names a resource that a write with `--now` has changed.
+    pub(super) fn has_urgent_culprit(&self) -> bool {
+        self.verdict.culprit.as_ref().is_some_and(|it| self.overtaken.contains_key(it))
     }
 }
 
@@ -174,12 +192,13 @@ impl StagedChange {
         let keys = LazyCell::new(|| {
             self.units.iter().filter_map(|it| it.0.segments().nth(1)).collect::<BTreeSet<&str>>()
         });
-        let blame = |Trial { verdict, had_failed, revision, .. }: &Trial| {
+        let blame = |trial @ Trial { verdict, had_failed, revision, .. }: &Trial| {
             let has = |key: &String| keys.contains(key.as_str());
             let evidence = match () {
                 () if verdict.culprit.iter().any(has) => Evidence::Resource,
                 () if *had_failed => return None,
                 () if verdict.sources.iter().any(has) => Evidence::Source,
+                () if trial.has_urgent_culprit() => return None,
                 () => Evidence::Node,
             };
             Some((evidence, *revision))
@@ -193,12 +212,12 @@ impl StagedChange {
     }
 
     /// The same, if nothing that it changes restarts or reloads that resource either.
-    pub(super) fn is_bystander(&self, trial: &Trial) -> bool {
+    pub(super) fn has_unrelated_failure(&self, trial: &Trial) -> bool {
         self.has_foreign_failure(trial) && !trial.verdict.sources.iter().any(|it| self.has_key(it))
     }
 
     /// Whether it changes a resource of this name.
-    fn has_key(&self, key: &str) -> bool {
+    pub(super) fn has_key(&self, key: &str) -> bool {
         self.units.iter().any(|it| it.0.segments().nth(1) == Some(key))
     }
 

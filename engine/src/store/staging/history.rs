@@ -5,13 +5,9 @@ use std::collections::BTreeSet;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
-use super::{change::Unit, difference::resource_of};
+use super::{change::Unit, difference::resource_of, write::is_urgent};
 use crate::{
-    model::{
-        command::{Op, Proposal},
-        id::Revision,
-        time::Millis,
-    },
+    model::{command::Proposal, id::Revision, time::Millis},
     store::history::caller,
 };
 
@@ -87,7 +83,7 @@ impl Record {
             nodes,
             ending: Ending::Open,
             failure: None,
-            is_urgent: proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now)),
+            is_urgent: is_urgent(proposal),
         }
     }
 
@@ -146,6 +142,11 @@ impl History {
     /// The revision of a write, or of its latest correction.
     pub(super) fn revision_of(&self, write: Revision) -> Revision {
         self.0.iter().rfind(|it| it.write == write).map_or(write, |it| it.revision)
+    }
+
+    /// Whether a write has skipped the stages, and is not undone.
+    pub(super) fn is_urgent(&self, write: Revision) -> bool {
+        self.0.iter().any(|it| it.write == write && it.is_urgent && it.ending != Ending::Undone)
     }
 
     /// The record of a write, or of its latest correction.

@@ -20,7 +20,8 @@ impl StagedChange {
             [] => String::new(),
             all => format!(", which also had the change of revision {}", all.join(" and ")),
         };
-        let has_failed = |it: &&Trial| it.verdict.failure.is_some() && !self.is_bystander(it);
+        let has_failed =
+            |it: &&Trial| it.verdict.failure.is_some() && !self.has_unrelated_failure(it);
         let failed = self.trials.values().filter(has_failed);
         let failed = nodeset::fold(failed.map(|it| it.name.as_str()));
         let what = if !self.reverted.is_empty() {

@@ -24,14 +24,12 @@ use super::{
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     readers::is_input,
     undo::{self, Edit, Edits},
-    urgent::passed_units,
+    urgent::{note_overtaking, passed_units},
 };
 use crate::{
     model::{
         id::{Name, Revision, Uid},
         inherit,
-        object::Object,
-        resource,
     },
     store::{Change, Store},
 };
@@ -41,11 +39,11 @@ const CHANGES_MAX: usize = 256;
 
 /// Records one write.
 pub(super) struct Recorder<'a> {
-    store: &'a mut Store,
+    pub(super) store: &'a mut Store,
     changes: &'a [Change],
     write: &'a Write<'a>,
     /// The profiles that it writes.
-    profiles: BTreeMap<&'a Name, Edit>,
+    pub(super) profiles: BTreeMap<&'a Name, Edit>,
 }
 
 /// The nodes of one policy that a write changes.
@@ -116,6 +114,9 @@ impl<'a> Recorder<'a> {
             // Those that it has reached while they are held get no trial.
             let waiting: BTreeSet<&Uid> = alike.values().flatten().collect();
             rollout.exposed.extend(nodes.keys().filter(|it| !waiting.contains(it)).copied());
+        }
+        if self.write.is_urgent || self.write.undoes_urgent {
+            note_overtaking(&mut rollout.changes, nodes, self.store.revision);
         }
         let (mut new, mut writes) = (distinct(&alike), BTreeSet::from_iter(undone));
         for change in &mut new {
@@ -198,7 +199,7 @@ impl<'a> Recorder<'a> {
             && new.len() <= CHANGES_OF_WRITE_MAX
             && new.iter().all(|it| is_whole(it) || !uncovers(it));
         for change in &mut new {
-            change.write = write;
+            (change.write, change.undoes_urgent) = (write, self.write.undoes_urgent);
             if self.write.is_urgent {
                 (change.kind, change.proven) = (Kind::Urgent, BTreeMap::new());
             } else if is_plain_undo || is_return && !uncovers(change) {
@@ -249,68 +250,6 @@ impl<'a> Recorder<'a> {
             let units = new.iter().flat_map(|it| it.units.iter());
             rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
         }
-    }
-
-    /// What is left of an undone change, if other writes give its paths to the same nodes. Its
-    /// failures then stand.
-    fn remainder(&self, undone: &StagedChange) -> Option<StagedChange> {
-        let (store, mut units) = (&*self.store, BTreeSet::new());
-        let mut still_waits = |uid: &&Uid| {
-            let both = store.staging.held.get(*uid).zip(store.object(**uid));
-            let mut pending = both.map(|(old, new)| store.units(old, new)).unwrap_or_default();
-            pending.retain(|it| undone.has_path(&it.0) && !is_context(&it.0));
-            // A tombstone repeats the identity of what the undo takes back.
-            if let Some(node) = both.filter(|_| !pending.is_empty()).map(|it| store.effective(it.1))
-            {
-                pending.retain(|it| !is_undo_mark(&node, it));
-            }
-            units.extend(pending.iter().cloned());
-            !pending.is_empty()
-                && !undone.exposed.contains_key(*uid)
-                && !undone.returned.contains(*uid)
-        };
-        let waiting: imbl::OrdSet<Uid> =
-            undone.waiting.iter().filter(&mut still_waits).copied().collect();
-        let has_no_removal_left = undone.removes > 0 && units.iter().all(|it| it.2);
-        let mut rest = StagedChange { waiting, units: Arc::new(units), ..undone.clone() };
-        if has_no_removal_left {
-            (rest.removes, rest.progress) = <_>::default();
-        }
-        (rest.is_staged() && !rest.waiting.is_empty()).then_some(rest)
-    }
-
-    /// Whether an undo uncovers other values on a node that never had what it takes back.
-    fn uncovers(&self, change: &StagedChange, ended: &[StagedChange]) -> bool {
-        let never_had = |node: &Uid| {
-            let has_had =
-                |it: &StagedChange| it.exposed.contains_key(node) || it.returned.contains(node);
-            let is_taken_back = |it: &StagedChange| {
-                it.trials.contains_key(node) && change.units.iter().all(|unit| it.has_path(&unit.0))
-            };
-            ended.iter().any(|it| it.waiting.contains(node) && !has_had(it))
-                && !ended.iter().any(is_taken_back)
-        };
-        let node =
-            change.waiting.iter().find(|it| never_had(it)).and_then(|it| self.store.object(*it));
-        let node = node.map(|it| self.store.effective(it));
-        node.is_some_and(|node| !change.units.iter().all(|it| is_undo_mark(&node, it)))
-    }
-
-    /// Whether an undo brings nodes back to a profile that was edited after the undone write.
-    fn is_newer(&self, change: &StagedChange, undone: Revision) -> bool {
-        let gained = change.units.iter().filter(|it| it.2 && !is_context(&it.0));
-        let sources: BTreeSet<&Name> = gained.flat_map(|it| &it.1).collect();
-        let node = change.waiting.iter().next().and_then(|it| self.store.object(*it));
-        let mut edited = self.store.of_kind(inherit::PROFILE_KIND).filter(|it| {
-            it.revision > undone
-                && sources.contains(&it.key.name)
-                && !self.profiles.contains_key(&it.key.name)
-        });
-        edited
-            .next()
-            .and(node)
-            .map(|it| self.store.effective(it))
-            .is_some_and(|node| !change.units.iter().all(|it| is_undo_mark(&node, it)))
     }
 
     /// Whether a node gets a value of its own that another node of a change has.
@@ -479,13 +418,6 @@ impl<'a> Recorder<'a> {
             self.changes.iter().filter(is_part).map(|it| (it.object().key.clone(), Edit::of(it)));
         edits.filter(|it| !it.1.is_empty()).collect()
     }
-}
-
-/// Whether a unit only tells a node what to restore.
-fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
-    resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
-        key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
-    })
 }
 
 /// Whether a write changes all nodes of an earlier change.

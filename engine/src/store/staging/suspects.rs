@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Rollout, StagedChange, Staging, change::Evidence};
+use super::{Rollout, StagedChange, Staging, Trial, change::Evidence};
 use crate::{
     model::{
         id::{Revision, Uid},
@@ -57,7 +57,14 @@ impl Rollout {
                 && it.trials.keys().any(|node| has_failed(it, node) && has_failed(failed, node))
         };
         let others = self.changes.iter().filter(|it| it.is_staged() && it.write != failed.write);
-        others.filter(is_suspect).map(|it| it.write).collect()
+        let urgent = failed.trials.values().flat_map(Trial::urgent_causes).map(|it| it.1);
+        // Once it is reverted, its trials are gone.
+        let noted = failed
+            .suspects
+            .iter()
+            .copied()
+            .filter(|it| !failed.reverted.is_empty() && self.history.is_urgent(*it));
+        others.filter(is_suspect).map(|it| it.write).chain(urgent).chain(noted).collect()
     }
 }
 

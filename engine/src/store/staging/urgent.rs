@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Ending, Record, Write,
+    Ending, Record, StagedChange, Write,
     change::Unit,
     difference::{Difference, differing, paths, resource_of},
     losses::groups,
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     model::{
         command::{Op, Refusal, Target, Txn},
-        id::{Revision, Uid},
+        id::{Name, Revision, Uid},
         inherit,
         object::{Object, ObjectRef},
         path::Path,
@@ -80,6 +80,31 @@ pub(super) fn passed_units<'a>(nodes: &Nodes<'a>) -> BTreeSet<&'a Unit> {
     passed
 }
 
+/// Notes on the trials of staged changes which resources a write with `--now`, or its undo, changes
+/// beside them. A failure on what an earlier such write has broken is judged anew.
+pub(super) fn note_overtaking(changes: &mut [StagedChange], nodes: &Nodes<'_>, revision: Revision) {
+    for (difference, uids) in groups(nodes) {
+        let keys: BTreeSet<&str> =
+            difference.touched.iter().filter_map(|it| it.0.segments().nth(1)).collect();
+        for change in changes.iter_mut().filter(|it| it.is_staged()) {
+            let foreign: Vec<&str> =
+                keys.iter().copied().filter(|it| !change.has_key(it)).collect();
+            for uid in &uids {
+                let Some(trial) = change.trials.get_mut(uid).filter(|it| !it.is_final) else {
+                    continue;
+                };
+                if trial.urgent_causes().any(|it| foreign.contains(&it.0)) {
+                    (trial.revision, trial.verdict, trial.was_failing) =
+                        (revision, <_>::default(), true);
+                }
+                if trial.verdict.failure.is_none() {
+                    trial.overtaken.extend(foreign.iter().map(|it| ((*it).to_owned(), revision)));
+                }
+            }
+        }
+    }
+}
+
 /// Whether an operation writes a value again that an edit has written.
 fn repeats(op: &Op, key: &ObjectRef, Edit { before, after }: &Edit) -> bool {
     let is_meant = |target: &Target| match target {
@@ -101,7 +126,14 @@ fn repeats(op: &Op, key: &ObjectRef, Edit { before, after }: &Edit) -> bool {
             let is_unset = || unset.iter().any(|it| path.as_str().starts_with(it.as_str()));
             sets(set, path) && (set.get(path.as_str()).is_some() || is_unset())
         }),
-        Op::Label { target, .. } => is_meant(target) && old_labels != new_labels,
+        Op::Label { target, set, unset } if is_meant(target) => {
+            let is_edited = |name: &Name, value: Option<&String>| {
+                let [old, new] = [old_labels, new_labels].map(|it| it.and_then(|it| it.get(name)));
+                old != new && new == value
+            };
+            set.iter().any(|(name, value)| is_edited(name, Some(value)))
+                || unset.iter().any(|name| is_edited(name, None))
+        }
         _ => false,
     }
 }
@@ -131,12 +163,7 @@ impl Store {
     /// them, and to what joining nodes get.
     pub(super) fn overtake(&mut self, changes: &[Change], write: &Write<'_>) {
         let is_undo = write.proposal.command.undo().is_some();
-        let undoes_urgent = is_undo
-            && write.undone.is_some_and(|(policy, undone)| {
-                let mut records = self.undone_records(policy, undone).peekable();
-                records.peek().is_some() && records.all(|it| it.is_urgent)
-            });
-        if !write.is_urgent && !undoes_urgent {
+        if !write.is_urgent && !write.undoes_urgent {
             return;
         }
         let mut edited = BTreeMap::new();
@@ -144,7 +171,7 @@ impl Store {
             let Change::Put { object: after, before: Some(before) } = change else { continue };
             let [old, new] = [before, after].map(|it| profiles_of(it));
             // An undo must not give a node a profile that has been changed since.
-            let is_plain = || old.keys().eq(new.keys()) && before.labels == after.labels;
+            let is_plain = || new.keys().all(|it| old.contains_key(it));
             if after.key.is_node() && (write.is_urgent || is_plain()) {
                 self.overtake_node(before, after, is_undo);
                 edited.extend(old.iter().filter_map(|(name, id)| {

@@ -16,8 +16,16 @@ pub(in crate::store) struct Write<'a> {
     pub(super) undone: Option<(Uid, Revision)>,
     /// Whether it skips the stages.
     pub(super) is_urgent: bool,
+    /// Whether it takes back only writes that have skipped them.
+    pub(super) undoes_urgent: bool,
     /// The secret that it sets, and the version which that had, if any.
     pub(super) secret: Option<(&'a Name, Option<u64>)>,
+}
+
+/// Whether a write was made with `--now`.
+pub(super) fn is_urgent(proposal: &Proposal) -> bool {
+    matches!(&proposal.command, Command::Secure(it) if matches!(**it, Operation::SecretNow(..)))
+        || proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now))
 }
 
 impl<'a> Write<'a> {
@@ -35,8 +43,11 @@ impl<'a> Write<'a> {
             let current = store.security.secrets.get(name).map(|it| it.version);
             (name, current.or_else(|| store.security.deleted_version(name)))
         });
-        let is_urgent = matches!(operation, Some(Operation::SecretNow(..)))
-            || proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now));
-        Self { proposal, undone, is_urgent, secret }
+        let undoes_urgent = proposal.command.undo().is_some()
+            && undone.is_some_and(|(policy, write)| {
+                let mut records = store.undone_records(policy, write).peekable();
+                records.peek().is_some() && records.all(|it| it.is_urgent)
+            });
+        Self { proposal, undone, is_urgent: is_urgent(proposal), undoes_urgent, secret }
     }
 }

@@ -18,7 +18,9 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
         old.zip(new).is_some_and(|(old, new)| {
             let has_passed = || write.before.enforced(old).cfg != write.after.enforced(new).cfg;
             let is_same = || write.before.effective(old).cfg == write.after.effective(new).cfg;
-            old.revision != new.revision && !(write.scope.is_urgent && (has_passed() || is_same()))
+            let may_pass = write.scope.is_urgent || write.scope.is_undo;
+            old.revision != new.revision
+                && !(may_pass && has_passed() || write.scope.is_urgent && is_same())
         })
     };
     let stepping = write.after.stepping_for(write.after.revision());

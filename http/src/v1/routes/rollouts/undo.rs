@@ -58,11 +58,36 @@ fn choose(
              back both with --revision {revision}"
         )));
     }
+    if let Some(revision) = store.healthy_urgent_write(policy, write) {
+        return Err(conflict(format!(
+            "nothing was undone, because the latest write, revision {revision}, was made with \
+             --now and may revoke access; take it back with --revision {revision}, or see \
+             `kraken rollout history` for another"
+        )));
+    }
+    let suspect = overview
+        .filter(|it| !it.failed.is_empty())
+        .and_then(|_| later_urgent_write(store, policy, write));
+    if let Some(revision) = suspect {
+        return Err(conflict(format!(
+            "nothing was undone, because the failure may come from revision {revision}, which was \
+             made with --now; choose a write of `kraken rollout history` with --revision"
+        )));
+    }
     store.bystander(policy, write).map_or(Ok(Some(write)), |revision| {
         Err(conflict(format!(
             "nothing was undone, because another undo came first, and revision {revision} has not \
              failed since; --revision {revision} takes that back too"
         )))
+    })
+}
+
+/// The latest write with `--now` that has come after a write which has not failed.
+fn later_urgent_write(store: &Store, policy: Uid, write: Revision) -> Option<Revision> {
+    let own = store.undone_records(policy, write).next().filter(|it| it.failure.is_none())?;
+    let mut later = store.rollout_history(policy).take_while(|it| it.revision > own.revision);
+    later.find_map(|it| {
+        store.healthy_urgent_write(policy, store.undoable_write(policy, it.revision)?)
     })
 }
 
