@@ -46,8 +46,8 @@ struct Cache {
     present: List,
     /// What nodes are given while they wait for a rollout, by the revision of that list.
     earlier: BTreeMap<Revision, List>,
-    /// The last addresses of the nodes that have left the list.
-    former: BTreeMap<Name, Vec<String>>,
+    /// The last entries of the nodes that have left the list.
+    former: BTreeMap<Name, NodeEntry>,
     /// By the digest of the template and its variables, and the revision of an earlier list.
     answers: BTreeMap<(u64, Option<Revision>), Arc<OnceCell<Answer>>>,
 }
@@ -56,7 +56,7 @@ struct Cache {
 #[derive(Clone, Default, PartialEq)]
 struct List {
     nodes: Arc<[NodeEntry]>,
-    /// Those of them whose addresses only an earlier member can have known.
+    /// Those of them whose reports only an earlier member can have known.
     unknown: Arc<[NodeEntry]>,
 }
 
@@ -152,8 +152,13 @@ impl Inventory {
         });
         for (mut entry, is_gone) in restored.await.map_err(unavailable)? {
             match cache.former.get(&entry.name) {
-                _ if !is_gone || !entry.addresses.is_empty() => {}
-                Some(addresses) => entry.addresses.clone_from(addresses),
+                _ if !is_gone => {}
+                Some(former) => {
+                    entry.hardware.clone_from(&former.hardware);
+                    if entry.addresses.is_empty() {
+                        entry.addresses.clone_from(&former.addresses);
+                    }
+                }
                 None => unknown.push(entry.clone()),
             }
             nodes.push(entry);
@@ -193,7 +198,7 @@ impl Inventory {
             for node in fleet.objects().filter(|it| it.key.is_node() && !it.deleting) {
                 let dsc = fleet.seen(node.uid);
                 let entry = NodeEntry::of(node, dsc);
-                if entry.may_lack_addresses(dsc) && is_older(&entry.name) {
+                if NodeEntry::may_lack_reports(dsc) && is_older(&entry.name) {
                     unknown.push(entry.clone());
                 }
                 nodes.push(entry);
@@ -218,7 +223,7 @@ impl Cache {
         let is_gone =
             |it: &&NodeEntry| list.nodes.binary_search_by(|new| new.name.cmp(&it.name)).is_err();
         let gone = self.present.nodes.iter().filter(is_gone);
-        self.former.extend(gone.map(|it| (it.name.clone(), it.addresses.clone())));
+        self.former.extend(gone.map(|it| (it.name.clone(), it.clone())));
         while self.former.len() > FORMER_MAX {
             self.former.pop_first();
         }
@@ -231,7 +236,7 @@ fn answer(job: Job, nodes: Arc<[NodeEntry]>, unknown: &[NodeEntry]) -> Answer {
     if !job.uses_nodes().map_err(ReachError::Refused)? {
         return Err(ReachError::Refused("the template does not call nodes()".to_owned()));
     }
-    job.check_addresses(unknown).map_err(ReachError::Refused)?;
+    job.check_reports(unknown).map_err(ReachError::Refused)?;
     if !job.is_shared().map_err(ReachError::Refused)? {
         return Ok(Response::Nodes(digest(&nodes), nodes));
     }

@@ -120,7 +120,9 @@ impl World {
             self.now += 1;
             for node in self.log.store.of_kind(NODE_KIND) {
                 let machine = self.machines.entry(node.uid).or_insert_with(|| Machine::new(node));
-                let ended = machine.work(&self.log.store.enforced(node), self.now);
+                let enforced = self.log.store.enforced(node);
+                let ended = machine.work(&enforced, self.now);
+                machine.check_listed(&enforced, self.now)?;
                 self.answers.extend(ended.map(|it| (Lane::Quorum, node.uid, it.0, it.1)));
                 if let Some(image) = self.images.get_mut(&machine.image) {
                     image.has_baked |= machine.healthy_for(self.now) >= BAKE - 1;

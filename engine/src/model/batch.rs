@@ -1,16 +1,18 @@
 //! The paths by which a node reports its state in a batch scheduler such as Slurm, and what they
 //! allow.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     boot,
     dsc::Dsc,
+    id::Name,
     inherit,
     link::{LINK_PATH, Link, up_link},
-    object::Object,
+    object::{Labels, Object},
     schema::Schema,
     state::State,
+    value::Value,
 };
 
 /// The module that reports these paths.
@@ -72,6 +74,44 @@ pub(crate) fn departures(before: &State, after: impl FnOnce() -> Arc<State>) -> 
     let mut kept = before.section("/scheduler/");
     kept.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
     kept
+}
+
+/// The earlier value of each label that differs, as `NAME=VALUE`, or as `NAME` if it had none.
+pub(crate) fn earlier_labels(before: &Labels, after: &Labels) -> Vec<String> {
+    let changed = before.iter().filter(|(name, value)| after.get(*name) != Some(value));
+    let added = after.keys().filter(|name| !before.contains_key(*name));
+    changed
+        .map(|(name, value)| format!("{name}={value}"))
+        .chain(added.map(Name::to_string))
+        .collect()
+}
+
+/// The value of [`inherit::LISTED_LABELS`] after a write that changes labels. The oldest value of
+/// each label stays.
+pub(crate) fn listed_labels(pending: &State, earlier: &[String]) -> Option<Value> {
+    let all = earlier.iter().map(String::as_str).chain(pending.texts(inherit::LISTED_LABELS));
+    let by_name: BTreeMap<_, _> = all.map(|it| (it.split('=').next(), it)).collect();
+    (!by_name.is_empty()).then(|| by_name.into_values().map(Value::from).collect())
+}
+
+/// The labels by which `nodes()` lists a node. One that leaves its scheduler keeps the earlier
+/// ones, because a node that is dropped from the scheduler's configuration loses its jobs.
+pub(crate) fn labels_in_lists(node: &Object) -> Labels {
+    let mut labels = node.labels.clone();
+    for entry in node.cfg.texts(inherit::LISTED_LABELS).filter(|_| has_driver(&node.cfg)) {
+        let (name, value) = entry.split_once('=').map_or((entry, None), |it| (it.0, Some(it.1)));
+        let Ok(name) = Name::new(name) else { continue };
+        labels.remove(&name);
+        labels.extend(value.map(|it| (name, it.to_owned())));
+    }
+    labels
+}
+
+/// Whether a node that leaves its scheduler may have jobs or get one, by its own last report.
+pub fn is_leaving_in_service(schema: &Schema, cfg: &State, dsc: &Dsc) -> bool {
+    let is_free =
+        matches!(text(dsc, STATE), Some(DRAINED | HELD)) && text(dsc, BUSY) == Some("FREE");
+    is_leaving(cfg) && is_enabled(schema, cfg) && !is_free && text(dsc, CONTACT) != Some("NEVER")
 }
 
 /// Whether the desired state keeps the node out of service.

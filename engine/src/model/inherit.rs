@@ -36,6 +36,8 @@ pub const SECRETS: &str = "/effective/secrets";
 pub const NODES: &str = "/effective/nodes";
 /// Whether the node keeps the settings of its batch scheduler only until it has converged.
 pub const LEAVES_SCHEDULER: &str = "/effective/leavesScheduler";
+/// The labels that `nodes()` still shows while the node leaves its batch scheduler.
+pub const LISTED_LABELS: &str = "/effective/listedLabels";
 /// The resources that are withheld from an agent of an earlier release. No agent can reach this
 /// value, so it reports the remedy.
 pub const UPGRADE: &str = "/effective/needsUpgrade";
@@ -105,6 +107,11 @@ pub fn manifest() -> Manifest {
             LEAVES_SCHEDULER,
             Type::Bool,
             "Whether it keeps its batch scheduler only until it has converged.",
+        )))
+        .extension(newer(recorded(
+            LISTED_LABELS,
+            Type::Texts,
+            "The labels that nodes() shows until it has left its batch scheduler.",
         )))
         .extension(newer(mode.clone()).kind(PROFILE_KIND))
         .extension(newer(mode.code()))

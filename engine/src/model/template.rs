@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::queries::NodeQueries;
 use crate::model::{
+    batch,
     dsc::Dsc,
     id::Name,
     inherit, nodeset,
@@ -40,6 +41,35 @@ pub struct NodeEntry {
     /// The declared ones by interface.
     #[serde(default)]
     pub interfaces: BTreeMap<String, String>,
+    /// Its hardware, once it has reported that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hardware: Option<Hardware>,
+}
+
+/// What a batch scheduler has to know of a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Hardware {
+    /// The processors that are online.
+    pub cpus: u64,
+    /// The memory that its kernel manages.
+    pub memory_mib: u64,
+    /// Vendor and device of each graphics processor, as `10de:20b0`.
+    pub gpus: Vec<String>,
+}
+
+impl Hardware {
+    fn of(dsc: &Dsc) -> Option<Self> {
+        let count = |path| u64::try_from(dsc.value(path)?.as_int()?).ok();
+        let ids = dsc.section("/host/gpus/").filter_map(|it| it.1.value.as_ref()?.as_str());
+        // A node must not get arbitrary text into the files of other nodes.
+        let is_id =
+            |it: &&str| it.len() == 9 && it.chars().all(|c| c.is_ascii_hexdigit() || c == ':');
+        Some(Self {
+            cpus: count("/host/cpu/count")?,
+            memory_mib: count("/host/memory/totalBytes")? >> 20,
+            gpus: ids.filter(is_id).map(str::to_owned).collect(),
+        })
+    }
 }
 
 /// Whether a machine can boot from an interface: it, or a member of its bond, is an Ethernet card
@@ -59,14 +89,17 @@ impl NodeEntry {
         let mut declared: Vec<_> = declared.collect();
         declared.sort_by_key(|it| !may_boot(&node.cfg, &it.0));
         let addresses = declared.iter().map(|it| it.1.clone()).collect();
-        let labels = node.labels.iter().map(|(name, value)| (name.clone(), on_one_line(value)));
+        let labels = batch::labels_in_lists(node).into_iter();
+        let labels = labels.map(|(name, value)| (name, on_one_line(&value)));
         let (name, interfaces) = (node.key.name.clone(), declared.into_iter().collect());
-        Self { name, labels: labels.collect(), addresses, interfaces }.or_reported(dsc)
+        Self { name, labels: labels.collect(), addresses, interfaces, hardware: None }
+            .or_reported(dsc)
     }
 
-    /// The same with the reported addresses, unless it has declared ones.
+    /// The same with its hardware, and with the reported addresses unless it has declared ones.
     #[must_use]
     pub fn or_reported(mut self, dsc: Option<&Dsc>) -> Self {
+        self.hardware = dsc.and_then(Hardware::of);
         if self.addresses.is_empty() {
             // A node must not get arbitrary text into the files of other nodes.
             let reported = dsc.into_iter().flat_map(|dsc| dsc.texts("/host/addresses"));
@@ -76,13 +109,13 @@ impl NodeEntry {
         self
     }
 
-    /// Whether it lacks addresses that its node may have reported to an earlier member.
-    pub fn may_lack_addresses(&self, dsc: Option<&Dsc>) -> bool {
+    /// Whether a member lacks what a node may have reported to an earlier member.
+    pub fn may_lack_reports(dsc: Option<&Dsc>) -> bool {
         let has_reported = |dsc: &Dsc| {
             dsc.section("/host/").next().is_some()
                 || Status::of(dsc).is_some_and(|it| it.phase == PhaseName::Converged)
         };
-        self.addresses.is_empty() && !dsc.is_some_and(has_reported)
+        !dsc.is_some_and(has_reported)
     }
 }
 
@@ -104,17 +137,32 @@ pub(crate) fn reads_changes(source: &str, changes: &[EntryChange]) -> bool {
     })
 }
 
-/// Why a template cannot be rendered yet, if it reads the address of one of these nodes.
-pub fn missing_addresses(source: &str, unknown: &[NodeEntry]) -> Option<String> {
-    let queries = NodeQueries::of(source).filter(NodeQueries::reads_addresses)?;
-    let nodes = unknown.iter().filter(|it| queries.lists(&it.labels));
-    let nodes = nodeset::fold(nodes.map(|it| it.name.as_str()));
+/// Why a template cannot be rendered yet, if it reads the addresses or the hardware of one of
+/// these nodes.
+pub fn missing_reports(source: &str, unknown: &[NodeEntry]) -> Option<String> {
+    let queries = NodeQueries::of(source)?;
+    let reads_hardware = reads_hardware(source);
+    let is_missed = |it: &&NodeEntry| {
+        queries.lists(&it.labels)
+            && (reads_hardware || it.addresses.is_empty() && queries.reads_addresses())
+    };
+    let nodes = nodeset::fold(unknown.iter().filter(is_missed).map(|it| it.name.as_str()));
+    let (what, remedy) = if reads_hardware {
+        ("hardware", "start it or delete it")
+    } else {
+        ("addresses", "start it, declare an address in /ipv4, or delete it")
+    };
     (!nodes.is_empty()).then(|| {
         format!(
-            "the file stays as it is until {nodes:.200} has reported its addresses again; start \
-             it, declare an address in /ipv4, or delete it"
+            "the file stays as it is until {nodes:.200} has reported its {what} again; {remedy}"
         )
     })
+}
+
+/// Whether a template gets the hardware of nodes. One that prints whole nodes does not, so that
+/// its result does not change with each kernel.
+pub fn reads_hardware(source: &str) -> bool {
+    queries::names_field(source, "hardware")
 }
 
 /// Escapes line breaks and other control characters, except tabs, so that no value of one node

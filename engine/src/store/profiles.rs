@@ -163,7 +163,15 @@ impl Store {
         let Some(held) = self.staging.held.get(&object.uid) else {
             return self.effective_cfg(object);
         };
-        Some(self.effective_cfg(held).unwrap_or_else(|| held.cfg.clone()))
+        let mut cfg = self.effective_cfg(held).unwrap_or_else(|| held.cfg.clone());
+        // Its labels have changed already, although it is held.
+        let departures = self.profiles.listed(object.cfg.get(inherit::DEPARTURES));
+        if let Some(labels) =
+            departures.first().and_then(|it| it.values.get(inherit::LISTED_LABELS))
+        {
+            cfg.put(inherit::LISTED_LABELS, Some(labels.clone()));
+        }
+        Some(cfg)
     }
 
     /// The [enforced](Self::enforced) form of those changed objects for which it differs.

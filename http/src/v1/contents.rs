@@ -3,8 +3,8 @@
 use kraken_engine::{
     explain::Scene,
     model::{
-        guards::keeps_content, manifest::NODE_KIND, object::Object, resource::FILE_CONTENTS,
-        template::NodeEntry,
+        guards::keeps_content, inherit, manifest::NODE_KIND, object::Object,
+        resource::FILE_CONTENTS, template::NodeEntry,
     },
     store::Store,
 };
@@ -26,7 +26,12 @@ pub(super) fn render(
     };
     let jobs: Vec<Job> = templates.iter().filter_map(job).collect();
     let nodes = store.of_kind(NODE_KIND).take_while(|_| !jobs.is_empty()).filter(|it| !it.deleting);
-    isolated::render(&jobs, &nodes.map(|it| NodeEntry::of(it, Some(scene.dsc(it.uid)))).collect())
+    // A node that leaves its scheduler is listed with its earlier labels.
+    let nodes = nodes.map(|it| match it.cfg.get(inherit::DEPARTURES) {
+        Some(_) => store.effective(it),
+        None => it.clone(),
+    });
+    isolated::render(&jobs, &nodes.map(|it| NodeEntry::of(&it, Some(scene.dsc(it.uid)))).collect())
 }
 
 /// The content of files, each given by a node with its effective Cfg and a name. `nodes()` lists

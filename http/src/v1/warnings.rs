@@ -64,6 +64,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::omitted,
     removals::left_behind,
     side_effects::departures,
+    side_effects::unscheduled,
     side_effects::shrinking,
     profiles::inherited,
     profiles::not_undone,
@@ -192,6 +193,7 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
         removals::unsupervised(object, dsc),
         policies::unprotected(store, object),
         rollouts::waiting(store, object),
+        side_effects::leaving_scheduler(object),
     ];
     found
         .flat_map(lines)

@@ -14,7 +14,7 @@ use kraken_engine::model::{
     path::Path,
     selector::Selector,
     state::State,
-    template::{self, NodeEntry},
+    template::{self, Hardware, NodeEntry},
     value::Value,
 };
 use minijinja::{Error, Value as Jinja, value::Rest};
@@ -91,9 +91,9 @@ impl Job {
         })
     }
 
-    /// Refuses a template that reads the address of one of these nodes.
-    pub fn check_addresses(&self, unknown: &[NodeEntry]) -> Result<(), String> {
-        template::missing_addresses(&self.source, unknown).map_or(Ok(()), Err)
+    /// Refuses a template that reads the addresses or the hardware of one of these nodes.
+    pub fn check_reports(&self, unknown: &[NodeEntry]) -> Result<(), String> {
+        template::missing_reports(&self.source, unknown).map_or(Ok(()), Err)
     }
 
     /// Refuses a template that reads facts while an agent that has just started has none.
@@ -126,7 +126,10 @@ impl Job {
     pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
         let (mut environment, nodes, secrets) =
             (environment(), nodes.clone(), self.secrets.clone());
-        environment.add_function("nodes", move |selector: Rest<String>| select(&nodes, &selector));
+        let has_hardware = template::reads_hardware(&self.source);
+        environment.add_function("nodes", move |selector: Rest<String>| {
+            select(&nodes, &selector, has_hardware)
+        });
         let named = self.secret_names();
         environment.add_function("secret", move |name: &str| {
             if !named.iter().any(|it| it.as_str() == name) {
@@ -173,7 +176,16 @@ fn labels(labels: &Labels) -> Jinja {
     Jinja::from_pairs(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }
 
-fn select(nodes: &[NodeEntry], selectors: &[String]) -> Result<Jinja, Error> {
+fn hardware(it: &Hardware) -> Jinja {
+    let gpus: Jinja = it.gpus.iter().map(String::as_str).collect();
+    Jinja::from_pairs([
+        ("cpus", it.cpus.into()),
+        ("memoryMiB", it.memory_mib.into()),
+        ("gpus", gpus),
+    ])
+}
+
+fn select(nodes: &[NodeEntry], selectors: &[String], has_hardware: bool) -> Result<Jinja, Error> {
     let selectors: Vec<Selector> =
         selectors.iter().map(|it| it.parse()).collect::<Result<_, _>>().map_err(invalid)?;
     let entry = |node: &NodeEntry| {
@@ -184,9 +196,10 @@ fn select(nodes: &[NodeEntry], selectors: &[String]) -> Result<Jinja, Error> {
             ("addresses", addresses().collect()),
             ("interfaces", Jinja::from_pairs(node.interfaces.iter().map(|it| (&**it.0, &**it.1)))),
         ];
-        Jinja::from_pairs(
-            fields.into_iter().chain(addresses().next().map(|it| ("address", it.into()))),
-        )
+        let address = addresses().next().map(|it| ("address", it.into()));
+        let reported = node.hardware.as_ref().filter(|_| has_hardware);
+        let reported = reported.map(|it| ("hardware", hardware(it)));
+        Jinja::from_pairs(fields.into_iter().chain(address).chain(reported))
     };
     Ok(nodes
         .iter()

@@ -1,6 +1,12 @@
 //! Templates against a fixed context.
 
-use kraken_engine::model::{id::Name, path::Path, state::State, template::NodeEntry, value::Value};
+use kraken_engine::model::{
+    id::Name,
+    path::Path,
+    state::State,
+    template::{Hardware, NodeEntry},
+    value::Value,
+};
 
 use crate::{Job, check};
 
@@ -20,6 +26,11 @@ fn render(source: &str) -> Result<String, String> {
         labels: [(Name::constant("odd"), (n % 2).to_string())].into(),
         addresses: vec![format!("10.0.0.{n}")],
         interfaces: [("ib0".to_owned(), format!("10.3.0.{n}"))].into(),
+        hardware: (n < 3).then(|| Hardware {
+            cpus: 64,
+            memory_mib: 1024,
+            gpus: vec!["10de:20b0".into(); n.into()],
+        }),
     };
     job(source).render(&(1..=3).map(node).collect())
 }
@@ -31,6 +42,10 @@ fn templates_read_their_context() {
         ("{{ vars.ntp.server }} {{ facts.cpu.count * 2 }}", "10.1.0.1 16"),
         ("{{ node.cfg.vars.ntp.server }}", "10.1.0.1"),
         ("{{ nodes()[1].interfaces.ib0 }}", "10.3.0.2"),
+        ("{{ nodes()[0].hardware.cpus }} {{ nodes()[1].hardware.gpus | length }}", "64 2"),
+        ("{{ nodes()[1].hardware.gpus | select('startingwith', '10de:') | list | length }}", "2"),
+        ("{{ nodes() | selectattr('hardware', 'defined') | fold }}", "c[001-002]"),
+        ("hardware: {{ nodes()[0] | length }}", "hardware: 5"),
         ("{{ vars.raw }}", "{{ 1 + 1 }} <&>"),
         ("{{ vars.missing | default(3) }}", "3"),
         ("{% for k, v in vars.ntp.items() %}\n{{ k }}\n{% endfor %}\n", "server\n"),

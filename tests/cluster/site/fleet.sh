@@ -502,6 +502,9 @@ interfaces() {
   profile hosts role=host "files: {h: {path: $PWD/hosts,
     template: \"{% for h in nodes('role=host') %}{{ h.address }} {{ h.interfaces.ib0 }}{% endfor %}\"}}"
   soon says '10.1.0.1 10.3.0.1' cat hosts
+  profile hosts role=host "files: {h: {path: $PWD/hosts,
+    template: \"{% for h in nodes('role=host') %}{{ h.hardware.cpus }} {{ h.hardware.memoryMiB }}{% endfor %}\"}}"
+  soon says "$(getconf _NPROCESSORS_ONLN) $(awk '/^MemTotal/ { print int($2 / 1024) }' /proc/meminfo)" cat hosts
   says 'a and b both have the mount point /s' kraken set n1 boot/disks/{a,b}/mount=/s --plan
 }
 

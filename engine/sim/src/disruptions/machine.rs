@@ -13,6 +13,8 @@ use kraken_engine::{
         mutation::Lane,
         object::Object,
         path::Path,
+        resource,
+        template::NodeEntry,
         value::Value,
     },
     plan::catalog::Catalog,
@@ -91,6 +93,21 @@ impl Machine {
 
     pub(super) fn is_up(&self) -> bool {
         self.switch.is_none() && !self.is_dead
+    }
+
+    /// Whether it has a job or may get one.
+    fn is_in_service(&self, now: u64) -> bool {
+        let is_open = !self.is_drained && !self.is_rejected();
+        !self.is_member() && self.is_up() && (is_open || now < self.busy_until)
+    }
+
+    /// Fails if `nodes("role=c")`, from which its scheduler is configured, drops it too early.
+    pub(super) fn check_listed(&self, node: &Object, now: u64) -> Result<(), String> {
+        if self.is_in_service(now) && NodeEntry::of(node, None).labels.values().all(|it| it != "c")
+        {
+            return Err(format!("running work: {} is no longer listed at second {now}", self.name));
+        }
+        Ok(())
     }
 
     /// For how many seconds its image has worked.
@@ -199,6 +216,9 @@ impl Machine {
         let version = |name: &str| node.cfg.get(&format!("/things/{name}/version")).cloned();
         if name == "second" && self.things.get("first") != Some(&version("first")) {
             return Err(format!("order: {} changes its second thing first", self.name));
+        }
+        if resource::is_leaving(&node.cfg, &format!("/things/{name}/")) && self.is_in_service(now) {
+            return Err(format!("running work: {} loses its {name} at second {now}", self.name));
         }
         self.things.insert(name.clone(), version(&name));
         let goal = catalog

@@ -123,6 +123,7 @@ impl World {
         let driver = format!("/node{DRIVER}");
         let mut compute =
             state(&[("/selector", "role=c"), ("/node/image", "compute good"), (&driver, "slurm")]);
+        compute.put("/node/things/daemon/version", Some("1".into()));
         compute.put("/priority", Some(1.into()));
         let node = |name: &str| Op::Put {
             object: key(NODE_KIND, name),

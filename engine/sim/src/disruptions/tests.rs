@@ -2,7 +2,7 @@
 
 use kraken_engine::{decide::staging::RolloutState, model::command::Command};
 
-use super::{Step, World, check};
+use super::{Machine, Step, World, check};
 use crate::shrink::check_seeds;
 
 fn running(world: &World, behaviour: &str) -> usize {
@@ -56,7 +56,8 @@ fn a_pause_outlasts_other_writes_and_an_undo_passes_it() {
             (running(&world, "good"), world.overviews()[0].state),
             (count, RolloutState::Done)
         );
-        assert!(world.machines.values().all(|it| it.things.len() == 2 && !it.is_drained));
+        let things = |it: &Machine| if it.is_member() { 2 } else { 3 };
+        assert!(world.machines.values().all(|it| it.things.len() == things(it) && !it.is_drained));
     }
 }
 

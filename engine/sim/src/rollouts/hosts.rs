@@ -9,7 +9,7 @@ use kraken_engine::{
         id::{Name, Uid},
         manifest::NODE_KIND,
         path::Path,
-        template::{NodeEntry, missing_addresses},
+        template::{NodeEntry, missing_reports},
         value::Value,
     },
     store::Store,
@@ -50,11 +50,11 @@ impl Hosts {
         for node in store.of_kind(NODE_KIND).filter(|it| !it.deleting) {
             let dsc = self.reported.get(&node.uid);
             let entry = NodeEntry::of(node, dsc);
-            let is_unknown = self.known.contains(&node.uid) && entry.may_lack_addresses(dsc);
+            let is_unknown = self.known.contains(&node.uid) && NodeEntry::may_lack_reports(dsc);
             unknown.extend(is_unknown.then(|| entry.clone()));
             entries.push(entry);
         }
-        if missing_addresses(TEMPLATE, &unknown).is_some() {
+        if missing_reports(TEMPLATE, &unknown).is_some() {
             return Ok(());
         }
         let (with, without): (Vec<_>, Vec<_>) =

@@ -1,5 +1,5 @@
-//! Holds back disruptive steps on a node that may be running batch jobs, and the destruction of its
-//! machine.
+//! Holds back what could end the batch jobs of a node: disruptive steps, the destruction of its
+//! machine, and the removal of its resources when it leaves its scheduler.
 
 use super::Machine;
 use crate::{
@@ -8,6 +8,7 @@ use crate::{
         link::up_link,
         mutation::Instance,
         path::Path,
+        resource,
         workload::{CHECK, MACHINE, STOPPED},
     },
     plan::{planner::drain, view::Subject},
@@ -53,6 +54,15 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
         risk => risk?.describe(&dsc),
     };
     Some(Hold::new("", On::Jobs, format!("node {}: {why}", node.key.name)))
+}
+
+/// What the removal of a resource waits for, if its node leaves its scheduler. Kraken does not
+/// drain the node itself, because a mistyped selector would then drain the whole cluster.
+pub(super) fn cleanup_hold(prefix: &str, subject: Subject<'_>) -> Option<String> {
+    let cfg = &subject.object.cfg;
+    let is_held = batch::is_leaving_in_service(subject.catalog.node_schema()?, cfg, subject.dsc)
+        && resource::is_leaving(cfg, prefix);
+    is_held.then(|| "a drain, because the node leaves its batch scheduler".to_owned())
 }
 
 /// Whether the built-in scheduler module manages an object.

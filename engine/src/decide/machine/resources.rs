@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Attempted, Machine, Phase, Scope, rendering::Renderings, tombstones};
+use super::{Attempted, Machine, Phase, Scope, jobs, rendering::Renderings, tombstones};
 use crate::{
     model::{
         dsc::Dsc,
@@ -303,7 +303,9 @@ impl Resources {
             self.has_waiting = true;
             return;
         }
-        let dependency = self.unmet_dependency(prefix, subject).map(|it| (it, Millis::NEVER));
+        let dependency =
+            jobs::cleanup_hold(prefix, subject).or_else(|| self.unmet_dependency(prefix, subject));
+        let dependency = dependency.map(|it| (it, Millis::NEVER));
         let recovers = dependency.is_some() && self.may_recover(prefix, resource, subject);
         let wait = dependency.or_else(|| self.head_start(prefix, resource, scope.now));
         let is_recovering = if resource.attempt().is_some() {

@@ -71,6 +71,18 @@ impl NodeQueries {
     }
 }
 
+/// Whether a tag reads a field of this name, other than a label or a variable.
+pub(super) fn names_field(source: &str, field: &str) -> bool {
+    let code = tags(source);
+    after_word(&code, field).any(|rest| {
+        let before = &code[..code.len() - rest.len() - field.len()];
+        let owner = before.trim_end_matches(['.', '[', '"', '\'']);
+        owner != before
+            && !rest.starts_with('=')
+            && !["labels", "vars"].iter().any(|it| owner.ends_with(it))
+    })
+}
+
 /// What a variable holds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

@@ -35,9 +35,9 @@ pub(super) struct Departures<'a> {
     known: BTreeMap<Key, Option<Value>>,
 }
 
-/// A node's layers and whether it is in observe mode, as enforced, stored and written; and the
-/// indexes of its former resources.
-type Key = ([(Layers, bool); 3], Vec<usize>);
+/// A node's layers and whether it is in observe mode, as enforced, stored and written; the
+/// indexes of its former resources; and the earlier values of the labels that the write changes.
+type Key = ([(Layers, bool); 3], Vec<usize>, Vec<String>);
 
 /// Stores departures, and returns their id.
 fn store(profiles: &mut Part<Profiles>, values: State) -> Option<Value> {
@@ -53,7 +53,8 @@ impl Store {
     /// The departures of a node without its tombstones and marks, unless that is all it has.
     pub(crate) fn scheduler_departures(&self, node: &Object) -> Option<State> {
         let all = &self.profiles.listed(node.cfg.get(inherit::DEPARTURES)).first().copied()?.values;
-        let kept = batch::departures(all, Arc::default);
+        let mut kept = batch::departures(all, Arc::default);
+        kept.put(inherit::LISTED_LABELS, all.get(inherit::LISTED_LABELS).cloned());
         (kept != *all || node.cfg.get(inherit::FORMER).is_some()).then_some(kept)
     }
 
@@ -111,6 +112,7 @@ impl<'a> Departures<'a> {
         let key: Key = (
             [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it))),
             self.had.get(&node.uid).cloned().unwrap_or_default(),
+            enforced.map(|it| batch::earlier_labels(&it.labels, &node.labels)).unwrap_or_default(),
         );
         let is_plain =
             old.iter().chain(cfg.iter()).all(|it| schema.resource_type(it.0.as_str()).is_none());
@@ -147,6 +149,9 @@ impl<'a> Departures<'a> {
         let mut values = transition.departures();
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
+        if batch::is_leaving(&values) {
+            values.put(inherit::LISTED_LABELS, batch::listed_labels(transition.pending, &key.2));
+        }
         let id = store(profiles, values);
         self.known.extend(is_plain.then(|| (key, id.clone())));
         Ok(id)

@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::model::{
-    inherit,
+    batch, inherit,
     manifest::NODE_KIND,
     object::Object,
     resource,
     workload::{GROUP, MACHINE, TEMPLATE_LABEL},
 };
+use kraken_engine::store::Store;
 
 use super::{Report, Write, report::list};
 
@@ -52,6 +53,34 @@ pub(super) fn all_departures(write: &Write<'_>, report: &mut Report) {
                     "this takes away {names}; what Kraken started or created is stopped or removed"
                 ),
             );
+        }
+    }
+}
+
+/// What a node that leaves its batch scheduler waits for.
+const LEAVES_SCHEDULER: &str = "the node leaves its batch scheduler; while it may get jobs, its \
+    resources are not removed and nodes() shows its earlier labels; drain it in its scheduler, or \
+    set scheduler/driver=none on it";
+
+/// For `why`: the same about an effective node.
+pub(super) fn leaving_scheduler(node: &Object) -> Option<String> {
+    (batch::is_leaving(&node.cfg) && batch::has_driver(&node.cfg))
+        .then(|| LEAVES_SCHEDULER.to_owned())
+}
+
+/// Names the nodes that a write takes out of their batch scheduler.
+pub(super) fn unscheduled(write: &Write<'_>, report: &mut Report) {
+    let is_leaving = |store: &Store, node: &Arc<Object>| {
+        node.cfg.get(inherit::DEPARTURES).is_some()
+            && leaving_scheduler(&store.effective(node)).is_some()
+    };
+    for new in write.after.of_kind(NODE_KIND) {
+        let Some(old) = write.before.object(new.uid).filter(|it| it.revision != new.revision)
+        else {
+            continue;
+        };
+        if is_leaving(write.after, new) && !is_leaving(write.before, old) {
+            report.object(&new.key, LEAVES_SCHEDULER.to_owned());
         }
     }
 }
