@@ -1,10 +1,7 @@
 //! The module `boot`, for machines that Kraken has booted. It switches images without the firmware,
 //! and reads back the interfaces and disks that were configured at boot. Elsewhere it is idle.
 
-mod devices;
-mod disks;
 mod manifest;
-mod network;
 mod validation;
 
 use std::{cell::RefCell, fs, io, rc::Rc, time::Duration};
@@ -22,16 +19,21 @@ use kraken_engine::model::{
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-pub use self::devices::{configure_devices, save_devices};
 use self::manifest::{HOST_KEY, NEXT, PREFETCH_TIMEOUT, SWITCH};
 pub(crate) use self::validation::check;
 use crate::{
     base::RUN,
+    devices,
     node::host,
     runtime::{NoConfig, tool},
     scheduler,
 };
-pub use crate::{node::file::early::Sources, runtime::secrets::secret_names, system::before_init};
+pub use crate::{
+    devices::{configure_devices, save_devices},
+    node::file::early::Sources,
+    runtime::secrets::secret_names,
+    system::{after_disks, before_init},
+};
 
 /// How long the result of a switch gets to reach the leader before the agent is stopped.
 const REPORT_TIME: Duration = Duration::from_millis(500);

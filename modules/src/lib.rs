@@ -4,6 +4,7 @@
 mod base;
 
 pub mod boot;
+mod devices;
 pub mod external;
 pub mod node;
 mod platforms;

@@ -1,10 +1,18 @@
 //! The module `scheduler`: reports a node's state in its batch scheduler, drains it and resumes it.
 //! The engine decides when; see `kraken_engine::model::batch`.
 
+pub(crate) mod boot_gate;
 mod client;
 mod slurm;
 
-use std::{cell::RefCell, fs, path::PathBuf, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    fs,
+    path::PathBuf,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
 use kraken_actors::module::{
@@ -59,6 +67,11 @@ struct Inner {
     changed: RefCell<Option<(State, Option<Instant>)>>,
     /// Whether the agent had no steps of its own left at the last poll.
     is_settled: watch::Sender<bool>,
+    /// Whether an attempt to open the boot gate is under way, and why the last one failed.
+    is_opening: Cell<bool>,
+    closed_for: RefCell<String>,
+    /// When this agent opened it.
+    opened_at: Cell<Option<Instant>>,
 }
 
 impl Module for Scheduler {
@@ -107,6 +120,9 @@ impl Module for Scheduler {
             active: RefCell::default(),
             changed: RefCell::default(),
             is_settled: watch::Sender::default(),
+            is_opening: Cell::default(),
+            closed_for: RefCell::default(),
+            opened_at: Cell::default(),
         })))
     }
 }
@@ -125,6 +141,18 @@ impl Handler<Poll> for Scheduler {
             let phase = node.dsc.get("/engine/self/phase").and_then(Value::as_str);
             // An agent waits or is stuck on the steps that only the leader can take.
             inner.is_settled.send_replace(matches!(phase, Some("Converged" | "Waiting" | "Stuck")));
+            if let Err(error) =
+                boot_gate::maintain(&node.cfg, &inner.contact_file.with_file_name("gate"))
+            {
+                tracing::warn!(%error, "cannot make slurmd wait for this node after a boot");
+            }
+            if batch::has_driver(&node.cfg)
+                && boot_gate::is_closed()
+                && !inner.is_opening.replace(true)
+            {
+                // A health check may take minutes, and the gate needs the polls meanwhile.
+                actix::spawn(inner.clone().open_gate(node.clone()));
+            }
             let is_watched = batch::has_driver(&node.cfg) && inner.is_watched(&node.cfg);
             let is_recent = |(at, settings): &(Instant, State)| {
                 !is_watched
@@ -184,6 +212,49 @@ impl Inner {
         since.is_some_and(|it| it.elapsed() < WATCH_TIME)
     }
 
+    /// Lets slurmd start, or says in an event why it has to wait.
+    async fn open_gate(self: Rc<Self>, node: Arc<ObjectView>) {
+        let prepared = self.prepare_for_slurmd(&node).await;
+        match prepared.and_then(|()| boot_gate::open().map_err(|error| error.to_string())) {
+            Ok(()) => self.opened_at.set(Some(Instant::now())),
+            Err(why) if self.closed_for.replace(why.clone()) != why => {
+                self.reporter.event(node.uid, format!("slurmd waits: {why}")).await;
+            }
+            Err(_) => {}
+        }
+        self.is_opening.set(false);
+    }
+
+    /// Succeeds once the node is ready for jobs, or can get none before a resume.
+    async fn prepare_for_slurmd(&self, node: &ObjectView) -> Result<(), String> {
+        if Client(node).status().await.is_ok_and(|it| it.stays_drained()) {
+            return Ok(());
+        }
+        boot_gate::check_disks(&node.cfg)?;
+        boot_gate::check_resources(node)?;
+        let Err(why) = check_health(node).await else { return Ok(()) };
+        // The check may need slurmd. The resume then runs it again.
+        if Client(node).status().await.is_ok_and(|it| it.may_be_drained_at_boot()) {
+            return self.drain(node).await;
+        }
+        Err(why)
+    }
+
+    /// Waits for a slurmd that the boot gate has delayed, and fails unless it answers.
+    async fn check_daemon(&self, node: &ObjectView) -> Result<(), String> {
+        let deadline = Instant::now() + REACH_TIMEOUT;
+        loop {
+            let is_starting = boot_gate::is_closed()
+                || self.opened_at.get().is_some_and(|it| it.elapsed() < REACH_TIMEOUT);
+            match Client(node).check_daemon().await {
+                Err(_) if is_starting && Instant::now() < deadline => {
+                    sleep(REACH_POLL_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Asks the controller, and reports its answer.
     async fn observe(&self, node: &ObjectView) -> Result<Status, String> {
         let (look, status) = (self.reporter.look(), Client(node).status().await);
@@ -238,13 +309,9 @@ impl Inner {
         }
         // Just after a boot, the leader may still hold the mounts and units of the previous one.
         self.is_settled.subscribe().wait_for(|it| *it).await.ok();
-        Client(node).check_daemon().await?;
-        let check: Vec<&str> = node.cfg.texts(HEALTH_CHECK).collect();
-        if !check.is_empty() {
-            tool::run_within(&check, HEALTH_CHECK_TIMEOUT)
-                .await
-                .map_err(|why| format!("health check: {why}"))?;
-        }
+        boot_gate::check_disks(&node.cfg)?;
+        self.check_daemon(node).await?;
+        check_health(node).await?;
         // A person may have drained it during the check.
         let status = self.observe(node).await?;
         if matches!(status.state, DRAINED | DOWN) && !status.is_unreached {
@@ -270,6 +337,16 @@ impl Inner {
             sleep(REACH_POLL_INTERVAL).await;
         }
     }
+}
+
+async fn check_health(node: &ObjectView) -> Result<(), String> {
+    let check: Vec<&str> = node.cfg.texts(HEALTH_CHECK).collect();
+    if check.is_empty() {
+        return Ok(());
+    }
+    tool::run_within(&check, HEALTH_CHECK_TIMEOUT)
+        .await
+        .map_err(|why| format!("health check: {why}"))
 }
 
 /// Asks the controller once more, immediately before a disruption on the node itself.

@@ -15,7 +15,7 @@ use kraken_actors::module::{
 };
 use kraken_engine::model::{manifest::Manifest, resource::SITE_EXTENSION, value::Value};
 
-pub use self::early::before_init;
+pub use self::early::{after_disks, before_init};
 pub(crate) use self::validation::check;
 use self::{
     accounts::{UserGroups, Users},

@@ -68,6 +68,7 @@ impl Args {
                 {
                     console.note(difference);
                 }
+                boot::after_disks().await.context("cannot write the files on the disks")?;
                 Ok(())
             })?,
             Some(Task::Prefetch { image, kexec }) => {

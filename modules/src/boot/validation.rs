@@ -4,12 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use kraken_engine::model::{boot, id::Name, path::Path, value::Value};
 
-/// Parses the destination of a route into its address and prefix length.
-pub(super) fn network(text: &str) -> Option<(Ipv4Addr, u32)> {
-    let (address, bits) = if text == "default" { ("0.0.0.0", "0") } else { text.split_once('/')? };
-    let (address, bits): (Ipv4Addr, u32) = (address.parse().ok()?, bits.parse().ok()?);
-    (u32::from(address).trailing_zeros() >= 32_u32.checked_sub(bits)?).then_some((address, bits))
-}
+use crate::devices::network;
 
 fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -9,10 +9,13 @@ pub(super) const OUR_REASON: &str = "kraken: maintenance";
 /// Ends the comment of a node that Kraken has drained, because the controller may replace the
 /// reason. Slurm keeps both, so they survive reboots and changes of leader.
 pub(super) const MARK: &str = "[drained by kraken]";
-/// The reasons that the controller itself gives to a node that lost power.
-const OUTAGES: [&str; 2] = ["Not responding", "Node unexpectedly rebooted"];
+/// The reasons that the controller itself gives to a node that lost power or did not wake.
+const OUTAGES: [&str; 3] =
+    ["Not responding", "Node unexpectedly rebooted", "ResumeTimeout reached"];
 /// Those that it adds to the reason of a drained node during `scontrol reboot`.
 const REBOOTS: [&str; 2] = ["reboot issued", "reboot timed out"];
+/// The one that it gives to `scontrol reboot ASAP`.
+const REBOOT_ASAP: &str = "Reboot ASAP";
 /// How the reasons begin for which it rejects the registration of a node.
 const REJECTIONS: [&str; 9] = [
     "Low RealMemory",
@@ -30,6 +33,7 @@ const POWER_SAVING: [&str; 4] = ["POWER", "POWERED_DOWN", "POWERING_DOWN", "POWE
 
 /// What a scheduler says about a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Status {
     pub(super) state: &'static str,
     pub(super) is_busy: bool,
@@ -42,12 +46,26 @@ pub(super) struct Status {
     pub(super) comment: String,
     /// Whether it has the mark.
     pub(super) is_marked: bool,
+    /// Whether it has the flag of a drain, which a registration does not clear.
+    pub(super) has_drain: bool,
+    /// Whether `scontrol reboot` is under way. Its end may clear any drain.
+    pub(super) is_rebooting: bool,
 }
 
 impl Status {
     /// Whether the node has no jobs and gets none.
     pub(super) fn is_drained(&self) -> bool {
         matches!(self.state, DRAINED | HELD) && !self.is_busy
+    }
+
+    /// Whether it gets no job even if its slurmd starts.
+    pub(super) fn stays_drained(&self) -> bool {
+        self.has_drain && !self.is_busy && !self.is_rebooting
+    }
+
+    /// Whether a drain would make it so, and would replace nobody's reason.
+    pub(super) fn may_be_drained_at_boot(&self) -> bool {
+        matches!(self.state, ACTIVE | DOWN) && !self.is_busy && !self.is_rebooting
     }
 }
 
@@ -68,8 +86,10 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         field("Comment=").map(str::trim_end).filter(|it| *it != "(null)").unwrap_or_default();
     let unmarked = comment.strip_suffix(MARK).map(str::trim_end);
     let is_drained = has(&["DRAIN", "DRAINED", "DRAINING", "FAIL", "FAILING"]);
+    let is_rebooting = has(&["REBOOT_REQUESTED", "REBOOT_ISSUED"]);
     let mut status = Status {
         state: match (is_drained, has(&["DOWN"])) {
+            (_, true) if !is_rebooting && is_late_reboot(text) => DOWN,
             (true, _) if is_ours(text, unmarked.is_some()) => DRAINED,
             (false, true) if text.split(" : ").all(|it| OUTAGES.contains(&it)) => DOWN,
             (false, false) => ACTIVE,
@@ -80,12 +100,17 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         reason: reason.to_owned(),
         obstacle: if has(&["INVALID_REG"]) {
             Some("Slurm rejects the node's registration")
+        } else if has(&["DOWN"]) && has(&["POWERED_DOWN"]) && !is_drained {
+            // Slurm would give it a job, wait for a boot that never comes, and fail the job.
+            Some("Slurm counts the node as powered down until slurmd is restarted")
         } else {
             // A resume would cancel it.
-            has(&["REBOOT_REQUESTED", "REBOOT_ISSUED"]).then_some("Slurm is rebooting the node")
+            is_rebooting.then_some("Slurm is rebooting the node")
         },
         comment: unmarked.unwrap_or(comment).to_owned(),
         is_marked: unmarked.is_some(),
+        has_drain: is_drained,
+        is_rebooting,
     };
     // A resume of a node that was down leaves it so until the controller's next ping succeeds.
     let is_silent = has(&["NOT_RESPONDING"]) || flags.contains('*');
@@ -106,6 +131,12 @@ fn is_ours(reason: &str, is_marked: bool) -> bool {
     let is_rejection = |text: &str| REJECTIONS.iter().any(|it| text.starts_with(it));
     parts.next().is_some_and(|it| it == OUR_REASON || is_marked && is_rejection(it))
         && parts.all(|it| it == OUR_REASON || OUTAGES.contains(&it) || REBOOTS.contains(&it))
+}
+
+/// Whether a reason says only that `scontrol reboot` has timed out.
+fn is_late_reboot(reason: &str) -> bool {
+    let is_known = |it: &str| it == REBOOT_ASAP || REBOOTS.contains(&it) || OUTAGES.contains(&it);
+    reason.split(" : ").all(is_known) && reason.contains(REBOOTS[1])
 }
 
 /// Whether the node in the output of `scontrol` has this host name, with or without a domain.
@@ -139,6 +170,10 @@ mod tests {
             ("IDLE+DRAIN+INVALID_REG", "Low RealMemory", HELD, false),
             ("DOWN+NOT_RESPONDING", "Not responding", DOWN, false),
             ("DOWN", "Node unexpectedly rebooted", DOWN, false),
+            ("DOWN+POWERED_DOWN", "ResumeTimeout reached", DOWN, false),
+            ("DOWN+DRAIN", "Reboot ASAP : reboot issued : reboot timed out", DOWN, false),
+            ("DOWN+DRAIN+REBOOT_ISSUED", "Reboot ASAP : reboot issued", HELD, false),
+            ("DOWN", "new BIOS : reboot issued : reboot timed out", HELD, false),
             ("DOWN", "bad fan : Node unexpectedly rebooted", HELD, false),
         ] {
             let output =
@@ -163,6 +198,7 @@ mod tests {
             ("IDLE+DRAIN", "Prolog error", HELD, true),
             ("IDLE+POWERING_DOWN", "", HELD, true),
             ("IDLE+POWERED_DOWN", "", ACTIVE, true),
+            ("DOWN+POWERED_DOWN", "ResumeTimeout reached", DOWN, false),
         ] {
             let output = format!("State={flags}\n Reason={reason} [a@2]\n Comment=rack 4 {MARK}\n");
             let status = parse(&output).unwrap();
@@ -183,6 +219,24 @@ mod tests {
         ] {
             let status = parse(&format!("State={flags} Weight=1")).unwrap();
             assert_eq!((status.state, status.is_unreached), (state, is_unreached), "{flags}");
+        }
+    }
+
+    #[test]
+    fn slurmd_starts_on_an_unprepared_node_only_under_a_drain_that_lasts() {
+        for (flags, reason, stays_drained, may_be_drained) in [
+            ("IDLE", "", false, true),
+            ("DOWN+NOT_RESPONDING", "Not responding", false, true),
+            ("DOWN", "bad fan", false, false),
+            ("IDLE+DRAIN", "bad fan", true, false),
+            ("DOWN+DRAIN", OUR_REASON, true, false),
+            ("DOWN+DRAIN+REBOOT_ISSUED", "Reboot ASAP : reboot issued", false, false),
+            ("ALLOCATED+POWERING_UP", "", false, false),
+            ("ALLOCATED+DRAIN+POWERING_UP", OUR_REASON, false, false),
+        ] {
+            let status = parse(&format!("State={flags}\n Reason={reason} [root@2026]\n")).unwrap();
+            let found = (status.stays_drained(), status.may_be_drained_at_boot());
+            assert_eq!(found, (stays_drained, may_be_drained), "{flags}");
         }
     }
 

@@ -1,6 +1,11 @@
 //! Applies accounts, files and module options at boot, so that the first unit finds them.
 
-use std::{collections::BTreeMap, fs, io, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use kraken_actors::module::{
     ObjectView, Resource as _,
@@ -10,8 +15,11 @@ use kraken_engine::model::{
     id::{Name, Uid},
     manifest::NODE_KIND,
     object::ObjectRef,
+    resource,
     state::State,
 };
+use kraken_os::atomic_file;
+use serde::{Deserialize, Serialize};
 
 use super::{
     accounts::{UserGroups, Users},
@@ -19,7 +27,36 @@ use super::{
     units::Units,
     validate,
 };
-use crate::node::file::{self, early::Sources};
+use crate::{
+    devices::disk_mount_points,
+    node::file::{self, early::Sources},
+    scheduler::boot_gate,
+};
+
+/// Holds a [`Deferred`]. Only root may read it, because files may contain secrets.
+const DEFERRED: &str = "/run/kraken-deferred.json";
+
+/// What can be done only once the disks are mounted.
+#[derive(Serialize, Deserialize)]
+struct Deferred {
+    node: Name,
+    cfg: State,
+    /// The files on the disks, with their contents.
+    files: State,
+    data: PathBuf,
+}
+
+fn view_of(node: &Name, cfg: State) -> Arc<ObjectView> {
+    let (uid, key) = (Uid::from_bytes([0; 16]), ObjectRef::of_fleet(NODE_KIND, node.clone()));
+    Arc::new(ObjectView {
+        uid,
+        key,
+        labels: <_>::default(),
+        lookers: &[],
+        cfg,
+        dsc: BTreeMap::new(),
+    })
+}
 
 /// Applies what it can. `data` is the directory of the agent's modules. The agent retries and
 /// reports what fails here.
@@ -32,15 +69,20 @@ pub async fn before_init(
     // Not by the modules, whose folders are for root alone: services have theirs beside them.
     fs::create_dir_all(data.join("file"))?;
     let files = sources.open(node, &cfg);
-    let (uid, key) = (Uid::from_bytes([0; 16]), ObjectRef::of_fleet(NODE_KIND, node.clone()));
-    let view = Arc::new(ObjectView {
-        uid,
-        key,
-        labels: <_>::default(),
-        lookers: &[],
-        cfg,
-        dsc: BTreeMap::new(),
-    });
+    let disks = disk_mount_points(&cfg);
+    let is_on_disk = |prefix: &str| {
+        let path = cfg.text(&format!("{prefix}path")).map(Path::new);
+        path.is_some_and(|path| disks.iter().any(|it| path.starts_with(it)))
+    };
+    if !disks.is_empty() {
+        let files = resource::without(&files, |it| !is_on_disk(it));
+        let deferred = Deferred { node: node.clone(), cfg: cfg.clone(), files, data: data.into() };
+        atomic_file::replace(Path::new(DEFERRED), &serde_json::to_vec(&deferred)?, 0o600, |_| {
+            Ok(())
+        })?;
+    }
+    let files = resource::without(&files, is_on_disk);
+    let view = view_of(node, cfg);
     let groups = UserGroups(data.join("userGroups"));
     for group in due(&UserGroups::declaration(), &view) {
         if groups.observe(&group).await.is_ok_and(|it| !it.exists || it.settings.is_some()) {
@@ -58,6 +100,24 @@ pub async fn before_init(
     for module in due(&KernelModules::declaration(), &view) {
         KernelModules::write_files(&module).ok();
     }
+    for unit in due(&Units::declaration(), &view) {
+        Units::new(data.join("units")).note_boot(&unit).ok();
+    }
+    boot_gate::install(&view.cfg).ok();
+    Ok(())
+}
+
+/// Creates the homes and the files that lie on the disks, which have just been mounted.
+pub async fn after_disks() -> io::Result<()> {
+    let Ok(bytes) = fs::read(DEFERRED) else { return Ok(()) };
+    fs::remove_file(DEFERRED)?;
+    let Deferred { node, cfg, files, data } = serde_json::from_slice(&bytes)?;
+    let (view, users) = (view_of(&node, cfg), Users::new(data.join("users"), None));
+    let disks = disk_mount_points(&view.cfg);
+    for user in due(&Users::declaration(), &view) {
+        users.prepare_home_on(&disks, &user).await.ok();
+    }
+    file::lay(&node, &files, &data.join("file"))?;
     for unit in due(&Units::declaration(), &view) {
         Units::new(data.join("units")).note_boot(&unit).ok();
     }

@@ -61,6 +61,8 @@ cfg:
       fast: { eth: { mac: "52:54:00:00:02:01", iface: ib0, mtu: 2044 }, ip: { ip: 10.8.0.101, subnet: 255.255.0.0 } }
     routes: { far: { to: 10.9.0.0/16, via: 10.7.0.1 } }
     dns: { servers: [10.1.0.1], search: [lab.example] }
+  users: { alice: { uid: 2001, home: /scratch/alice } }
+  files: { early: { path: /scratch/alice/early, content: there, owner: alice } }
   kernelModules: { dummy: { options: numdummies=2 } }
   boot:
     switch: kexec
@@ -78,6 +80,7 @@ check_devices() {
   says 'storage@bond0*id 7*via 10.7.0.1*nameserver 10.1.0.1*lab.example*1777*vda2*32764' on c1 \
     'ip -d link show storage; ip route get 10.9.0.1; cat /etc/resolv.conf; stat -c %a /scratch; cat /proc/swaps
      mountpoint /reused; ip link show dummy1'
+  says 'alice*there' on c1 'stat -c %U /scratch/alice/.bashrc; cat /scratch/alice/early'
   says 'differ now: the disk typo is not in use (/dev/vdb holds*ext4*wipe: true)' kraken why c1
   cksum data.img | cmp - data.sum
 }
@@ -85,7 +88,6 @@ check_devices() {
 # Slurm accepts the resume of a node that it cannot reach, and gives it no jobs.
 resume_behind_firewall() {
   ctl ip rule add to 10.1.0.101 dport 6818 prohibit
-  ctl scontrol update NodeName=c1 State=RESUME
   ctl scontrol update NodeName=c1 State=DOWN Reason='Not responding'
   soon says 'the controller cannot reach slurmd' kraken get nodes c1 -o yaml
   exits 3 scheduler/Resume kraken wait --timeout 3s c1
@@ -114,6 +116,10 @@ faults() {
   soon says 'drained bad DIMM' ctl sinfo --noheader --nodes c1 --format '%T %E'
   [[ $(host_key c1) = "$key" ]]
   check_devices
+  ctl scontrol update NodeName=c1 State=DRAIN Reason='kraken: maintenance'
+  soon says 'scheduler/Resume*error: *the disk typo is not in use' kraken why c1
+  kraken set c1 boot/disks/typo-
+  converged c1
   resume_behind_firewall
   on c1 'touch /scratch/kept /reused/kept'
   on c2 'touch /tmp/undisturbed'

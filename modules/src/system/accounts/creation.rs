@@ -1,4 +1,5 @@
-//! Completes the home directory of a user whose `useradd` was interrupted.
+//! Completes the home directory of a user whose `useradd` was interrupted, or whose home a disk has
+//! hidden at boot.
 
 use std::{
     fs::DirBuilder,
@@ -6,9 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kraken_actors::module::resource::Result;
+use kraken_actors::module::{
+    Resource as _,
+    resource::{Instance, Result},
+};
 
-use super::owners::Ids;
+use super::{
+    owners::Ids,
+    users::{Users, row_of},
+};
 use crate::{runtime::tool, system::config_file};
 
 /// What `useradd` copies into a new home directory.
@@ -52,5 +59,23 @@ impl Creation {
                 .await?;
         }
         Ok(())
+    }
+}
+
+impl Users {
+    /// Gives a user its home and its keys, if the home lies on one of these disks.
+    pub(in crate::system) async fn prepare_home_on(
+        &self,
+        disks: &[&Path],
+        user: &Instance,
+    ) -> Result {
+        let home = row_of(user)?.map(|row| PathBuf::from(&row[5]));
+        let Some(home) = home.filter(|home| disks.iter().any(|it| home.starts_with(it))) else {
+            return Ok(());
+        };
+        if !home.exists() && user.flag("system") != Some(true) {
+            self.creation(user).begin(true)?;
+        }
+        self.apply(user).await
     }
 }

@@ -54,7 +54,7 @@ pub(in crate::system) struct Users {
 #[derive(Serialize, Deserialize)]
 struct Removed(String, Vec<String>, #[serde(default)] Vec<String>);
 
-fn row_of(user: &Instance) -> Result<Option<Vec<String>>> {
+pub(super) fn row_of(user: &Instance) -> Result<Option<Vec<String>>> {
     Ok(table("/etc/passwd", 7)?.remove(&user.name))
 }
 
@@ -257,7 +257,7 @@ impl Users {
         }
     }
 
-    fn creation(&self, user: &Instance) -> Creation {
+    pub(super) fn creation(&self, user: &Instance) -> Creation {
         Creation(self.marker(user, "creating"))
     }
 

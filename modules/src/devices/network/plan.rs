@@ -7,8 +7,6 @@ use std::{
 
 use kraken_engine::model::{state::State, value::Value};
 
-use crate::boot::validation::network;
-
 /// The options of a bond: the file in sysfs, the key in Cfg, and the default.
 pub(super) const BOND_OPTIONS: [(&str, &str, &str); 3] = [
     ("mode", "bond/mode", "active-backup"),
@@ -94,8 +92,15 @@ pub(super) fn differences(cfg: &State, actual: &Actual, default: Option<Route>) 
     comparison.found
 }
 
+/// Parses the destination of a route into its address and prefix length.
+pub(crate) fn network(text: &str) -> Option<(Ipv4Addr, u32)> {
+    let (address, bits) = if text == "default" { ("0.0.0.0", "0") } else { text.split_once('/')? };
+    let (address, bits): (Ipv4Addr, u32) = (address.parse().ok()?, bits.parse().ok()?);
+    (u32::from(address).trailing_zeros() >= 32_u32.checked_sub(bits)?).then_some((address, bits))
+}
+
 /// The names below a prefix.
-pub(in crate::boot) fn keys<'a>(cfg: &'a State, prefix: &'a str) -> BTreeSet<&'a str> {
+pub(in crate::devices) fn keys<'a>(cfg: &'a State, prefix: &'a str) -> BTreeSet<&'a str> {
     cfg.below(prefix).filter_map(|(rest, _)| rest.split('/').next()).collect()
 }
 

@@ -131,6 +131,11 @@ impl<'a> Partition<'a> {
     }
 }
 
+/// Where the declared disks are mounted.
+pub(crate) fn mount_points(cfg: &State) -> Vec<&Path> {
+    Partition::all(cfg).filter_map(|it| it.mount_point()).collect()
+}
+
 pub(super) fn drift(cfg: &State) -> Vec<String> {
     Partition::all(cfg).filter(|it| !it.is_active()).map(|it| it.difference()).collect()
 }

@@ -1,10 +1,13 @@
 //! Configures interfaces and disks once in each boot, when udev has found them.
 
+mod disks;
+mod network;
+
 use std::{collections::BTreeMap, fs, io};
 
 use kraken_engine::model::state::State;
 
-use super::{disks, network};
+pub(crate) use self::{disks::mount_points as disk_mount_points, network::network};
 
 /// The desired state at boot.
 const DESIRED: &str = "/run/kraken-devices.json";
@@ -28,10 +31,23 @@ pub async fn configure_devices(busybox: &str) -> io::Result<Vec<String>> {
 }
 
 /// How this machine differs from a desired state.
-pub(super) fn drift(cfg: &State) -> Vec<String> {
+pub(crate) fn drift(cfg: &State) -> Vec<String> {
+    explained(network::drift(cfg).into_iter().chain(disks::drift(cfg)))
+}
+
+/// How the disks differ that were declared at boot, and that a Cfg still declares.
+pub(crate) fn missing_disks(cfg: &State) -> Vec<String> {
+    let at_boot: State =
+        serde_json::from_slice(&fs::read(DESIRED).unwrap_or_default()).unwrap_or_default();
+    let differing = disks::drift(cfg);
+    explained(disks::drift(&at_boot).into_iter().filter(|it| differing.contains(it)))
+}
+
+/// Differences, each with the reason for which it could not be removed.
+fn explained(differences: impl Iterator<Item = String>) -> Vec<String> {
     let errors: BTreeMap<String, String> =
         serde_json::from_slice(&fs::read(ERRORS).unwrap_or_default()).unwrap_or_default();
     let explain =
         |what: String| errors.get(&what).map_or(what.clone(), |why| format!("{what} ({why})"));
-    network::drift(cfg).into_iter().chain(disks::drift(cfg)).map(explain).collect()
+    differences.map(explain).collect()
 }

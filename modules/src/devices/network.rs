@@ -14,6 +14,7 @@ use kraken_engine::model::state::State;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::plan::keys;
+pub(crate) use self::plan::network;
 use self::plan::{Action, Actual, Link, Route, differences};
 use crate::runtime::tool;
 
