@@ -68,6 +68,7 @@ fn ending(mut document: Json) -> Result<Json> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long contract"]
 async fn nothing_that_can_be_asked_is_answered_but_as_the_document_says() -> Result<()> {
     let program = program();
     if !needs(PROGRAM, program.is_some())? {

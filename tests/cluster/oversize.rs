@@ -52,6 +52,7 @@ fn nodes(names: &str, cfg: &Json) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long contract"]
 async fn the_largest_object_fits_once_and_is_refused_for_many_nodes() -> Result<()> {
     let Some((cluster, edge)) = capped().await? else { return Ok(()) };
     expect(&edge, APPLY, &nodes("n[1-2000]", &json!({})), 200).await?;

@@ -100,6 +100,7 @@ async fn clusters_are_registered_created_and_deleted_while_leaders_die() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long predecessors"]
 async fn an_imported_group_on_ec2_replaces_an_instance_once_while_the_leader_dies() -> Result<()> {
     if !has_tool("cloud")? || !needs("root", is_root())? {
         return Ok(());

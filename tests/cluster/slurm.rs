@@ -52,6 +52,16 @@ async fn a_node_returns_to_a_current_slurm_after_a_rejection_a_reboot_and_a_susp
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long slurm"]
+async fn no_job_of_a_stream_fails_by_typos_reboots_or_a_bad_image() -> Result<()> {
+    let has_debian = Path::new(ROOT).join("target/slurm/current").is_dir();
+    if !needs("root, and target/slurm from .ci/run", is_root() && has_debian)? {
+        return Ok(());
+    }
+    isolated("bash", "stream.sh").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn bmcs_with_known_quirks_are_switched_and_have_a_console() -> Result<()> {
     let has_all = is_root() && ["ipmi_sim", "openssl", "python3"].into_iter().all(tool::has);
     if !needs("root, ipmi_sim, openssl and python3", has_all)? {
