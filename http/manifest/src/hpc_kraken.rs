@@ -5,9 +5,7 @@ mod extension;
 mod module;
 
 pub use self::{
-    app::generate as app,
-    extension::{generate as extension, generate_in as extension_in},
-    module::generate as module,
+    app::generate as app, extension::generate as extension, module::generate as module,
 };
 use crate::parse::tree::Tree;
 

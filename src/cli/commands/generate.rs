@@ -48,7 +48,7 @@ impl Args {
     pub(super) fn extension(&self, console: &Console) -> Result<(), Failure> {
         let library = fs::read_to_string(self.output.join(LIBRARY)).ok();
         let generate =
-            |text: &str, kraken: &str| hpc_kraken::extension_in(text, kraken, library.as_deref());
+            |text: &str, kraken: &str| hpc_kraken::extension(text, kraken, library.as_deref());
         self.run(("extension", "extension.yaml"), generate, console)
     }
 

@@ -5,14 +5,9 @@ use super::{
 };
 use crate::parse::{foreign, tree::Tree};
 
-/// Generates an extension. `kraken` is the Cargo dependency.
-pub fn generate(text: &str, kraken: &str) -> Result<Package, String> {
-    generate_in(text, kraken, None)
-}
-
-/// The same in a folder that may have a `src/lib.rs`. If that `library` is of another extension,
-/// this one gets a file of its own.
-pub fn generate_in(text: &str, kraken: &str, library: Option<&str>) -> Result<Package, String> {
+/// Generates an extension in a folder that may have a `src/lib.rs`. If that `library` is of another
+/// extension, this one gets a file of its own. `kraken` is the Cargo dependency.
+pub fn generate(text: &str, kraken: &str, library: Option<&str>) -> Result<Package, String> {
     let definition = foreign::document(text.as_bytes())?;
     definition.allow_keys(&[
         "package_url",
