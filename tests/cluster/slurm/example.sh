@@ -62,7 +62,7 @@ cfg:
     routes: { far: { to: 10.9.0.0/16, via: 10.7.0.1 } }
     dns: { servers: [10.1.0.1], search: [lab.example] }
   users: { alice: { uid: 2001, home: /scratch/alice } }
-  files: { early: { path: /scratch/alice/early, content: there, owner: alice } }
+  files: { early: { path: /scratch/alice/early, content: there, owner: alice, state: PRESENT } }
   kernelModules: { dummy: { options: numdummies=2 } }
   boot:
     switch: kexec
