@@ -364,7 +364,7 @@ bound_units() {
   soon says 'cannot find the units' kraken why n1
   on n1 /systemctl is-active bound
   kraken rollback "$before" --all
-  on n1 umount /usr/bin/systemctl
+  on n1 umount --lazy /usr/bin/systemctl
   converged n1
 }
 
