@@ -14,6 +14,7 @@ mod renamed;
 mod shadow;
 mod sshd;
 mod subordinate;
+mod user_settings;
 mod users;
 
 use std::{

@@ -1,7 +1,7 @@
 //! The module `users`. Each change that takes access away is made first, and whatever else fails.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
@@ -15,7 +15,7 @@ use kraken_engine::model::{
     resource::{self, PROCESSES_MAX},
     value::Value,
 };
-use nix::unistd::{Group, User};
+use nix::unistd::User;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -25,23 +25,14 @@ use super::{
     groups::{self, restore_gid},
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up,
-    obstacles::{self, check_own_home, denies_login, missing_shell},
+    obstacles::{self, check_own_home, missing_shell},
     owners::{Ids, Owners},
     remote, renamed, run,
     shadow::{self, Locks},
     subordinate, table,
+    user_settings::{changes, group_id, revocations, settings},
 };
-use crate::system::{config_file, observe_alone, validate, values};
-
-/// Each setting with its option of `useradd` and `usermod`.
-const OPTIONS: [(&str, &str); 6] = [
-    ("groups", "--groups"),
-    ("shell", "--shell"),
-    ("uid", "--uid"),
-    ("group", "--gid"),
-    ("comment", "--comment"),
-    ("home", "-d"),
-];
+use crate::system::{config_file, observe_alone, validate};
 
 pub(in crate::system) struct Users {
     locks: Locks,
@@ -60,65 +51,6 @@ pub(super) fn row_of(user: &Instance) -> Result<Option<Vec<String>>> {
 
 fn ids(row: &[String]) -> Result<Ids> {
     Ok([row[2].parse()?, row[3].parse()?])
-}
-
-/// The id of a group that is given by name or by number.
-async fn group_id(group: &str, groups: &Table) -> Option<String> {
-    match groups.get(group) {
-        Some(row) => Some(row[2].clone()),
-        None if group.parse::<u32>().is_ok() => Some(group.to_owned()),
-        None => Some(look_up(group, Group::from_name).await.ok()??.gid.to_string()),
-    }
-}
-
-/// The actual settings of a local user, and whether it is in a group that it is to leave.
-async fn settings(user: &Instance, row: &[String], groups: &Table) -> (Values, bool) {
-    let group = match user.text("group") {
-        Some(declared) if group_id(declared, groups).await.as_ref() == Some(&row[3]) => declared,
-        _ => groups.values().find(|it| it[2] == row[3]).map_or(&row[3], |it| &it[0]),
-    };
-    let joined = || groups.values().filter(|it| it[3].split(',').any(|it| it == user.name));
-    let id = |group: &str| groups.get(group).map_or(group, |it| &it[2]).to_owned();
-    let has: BTreeSet<String> = joined().map(|it| it[2].clone()).collect();
-    let wanted: Option<BTreeSet<String>> =
-        user.list("groups").map(|all| all.into_iter().map(id).collect());
-    let equal = user.value("groups").filter(|_| wanted.as_ref() == Some(&has)).cloned();
-    let text = |column: usize| Some(row[column].as_str().into());
-    let home = user.text("home").filter(|it| Path::new(it) == Path::new(&row[5]));
-    let all = values([
-        ("uid", row[2].parse().ok().map(Value::Int)),
-        ("group", Some(group.into())),
-        ("groups", equal.or_else(|| Some(joined().map(|it| it[0].as_str().into()).collect()))),
-        ("comment", text(4)),
-        ("home", home.map(Value::from).or_else(|| text(5))),
-        ("shell", text(6)),
-        (EXCLUSIVE, user.value(EXCLUSIVE).cloned()),
-    ]);
-    let exists = |id: &String| groups.values().any(|it| it[2] == *id);
-    (all, wanted.is_some_and(|it| !has.is_subset(&it) && it.iter().all(exists)))
-}
-
-/// The arguments for the settings that differ from `actual`.
-fn changes(user: &Instance, actual: &Values) -> Vec<Argument> {
-    let change = |(key, option): (&str, &'static str)| match user
-        .value(key)
-        .filter(|it| actual.get(key) != Some(it))?
-    {
-        Value::List(_) => Some((option, user.list(key)?.join(","))),
-        value => Some((option, value.to_string())),
-    };
-    OPTIONS.into_iter().filter_map(change).collect()
-}
-
-/// Those of them that take access away.
-fn revocations(user: &Instance, (actual, leaves_group): &(Values, bool)) -> Vec<Argument> {
-    let mut all = changes(user, actual);
-    all.retain(|(option, value)| match *option {
-        "--groups" => *leaves_group,
-        "--shell" => denies_login(value),
-        _ => false,
-    });
-    all
 }
 
 impl Users {
