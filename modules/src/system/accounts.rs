@@ -8,6 +8,7 @@ pub(super) mod key_line;
 mod key_list;
 mod key_origins;
 mod keys;
+mod memberships;
 mod obstacles;
 mod owners;
 mod renamed;

@@ -982,6 +982,25 @@ second_lives() {
   undo_to "$before"
   not logs_in new 22 wed
 
+  # A renamed account loses the groups that Kraken gave it, and keeps the others.
+  on n1 sh -ec 'for name in cut gone back far heir; do useradd -m -p "*" -G staff $name; done'
+  have lives "users: {$(for name in cut gone back far heir; do echo "$name: {groups: [staff, sudo]},"; done) keyed: {authorizedKeys: [$(key new)]}}"
+  on n1 sh -ec 'for name in cut gone back heir keyed; do usermod -l ${name}2 $name; done; usermod -l far2 -m -d /home/far2 far'
+  want lives 'users: {cut: {groups: [staff]}, gone: {state: ABSENT}, keyed: {state: ABSENT}, heir2: {groups: [staff]}}'
+  soon not says sudo on n1 id cut2
+  soon not says '@(staff|sudo)' on n1 id gone2
+  soon not says sudo on n1 id heir2
+  not on n1 id cut
+  kraken rollback "$before" --all
+  soon says 'seems to have been renamed to far2, which is still in sudo' kraken why n1
+  on n1 gpasswd --delete far2 sudo
+  converged n1
+  for name in cut back far heir; do
+    says staff on n1 id "${name}2"
+    not says sudo on n1 id "${name}2"
+    not on n1 id "$name"
+  done
+
   # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"
   cat n1/root/{old,new}.pub >n1/home/carol/.ssh/authorized_keys

@@ -9,16 +9,17 @@ use super::{
     table,
 };
 
-/// Whether an undo takes back all declared keys of a user.
-fn is_undone(cfg: &State, name: &str) -> bool {
+/// Whether an undo takes back all of a setting of a user.
+pub(super) fn is_undone(cfg: &State, name: &str, setting: &str) -> bool {
     let prefix = format!("/users/{name}/");
-    resource::undo_mark(cfg, &prefix)
-        .is_some_and(|it| resource::is_leaving(cfg, &prefix) || it.texts().any(|key| key == KEYS))
+    resource::undo_mark(cfg, &prefix).is_some_and(|it| {
+        resource::is_leaving(cfg, &prefix) || it.texts().any(|key| key == setting)
+    })
 }
 
 /// The row of the renamed account, if an undo takes back all declared keys of a user.
 async fn undone(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
-    let is_undone = |name: &str| is_undone(&user.node.cfg, name);
+    let is_undone = |name: &str| is_undone(&user.node.cfg, name, KEYS);
     if is_undone(&user.name) { keys.renamed(&user.name, users, is_undone).await } else { None }
 }
 
@@ -31,6 +32,14 @@ async fn declared(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<Str
     }
     let row = keys.renamed(&user.name, users, |_| false).await?;
     (user.is_present || !resource::is_enforced(cfg, &format!("/users/{}/", row[0]))).then_some(row)
+}
+
+/// The row of a renamed account whose keys `ABSENT` has taken, if an undo ends the user's
+/// management. The caller knows that Kraken has not removed the user.
+pub(super) fn without_keys(keys: &Keys, user: &Instance, users: &Table) -> Option<Vec<String>> {
+    let (cfg, name) = (&user.node.cfg, &user.name);
+    let is_left = resource::is_leaving(cfg, user.prefix()) && is_undone(cfg, name, KEYS);
+    (is_left && !users.contains_key(name)).then(|| keys.heir(name, users))?
 }
 
 /// Adds what becomes of that account to the actual state of the user.
@@ -71,19 +80,24 @@ pub(super) async fn restore(keys: &Keys, user: &Instance, saved: &Saved) -> Resu
 
 /// Lets the undo of a former name go on, once that of the new name is done.
 pub(super) fn finish(keys: &Keys, user: &Instance) -> Result {
-    if is_undone(&user.node.cfg, &user.name) { keys.disinherit(&user.name) } else { Ok(()) }
+    if is_undone(&user.node.cfg, &user.name, KEYS) { keys.disinherit(&user.name) } else { Ok(()) }
 }
 
 /// Refuses to create a user again. Its keys would be managed on one account, and work on two.
-/// `was_removed` says whether Kraken has removed the user.
-pub(super) async fn check_creation(keys: &Keys, user: &Instance, was_removed: bool) -> Result {
+/// `was_removed` says whether Kraken has removed the user, and `new_name` is known from its groups.
+pub(super) async fn check_creation(
+    keys: &Keys,
+    user: &Instance,
+    was_removed: bool,
+    new_name: Option<String>,
+) -> Result {
     let users = table("/etc/passwd", 7)?;
     // `ABSENT` has taken the block by which the account is known.
     let is_back = !was_removed && resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
     let heir = || keys.heir(&user.name, &users).filter(|_| is_back);
     let row = declared(keys, user, &users).await.or_else(heir);
-    row.map_or(Ok(()), |it| {
+    row.map(|it| it[0].clone()).or(new_name).map_or(Ok(()), |name| {
         let remedy = "rename it back, or declare the new name in its place";
-        Err(format!("it has been renamed to {}; {remedy}", it[0]).into())
+        Err(format!("it has been renamed to {name}; {remedy}").into())
     })
 }

@@ -25,6 +25,7 @@ use super::{
     groups::{self, restore_gid},
     keys::{self, EXCLUSIVE, KEYS, Keys},
     look_up,
+    memberships::{Memberships, groups_of},
     obstacles::{self, check_own_home, missing_shell},
     owners::{Ids, Owners},
     remote, renamed, run,
@@ -37,6 +38,7 @@ use crate::system::{config_file, observe_alone, validate};
 pub(in crate::system) struct Users {
     locks: Locks,
     keys: Keys,
+    memberships: Memberships,
     reporter: Option<Reporter>,
 }
 
@@ -56,7 +58,8 @@ fn ids(row: &[String]) -> Result<Ids> {
 impl Users {
     /// `data` is the module's directory. There is no reporter while the machine boots.
     pub(in crate::system) fn new(data: PathBuf, reporter: Option<Reporter>) -> Self {
-        Self { locks: Locks(data.clone()), keys: Keys::new(data), reporter }
+        let (locks, memberships) = (Locks(data.clone()), Memberships(data.clone()));
+        Self { locks, keys: Keys::new(data), memberships, reporter }
     }
 
     pub(in crate::system) fn declaration() -> ResourceType {
@@ -148,7 +151,9 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
-        renamed::check_creation(&self.keys, user, self.uid_marker(user).exists()).await?;
+        let (was_removed, new_name) =
+            (self.uid_marker(user).exists(), self.memberships.new_name(user)?);
+        renamed::check_creation(&self.keys, user, was_removed, new_name).await?;
         let mut arguments =
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
@@ -211,6 +216,12 @@ impl Users {
     /// A file with the id of a user that was removed.
     fn uid_marker(&self, user: &Instance) -> PathBuf {
         self.marker(user, "uid")
+    }
+
+    /// The new name of an account that an undo leaves, as Kraken has no keys on it any more.
+    fn left_as(&self, user: &Instance, users: &Table) -> Option<String> {
+        let row = renamed::without_keys(&self.keys, user, users)?;
+        (!self.uid_marker(user).exists()).then(|| row[0].clone())
     }
 
     /// The group that `useradd` gave a user that was removed and declared again, if an undo now
@@ -303,6 +314,45 @@ impl Users {
         }
         self.locks.unlock(&user.name).await
     }
+
+    /// `is_namesake` says that the saved keys are those of a renamed account, and not of this one.
+    async fn restore_account(&self, user: &Instance, saved: &Saved, is_namesake: bool) -> Result {
+        let mut new_group = None;
+        if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
+            let Removed(gid, row, administered) = serde_json::from_str(removed)?;
+            new_group = self.group_to_remove(user)?.filter(|it| it[2] != gid);
+            if row_of(user)?.is_none() {
+                // `userdel` has removed the group of the user's name.
+                if user.text("group") == Some(&user.name)
+                    && !table("/etc/group", 4)?.contains_key(&user.name)
+                {
+                    run(&["groupadd"], &[("--gid", gid)], &user.name).await?;
+                }
+                self.create(user, "--no-create-home").await?;
+            } else if user.text("group") == Some(&user.name) {
+                self.warn(user, restore_gid(&user.name, &gid).await?).await;
+            }
+            shadow::restore(&row).await?;
+            shadow::make_administrator(&user.name, &administered).await?;
+        }
+        // The keys are restored whatever else fails.
+        let changed = if user.is_present { self.change(user).await } else { Ok(()) };
+        if let Some(row) = row_of(user)? {
+            if is_namesake {
+                self.keys.restore_namesake(&row).await?;
+            } else {
+                self.warn(user, self.keys.restore(&row, saved).await?).await;
+            }
+            renamed::finish(&self.keys, user)?;
+        }
+        if user.is_present {
+            changed?;
+            let Some(row) = new_group else { return Ok(()) };
+            return groups::remove(&self.locks.0, &row).await;
+        }
+        // Its home stays, and may be another user's too.
+        self.keys.write(user, true).await.and(self.change(user).await)
+    }
 }
 
 impl Resource for Users {
@@ -326,6 +376,11 @@ impl Resource for Users {
                 Some(row) => self.observe_local(user, row, [&users, &groups], has_expired).await?,
                 None => remote(user, look_up(&user.name, User::from_name).await?.is_some())?,
             };
+            let left = self.left_as(user, &users).map(|it| format!("it has been renamed to {it}"));
+            let actual = if left.is_some() { actual.needed(left) } else { actual };
+            // Groups that were right from the start have had no step to record them.
+            drop(self.memberships.note(user, [&users, &groups], None));
+            let actual = self.memberships.describe(user, [&users, &groups], actual);
             renamed::note(&self.keys, user, &users, actual).await
         };
         let mut seen = Vec::new();
@@ -337,6 +392,7 @@ impl Resource for Users {
 
     async fn recover(&self, user: &Instance) -> Result {
         let mut result = renamed::revoke(&self.keys, user).await;
+        result = result.and(self.memberships.revoke(user).await);
         let Some(row) = row_of(user)? else { return result };
         if !user.is_present {
             check_not_root(&row)?;
@@ -350,9 +406,12 @@ impl Resource for Users {
     }
 
     async fn apply(&self, user: &Instance) -> Result {
+        let had = groups_of(&user.name, &table("/etc/group", 4)?);
         let revoked = self.recover(user).await;
         self.change(user).await?;
-        revoked.and(self.keys.write(user, false).await)
+        let tables = [&table("/etc/passwd", 7)?, &table("/etc/group", 4)?];
+        let noted = self.memberships.note(user, tables, Some(&had));
+        revoked.and(self.keys.write(user, false).await).and(noted)
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
@@ -384,44 +443,13 @@ impl Resource for Users {
     }
 
     async fn restore(&self, user: &Instance, saved: &Saved) -> Result {
+        let revoked = self.memberships.revoke(user).await;
         let is_renamed = renamed::restore(&self.keys, user, saved).await?;
-        if is_renamed && row_of(user)?.is_none() {
-            return Ok(());
+        let users = table("/etc/passwd", 7)?;
+        let new_name = self.memberships.new_name(user)?.or_else(|| self.left_as(user, &users));
+        if users.contains_key(&user.name) || !is_renamed && new_name.is_none() {
+            self.restore_account(user, saved, is_renamed).await?;
         }
-        let mut new_group = None;
-        if let Some(removed) = saved.get("state").filter(|_| user.is_present) {
-            let Removed(gid, row, administered) = serde_json::from_str(removed)?;
-            new_group = self.group_to_remove(user)?.filter(|it| it[2] != gid);
-            if row_of(user)?.is_none() {
-                // `userdel` has removed the group of the user's name.
-                if user.text("group") == Some(&user.name)
-                    && !table("/etc/group", 4)?.contains_key(&user.name)
-                {
-                    run(&["groupadd"], &[("--gid", gid)], &user.name).await?;
-                }
-                self.create(user, "--no-create-home").await?;
-            } else if user.text("group") == Some(&user.name) {
-                self.warn(user, restore_gid(&user.name, &gid).await?).await;
-            }
-            shadow::restore(&row).await?;
-            shadow::make_administrator(&user.name, &administered).await?;
-        }
-        // The keys are restored whatever else fails.
-        let changed = if user.is_present { self.change(user).await } else { Ok(()) };
-        if let Some(row) = row_of(user)? {
-            if is_renamed {
-                self.keys.restore_namesake(&row).await?;
-            } else {
-                self.warn(user, self.keys.restore(&row, saved).await?).await;
-            }
-            renamed::finish(&self.keys, user)?;
-        }
-        if user.is_present {
-            changed?;
-            let Some(row) = new_group else { return Ok(()) };
-            return groups::remove(&self.locks.0, &row).await;
-        }
-        // Its home stays, and may be another user's too.
-        self.keys.write(user, true).await.and(self.change(user).await)
+        revoked.and_then(|()| self.memberships.finish_undo(user))
     }
 }
