@@ -25,7 +25,10 @@ use kraken_engine::model::{
     resource::{self, PROCESSES_MAX},
 };
 
-pub(super) use self::stopped::{StoppedUnits, boot_id};
+pub(super) use self::{
+    bystanders::{BoundUnit, bound_to},
+    stopped::{StoppedUnits, boot_id},
+};
 use self::{
     bystanders::{excluded_by, stopped_by, stopped_by_leaving},
     directives::Directives,

@@ -349,7 +349,7 @@ bound_units() {
   says 'replacing it restarts bound.service' kraken set n1 mounts/vol/device=/opt --plan
 
   on n1 systemd-run --quiet --unit once -p BindsTo=vol.mount -p After=vol.mount sleep 300
-  says 'ends for good the transient once.service' kraken set n1 mounts/vol/device=/opt --plan
+  says 'stops once.service (transient' kraken set n1 mounts/vol/device=/opt --plan
   printf '[Service]\nExecStart=\nExecStart=sh -ec "test -e /vol/only; exec sleep 300"\n' >>n1/etc/systemd/system/bound.service
   on n1 systemctl daemon-reload
   want binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
@@ -357,6 +357,15 @@ bound_units() {
   says 'also starts bound.service' kraken rollback "$before" --all --plan
   undo_to "$before"
   on n1 systemctl is-active needs
+
+  # While bound waits for its restart, a stop still reaches needs through it.
+  printf 'Restart=always\nRestartSec=20\n' >>n1/etc/systemd/system/bound.service
+  on n1 systemctl daemon-reload
+  on n1 systemctl kill bound
+  soon says auto-restart on n1 systemctl show -p SubState bound
+  on n1 systemctl is-active needs
+  says 'unmounting stops needs.service' kraken set n1 mounts/vol/state=ABSENT --plan
+  on n1 systemctl restart bound needs
 
   on n1 sh -ec 'cp /usr/bin/systemctl /systemctl; mount --bind /bin/false /usr/bin/systemctl'
   says 'this fails: cannot find the units' kraken set n1 mounts/vol/state=ABSENT --plan

@@ -6,75 +6,50 @@ use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Entry, MountPoints, mount, unmount};
-use crate::{runtime::tool, system::units::StoppedUnits};
+use crate::{
+    runtime::tool,
+    system::units::{BoundUnit, StoppedUnits, bound_to},
+};
 
-/// The properties that list the units which stop together with a unit.
-const STOPPED_WITH: &str = "BoundBy,RequiredBy,RequisiteOf,ConsistsOf";
 /// This folder exists if systemd runs the machine.
 const SYSTEMD: &str = "/run/systemd/system";
 
-/// The active ones.
+/// The running ones.
 #[derive(Default)]
-pub(super) struct BoundUnits {
-    /// First those that are bound to the mount, then those that stop with them.
-    pub(super) names: Vec<String>,
-    /// How many are bound to the mount itself.
-    direct: usize,
-}
-
-async fn property(unit: &str, names: &str) -> Result<String> {
-    let shown =
-        tool::query(&["systemctl", "show", "--value", "--property", names, "--", unit]).await;
-    Ok(shown.map_err(|it| format!("cannot find the units that stop with it: {it}"))?)
-}
-
-/// The active units that these properties of a unit list.
-async fn active_in(unit: &str, properties: &str) -> Result<Vec<String>> {
-    let mut active = Vec::new();
-    for name in property(unit, properties).await?.split_whitespace() {
-        if matches!(property(name, "ActiveState").await?.trim(), "active" | "reloading") {
-            active.push(name.to_owned());
-        }
-    }
-    Ok(active)
-}
+pub(super) struct BoundUnits(Vec<BoundUnit>);
 
 impl BoundUnits {
     pub(super) async fn of(mount_point: &str) -> Result<Self> {
         if !Path::new(SYSTEMD).is_dir() {
             return Ok(Self::default());
         }
-        let mut names = active_in(mount_point, "BoundBy").await?;
-        let (direct, mut next) = (names.len(), 0);
-        while let Some(unit) = names.get(next) {
-            for name in active_in(unit, STOPPED_WITH).await? {
-                if !names.contains(&name) {
-                    names.push(name);
-                }
-            }
-            next += 1;
-        }
-        Ok(Self { names, direct })
+        let found = bound_to(mount_point).await;
+        Ok(Self(found.map_err(|it| format!("cannot find the units that stop with it: {it}"))?))
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|it| &it.name)
     }
 
     /// What a plan says of them, when their mount is replaced or removed.
-    pub(super) async fn describe(&self, is_replaced: bool) -> Result<Vec<String>> {
-        let (mut lasting, mut transient) = (Vec::new(), Vec::new());
-        for name in &self.names {
-            let is_transient = property(name, "Transient").await?.trim() == "yes";
-            if is_transient { &mut transient } else { &mut lasting }.push(name.as_str());
-        }
+    pub(super) fn describe(&self, is_replaced: bool) -> Vec<String> {
+        let list = |is_transient: bool| {
+            let units = self.0.iter().filter(|it| it.is_transient == is_transient);
+            let names = units.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+            Some(names).filter(|it| !it.is_empty())
+        };
         let effect = if is_replaced { "replacing it restarts" } else { "unmounting stops" };
-        let all = [(effect, lasting), ("it ends for good the transient", transient)];
-        let named = all.into_iter().filter(|it| !it.1.is_empty());
-        Ok(named.map(|(effect, units)| format!("{effect} {}", units.join(", "))).collect())
+        let lasting = list(false).map(|it| format!("{effect} {it}"));
+        let transient =
+            list(true).map(|it| format!("it stops {it} (transient, so not started again)"));
+        lasting.into_iter().chain(transient).collect()
     }
 
     /// Restarts them on a new mount. A restart reaches those that depend on a unit and still run.
     /// It does not wait: the step checks them once it has written the table.
     async fn restart(&self) {
-        for (index, unit) in self.names.iter().enumerate() {
-            let command = if index < self.direct { "restart" } else { "start" };
+        for BoundUnit { name: unit, is_direct, .. } in &self.0 {
+            let command = if *is_direct { "restart" } else { "start" };
             if let Err(error) = tool::run(&["systemctl", command, "--no-block", "--", unit]).await {
                 tracing::warn!(%unit, %error, "a unit of a replaced mount was not restarted");
             }
@@ -93,7 +68,7 @@ impl MountPoints {
     pub(super) async fn remove(&self, path: &str) -> Result<BoundUnits> {
         let (units, note) = (BoundUnits::of(path).await?, self.stopped(path));
         let earlier = note.read();
-        note.write(earlier.iter().chain(&units.names).cloned().collect())?;
+        note.write(earlier.iter().chain(units.names()).cloned().collect())?;
         match unmount(path).await {
             Ok(()) => Ok(units),
             Err(error) => note.write(earlier).and(Err(error)),

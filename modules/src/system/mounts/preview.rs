@@ -39,10 +39,10 @@ impl MountPoints {
         {
             bound = BoundUnits::of(path).await?;
         }
-        let mut effects = bound.describe(point.is_present).await?;
+        let mut effects = bound.describe(point.is_present);
         if point.is_present {
             let mut started = self.stopped(path).startable(point).await?;
-            started.retain(|it| !bound.names.contains(it));
+            started.retain(|it| bound.names().all(|name| name != it));
             effects.extend(
                 (!started.is_empty()).then(|| format!("it also starts {}", started.join(", "))),
             );

@@ -17,7 +17,7 @@ const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
-    Requires,BindsTo,DropInPaths,CanStart,Job";
+    Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
