@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use kraken_actors::module::resource::{Instance, Result};
 use tokio::time::timeout;
 
-use super::{Packages, declared::bare, simulate};
+use super::{Packages, declared::bare, has_journal, simulate};
 use crate::system::name;
 
 /// How long a plan waits for apt.
@@ -55,6 +55,10 @@ impl Packages {
                         );
                         dependencies(&plan, group)
                     }
+                    // apt does not see what an interrupted dpkg has unpacked.
+                    Err(_) if has_journal() => Some(
+                        "dpkg was interrupted or is at work, so the result is unknown".to_owned(),
+                    ),
                     Err(why) if group.len() == 1 => {
                         Some(format!("with the present package index, this fails: {why}"))
                     }
