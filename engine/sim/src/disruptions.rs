@@ -122,7 +122,7 @@ impl World {
                 let machine = self.machines.entry(node.uid).or_insert_with(|| Machine::new(node));
                 let enforced = self.log.store.enforced(node);
                 let ended = machine.work(&enforced, self.now);
-                machine.check_listed(&enforced, self.now)?;
+                machine.check_listed(&enforced, &self.log.store.effective(node), self.now)?;
                 self.answers.extend(ended.map(|it| (Lane::Quorum, node.uid, it.0, it.1)));
                 if let Some(image) = self.images.get_mut(&machine.image) {
                     image.has_baked |= machine.healthy_for(self.now) >= BAKE - 1;

@@ -6,6 +6,7 @@
 //! | that is frozen, or disconnected without a desired power state | later |
 //! | that waits for a reverted change | after `retry` or a new version |
 //! | that is failing on a change under way or its earlier version | at once, within `maxRemoved` |
+//! | whose failing disruptive step has stopped the steps of other nodes | the same |
 //! | that waits only for a write with `--now` | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
@@ -41,7 +42,7 @@ use crate::{
     },
     store::{
         Store,
-        policy::{Cover, Policy},
+        policy::{Cover, Policy, Position},
         staging::Governor,
     },
 };
@@ -263,6 +264,18 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
 }
 
+/// Whether a disruptive step of a node keeps failing, and has stopped the rollout of such steps. No
+/// canary of a held change could then take its own step, so the node would wait forever.
+fn stops_steps(facts: &Facts<'_>, node: &Object) -> bool {
+    let rules = facts.store.rules();
+    let of_leader = || Status::of_lane(facts.seen.get(&node.uid)?, Lane::Quorum);
+    let has_stopped = |policy: &Policy| {
+        let position = Position::of(policy, facts.now);
+        position.is_stopped() && rules.ledger().has_begun(policy.uid, position.base, node.uid)
+    };
+    rules.policies().any(has_stopped) && of_leader().is_some_and(|it| trial::is_failing(&it))
+}
+
 fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
     let (mut held, mut released) = (Vec::new(), Vec::new());
     for node in facts.store.staging().held.keys().filter_map(|it| facts.store.object(*it)) {
@@ -276,7 +289,8 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
         } else if let Some(is_connected) = facts.reach(node)
             && changes().all(|it| it.change.reverted.is_empty())
         {
-            let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid));
+            let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid))
+                || stops_steps(facts, node);
             let status = is_exposed.then(|| facts.status(node)).flatten();
             let confirmation =
                 facts.seen.get(&node.uid).and_then(|it| Confirmation::of(&node.cfg, it));

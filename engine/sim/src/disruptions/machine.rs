@@ -42,6 +42,8 @@ pub(super) struct Machine {
     busy_until: u64,
     pub(super) is_drained: bool,
     is_dead: bool,
+    /// Whether the operator has declared it in its scheduler under another role.
+    is_renamed: bool,
     /// Whether somebody works at its console, which revives it whatever it runs.
     pub(super) has_console: bool,
     /// The versions of its things, by name.
@@ -71,6 +73,7 @@ impl Machine {
             busy_until: 0,
             is_drained: false,
             is_dead: false,
+            is_renamed: false,
             has_console: false,
             things,
             dsc,
@@ -102,9 +105,18 @@ impl Machine {
     }
 
     /// Fails if `nodes("role=c")`, from which its scheduler is configured, drops it too early.
-    pub(super) fn check_listed(&self, node: &Object, now: u64) -> Result<(), String> {
-        if self.is_in_service(now) && NodeEntry::of(node, None).labels.values().all(|it| it != "c")
-        {
+    /// `desired` is the node after all rollouts.
+    pub(super) fn check_listed(
+        &mut self,
+        node: &Object,
+        desired: &Object,
+        now: u64,
+    ) -> Result<(), String> {
+        // With the same typo in its label and in the selector, it does not leave its scheduler.
+        let stays = batch::has_driver(&desired.cfg) && !batch::is_leaving(&desired.cfg);
+        self.is_renamed = (self.is_renamed || stays) && node.labels.values().all(|it| it != "c");
+        let is_listed = NodeEntry::of(node, None).labels.values().any(|it| it == "c");
+        if self.is_in_service(now) && !is_listed && !self.is_renamed {
             return Err(format!("running work: {} is no longer listed at second {now}", self.name));
         }
         Ok(())

@@ -218,3 +218,17 @@ fn an_idle_node_is_the_canary_before_busy_ones() {
         assert_eq!(switched.map(|it| it.name.as_str()).collect::<Vec<_>>(), [idle]);
     }
 }
+
+#[test]
+fn a_held_node_whose_image_fails_does_not_block_the_canary_of_its_correction() {
+    let steps = [
+        Step::Relabel("c3", 14),
+        Step::Undo,
+        Step::Prune(("compute", "good")),
+        Step::Wait(43),
+        Step::LoseLeader,
+        Step::Resume,
+        Step::Edit(vec![("base", "dies"), ("base", "fails")]),
+    ];
+    World::after(true, &steps).and_then(World::settle).unwrap();
+}

@@ -25,8 +25,9 @@ struct Version {
     resumes: usize,
     /// How often the operator has had it tried on another canary.
     retries: usize,
-    /// Whether its rollout has ended on one machine without a bake. Later nodes need a new canary.
-    was_complete: bool,
+    /// The newest machine when its rollout ended on one machine without a bake. The machines of that
+    /// time need a new canary, and those that join later get it like any finished change.
+    completed_with: Option<Uid>,
     /// Whether the operator has put it beyond the policy.
     is_exempt: bool,
 }
@@ -63,9 +64,10 @@ impl Judge {
     }
 
     /// Notes the versions that one machine runs, and that no other is to get.
-    pub(super) fn note_complete(&mut self, awaited: &BTreeSet<String>) {
+    pub(super) fn note_complete(&mut self, awaited: &BTreeSet<String>, newest: Option<Uid>) {
         for (name, version) in &mut self.versions {
-            version.was_complete |= version.canaries.len() == 1 && !awaited.contains(name);
+            let is_complete = version.canaries.len() == 1 && !awaited.contains(name);
+            version.completed_with = version.completed_with.or(newest.filter(|_| is_complete));
         }
     }
 
@@ -115,8 +117,12 @@ impl Judge {
             let has_missed_a_write = |uid: &&Uid| {
                 machines.get(uid).is_some_and(|it| it.is_behind && now < it.down_until)
             };
-            let count = version.canaries.iter().filter(|it| !has_missed_a_write(it)).count();
-            if !is_proven && count > 1 + version.retries + usize::from(version.was_complete) {
+            let is_new = |uid: &&Uid| version.completed_with.is_some_and(|newest| **uid > newest);
+            let count =
+                version.canaries.iter().filter(|it| !has_missed_a_write(it) && !is_new(it)).count();
+            if !is_proven
+                && count > 1 + version.retries + usize::from(version.completed_with.is_some())
+            {
                 let what = if version.has_baked { "a pause" } else { "bounded exposure" };
                 return Err(format!(
                     "{what}: {count} machines have got version {name} by second {now}"

@@ -194,7 +194,7 @@ impl World {
             self.judge.exempt_all();
         } else if !self.rules.reverts && !self.rules.guards {
             // Such a policy does not bake a change that has no further nodes to reach.
-            self.judge.note_complete(&self.awaited());
+            self.judge.note_complete(&self.awaited(), self.machines.keys().next_back().copied());
         }
         let delete = |object| Op::Delete { object, force: true };
         match *step {
