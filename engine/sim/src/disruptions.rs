@@ -2,6 +2,8 @@
 //! planner, the gate, drains, the quorum guard and the deciders of both lanes are the real ones.
 //! Machines run jobs and images, and are judged by what happens to them.
 
+#[cfg(test)]
+mod cloud;
 mod machine;
 mod modules;
 mod operator;

@@ -54,7 +54,7 @@ mod counts;
 mod flaps;
 mod flight;
 mod in_flight;
-mod jobs;
+pub(super) mod jobs;
 mod observing;
 mod rendering;
 mod resources;

@@ -6,7 +6,7 @@ use kraken_engine::{
     decide::decider::Decider,
     model::{
         attempt::{Attempted, Dispatch},
-        batch::{self, ACTIVE, BUSY, CONTACT, DRAINED, HELD, STATE},
+        batch::{self, ACTIVE, BUSY, CONTACT, DRAIN_STATE, DRAINED, HELD, STATE},
         dsc::{Dsc, Observed, Stamp},
         id::{AttemptId, Name, Revision},
         link::LINK_PATH,
@@ -99,7 +99,7 @@ impl Machine {
     }
 
     /// Whether it has a job or may get one.
-    fn is_in_service(&self, now: u64) -> bool {
+    pub(super) fn is_in_service(&self, now: u64) -> bool {
         let is_open = !self.is_drained && !self.is_rejected();
         !self.is_member() && self.is_up() && (is_open || now < self.busy_until)
     }
@@ -179,6 +179,7 @@ impl Machine {
             (FIRMWARE, Some(&self.firmware)),
             (CONTACT, asks("OK")),
             (STATE, asks(state)),
+            (DRAIN_STATE, asks(if self.is_drained { DRAINED } else { ACTIVE })),
             (BUSY, asks(if now < self.busy_until { "BUSY" } else { "FREE" })),
         ];
         let values = values.map(value).into();

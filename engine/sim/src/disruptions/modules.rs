@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kraken_engine::{
     model::{
-        batch::{self, ACTIVE, BUSY, CONTACT, DOWN, DRAINED, DRIVER, HELD, STATE},
+        batch::{self, ACTIVE, BUSY, CONTACT, DOWN, DRAIN_STATE, DRAINED, DRIVER, HELD, STATE},
         inherit,
         link::LINK_PATH,
         manifest::{Context, Extension, From, Manifest, MutationSpec, PathSpec, Retry, To, Type},
@@ -43,8 +43,9 @@ fn scheduler() -> Manifest {
         .path(PathSpec::input(DRIVER, Type::enum_of(["slurm", "none"])))
         .path(PathSpec::fact(STATE, Type::enum_of([ACTIVE, DRAINED, HELD, DOWN])))
         .path(PathSpec::fact(CONTACT, Type::enum_of(["OK", "LOST"])))
+        .path(PathSpec::new(DRAIN_STATE, Type::enum_of([ACTIVE, DRAINED])))
         .path(PathSpec::fact(BUSY, Type::enum_of(["BUSY", "FREE"])));
-    [STATE, CONTACT, BUSY]
+    [STATE, CONTACT, BUSY, DRAIN_STATE]
         .into_iter()
         .fold(Manifest::new(batch::MODULE).extension(paths), Manifest::discovers)
         .mutation(step("Drain").changes(STATE, From::Any, DRAINED).disruptive())

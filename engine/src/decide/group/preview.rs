@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{Group, Member, Memory, Round, Scope, size};
 use crate::{
-    decide::steward::World,
+    decide::{machine::jobs::destruction_risk, steward::World},
     model::{
         id::Uid,
         object::{Object, OnDelete},
@@ -27,11 +27,7 @@ fn on_cluster(cluster: Option<&str>, lines: Vec<String>) -> Vec<String> {
 }
 
 /// What happens on the cluster of a placement when it gets the manifest in `cfg`.
-pub(in crate::decide) fn manifest_changes(
-    world: &World<'_>,
-    placement: &Object,
-    cfg: &State,
-) -> Vec<String> {
+fn manifest_changes(world: &World<'_>, placement: &Object, cfg: &State) -> Vec<String> {
     if world.store.workload_kind(&placement.key) != Some(PLACEMENT) {
         return Vec::new();
     }
@@ -43,10 +39,22 @@ pub(in crate::decide) fn manifest_changes(
     on_cluster(placement.cfg.text("/cluster"), lines)
 }
 
+/// What happens before an object can go: the removal of a manifest, or the drain of a node.
+pub(in crate::decide) fn departure(world: &World<'_>, object: &Object) -> Vec<String> {
+    let is_machine = world.store.workload_kind(&object.key) == Some(MACHINE);
+    let nodes = world.store.owned_by(object.uid).filter(|it| is_machine && it.key.is_node());
+    let hold = |node: &Arc<Object>| {
+        let node = (&*world.store.enforced(node), world.dsc(node.uid));
+        destruction_risk(world.dsc(object.uid), node, world.store.catalog())
+    };
+    let holds = nodes.filter_map(hold).map(|why| format!("waits for {why}"));
+    holds.chain(manifest_changes(world, object, &State::new())).collect()
+}
+
 /// The deletion of an object, and of everything that goes with it.
 fn deletion(world: &World<'_>, object: &Object) -> Vec<String> {
     let mut lines = vec![format!("deletes {}/{}", object.key.kind, called(&object.key))];
-    lines.extend(manifest_changes(world, object, &State::new()));
+    lines.extend(departure(world, object));
     if object.cfg.text("/members") != Some("KEEP") {
         let owned = world.store.owned_by(object.uid).filter(|it| it.on_delete == OnDelete::Cascade);
         lines.extend(owned.flat_map(|it| deletion(world, it)));

@@ -8,7 +8,8 @@ use super::{
     Flight, LOOK_AGAIN_MS, Machine, Phase, SERVICE_RETRY_MS, STUCK_LOOK_MS, Scope, Waiting,
     counts::{Failure, Marks, Tries},
     flaps::flaps_max,
-    jobs, observing, tombstones,
+    jobs::{self, Clearance},
+    observing, tombstones,
 };
 use crate::{
     model::{
@@ -60,9 +61,9 @@ impl Machine {
                     let (step, reason) = (step.instance.to_string(), reason.clone());
                     (Phase::Quarantined { step, reason }, Millis::NEVER)
                 });
-                match braked.or_else(|| self.obstacle(&step.instance, plan, subject, scope)) {
-                    None => return self.go(step, subject, scope),
-                    Some(obstacle) => obstacles.push(obstacle),
+                match braked.map_or_else(|| self.admit(&step.instance, plan, subject, scope), Err) {
+                    Ok(clearance) => return self.go(step, clearance, subject, scope),
+                    Err(obstacle) => obstacles.push(obstacle),
                 }
             }
             before.add(own);
@@ -100,17 +101,17 @@ impl Machine {
         braked
     }
 
-    /// What keeps a step from going now, and when to look again.
-    fn obstacle(
+    /// Lets a step go now, or says what keeps it and when to look again.
+    fn admit(
         &mut self,
         instance: &Instance,
         plan: &Plan,
         subject: Subject<'_>,
         scope: &mut Scope<'_>,
-    ) -> Option<(Phase, Millis)> {
+    ) -> Result<Clearance, (Phase, Millis)> {
         let step = instance.to_string();
         let mutation = &instance.mutation;
-        let wait = |on: Waiting, until: Millis| Some((Phase::Waiting(on), until));
+        let wait = |on: Waiting, until: Millis| Err((Phase::Waiting(on), until));
         if mutation.context.lane() != scope.lane {
             return wait(Waiting::Lane { step }, Millis::NEVER);
         }
@@ -122,7 +123,7 @@ impl Machine {
             return wait(Waiting::Related { step, what }, until);
         }
         if let Some(obstacle) = self.failed_lately(instance, subject, scope) {
-            return Some(obstacle);
+            return Err(obstacle);
         }
         if let Some(declined) = self.declined.as_ref().filter(|declined| declined.step == step)
             && scope.now < declined.until
@@ -130,12 +131,16 @@ impl Machine {
             let (why, until) = (declined.why.clone(), declined.until);
             return wait(Waiting::Service { step, why }, until);
         }
-        if let Some(hold) = Self::jobs_hold(instance, subject) {
+        let clearance = match jobs::clear(instance, subject) {
+            Ok(clearance) => clearance,
+            Err(hold) if subject.object.key.is_node() => {
+                return wait(Waiting::Policy { step, hold }, Millis::NEVER);
+            }
             // The reports of its node do not wake a machine.
-            let is_node = subject.object.key.is_node();
-            let until = if is_node { Millis::NEVER } else { scope.now.after_ms(SERVICE_RETRY_MS) };
-            return wait(Waiting::Policy { step, hold: Box::new(hold) }, until);
-        }
+            Err(hold) => {
+                return wait(Waiting::Policy { step, hold }, scope.now.after_ms(SERVICE_RETRY_MS));
+            }
+        };
         let (module, now) = (&mutation.id.module, scope.now);
         let ask = || ask(plan, subject, module, now);
         if mutation.disruptive
@@ -168,7 +173,7 @@ impl Machine {
         if relies_on_stale(instance, subject, scope.now) {
             self.ask_for_a_look(scope);
         }
-        None
+        Ok(clearance)
     }
 
     fn failed_lately(
@@ -208,31 +213,30 @@ impl Machine {
         (scope.now < count.retry_at).then_some((phase, count.retry_at))
     }
 
-    /// Whether what an intent was opened for can go now: it still is a step that could be chosen.
-    pub(super) fn can_still_go(
+    /// Lets an attempt go that was chosen earlier, if it could still be chosen.
+    pub(super) fn admit_again(
         &self,
         flight: &Flight,
         subject: Subject<'_>,
         scope: &mut Scope<'_>,
-    ) -> bool {
-        let Some(kind) = subject.catalog.kind(&subject.object.key.kind) else { return false };
-        let Some(view) = View::new(subject, &self.presumed) else { return false };
-        let Ok(plan) = super::plan(view, subject, scope.planner) else { return false };
+    ) -> Option<Clearance> {
+        let kind = subject.catalog.kind(&subject.object.key.kind)?;
+        let plan = super::plan(View::new(subject, &self.presumed)?, subject, scope.planner).ok()?;
         let mut before = Footprint::default();
         for step in &plan.steps {
             let own = Footprint::of(&kind.schema, step);
             if flight.is(step) {
-                return before.commutes_with(&own)
+                let is_right = before.commutes_with(&own)
                     && unmet(&step.instance, &plan, subject).is_none()
                     && observing::hold(&step.instance, subject).is_none()
                     && quorum_hold(&step.instance, subject, scope).is_none()
-                    && Self::jobs_hold(&step.instance, subject).is_none()
                     && (!step.instance.mutation.disruptive
                         || self.unseen(&step.instance, subject, scope.now).is_none());
+                return jobs::clear(&step.instance, subject).ok().filter(|_| is_right);
             }
             before.add(own);
         }
-        false
+        None
     }
 
     /// A path that a disruptive step relies on and that was not seen since it had to be: in this
@@ -265,7 +269,13 @@ impl Machine {
         }
     }
 
-    fn go(&mut self, step: &Step, subject: Subject<'_>, scope: &mut Scope<'_>) {
+    fn go(
+        &mut self,
+        step: &Step,
+        clearance: Clearance,
+        subject: Subject<'_>,
+        scope: &mut Scope<'_>,
+    ) {
         self.declined = None;
         let kind = subject.catalog.kind(&subject.object.key.kind);
         for (path, _) in step.instance.changes() {
@@ -280,7 +290,7 @@ impl Machine {
             scope.effects.push(super::Effect::OpenIntent(intent));
             self.phase = Phase::Waiting(Waiting::Intent(Box::new(flight)));
         } else {
-            self.dispatch_flight(Box::new(flight), scope);
+            self.dispatch_flight(Box::new(flight), clearance, scope);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One attempt on its way: what it changes, what was seen of that so far, and when to look again.
 
-use super::{ACKNOWLEDGE_MS, CLOSE_MS, Dispatch, flaps::flaps_max};
+use super::{ACKNOWLEDGE_MS, CLOSE_MS, Dispatch, flaps::flaps_max, jobs::Clearance};
 use crate::{
     model::{
         command::Intent,
@@ -162,7 +162,7 @@ impl Flight {
     }
 
     /// What a module is to be told now; what waiting has taken is taken off its time.
-    pub(super) fn dispatch(&self, uid: Uid, now: Millis) -> Dispatch {
+    pub(super) fn dispatch(&self, uid: Uid, _: Clearance, now: Millis) -> Dispatch {
         Dispatch {
             attempt: self.attempt.clone(),
             uid,

@@ -7,6 +7,7 @@ use super::{
     PROGRESS_MS, Phase, SERVICE_RETRY_MS, Scope, Waiting,
     counts::{Failure, Tries},
     flight::{Progress, Recall},
+    jobs::Clearance,
     plan,
 };
 use crate::{
@@ -16,10 +17,15 @@ use crate::{
 
 impl Machine {
     /// Sends an attempt out.
-    pub(super) fn dispatch_flight(&mut self, mut flight: Box<Flight>, scope: &mut Scope<'_>) {
+    pub(super) fn dispatch_flight(
+        &mut self,
+        mut flight: Box<Flight>,
+        clearance: Clearance,
+        scope: &mut Scope<'_>,
+    ) {
         flight.started = scope.now;
         flight.acknowledge_by = scope.now.after_ms(ACKNOWLEDGE_MS);
-        scope.effects.push(Effect::Dispatch(flight.dispatch(self.uid, scope.now)));
+        scope.effects.push(Effect::Dispatch(flight.dispatch(self.uid, clearance, scope.now)));
         let text = format!("{} started", flight.step());
         self.happened(EventKind::AttemptStarted, Some(&flight.attempt), text, scope);
         self.phase = Phase::InFlight(flight);
@@ -75,8 +81,10 @@ impl Machine {
         if unanswered && flight.recall.is_none() && !flight.frozen {
             flight.acknowledge_by = scope.now.after_ms(ACKNOWLEDGE_MS);
             // If it did not arrive it would start now: only where it is still right.
-            if self.can_still_go(flight, subject, scope) {
-                scope.effects.push(Effect::Dispatch(flight.dispatch(self.uid, scope.now)));
+            if let Some(clearance) = self.admit_again(flight, subject, scope) {
+                scope
+                    .effects
+                    .push(Effect::Dispatch(flight.dispatch(self.uid, clearance, scope.now)));
             }
         }
     }
@@ -234,10 +242,11 @@ impl Machine {
         match what {
             // Between asking and commit the world may have moved: only what is still right goes
             // out.
-            Attempted::IntentOpened if self.may_go(&flight, subject, scope) => {
-                self.dispatch_flight(flight, scope);
-            }
             Attempted::IntentOpened => {
+                let is_open = subject.object.frozen.is_none() && scope.now < flight.deadline;
+                if is_open && let Some(clearance) = self.admit_again(&flight, subject, scope) {
+                    return self.dispatch_flight(flight, clearance, scope);
+                }
                 close_intent(&flight, scope);
                 self.decide(subject, scope);
             }
@@ -259,12 +268,6 @@ impl Machine {
                 self.phase = Phase::Waiting(Waiting::Intent(flight));
             }
         }
-    }
-
-    fn may_go(&self, flight: &Flight, subject: Subject<'_>, scope: &mut Scope<'_>) -> bool {
-        subject.object.frozen.is_none()
-            && scope.now < flight.deadline
-            && self.can_still_go(flight, subject, scope)
     }
 
     /// Its module did not take the attempt. One that was sent twice may still be taken the second

@@ -5,30 +5,36 @@ use super::Machine;
 use crate::{
     model::{
         batch::{self, Risk},
+        dsc::Dsc,
         link::up_link,
         mutation::Instance,
+        object::Object,
         path::Path,
         resource,
         workload::{CHECK, MACHINE, STOPPED},
     },
-    plan::{planner::drain, view::Subject},
+    plan::{catalog::Catalog, planner::drain, view::Subject},
     store::{
         policy::{Hold, On},
         workload::parts_of,
     },
 };
 
-impl Machine {
-    /// Why a step must wait for the node's scheduler, if it must.
-    pub(super) fn jobs_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
-        if !is_guarded(instance, subject) {
-            return destruction_hold(instance, subject);
-        }
-        let risk = Risk::of(subject.dsc)?;
-        let is_the_remedy = risk == Risk::NotDrained && drain::is(instance, "Drain");
-        (!is_the_remedy).then(|| Hold::new("", On::Jobs, risk.describe(subject.dsc)))
-    }
+/// Proof that a step ends no jobs. Only [`clear`] makes one, and no step is dispatched without it.
+pub(super) struct Clearance(());
 
+/// Lets a step go, or says why it must wait for a node's scheduler.
+pub(super) fn clear(instance: &Instance, subject: Subject<'_>) -> Result<Clearance, Box<Hold>> {
+    let why = if is_guarded(instance, subject) {
+        let is_the_remedy = |it: &Risk| *it == Risk::NotDrained && drain::is(instance, "Drain");
+        Risk::of(subject.dsc).filter(|it| !is_the_remedy(it)).map(|it| it.describe(subject.dsc))
+    } else {
+        destruction_hold(instance, subject)
+    };
+    why.map_or(Ok(Clearance(())), |why| Err(Box::new(Hold::new("", On::Jobs, why))))
+}
+
+impl Machine {
     /// The path that a connected node must have reported freshly before a step.
     pub(super) fn jobs_evidence(instance: &Instance, subject: Subject<'_>) -> Option<Path> {
         (is_guarded(instance, subject) && up_link(subject.dsc).is_some())
@@ -37,7 +43,7 @@ impl Machine {
 }
 
 /// Why the destruction of a machine must wait for the node that it has become, if it must.
-fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
+fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<String> {
     let (machine, id) = (subject.object, &instance.mutation.id);
     if (machine.key.kind.as_str(), id.module.as_str(), id.name.as_str())
         != (MACHINE, "machines", "Destroy")
@@ -45,15 +51,27 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<Hold> {
         return None;
     }
     let (node, dsc) = subject.related.node(&parts_of(machine)?.first()?.0.name)?;
-    let is_stopped = subject.dsc.value(CHECK).is_some_and(|it| it.as_str() == Some(STOPPED));
-    let why = match Risk::of(&dsc) {
+    destruction_risk(subject.dsc, (&node, &dsc), subject.catalog)
+}
+
+/// Why a node keeps its machine, which has the actual state `machine`, from being destroyed now.
+pub(in crate::decide) fn destruction_risk(
+    machine: &Dsc,
+    (node, dsc): (&Object, &Dsc),
+    catalog: &Catalog,
+) -> Option<String> {
+    let is_stopped = machine.value(CHECK).is_some_and(|it| it.as_str() == Some(STOPPED));
+    let why = match Risk::of(dsc) {
         _ if node.frozen.is_some() => "it is frozen".to_owned(),
-        _ if !has_scheduler(Subject { object: &node, ..subject }) => return None,
+        _ if !batch::is_enabled(catalog.node_schema()?, &node.cfg) => return None,
         // Its provider agrees that it does not run.
         Some(Risk::Disconnected) if is_stopped => return None,
-        risk => risk?.describe(&dsc),
+        Some(Risk::NotDrained) if batch::has_jobs(dsc) => {
+            "the node has jobs, and is not drained yet".to_owned()
+        }
+        risk => risk?.describe(dsc),
     };
-    Some(Hold::new("", On::Jobs, format!("node {}: {why}", node.key.name)))
+    Some(format!("node {}: {why}", node.key.name))
 }
 
 /// What the removal of a resource waits for, if its node leaves its scheduler. Kraken does not

@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{Roster, Steward, World, noting::is_homeless};
 use crate::{
-    decide::group::{Scope, preview::manifest_changes},
-    model::{
-        id::{Term, Uid},
-        state::State,
-    },
+    decide::group::{Scope, preview::departure},
+    model::id::{Term, Uid},
 };
 
 impl Steward {
@@ -28,7 +25,7 @@ impl Steward {
                 return Some((*uid, vec![moves.told.into_keys().next().unwrap_or(report.reason)]));
             }
             if object.deleting && !steward.rosters.contains_key(uid) {
-                return Some((*uid, manifest_changes(world, object, &State::new())));
+                return Some((*uid, departure(world, object)));
             }
             let Roster { group, members, .. } = steward.rosters.get_mut(uid)?;
             // Since when they are well is not known here.
