@@ -61,15 +61,19 @@ pub(super) fn run_state(object: &ObjectView, ended: Option<&str>, told: Option<&
     state.to_owned()
 }
 
+/// How much a machine has of its image, in percent.
+pub(super) fn fetched(object: &ObjectView) -> Option<i64> {
+    object.dsc.get(FETCHED).and_then(Value::as_int)
+}
+
 /// How far the boot of a machine is, and what hinders it, in words.
 pub(super) fn stage(object: &ObjectView, on_for: Duration) -> Option<String> {
     let problem = seen(object, PROBLEM);
-    let fetched = object.dsc.get(FETCHED).and_then(Value::as_int);
     let words = match seen(object, STAGE) {
         Some("ADDRESS") => "it has its address",
         Some("SCRIPT") => "it requested its boot script",
         Some("KERNEL") => "it is starting its kernel",
-        Some("IMAGE") => match fetched {
+        Some("IMAGE") => match fetched(object) {
             Some(percent) => &format!("it is fetching its image: {percent} %"),
             None => "it is preparing its image",
         },

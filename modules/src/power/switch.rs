@@ -4,7 +4,9 @@
 mod step;
 
 use std::{
+    cell::Cell,
     collections::BTreeMap,
+    mem,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -22,13 +24,13 @@ use kraken_engine::model::{
 use tokio::{
     sync::OwnedSemaphorePermit,
     task::JoinHandle,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use self::step::Step;
 use super::{
-    ADDRESS, BMC, BOOT_ERROR, BOOT_TIMEOUT, BOOT_TIMEOUT_MS, ERROR, PLUG, REQUEST_TIMEOUT_MS,
-    SECRET,
+    ADDRESS, BMC, BOOT_ERROR, BOOT_TIMEOUT, BOOT_TIMEOUT_MAX, BOOT_TIMEOUT_MS, ERROR, PLUG,
+    REQUEST_TIMEOUT_MS, SECRET,
     config::Config,
     driver::{Driver, Drivers, Failure, Machine, Order, Reading, Secret},
     measured::Measured,
@@ -279,9 +281,16 @@ impl Line<'_> {
         let ended = self.tracked.ended();
         let mut views = self.tracked.view.subscribe();
         let (begun, mut told) = (Instant::now(), None);
+        let limit = duration(self.object, BOOT_TIMEOUT_MS).unwrap_or(BOOT_TIMEOUT);
+        let deadline = Cell::new(begun + limit);
         let came = async {
+            let mut fetched = observation::fetched(self.object);
             loop {
                 let view = views.borrow_and_update().clone();
+                // A download that makes progress is slow, not dead.
+                if mem::replace(&mut fetched, observation::fetched(&view)) < fetched {
+                    deadline.set((Instant::now() + limit).min(begun + BOOT_TIMEOUT_MAX));
+                }
                 if observation::has_booted(&view, ended.as_deref()) {
                     return Ok(());
                 }
@@ -312,8 +321,13 @@ impl Line<'_> {
                 drop(timeout(observation::FIRMWARE_MAX, views.changed()).await);
             }
         };
-        let limit = duration(self.object, BOOT_TIMEOUT_MS).unwrap_or(BOOT_TIMEOUT);
-        let (run, outcome) = if let Ok(came) = timeout(limit, came).await {
+        let silence = async {
+            while Instant::now() < deadline.get() {
+                sleep_until(deadline.get()).await;
+            }
+        };
+        let came = tokio::select! { came = came => Some(came), () = silence => None };
+        let (run, outcome) = if let Some(came) = came {
             came?;
             ("SYNC", Ok(()))
         } else {

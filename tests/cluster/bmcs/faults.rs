@@ -62,6 +62,23 @@ async fn a_slow_start_is_awaited_and_a_failed_one_is_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_not_reset_while_its_download_makes_progress() -> Result<()> {
+    let (listen, mac) = (kraken_testkit::ports::free()?, "02:00:00:00:00:01");
+    let shape = Shape { more: format!("[boot]\nlisten = \"{listen}\"\n"), ..Shape::of(1, 0) };
+    let cluster = TestCluster::start(KRAKEN, &shape).await?;
+    let cfg = json!({ "runState": "SYNC", "power": { "bootTimeoutMs": 8000 }, "ipv4/ifaces/eth0/eth/mac": mac });
+    let mock = Mock::add(&cluster, "b1", State::new("On"), cfg).await?;
+    let machine = kraken_http::client::Client::new(&[format!("http://{listen}")])?;
+    for percent in 1..=40 {
+        machine.raw_post(&format!("/boot/{mac}/progress"), &json!({ "fetched": percent })).await?;
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    }
+    assert!(mock.state().orders.is_empty());
+    mock.until("it is reset after its silence", |it| !it.orders.is_empty()).await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reset_whose_answer_is_lost_is_not_repeated() -> Result<()> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
     let power = json!({ "bootTimeoutMs": 5000, "requestTimeoutMs": 3000 });
