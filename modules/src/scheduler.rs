@@ -234,7 +234,9 @@ impl Inner {
         boot_gate::check_resources(node)?;
         let Err(why) = check_health(node).await else { return Ok(()) };
         // The check may need slurmd. The resume then runs it again.
-        if Client(node).status().await.is_ok_and(|it| it.may_be_drained_at_boot()) {
+        let is_frozen =
+            node.dsc.get("/engine/self/phase").and_then(Value::as_str) == Some("Frozen");
+        if !is_frozen && Client(node).status().await.is_ok_and(|it| it.may_be_drained_at_boot()) {
             return self.drain(node).await;
         }
         Err(why)
