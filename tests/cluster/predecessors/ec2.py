@@ -8,6 +8,7 @@ import itertools
 import json
 import logging
 import os
+import re
 import sys
 import time
 
@@ -24,7 +25,7 @@ moto = create_backend_app("ec2").test_client()
 backend = ec2_backends["123456789012"]["us-east-1"]
 requests = itertools.count()
 hidden = []
-stats = {"created": 0, "throttled": 0, "pages": 0, "userData": ""}
+stats = {"created": 0, "throttled": 0, "pages": 0, "userData": "", "market": "", "impaired": ""}
 
 
 @Request.application
@@ -33,6 +34,7 @@ def serve(request: Request) -> Response:
         backend.reservations.update([hidden.pop(0)[1]])
     if "terminate" in request.args:
         backend.terminate_instances([request.args["terminate"]])
+    stats["impaired"] = request.args.get("impair", stats["impaired"])
     if request.method == "GET":
         running = [it for it in backend.all_instances() if "terminated" not in str(it.state)]
         return Response(json.dumps({**stats, "running": len(running)}))
@@ -48,8 +50,12 @@ def serve(request: Request) -> Response:
     )
     if form["Action"] == "RunInstances" and response.status_code == 200:
         stats["created"] += 1
+        stats["market"] = form.get("InstanceMarketOptions.MarketType", "")
         stats["userData"] = base64.b64decode(form.get("UserData", "")).decode()
         hidden.append((time.monotonic() + LATE_SECONDS, backend.reservations.popitem()))
+    if form["Action"] == "DescribeInstanceStatus" and stats["impaired"]:
+        first = f"({stats['impaired']}</instanceId>.*?<status>)ok"
+        return Response(re.sub(first, r"\1impaired", response.text, count=1, flags=re.DOTALL))
     return Response(response.data, response.status_code)
 
 

@@ -10,9 +10,16 @@ quickstart() {
   printf '[default]\r\naws_access_key_id = test\r\naws_secret_access_key = test\r\n' | kraken secret set shop-aws
   kraken import kadende "$ROOT/examples/kadende.yaml" | kraken apply -f -
   soon says 'set region in options' kraken why -k provider shop-aws
-  kraken set provider/shop-aws options/region=us-east-1 "options/endpoint=$EC2" missingMs=1000
+  kraken set provider/shop-aws options/region=us-east-1 "options/endpoint=$EC2" missingMs=1000 'options/spot="true"'
   converged -k group shop/web-front
   is 3 ec2 .created
+  is spot ec2 .market
+  kraken set group/shop/web-front 'suspend=["heal"]'
+  curl -fsS "$EC2?impair=$(field machine '.[0].dsc.resourceId')"
+  soon says 'failing a status check' field machine '.[0].dsc.check'
+  curl -fsS "$EC2?impair="
+  soon is PASS field machine '.[0].dsc.check'
+  kraken set group/shop/web-front suspend-
 }
 
 terminate_one() {

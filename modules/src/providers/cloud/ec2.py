@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 import boto3
 from base import (
@@ -20,7 +20,7 @@ from base import (
 from botocore.config import Config
 from botocore.exceptions import ClientError, ParamValidationError
 
-OPTIONS = ("region", "endpoint", "keyName", "subnets", "securityGroups", "instanceProfile")
+OPTIONS = ("region", "endpoint", "keyName", "subnets", "securityGroups", "instanceProfile", "spot")
 LIVE = ["pending", "running", "stopping", "stopped"]
 
 
@@ -29,11 +29,14 @@ def pairs(tags: dict[str, str]) -> list[Json]:
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
-def describe(instance: Json) -> Json:
-    """Describe an instance to Kraken."""
+def describe(instance: Json, impaired: Container[str] = ()) -> Json:
+    """Describe an instance to Kraken. `impaired` has the ids of those that fail a status check."""
     tags = {tag["Key"]: tag["Value"] for tag in instance.get("Tags", [])}
     addresses = [instance.get("PublicIpAddress", ""), instance.get("PrivateIpAddress", "")]
-    return listed(instance["InstanceId"], tags, addresses, instance["State"]["Name"])
+    state = instance["State"]["Name"]
+    if state == "running" and instance["InstanceId"] in impaired:
+        state = "failing a status check"
+    return listed(instance["InstanceId"], tags, addresses, state)
 
 
 class Provider(Cloud):
@@ -59,13 +62,38 @@ class Provider(Cloud):
             "ec2", options["region"], endpoint_url=options.get("endpoint"), config=config, **keys
         )
 
+    def impaired(self) -> set[str]:
+        """List the instances that fail a status check, if the account may ask for that."""
+        pages = self.client.get_paginator("describe_instance_status").paginate(
+            PaginationConfig={"PageSize": 1000}
+        )
+        try:
+            return {
+                it["InstanceId"]
+                for it in pages.search("InstanceStatuses[]")
+                if "impaired" in (it["InstanceStatus"]["Status"], it["SystemStatus"]["Status"])
+            }
+        except ClientError as error:
+            if error.response["Error"]["Code"] == "UnauthorizedOperation":
+                return set()
+            raise
+
+    def market(self) -> Json | None:
+        """Return the options that make an instance a spot instance, if it is to be one."""
+        spot = self.options.get("spot", "false")
+        if spot not in ("true", "false"):
+            why = f'options/spot is "true" or "false", not "{spot}"'
+            raise Refused(why)
+        return {"MarketType": "spot"} if spot == "true" else None
+
     def resources(self) -> Iterator[Json]:
+        impaired = self.impaired()
         pages = self.client.get_paginator("describe_instances").paginate(
             Filters=[{"Name": "instance-state-name", "Values": LIVE}],
             PaginationConfig={"PageSize": 1000},
         )
         for instance in pages.search("Reservations[].Instances[]"):
-            yield describe(instance)
+            yield describe(instance, impaired)
 
     def get(self, resource: str) -> Json | None:
         try:
@@ -104,6 +132,7 @@ class Provider(Cloud):
             "SecurityGroupIds": self.options.words("securityGroups"),
             "Placement": zone and {"AvailabilityZone": zone},
             "IamInstanceProfile": profile and {"Name": profile},
+            "InstanceMarketOptions": self.market(),
             "BlockDeviceMappings": "diskGiB" in machine and [self.boot_disk(machine)],
         }
         created = self.client.run_instances(
