@@ -6,7 +6,11 @@ use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::resource;
 use serde::{Deserialize, Serialize};
 
-use super::{Table, renamed::is_undone, table};
+use super::{
+    Table,
+    renamed::{self, is_undone},
+    table,
+};
 use crate::{runtime::tool, system::config_file};
 
 const GROUPS: &str = "groups";
@@ -63,7 +67,7 @@ impl Memberships {
     }
 
     fn read(&self, name: &str) -> Option<Record> {
-        serde_json::from_slice(&config_file::read(&self.path(name)).ok()??).ok()
+        serde_json::from_slice(&config_file::read(self.path(name)).ok()??).ok()
     }
 
     fn write(&self, name: &str, record: Option<&Record>) -> Result {
@@ -146,6 +150,22 @@ impl Memberships {
         Ok(self.heir(user, tables).map(|it| it.name))
     }
 
+    /// Refuses to create a user again while its renamed account exists, or may exist.
+    pub(super) fn check_creation(&self, user: &Instance) -> Result {
+        let tables = [&table("/etc/passwd", 7)?, &table("/etc/group", 4)?];
+        let is_declared =
+            |name: &str| resource::is_enforced(&user.node.cfg, &format!("/users/{name}/"));
+        match self.heir(user, tables) {
+            Some(Heir { name, is_certain: true, .. }) => renamed::refuse(&name),
+            Some(Heir { name, .. }) if !is_declared(&name) => Err(format!(
+                "{name} has its id and one of its groups; if that is this user, rename it back, \
+                 and otherwise declare {name} too"
+            )
+            .into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Adds what becomes of a renamed account to the actual state of its user.
     pub(super) fn describe(
         &self,
@@ -154,8 +174,12 @@ impl Memberships {
         mut actual: Actual,
     ) -> Actual {
         let Some(heir) = self.heir(user, tables) else { return actual };
-        let (why, due) =
-            (format!("it has been renamed to {}", heir.name), &heir.revoked | &heir.returning);
+        let verb = if heir.is_certain { "has" } else { "may have" };
+        let mut why = format!("it {verb} been renamed to {}", heir.name);
+        if !heir.is_certain && !heir.revoked.is_empty() {
+            why.push_str(" (this fails until you confirm that by hand)");
+        }
+        let due = &heir.revoked | &heir.returning;
         if is_undone(&user.node.cfg, &user.name, GROUPS) && !actual.exists {
             // The runtime restores a thing that stays only if it has some of Kraken's references.
             let due = due.iter().map(|it| it.as_str().into()).collect();

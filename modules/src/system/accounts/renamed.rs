@@ -84,20 +84,18 @@ pub(super) fn finish(keys: &Keys, user: &Instance) -> Result {
 }
 
 /// Refuses to create a user again. Its keys would be managed on one account, and work on two.
-/// `was_removed` says whether Kraken has removed the user, and `new_name` is known from its groups.
-pub(super) async fn check_creation(
-    keys: &Keys,
-    user: &Instance,
-    was_removed: bool,
-    new_name: Option<String>,
-) -> Result {
+/// `was_removed` says whether Kraken has removed the user.
+pub(super) async fn check_creation(keys: &Keys, user: &Instance, was_removed: bool) -> Result {
     let users = table("/etc/passwd", 7)?;
     // `ABSENT` has taken the block by which the account is known.
     let is_back = !was_removed && resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
     let heir = || keys.heir(&user.name, &users).filter(|_| is_back);
     let row = declared(keys, user, &users).await.or_else(heir);
-    row.map(|it| it[0].clone()).or(new_name).map_or(Ok(()), |name| {
-        let remedy = "rename it back, or declare the new name in its place";
-        Err(format!("it has been renamed to {name}; {remedy}").into())
-    })
+    row.map_or(Ok(()), |it| refuse(&it[0]))
+}
+
+/// The failure of a user whose account has this name now.
+pub(super) fn refuse(name: &str) -> Result {
+    let remedy = "rename it back, or declare the new name in its place";
+    Err(format!("it has been renamed to {name}; {remedy}").into())
 }

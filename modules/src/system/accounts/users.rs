@@ -151,9 +151,8 @@ impl Users {
     }
 
     async fn create(&self, user: &Instance, kind: &str) -> Result {
-        let (was_removed, new_name) =
-            (self.uid_marker(user).exists(), self.memberships.new_name(user)?);
-        renamed::check_creation(&self.keys, user, was_removed, new_name).await?;
+        renamed::check_creation(&self.keys, user, self.uid_marker(user).exists()).await?;
+        self.memberships.check_creation(user)?;
         let mut arguments =
             [changes(user, &Values::new()), free_ranges(user, &self.locks.0)?].concat();
         let has_group = table("/etc/group", 4)?.contains_key(&user.name);
