@@ -117,7 +117,7 @@ impl Cloud {
         for _ in 0..seconds {
             self.world.pass(1)?;
             for uid in self.servers.keys().copied().collect::<Vec<_>>() {
-                let effects = self.decide(uid, |decider, subject, now| decider.look(subject, now));
+                let effects = self.decide(uid, Decider::look);
                 self.carry_out(uid, effects)?;
             }
         }
@@ -160,6 +160,11 @@ impl Cloud {
             return Err(format!("running work: {} is destroyed at second {now}", machine.name));
         }
         observe(dsc, PRESENCE, Some("ABSENT".into()), now);
+        self.world.machines.remove(node);
+        // The first removal takes its node.
+        while let Some(revision) = self.world.log.store.object(uid).map(|it| it.revision) {
+            self.world.write(vec![Op::Remove { uid, revision }])?;
+        }
         Ok(())
     }
 

@@ -25,8 +25,8 @@ struct Version {
     resumes: usize,
     /// How often the operator has had it tried on another canary.
     retries: usize,
-    /// The newest machine when its rollout ended on one machine without a bake. The machines of that
-    /// time need a new canary, and those that join later get it like any finished change.
+    /// The newest machine when its rollout ended on one machine without a bake. Those up to it
+    /// need a new canary, and those that join later get it like any finished change.
     completed_with: Option<Uid>,
     /// Whether the operator has put it beyond the policy.
     is_exempt: bool,
