@@ -23,7 +23,7 @@ use crate::{
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
         selector::Selector,
-        workload::{CLUSTER, PROVIDER, SYSTEM, called},
+        workload::{CLUSTER, PROVIDER, SERVES, SYSTEM, called},
     },
     store::{
         Store,
@@ -118,7 +118,10 @@ impl Ask {
     fn sees(&self, place: &Place) -> bool {
         let key = &place.object.key;
         let is_visible = |it: &Name| self.namespace.as_ref() == Some(it) || it.as_str() == SYSTEM;
-        key.kind.as_str() == self.kind && key.namespace.as_ref().is_none_or(is_visible)
+        let is_served = |it| self.namespace.as_ref().map(Name::as_str) == Some(it);
+        key.kind.as_str() == self.kind
+            && key.namespace.as_ref().is_none_or(is_visible)
+            && (self.kind != PROVIDER || place.object.cfg.text(SERVES).is_none_or(is_served))
     }
 }
 

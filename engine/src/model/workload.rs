@@ -76,6 +76,10 @@ pub const ADDRESSES: &str = "/addresses";
 pub const STARTS_ON: &str = "/startsOn";
 /// The template of a cluster that a provider creates.
 pub const TOSCA: &str = "/tosca";
+/// Whether scaling such a cluster down drains its servers first.
+pub const DRAINS_SERVERS: &str = "/drainServers";
+/// The only namespace whose clusters a provider creates.
+pub const SERVES: &str = "/serves";
 /// The parents of the node that a machine becomes.
 pub const JOIN_PARENTS: &str = "/join/parents";
 /// The check of a machine that its provider lists as switched off.

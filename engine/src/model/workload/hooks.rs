@@ -12,6 +12,8 @@ pub const SHUTDOWN: &str = "/hooks/shutdown";
 pub const GRACE_MS: &str = "/hooks/graceMs";
 /// How often that request is sent.
 pub const TRIES: &str = "/hooks/tries";
+/// Whether containers also get a client certificate.
+pub const CERTIFICATE: &str = "/hooks/certificate";
 /// Set on a deleted placement that has confirmed its shutdown.
 pub const CONFIRMED: &str = "/hooks/confirmed";
 /// The time for all tries together, which must fit into the step that removes a placement.

@@ -15,8 +15,8 @@ use crate::{
         object::{Labels, Object, ObjectRef},
         state::State,
         workload::{
-            CLUSTER, MACHINE, PART_LABEL, PLACEMENT, PROVIDER, TOSCA, key_of,
-            provider::OF_CLUSTERS, site_of,
+            CLUSTER, DRAINS_SERVERS, MACHINE, PART_LABEL, PLACEMENT, PROVIDER, SERVES, TOSCA,
+            key_of, provider::OF_CLUSTERS, site_of,
         },
     },
     store::{SITE_LEVEL, txn::Staged},
@@ -33,7 +33,8 @@ impl Staged<'_> {
             "it cannot be added to or removed from a cluster that exists",
         )?;
         if !is_created {
-            for path in ["/provider", "/constraints/labels", "/constraints/metrics"] {
+            for path in ["/provider", "/constraints/labels", "/constraints/metrics", DRAINS_SERVERS]
+            {
                 ensure(cfg.get(path).is_none(), path, "it needs tosca")?;
             }
             return require(cfg, "/secret");
@@ -45,6 +46,16 @@ impl Staged<'_> {
             provider.is_some_and(|it| it.cfg.text("/module") == Some(OF_CLUSTERS)),
             "/provider",
             "name a provider with module im; see kraken get provider",
+        )?;
+        let (was_placed, served) = (
+            before.is_some_and(|it| it.get("/provider").is_some()),
+            provider.and_then(|it| it.cfg.text(SERVES)),
+        );
+        let namespace = cluster.key.namespace.as_ref().map(Name::as_str);
+        ensure(
+            was_placed || served.is_none() || served == namespace,
+            "/provider",
+            "it serves another namespace",
         )?;
         ensure(
             before.and_then(|it| it.text("/provider")).is_none_or(|held| held == name),
@@ -102,6 +113,7 @@ pub(super) fn infrastructure(cluster: &Object) -> Option<(ObjectRef, Labels, Sta
     cfg.put("/provider", Some(cluster.cfg.get("/provider")?.clone()));
     cfg.put("/params/template", Some(digest(template).into()));
     cfg.put(TOSCA, Some(template.clone()));
+    cfg.put(DRAINS_SERVERS, cluster.cfg.get(DRAINS_SERVERS).cloned());
     let labels = [(Name::constant(PART_LABEL), key.name.to_string())].into();
     Some((key_of(MACHINE, key.namespace.as_ref(), &format!("{}-infra", key.name))?, labels, cfg))
 }

@@ -3,7 +3,7 @@
 use super::{inherited, input};
 use crate::model::{
     manifest::{PathSpec, Type},
-    workload::{MACHINE, PROVIDER},
+    workload::{APPLICATION, CLUSTER, DRAINS_SERVERS, MACHINE, PLACEMENT, PROVIDER, SERVES, hooks},
 };
 
 fn machine() -> Vec<PathSpec> {
@@ -16,12 +16,29 @@ fn machine() -> Vec<PathSpec> {
     ]
 }
 
+fn provider() -> Vec<PathSpec> {
+    vec![
+        input(SERVES, Type::Text, "The only namespace whose clusters it creates; all by default."),
+        input("/annotations/*", Type::Text, "Data of a client; the engine ignores it."),
+    ]
+}
+
 /// The paths of one kind.
 pub(super) fn paths(kind: &str) -> Vec<PathSpec> {
     let access = vec![input("/lookup", Type::Bool, "Whether its script has the operation get.")];
+    let drains =
+        input(DRAINS_SERVERS, Type::Bool, "Whether scaling down drains servers; true by default.");
     match kind {
-        PROVIDER => access,
-        MACHINE => [machine(), inherited(&access)].concat(),
+        PROVIDER => [access, provider()].concat(),
+        MACHINE => [machine(), vec![drains], inherited(&access)].concat(),
+        CLUSTER => vec![drains],
+        APPLICATION | PLACEMENT => {
+            vec![input(
+                hooks::CERTIFICATE,
+                Type::Bool,
+                "Whether containers get cert.pem and key.pem.",
+            )]
+        }
         _ => Vec::new(),
     }
 }
