@@ -2,9 +2,11 @@
 //! repairs and removes them. It keeps nothing on disk, so any node can take a cluster over.
 
 mod api;
+mod client;
 mod config;
 mod contents;
 mod deploy;
+pub(crate) mod drain;
 mod dry_run;
 mod exec;
 mod facts;
@@ -78,8 +80,9 @@ pub(crate) struct State {
 /// this host, unless they come from a plugin.
 pub async fn check_kubeconfig(text: &str, connects: bool) -> Result<(), String> {
     let config = config::read(text)?;
-    let (server, connects) = (config.server.clone(), connects && config.plugin.is_none());
-    let api = Api::new(config, "")?;
+    let (server, connects) =
+        (config.client.cluster_url.to_string(), connects && config.plugin.is_none());
+    let (server, api) = (server.trim_end_matches('/'), Api::new(config, "")?);
     if !connects {
         return Ok(());
     }
@@ -141,6 +144,11 @@ impl Kubernetes {
             api.ping().await?;
             if counted.is_none_or(|last| last.elapsed() > FACTS_EVERY) {
                 report(&look, view.uid, Box::pin(facts::of(&api)).await?).await;
+                if let Some(template) = view.cfg_text(TOSCA)
+                    && let Err(error) = Box::pin(drain::call_off(&api, template)).await
+                {
+                    tracing::warn!(%error, "cannot uncordon nodes after a scale-down");
+                }
                 *counted = Some(Instant::now());
                 api.has_kept_changed.set(true);
             }

@@ -26,14 +26,14 @@ use tokio::time::{Instant, timeout};
 use crate::runtime::{
     secrets::AGE_FOR_LOOKS,
     tracker::{Backend, Tracked, is_workload, list, report},
-    web::{self, Trust, Web},
+    web::{self, Web},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Metrics {
     kit: Kit,
-    web: OnceCell<Result<Web, String>>,
+    web: OnceCell<Web>,
 }
 
 /// With when it was asked last.
@@ -113,12 +113,8 @@ impl Metrics {
     }
 
     async fn ask(&self, metric: &ObjectView) -> Result<Samples, String> {
-        let (web, text) = (
-            self.web
-                .get_or_init(|| web::client(Trust::default()).map_err(|why| why.to_string()))
-                .as_ref()?,
-            |path| metric.cfg_text(path).unwrap_or_default(),
-        );
+        let (web, text) =
+            (self.web.get_or_init(Web::new), |path| metric.cfg_text(path).unwrap_or_default());
         let mut request =
             Request::post(format!("{}/api/v1/query", text("/access/url").trim_end_matches('/')))
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded");

@@ -12,14 +12,15 @@ macro_rules! sources {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("cloud/", $name)))),*] };
 }
 
-const SOURCES: [(&str, &str); 7] = sources!(
+const SOURCES: [(&str, &str); 8] = sources!(
     "__main__.py",
     "base.py",
     "digitalocean.py",
     "ec2.py",
     "gce.py",
     "im.py",
-    "openstack.py"
+    "openstack.py",
+    "tosca.py"
 );
 
 /// The agent's variables that the program needs to reach a cloud.

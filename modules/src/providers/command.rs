@@ -4,9 +4,11 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, Seek as _, Write as _},
+    time::Duration,
 };
 
 use kraken_actors::module::ObjectView;
+use kraken_engine::model::workload::{DRAINS_SERVERS, TOSCA, provider::OF_CLUSTERS};
 use kraken_os::process::PATH_DEFAULT;
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde_json::{Value as Json, json};
@@ -15,7 +17,10 @@ use super::{
     Account, CHANGE_TIMEOUT, Change, Creation, Failure, LIST_TIMEOUT, Provider, Reply, Resource,
     cloud, refused,
 };
-use crate::runtime::{command, secrets, shim::call::Call};
+use crate::{
+    platforms::kubernetes::drain::Surplus,
+    runtime::{command, secrets, shim::call::Call},
+};
 
 /// `EX_TEMPFAIL`: with this a script says that it does not know what came of its request.
 const ANSWER_LOST: i32 = 75;
@@ -109,9 +114,28 @@ impl Provider for Command {
                 Change::Update => "update",
                 Change::Destroy => "destroy",
             };
-            run(self, account, verb, &request(machine, Some(id)), scratch()?).await.map(drop)
+            let mut request = request(machine, Some(id));
+            if change == Change::Update && matches!(self, Self::Cloud(OF_CLUSTERS, _)) {
+                let printed = run(self, account, "surplus", &request, scratch()?).await?;
+                request["remove"] = json!(Box::pin(drained(machine, &printed)).await?);
+            }
+            run(self, account, verb, &request, scratch()?).await.map(drop)
         })
     }
+}
+
+/// The servers that a cluster loses by its new template, once nothing runs on them.
+async fn drained(machine: &ObjectView, printed: &[u8]) -> Result<Vec<String>, Failure> {
+    let surplus: Surplus = serde_json::from_slice(printed)
+        .map_err(|_| refused("surplus has printed no list of servers"))?;
+    if machine.cfg(DRAINS_SERVERS) == Some(&false.into()) {
+        return Ok(surplus.first_candidates());
+    }
+    surplus.drain(machine.cfg_text(TOSCA).unwrap_or_default()).await.map_err(|why| {
+        refused(format!(
+            "scaling down waits: {why}; to go on regardless, set drainServers=false on the cluster"
+        ))
+    })
 }
 
 fn request(machine: &ObjectView, id: Option<&str>) -> Json {
@@ -140,9 +164,11 @@ async fn run(
     input.write_all(format!("{request}\n").as_bytes()).and_then(|()| input.rewind())?;
     let named =
         account.secret.iter().map(|name| ("KRAKEN_SECRET".to_owned(), name.clone())).collect();
-    let opened = secrets::variables(&named, account.kit.reporter.secrets(), secrets::AGE_FOR_LOOKS)
-        .await
-        .map_err(refused)?;
+    // A creation with a password that was just replaced may be accepted, and then fail for good.
+    let is_poll = matches!(verb, "list" | "get");
+    let age = if is_poll { secrets::AGE_FOR_LOOKS } else { Duration::ZERO };
+    let opened =
+        secrets::variables(&named, account.kit.reporter.secrets(), age).await.map_err(refused)?;
     let mut call = Call { folder: account.kit.data.clone(), ..program.call(account)? };
     call.env.extend(opened.clone());
     call.args.push(verb.to_owned());
@@ -151,27 +177,24 @@ async fn run(
         [("PATH", PATH_DEFAULT), ("HOME", &home), ("KRAKEN_PROVIDER", &account.name)]
             .map(|(name, text)| (name.to_owned(), text.to_owned())),
     );
-    let (mut why, is_sure) = match command::capture(
-        &call,
-        input,
-        if matches!(verb, "list" | "get") { LIST_TIMEOUT } else { CHANGE_TIMEOUT },
-    )
-    .await
-    {
-        Ok((finished, printed)) if finished.status.success() => return Ok(printed),
-        Ok((finished, _)) => (
-            format!(
-                "{verb}: {}",
-                if finished.output.is_empty() {
-                    finished.status.to_string()
-                } else {
-                    finished.output
-                }
+    let (mut why, is_sure) =
+        match command::capture(&call, input, if is_poll { LIST_TIMEOUT } else { CHANGE_TIMEOUT })
+            .await
+        {
+            Ok((finished, printed)) if finished.status.success() => return Ok(printed),
+            Ok((finished, _)) => (
+                format!(
+                    "{verb}: {}",
+                    if finished.output.is_empty() {
+                        finished.status.to_string()
+                    } else {
+                        finished.output
+                    }
+                ),
+                finished.status.code().is_some_and(|code| code != ANSWER_LOST && code < 124),
             ),
-            finished.status.code().is_some_and(|code| code != ANSWER_LOST && code < 124),
-        ),
-        Err(error) => (error.to_string(), false),
-    };
+            Err(error) => (error.to_string(), false),
+        };
     secrets::redact(&mut why, &opened);
     Err(if is_sure { Failure::Refused(why) } else { Failure::Unsure(why) })
 }

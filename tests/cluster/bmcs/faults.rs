@@ -66,7 +66,8 @@ async fn a_machine_is_not_reset_while_its_download_makes_progress() -> Result<()
     let (listen, mac) = (kraken_testkit::ports::free()?, "02:00:00:00:00:01");
     let shape = Shape { more: format!("[boot]\nlisten = \"{listen}\"\n"), ..Shape::of(1, 0) };
     let cluster = TestCluster::start(KRAKEN, &shape).await?;
-    let cfg = json!({ "runState": "SYNC", "power": { "bootTimeoutMs": 8000 }, "ipv4/ifaces/eth0/eth/mac": mac });
+    let mut cfg = json!({ "runState": "SYNC", "power": { "bootTimeoutMs": 8000 } });
+    cfg["ipv4/ifaces/eth0/eth/mac"] = mac.into();
     let mock = Mock::add(&cluster, "b1", State::new("On"), cfg).await?;
     let machine = kraken_http::client::Client::new(&[format!("http://{listen}")])?;
     for percent in 1..=40 {

@@ -91,6 +91,57 @@ topology_template:
 END
 }
 
+# pod NAME NODE OWNER
+pod() {
+  ./east apply -f - <<<"{apiVersion: v1, kind: Pod, metadata: {name: $1, ownerReferences: [$3]},
+    spec: {nodeName: $2, terminationGracePeriodSeconds: 0, automountServiceAccountToken: false, containers: [{name: a, image: a}]}}"
+}
+cordoned() { ./east get nodes -o json | jq -r '[.items[] | select(.spec.unschedulable).metadata.name] | join(" ")'; }
+waits() { soon says "$1" kraken why -k machine default/made-infra; }
+
+# The cluster has the servers 0, 1 and 2, and ends with one.
+scale_down() {
+  local n url owner
+  for n in 0 1 2; do
+    ./east apply -f - <<<"{apiVersion: v1, kind: Node, metadata: {name: w$n}, status: {addresses: [{type: InternalIP, address: 192.0.2.$n}]}}"
+  done
+  ./east apply -f - <<<'{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db},
+    spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: a}]}}}}'
+  owner="{apiVersion: apps/v1, kind: StatefulSet, name: db, controller: true, uid: $(./east get sts db -o 'jsonpath={.metadata.uid}')}"
+  pod first w0 '' && pod second w2 '' && pod db-0 w1 "$owner"
+
+  template 3 | sed 's/num_cpus: 1/num_cpus: 4/' | kraken kube update made -f -
+  waits 'cannot change the host of the servers of worker'
+  template 3 | sed 's/worker:/other:/' | kraken kube update made -f -
+  waits 'IM keeps the servers of worker'
+
+  # The server whose pod can move goes, although it is neither the oldest nor the newest.
+  template 2 | kraken kube update made -f -
+  soon is 2 servers clean
+  converged -k machine default/made-infra
+  not ./east get pod db-0
+  url=$(im clean | jq -r '."uri-list"[0].uri')
+  says 'vms/0*vms/2' im clean "$url"
+  ./east delete node w1
+
+  template 1 | kraken kube update made -f -
+  waits 'node w2 still has pod default/second*drainServers=false'
+  is w2 cordoned
+  is 2 servers clean
+  template 2 | kraken kube update made -f -
+  soon is '' cordoned
+  ./east get pod first second
+
+  curl -fsS -X PUT -H "Authorization: $(sed -z 's/\n/\\n/g' clean.auth)" "$url/vms/2/stop"
+  soon says 'server 2 is stopped' kraken get machine -o json
+  template 1 | kraken kube update "$(kraken get cluster made -o name)" -f -
+  waits 'still has pod'
+  kraken set cluster/default/made drainServers=false
+  soon is 1 servers clean
+  ./east delete pod first second
+  ./east delete nodes --all
+}
+
 create_cluster() {
   local cloud before
   background im "$TOOLS/im/bin/python" "$HERE/run_im.py" "$PORT1"
@@ -114,8 +165,10 @@ create_cluster() {
   template 3 | kraken kube update made -f -
   soon is 3 servers clean
   converged -k machine default/made-infra
-  template 1 | kraken kube update "$(kraken get cluster made -o name)" -f -
-  soon is 1 servers clean
+  kraken kube config made | diff - east.yaml
+  fails 'no created cluster default/west' kraken kube config west
+  says 'read the kubeconfig of cluster default/made' kraken audit
+  scale_down
   fails 'cannot move' kraken set cluster/default/made provider=far
   fails 'holds the servers' kraken delete -k machine default/made-infra
   kraken rollback "$before" --all --plan >rollback.txt

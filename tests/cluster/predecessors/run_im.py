@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 from IM.config import Config
+from IM.connectors.Dummy import DummyCloudConnector
 
 
 def stay_local(event: str, arguments: tuple) -> None:
@@ -13,6 +14,15 @@ def stay_local(event: str, arguments: tuple) -> None:
         raise ConnectionRefusedError
 
 
+def launch(*arguments: object, original: object = DummyCloudConnector.launch) -> list:
+    """Server N gets the address 192.0.2.N, instead of one that all share."""
+    launched = original(*arguments)
+    for _, server in launched:
+        server.info.systems[0].setValue("net_interface.0.ip", f"192.0.2.{server.im_id}")
+    return launched
+
+
+DummyCloudConnector.launch = launch
 sys.addaudithook(stay_local)
 Config.REST_ADDRESS, Config.REST_PORT = "127.0.0.1", int(sys.argv.pop())
 Config.LOG_FILE, Config.DATA_DB = str(Path("im.log").resolve()), str(Path("im.db").resolve())

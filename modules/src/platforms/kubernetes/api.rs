@@ -9,7 +9,7 @@ use std::{
 
 use hyper::{
     Method, Request,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT},
+    header::{ACCEPT, CONTENT_TYPE, USER_AGENT},
     http::request::Builder,
 };
 use kraken_engine::model::workload::resource::{items, text};
@@ -19,11 +19,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{config::Config, watch::Watch};
-use crate::{
-    platforms::kubernetes::exec::ExecClient,
-    runtime::web::{self, Response, Web, escaped},
-};
+use super::{client::Client, config::Config, watch::Watch};
+use crate::runtime::web::{Response, escaped};
 
 /// A little more than the server gives an apply with its admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -46,15 +43,9 @@ pub(super) struct Error {
     pub(super) text: String,
 }
 
-enum Transport {
-    Direct(Box<Web>),
-    Exec(Box<ExecClient>),
-}
-
 pub(super) struct Api {
-    transport: Transport,
-    server: String,
-    token: Option<String>,
+    client: Client,
+    server: hyper::Uri,
     /// The name of the secret, for messages.
     secret: String,
     namespace: String,
@@ -128,21 +119,17 @@ async fn within<T>(
     timeout(limit, work).await.map_err(|_| format!("no answer within {limit:?}"))?
 }
 
+fn request(path: &str, accept: &str) -> Builder {
+    Request::builder().uri(path).header(USER_AGENT, "kraken").header(ACCEPT, accept)
+}
+
 impl Api {
-    pub(super) fn new(
-        Config { server, namespace, token, trust, plugin }: Config,
-        secret: &str,
-    ) -> Result<Self, String> {
-        let transport = match plugin {
-            Some(plugin) => Transport::Exec(Box::new(ExecClient::new(&plugin)?)),
-            None => Transport::Direct(Box::new(web::client(trust).map_err(|why| why.to_string())?)),
-        };
+    pub(super) fn new(Config { client: config, .. }: Config, secret: &str) -> Result<Self, String> {
         Ok(Self {
-            transport,
-            server,
-            token,
+            server: config.cluster_url.clone(),
+            namespace: config.default_namespace.clone(),
+            client: Client::new(config)?,
             secret: secret.to_owned(),
-            namespace,
             kinds: RefCell::default(),
             watches: RefCell::default(),
             has_kept_changed: Cell::new(false),
@@ -152,30 +139,12 @@ impl Api {
 
     /// The host name or address of the API server.
     pub(super) fn host(&self) -> Option<String> {
-        self.server.parse::<hyper::Uri>().ok()?.host().map(str::to_owned)
-    }
-
-    async fn transmit(
-        &self,
-        request: hyper::http::Result<Request<bytes::Bytes>>,
-    ) -> Result<Response, String> {
-        match &self.transport {
-            Transport::Direct(web) => web.open(request).await,
-            Transport::Exec(client) => Box::pin(client.open(request)).await,
-        }
-    }
-
-    fn request(&self, path: &str, accept: &str) -> Builder {
-        let server = if matches!(self.transport, Transport::Direct(_)) { &self.server } else { "" };
-        let request = Request::builder().uri(format!("{server}{path}"));
-        let request = request.header(USER_AGENT, "kraken").header(ACCEPT, accept);
-        let bearer = self.token.iter().map(|token| format!("Bearer {token}"));
-        bearer.fold(request, |request, bearer| request.header(AUTHORIZATION, bearer))
+        self.server.host().map(str::to_owned)
     }
 
     /// The answer to a GET that goes on for long, whatever its status.
     pub(super) async fn stream(&self, path: &str, accept: &str) -> Result<Response, String> {
-        self.transmit(self.request(path, accept).body(<_>::default())).await
+        self.client.open(request(path, accept).body(<_>::default())).await
     }
 
     /// An answer that is no error, of which the body is still to come.
@@ -188,9 +157,9 @@ impl Api {
     ) -> Result<Response, Error> {
         let mut retries = 0..RETRIES_MAX;
         loop {
-            let request = self.request(path, accept).method(&method).header(CONTENT_TYPE, sent);
+            let request = request(path, accept).method(&method).header(CONTENT_TYPE, sent);
             let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
-            let answer = Box::pin(self.transmit(request)).await?;
+            let answer = Box::pin(self.client.open(request)).await?;
             let (status, headers) = (answer.head.status, &answer.head.headers);
             let pause = answer.retry_after();
             if status.is_success() {

@@ -1,26 +1,11 @@
-//! Clusters whose kubeconfig runs a credential plugin. kube-client runs it, and renews its result.
+//! The credential plugins of kubeconfigs, and which of them a node may run.
 
-use std::time::{Duration, SystemTime};
-
-use bytes::Bytes;
-use hyper::{Request, StatusCode};
-// This dependency selects the API version, without which kube-client does not build.
-use k8s_openapi as _;
 use kraken_engine::model::workload::resource::{items, text};
-use kraken_outbound::root_cause;
-use kube_client::{Client, client::AuthError, config::Kubeconfig};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use tokio::{sync::Mutex, task, time::Instant};
-
-use crate::runtime::web::Response;
 
 /// The time limit for one run of a plugin, in seconds.
 const PLUGIN_SECONDS: &str = "30";
-/// A plugin that has failed, or whose credential was refused, is not run again sooner.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A client certificate is renewed this long before it expires.
-const RENEW_BEFORE: Duration = Duration::from_mins(1);
 
 /// The table `[modules.kubernetes]`: the plugins that kubeconfigs may run on this node.
 #[derive(Debug, Default, Deserialize)]
@@ -39,7 +24,7 @@ fn command_line(exec: &Json) -> Vec<&str> {
 impl AllowedPlugins {
     /// Arguments can hold secrets, so an error names only the program.
     pub(super) fn check(&self, plugin: &Plugin, node: &str) -> Result<(), String> {
-        let words = command_line(&plugin.exec);
+        let words = command_line(&plugin.0);
         let fits = |(pattern, word): (&String, &&str)| {
             pattern == word || pattern == "*" && !word.starts_with('-')
         };
@@ -47,10 +32,10 @@ impl AllowedPlugins {
             return Err(format!(
                 "{node} may not run {} with these arguments; add the command line to exec in its \
                  [modules.kubernetes], or use the token of a service account",
-                text(&plugin.exec["command"])
+                text(&plugin.0["command"])
             ));
         }
-        let mut variables = items(&plugin.exec["env"]).map(|it| text(&it["name"]));
+        let mut variables = items(&plugin.0["env"]).map(|it| text(&it["name"]));
         match variables.find(|name| self.exec_env.iter().all(|it| it != name)) {
             Some(name) => Err(format!("add {name} to exec_env in [modules.kubernetes] on {node}")),
             None => Ok(()),
@@ -58,106 +43,19 @@ impl AllowedPlugins {
     }
 }
 
-/// The sections `cluster` and `exec` of a kubeconfig.
-pub(super) struct Plugin {
-    pub(super) cluster: Json,
-    pub(super) exec: Json,
-}
+/// The section `exec` of a kubeconfig.
+pub(super) struct Plugin(pub(super) Json);
 
-pub(super) struct ExecClient {
-    kubeconfig: Box<Kubeconfig>,
-    login: Mutex<Login>,
-}
-
-#[derive(Default)]
-struct Login {
-    /// It is kept here so that a request that times out does not start the plugin again.
-    pending: Option<task::JoinHandle<Result<Client, String>>>,
-    result: Option<(Instant, Result<Client, String>)>,
-    is_refused: bool,
-}
-
-/// The plugin's standard output can hold a credential, and is left out.
-fn describe(error: &kube_client::Error) -> String {
-    let auth = match error {
-        kube_client::Error::Auth(auth) => Some(auth),
-        kube_client::Error::Service(inner) => inner.downcast_ref(),
-        _ => None,
-    };
-    match auth {
-        Some(AuthError::AuthExecRun { out, .. }) => format!(
-            "its exec command failed ({}): {:.512}",
-            out.status,
-            String::from_utf8_lossy(&out.stderr).trim()
-        ),
-        Some(AuthError::AuthExecStart(why)) => format!("cannot run timeout from coreutils: {why}"),
-        Some(_) => "its exec command printed no valid ExecCredential".to_owned(),
-        None => root_cause(error),
-    }
-}
-
-fn expires_soon(client: &Client) -> bool {
-    client.valid_until().is_some_and(|end| SystemTime::from(end) < SystemTime::now() + RENEW_BEFORE)
-}
-
-impl ExecClient {
-    pub(super) fn new(Plugin { cluster, exec }: &Plugin) -> Result<Self, String> {
-        // kube-client would wait for a hanging plugin forever.
+impl Plugin {
+    /// The section as kube-client is to run it. That would wait for a hanging plugin forever.
+    pub(super) fn with_time_limit(&self) -> Json {
+        let exec = &self.0;
         let args = [vec!["--signal=KILL", PLUGIN_SECONDS], command_line(exec)].concat();
-        let exec = json!({
+        json!({
             "apiVersion": exec["apiVersion"], "command": "timeout", "args": args,
             "env": exec["env"], "interactiveMode": "Never",
             "provideClusterInfo": super::config::is_set(&exec["provideClusterInfo"]),
-        });
-        let cluster: Json =
-            ["server", "certificate-authority-data", "tls-server-name", "extensions"]
-                .into_iter()
-                .map(|key| (key, cluster[key].clone()))
-                .collect();
-        let kubeconfig = serde_json::from_value(json!({
-            "current-context": "only",
-            "contexts": [{ "name": "only", "context": { "cluster": "only", "user": "only" } }],
-            "clusters": [{ "name": "only", "cluster": cluster }],
-            "users": [{ "name": "only", "user": { "exec": exec } }],
-        }));
-        Ok(Self {
-            kubeconfig: kubeconfig.map_err(|_| "its exec section is not valid")?,
-            login: Mutex::default(),
         })
-    }
-
-    async fn client(&self) -> Result<Client, String> {
-        let mut login = self.login.lock().await;
-        if let Some((at, result)) = &login.result
-            && (at.elapsed() < RETRY_AFTER
-                || !login.is_refused && result.as_ref().is_ok_and(|it| !expires_soon(it)))
-        {
-            return result.clone();
-        }
-        let kubeconfig = self.kubeconfig.clone();
-        let connect = move || {
-            let mut config =
-                kube_client::Config::try_from(*kubeconfig).map_err(|it| it.to_string())?;
-            config.default_retry = false;
-            Client::try_from(config).map_err(|it| describe(&it))
-        };
-        let result = login.pending.get_or_insert_with(|| task::spawn_blocking(connect)).await;
-        let result = result.unwrap_or_else(|why| Err(why.to_string()));
-        *login = Login { result: Some((Instant::now(), result.clone())), ..Login::default() };
-        result
-    }
-
-    /// Sends a request whose URI is a path.
-    pub(super) async fn open(
-        &self,
-        request: hyper::http::Result<Request<Bytes>>,
-    ) -> Result<Response, String> {
-        let request = request.map_err(|why| why.to_string())?.map(Into::into);
-        let response = self.client().await?.send(request).await.map_err(|it| describe(&it))?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            self.login.lock().await.is_refused = true;
-        }
-        Ok(Response::new(response))
     }
 }
 
@@ -179,7 +77,7 @@ mod tests {
         ] {
             let args: Vec<_> = args.split(' ').collect();
             let exec = json!({ "command": command, "args": args, "env": [{ "name": variable }] });
-            let result = allowed.check(&Plugin { cluster: Json::Null, exec }, "m1");
+            let result = allowed.check(&Plugin(exec), "m1");
             assert_eq!(result.is_ok(), is_allowed, "{command} {args:?} {variable}");
             assert!(!result.err().unwrap_or_default().contains("hush"));
         }

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hyper::Request;
 use kraken_actors::module::{ObjectView, secrets::Secrets};
 use kraken_engine::model::{
@@ -13,7 +14,9 @@ use kraken_engine::model::{
         resource::text,
     },
 };
+use rcgen::{CertificateParams, KeyPair, PKCS_ED25519};
 use serde_json::{Value as Json, json};
+use sha2::{Digest as _, Sha256};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -22,10 +25,7 @@ use super::{
     inventory::Inventory,
     object,
 };
-use crate::runtime::{
-    secrets::AGE_FOR_LOOKS,
-    web::{self, Trust},
-};
+use crate::runtime::{secrets::AGE_FOR_LOOKS, web::Web};
 
 /// The status of the error for a shutdown that was not confirmed. No server sends it.
 pub(super) const GAVE_UP: u16 = 1;
@@ -38,6 +38,24 @@ pub(super) struct Hook {
     url: String,
     token: String,
     ca: String,
+    /// A client certificate and its key, in PEM.
+    identity: Option<[String; 2]>,
+}
+
+/// What precedes the seed of an Ed25519 key in PKCS #8 (RFC 8410).
+const ED25519_PREFIX: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+
+/// Krake's sample hook verifies the server only if it finds a client certificate. This one grants
+/// nothing. With Ed25519 every node derives the same bytes from a token, so it never drifts.
+fn identity(token: &str) -> Result<[String; 2], rcgen::Error> {
+    let der = [&ED25519_PREFIX[..], &Sha256::digest(format!("certificate {token}"))].concat();
+    let key = KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), &PKCS_ED25519)?;
+    let certificate = CertificateParams::default().self_signed(&key)?;
+    let pem = |label: &str, der: &[u8]| {
+        let lines: Vec<_> = der.chunks(48).map(|it| BASE64_STANDARD.encode(it)).collect();
+        format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+    };
+    Ok([pem("CERTIFICATE", certificate.der()), pem("PRIVATE KEY", &der)])
 }
 
 fn secret_name(placement: &ObjectView, hook: &str) -> String {
@@ -55,8 +73,10 @@ pub(super) async fn load(placement: &ObjectView, secrets: &Secrets) -> Result<Ve
         let namespace = placement.key.namespace.as_ref().map_or("", Name::as_str);
         let application =
             placement.key.name.as_str().rsplit_once('-').map_or(APPLICATION, |it| it.0);
+        let identity = placement.cfg.is_true(hooks::CERTIFICATE).then(|| identity(token));
         all.push(Hook {
             name,
+            identity: identity.transpose().map_err(|why| why.to_string())?,
             secret: format!("kraken-{name}-{}", placement.uid),
             url: format!(
                 "{base}/kubernetes/namespaces/{namespace}/applications/{application}/{name}"
@@ -105,10 +125,15 @@ impl Hook {
     pub(super) fn inject(&self, objects: &mut Vec<Json>) {
         let (name, mut namespaces) = (self.name, std::collections::BTreeSet::new());
         let volume = format!("kraken-{name}");
+        let mut files = vec![json!({ "key": "ca", "path": "ca-bundle.pem" })];
+        let mut data = json!({ "url": self.url, "token": self.token, "ca": self.ca });
+        for (key, pem) in ["cert", "key"].into_iter().zip(self.identity.iter().flatten()) {
+            files.push(json!({ "key": key, "path": format!("{key}.pem") }));
+            data[key] = pem.as_str().into();
+        }
         for object in objects.iter_mut() {
             let namespace = text(&object["metadata"]["namespace"]).to_owned();
             let Some(spec) = pod_spec(object) else { continue };
-            let files = json!([{ "key": "ca", "path": "ca-bundle.pem" }]);
             let source = json!({ "secretName": self.secret, "items": files });
             add(spec, "volumes", json!({ "name": volume, "secret": source }));
             for container in spec["containers"].as_array_mut().into_iter().flatten() {
@@ -126,7 +151,7 @@ impl Hook {
             json!({
                     "apiVersion": "v1", "kind": "Secret",
                     "metadata": { "name": self.secret, "namespace": namespace },
-                    "stringData": { "url": self.url, "token": self.token, "ca": self.ca },
+                    "stringData": data,
             })
         }));
         object::sort(objects);
@@ -167,10 +192,7 @@ impl Deployment<'_> {
             return Ok(());
         };
         let (tries, grace_ms) = hooks::shutdown_budget(&self.view.cfg);
-        let (web, mut cause) = (
-            web::client(Trust::default()).map_err(|why| why.to_string())?,
-            "no response".to_owned(),
-        );
+        let (web, mut cause) = (Web::new(), "no response".to_owned());
         for _ in 0..tries {
             let request = async {
                 let put = Request::put(format!("http://{address}/shutdown")).body(<_>::default());

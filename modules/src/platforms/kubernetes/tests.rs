@@ -10,7 +10,6 @@ use tokio::{
 };
 
 use super::{api::Api, config::Config};
-use crate::runtime::web::Trust;
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
@@ -55,13 +54,7 @@ async fn serving(answers: &[&'static str]) -> (Rc<Api>, Asked) {
             }
         }
     });
-    let config = Config {
-        server,
-        namespace: String::new(),
-        token: None,
-        plugin: None,
-        trust: Trust::default(),
-    };
+    let config = Config { client: kube_client::Config::new(server.parse().unwrap()), plugin: None };
     (Rc::new(Api::new(config, "east").unwrap()), asked)
 }
 

@@ -50,6 +50,8 @@ def serve(cloud: Cloud, verb: str, request: Json) -> None:
         sys.stdout.write(json.dumps(look_up(cloud, request["id"])))
     elif verb == "create":
         sys.stdout.write(json.dumps({"id": cloud.create(request)}))
+    elif verb == "surplus":
+        sys.stdout.write(json.dumps(cloud.surplus(request)))
     elif verb == "destroy":
         cloud.destroy(request["id"])
     else:

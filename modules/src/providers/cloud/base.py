@@ -63,6 +63,11 @@ class Cloud(ABC):
     def destroy(self, resource: str) -> None:
         """Delete a resource."""
 
+    def surplus(self, machine: Json) -> Json:
+        """Say which servers of a cluster its new template destroys."""
+        why = f"{machine['name']} is not a cluster"
+        raise Refused(why)
+
     def is_refusal(self, error: Exception) -> bool:
         """Tell whether an error proves that the request has had no effect."""
         return status_of(error) in REFUSALS

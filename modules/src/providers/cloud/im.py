@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import requests
 import yaml
 from base import TIMEOUT_SECONDS, Cloud, Json, Refused, Settings, listed, tags_of
+from tosca import nodes_of, server_count, surplus_of
 
 OPTIONS = ("url",)
 CHANGE_SECONDS = 540
@@ -33,6 +34,12 @@ def template_of(machine: Json) -> bytes:
     tags = {PREFIX + key: value for key, value in tags_of(machine).items()}
     template["metadata"] = {**(template.get("metadata") or {}), **tags}
     return str(yaml.safe_dump(template, sort_keys=False)).encode()
+
+
+def addresses_of(system: Json) -> list[str]:
+    """Return the addresses and host names of a server."""
+    keys = (it for it in system if it.startswith("net_interface."))
+    return [str(system[it]) for it in keys if it.endswith((".ip", ".ipv6", ".dns_name"))]
 
 
 class Provider(Cloud):
@@ -61,34 +68,65 @@ class Provider(Cloud):
             raise StatusError(response)
         return dict(response.json()) if method == "GET" or response.text.startswith("{") else {}
 
-    def describe(self, resource: str) -> Json:
-        """Read the tags, state and kubeconfig of one infrastructure."""
+    def template(self, resource: str) -> Json:
+        """Read the template of one infrastructure. One that was created from RADL has none."""
         try:
-            metadata = (
-                yaml.safe_load(self.request("GET", f"/{resource}/tosca")["tosca"]).get("metadata")
-                or {}
-            )
+            return dict(yaml.safe_load(self.request("GET", f"/{resource}/tosca")["tosca"]))
         except StatusError as error:
-            # One that was created from RADL has no template.
             if "not valid in this infrastructure" not in str(error):
                 raise
-            metadata = {}
+            return {}
+
+    def kubeconfig(self, resource: str) -> str | None:
+        """Read the output kubeconfig of one infrastructure."""
+        output = self.request("GET", f"/{resource}/outputs")["outputs"].get("kubeconfig")
+        return output if output and isinstance(output, str) else None
+
+    def describe(self, resource: str) -> Json:
+        """Read the tags, state and kubeconfig of one infrastructure."""
+        template = self.template(resource)
         tags = {
             key.removeprefix(PREFIX): str(value)
-            for key, value in metadata.items()
+            for key, value in (template.get("metadata") or {}).items()
             if key.startswith(PREFIX)
         }
         if not tags:
             return {"id": resource}
-        state = self.request("GET", f"/{resource}/state")["state"]["state"]
-        if state != "configured":
-            return listed(
-                resource, tags, [], f"{state}, not configured; see {self.url}/{resource}/contmsg"
-            )
-        kubeconfig = self.request("GET", f"/{resource}/outputs")["outputs"].get("kubeconfig")
-        if not kubeconfig or not isinstance(kubeconfig, str):
+        found = self.request("GET", f"/{resource}/state")["state"]
+        if found["state"] != "configured":
+            state = f"{found['state']}, not configured; see {self.url}/{resource}/contmsg"
+            return listed(resource, tags, [], state)
+        kubeconfig = self.kubeconfig(resource)
+        if not kubeconfig:
             return listed(resource, tags, [], "configured, but its output kubeconfig is empty")
-        return {**listed(resource, tags, [], "running"), "kubeconfig": kubeconfig}
+        # IM calls it configured even if all but one of its servers are stopped.
+        states, wanted = found["vm_states"], server_count(template)
+        faults = [f"server {key} is {it}" for key, it in states.items() if it != "configured"]
+        if len(states) < wanted:
+            faults.append(f"it has {len(states)} of {wanted} servers")
+        state = f"degraded: {', '.join(faults):.400}" if faults else "running"
+        return {**listed(resource, tags, [], state), "kubeconfig": kubeconfig}
+
+    def servers(self, resource: str) -> dict[str, Json]:
+        """Read the RADL system of each server, the newest first."""
+        ids = self.request("GET", f"/{resource}/state")["state"]["vm_states"]
+        found = {it: self.request("GET", f"/{resource}/vms/{it}")["radl"] for it in ids}
+        return {
+            key: next(it for it in found[key] if it["class"] == "system")
+            for key in sorted(found, key=int, reverse=True)
+        }
+
+    def surplus(self, machine: Json) -> Json:
+        resource, new = machine["id"], nodes_of(yaml.safe_load(template_of(machine)))
+        servers, pools = self.servers(resource), []
+        for name, old in nodes_of(self.template(resource)).items():
+            own = [key for key, it in servers.items() if it["id"] == name]
+            pools.append(surplus_of(name, old, new.get(name), own))
+        return {
+            "pools": [it for it in pools if it],
+            "servers": {key: addresses_of(it) for key, it in servers.items()},
+            "kubeconfig": self.kubeconfig(resource) if any(pools) else None,
+        }
 
     def resources(self) -> Iterator[Json]:
         resources = [it["uri"].rsplit("/", 1)[-1] for it in self.request("GET", "")["uri-list"]]
@@ -108,6 +146,12 @@ class Provider(Cloud):
         return str(created.get("uri", "")).rsplit("/", 1)[-1]
 
     def update(self, machine: Json) -> None:
+        for server in machine.get("remove", []):
+            self.request("DELETE", f"/{machine['id']}/vms/{server}")
+        # IM itself would destroy the oldest servers, whatever runs on them.
+        if self.surplus(machine)["pools"]:
+            why = "the cluster has more servers than were drained"
+            raise Refused(why)
         # The server keeps a template also if it cannot apply it, so success is recorded afterwards.
         pending = {**machine, "params": dict.fromkeys(machine["params"], "not applied yet")}
         self.request("POST", f"/{machine['id']}", template_of(pending))

@@ -1,0 +1,246 @@
+//! Chooses and drains the servers that a created cluster loses when it is scaled down.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use hyper::Method;
+use kraken_engine::model::workload::resource::{items, text};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    api::{Api, Error, JSON, unless},
+    config,
+};
+use crate::runtime::web::escaped;
+
+/// On a node that Kraken has cordoned: the digest of the template that it was done for.
+const MARK: &str = "kraken/scale-down";
+/// How long one attempt waits for pods to end, and how often it polls them.
+const WAIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_secs(2);
+
+/// What a provider says about the servers of a cluster before it applies a template.
+#[derive(Deserialize)]
+pub(crate) struct Surplus {
+    /// The addresses and names of each server, by its id.
+    servers: BTreeMap<String, Vec<String>>,
+    pools: Vec<Pool>,
+    kubeconfig: Option<String>,
+}
+
+/// So many of these servers have to go.
+#[derive(Deserialize)]
+struct Pool {
+    count: usize,
+    candidates: Vec<String>,
+}
+
+/// The nodes of a cluster, and what runs on them.
+#[derive(Default)]
+struct Workloads {
+    nodes: Vec<Json>,
+    /// The pods that end with their node, by its name.
+    pods: BTreeMap<String, Vec<Json>>,
+    /// The claimed volumes that lie on the disk of one node.
+    volumes: Vec<Json>,
+}
+
+fn name(object: &Json) -> &str {
+    text(&object["metadata"]["name"])
+}
+
+fn controller(pod: &Json) -> Option<&str> {
+    let mut owners = items(&pod["metadata"]["ownerReferences"]);
+    owners.find(|it| it["controller"] == true).map(|it| text(&it["kind"]))
+}
+
+/// Whether its controller replaces it without losing work. That is not so for a Job.
+fn is_evictable(pod: &Json) -> bool {
+    matches!(controller(pod), Some("ReplicaSet" | "StatefulSet" | "ReplicationController"))
+}
+
+fn mark(template: &str) -> String {
+    format!("{:016x}", xxh3_64(template.as_bytes()))
+}
+
+/// Cordons a node with a mark, or uncordons it without one.
+async fn cordon(api: &Api, node: &str, mark: Option<&str>) -> Result<(), Error> {
+    let patch = json!({
+        "metadata": { "annotations": { MARK: mark } },
+        "spec": { "unschedulable": mark.map(|_| true) },
+    });
+    api.merge(&format!("/api/v1/nodes/{}", escaped(node)), &patch).await.map(drop)
+}
+
+/// Uncordons the nodes that were to go for another template than the cluster's present one.
+pub(super) async fn call_off(api: &Api, template: &str) -> Result<(), Error> {
+    let (current, mut names) = (mark(template), Vec::new());
+    let collect = |node: &Json| {
+        if node["metadata"]["annotations"][MARK].as_str().is_some_and(|it| it != current) {
+            names.push(name(node).to_owned());
+        }
+    };
+    api.each("/api/v1/nodes", JSON, collect).await?;
+    for name in names {
+        cordon(api, &name, None).await?;
+    }
+    Ok(())
+}
+
+impl Workloads {
+    async fn read(api: &Api) -> Result<Self, Error> {
+        let mut all = Self::default();
+        api.each("/api/v1/nodes", JSON, |it| all.nodes.push(it.clone())).await?;
+        let add_pod = |pod: &Json| {
+            if !matches!(text(&pod["status"]["phase"]), "Succeeded" | "Failed")
+                && !matches!(controller(pod), Some("DaemonSet" | "Node"))
+            {
+                let node = text(&pod["spec"]["nodeName"]).to_owned();
+                all.pods.entry(node).or_default().push(json!({ "metadata": pod["metadata"] }));
+            }
+        };
+        api.each("/api/v1/pods", JSON, add_pod).await?;
+        let add_volume = |it: &Json| {
+            let spec = &it["spec"];
+            if spec["claimRef"].is_object()
+                && (spec["local"].is_object() || spec["hostPath"].is_object())
+            {
+                all.volumes.push(it.clone());
+            }
+        };
+        api.each("/api/v1/persistentvolumes", JSON, add_volume).await?;
+        Ok(all)
+    }
+
+    /// The nodes that have one of a server's addresses or names.
+    fn nodes_of(&self, addresses: &[String]) -> Vec<&Json> {
+        let matches = |node: &&Json| {
+            let known = items(&node["status"]["addresses"]).map(|it| text(&it["address"]));
+            known.chain([name(node)]).any(|it| addresses.iter().any(|own| own == it))
+        };
+        self.nodes.iter().filter(matches).collect()
+    }
+
+    fn pods_on(&self, node: &Json) -> &[Json] {
+        self.pods.get(name(node)).map_or(&[], Vec::as_slice)
+    }
+
+    /// What would be lost with a node, and cannot be moved.
+    fn lasting_work(&self, node: &Json) -> Vec<String> {
+        let host =
+            node["metadata"]["labels"]["kubernetes.io/hostname"].as_str().unwrap_or(name(node));
+        let is_there =
+            |it: &&Json| it["spec"]["nodeAffinity"].to_string().contains(&json!(host).to_string());
+        let volumes = self.volumes.iter().filter(is_there).map(|it| format!("volume {}", name(it)));
+        let pods = self.pods_on(node).iter().filter(|it| !is_evictable(it));
+        volumes.chain(pods.map(describe_pod)).collect()
+    }
+}
+
+fn describe_pod(pod: &Json) -> String {
+    format!("pod {}/{}", text(&pod["metadata"]["namespace"]), name(pod))
+}
+
+/// Asks for an eviction, which a disruption budget may refuse for now.
+async fn evict(api: &Api, pod: &Json) -> Result<(), Error> {
+    let (namespace, pod_name) = (text(&pod["metadata"]["namespace"]), name(pod));
+    let path =
+        format!("/api/v1/namespaces/{}/pods/{}/eviction", escaped(namespace), escaped(pod_name));
+    let eviction = json!({
+        "apiVersion": "policy/v1", "kind": "Eviction",
+        "metadata": { "name": pod_name, "namespace": namespace },
+    });
+    let result = api.ask(Method::POST, &path, JSON, Some(&eviction)).await;
+    unless(&[404], result)
+        .map(drop)
+        .map_err(|why| why.of(&format!("cannot evict {}", describe_pod(pod))))
+}
+
+impl Surplus {
+    /// The servers that go if nothing is known about their work.
+    pub(crate) fn first_candidates(&self) -> Vec<String> {
+        self.pools.iter().flat_map(|it| it.candidates.iter().take(it.count)).cloned().collect()
+    }
+
+    /// The servers that have the least to lose. Among equals, those that are cordoned already.
+    fn choose(&self, now: &Workloads) -> Vec<&String> {
+        let cost = |id: &&String| {
+            let nodes = now.nodes_of(self.servers.get(*id).map_or(&[], Vec::as_slice));
+            let lasting: usize = nodes.iter().map(|it| now.lasting_work(it).len()).sum();
+            let is_open = nodes.iter().any(|it| it["spec"]["unschedulable"] != true);
+            (lasting, is_open, nodes.iter().map(|it| now.pods_on(it).len()).sum::<usize>())
+        };
+        let mut chosen = Vec::new();
+        for pool in &self.pools {
+            let mut candidates: Vec<_> = pool.candidates.iter().collect();
+            candidates.sort_by_cached_key(cost);
+            chosen.extend(candidates.into_iter().take(pool.count));
+        }
+        chosen
+    }
+
+    /// Cordons and empties the servers that are to go. Returns their ids, or what keeps them.
+    async fn step(&self, api: &Api, mark: &str) -> Result<Result<Vec<String>, String>, Error> {
+        let now = Workloads::read(api).await?;
+        let chosen = self.choose(&now);
+        let of = |id: &String| now.nodes_of(self.servers.get(id).map_or(&[], Vec::as_slice));
+        let known: Vec<_> = self.servers.keys().flat_map(of).collect();
+        let is_busy = |it: &&Json| !now.pods_on(it).is_empty() || !now.lasting_work(it).is_empty();
+        if let Some(id) = chosen.iter().find(|it| of(it).is_empty())
+            && let Some(node) = now.nodes.iter().filter(is_busy).find(|it| !known.contains(it))
+        {
+            return Err(format!(
+                "server {id} has the address of no node, so it may be the busy node {}",
+                name(node)
+            )
+            .into());
+        }
+        let (leaving, mut obstacle): (Vec<_>, _) =
+            (chosen.iter().copied().flat_map(of).collect(), None);
+        for node in &now.nodes {
+            let own = node["metadata"]["annotations"][MARK].as_str();
+            if !leaving.contains(&node) {
+                if own.is_some() {
+                    cordon(api, name(node), None).await?;
+                }
+                continue;
+            }
+            // A pod may have been bound since the listing, so a new cordon needs another one.
+            if node["spec"]["unschedulable"] != true || own.is_some_and(|it| it != mark) {
+                cordon(api, name(node), Some(mark)).await?;
+                obstacle.get_or_insert_with(|| format!("node {} is being cordoned", name(node)));
+            }
+            let (lasting, pods) = (now.lasting_work(node), now.pods_on(node));
+            for pod in pods
+                .iter()
+                .filter(|it| lasting.is_empty() && it["metadata"]["deletionTimestamp"].is_null())
+            {
+                evict(api, pod).await?;
+            }
+            let work = lasting.into_iter().chain(pods.iter().map(describe_pod)).next();
+            obstacle = work.map(|it| format!("node {} still has {it}", name(node))).or(obstacle);
+        }
+        Ok(obstacle.map_or_else(|| Ok(chosen.into_iter().cloned().collect()), Err))
+    }
+
+    /// Returns the ids of the servers that may be destroyed for a template, once they are empty.
+    pub(crate) async fn drain(&self, template: &str) -> Result<Vec<String>, String> {
+        if self.pools.is_empty() {
+            return Ok(Vec::new());
+        }
+        let config =
+            config::read(self.kubeconfig.as_ref().ok_or("the cluster has no kubeconfig")?)?;
+        if config.plugin.is_some() {
+            return Err("its kubeconfig needs a credential plugin".to_owned());
+        }
+        let (api, deadline) = (Api::new(config, "of the cluster")?, Instant::now() + WAIT);
+        loop {
+            match Box::pin(self.step(&api, &mark(template))).await.map_err(|it| it.to_string())? {
+                Err(_) if Instant::now() < deadline => sleep(POLL).await,
+                result => return result,
+            }
+        }
+    }
+}
