@@ -55,22 +55,27 @@ fn with_clouds(members: usize) -> Shape {
 #[ignore = "run .ci/run long predecessors"]
 async fn krakes_client_runs_its_quickstart_and_a_running_krake_is_taken_over() -> Result<()> {
     let Some(programs) = kube::programs()? else { return Ok(()) };
-    if !has_tool("krake")? {
+    if !has_tool("krake")? || !has_tool("im")? {
         return Ok(());
     }
-    let listen = ports::free()?;
-    let fleet = Fleet::start(&Shape {
-        more: format!("[krake]\nlisten = \"{listen}\"\n"),
-        ..Shape::of(1, 0)
-    })
-    .await?;
+    let (listen, mut shape) = (ports::free()?, with_clouds(1));
+    shape.more.push_str(&["[krake]\nlisten = \"", &listen.to_string(), "\"\n"].concat());
+    let fleet = Fleet::start(&shape).await?;
     fleet.cluster.require_security().await?;
     let kube = Kube::start(&programs, &fleet.cluster).await?;
     let shell = fleet.shell.with("KRAKE", listen.to_string()).with("TOKEN", kube::TOKEN);
     steps(
         &shell,
         "krake",
-        &["take_over", "same_transcript", "metrics", "roles", "hooks", "no_token_leaks"],
+        &[
+            "take_over",
+            "same_transcript",
+            "metrics",
+            "infrastructure",
+            "roles",
+            "hooks",
+            "no_token_leaks",
+        ],
     )
     .await?;
     drop(kube);

@@ -129,6 +129,17 @@ impl Registrar {
         seal(&self.root(&security)?, &security, (name, security.next_version(name)), plain)
     }
 
+    /// The value of a secret, if it is set. The caller has checked who asks.
+    pub fn reveal(
+        &self,
+        security: &Security,
+        name: &Name,
+    ) -> Result<Option<String>, RegistrarError> {
+        let plain =
+            security.secrets.get(name).map(|it| self.open(security, name, it)).transpose()?;
+        Ok(plain.map(|it| String::from_utf8_lossy(&it).into_owned()))
+    }
+
     pub(super) fn open(
         &self,
         security: &Security,

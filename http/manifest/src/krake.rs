@@ -4,6 +4,7 @@
 
 mod application;
 mod cluster;
+pub mod infrastructure;
 mod metrics;
 pub mod status;
 
@@ -19,7 +20,10 @@ use kraken_engine::model::{
 use kraken_types::{json::from_json, time};
 use serde_json::{Value as Json, json};
 
-pub use self::application::{keep_deletable, take_over};
+pub use self::{
+    application::{keep_deletable, take_over},
+    cluster::kubeconfig,
+};
 
 const ANNOTATION: &str = "/annotations/krake";
 
@@ -75,6 +79,8 @@ pub struct Context<'a> {
     pub before: Option<&'a Object>,
     /// The base URL for hooks.
     pub hook_url: Option<&'a str>,
+    /// Whether the cluster's feature level allows client certificates for hooks.
+    pub has_certificates: bool,
     /// The time of this change.
     pub now: Millis,
 }

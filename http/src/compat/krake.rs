@@ -1,6 +1,7 @@
 //! The API of Krake 1.0.1, on a listener of its own. `kraken_manifest::krake` translates.
 
 mod hooks;
+mod infrastructure;
 mod read;
 mod write;
 
@@ -78,7 +79,7 @@ async fn dispatch(
     let unserved = || {
         Problem::NoSuchThing(format!(
             "{method} {path:.256} here: of Krake's API, Kraken serves \
-             applications, clusters, metrics and metrics providers"
+             applications, clusters, clouds, metrics and their providers"
         ))
     };
     let (api, namespace, plural, rest) = match segments[..] {
@@ -90,6 +91,11 @@ async fn dispatch(
         [api, plural, ref rest @ ..] => (api, None, plural, rest),
         _ => return Err(unserved()),
     };
+    if api == "infrastructure" {
+        let served =
+            infrastructure::serve(&call, (method.as_str(), &body), (namespace, plural, rest));
+        return Box::pin(served).await?.ok_or_else(unserved);
+    }
     let kind =
         KINDS.into_iter().find(|it| it.api == api && it.plural() == plural).ok_or_else(unserved)?;
     let at = Collection { kind, namespace: namespace.map(str::to_owned) };

@@ -9,7 +9,7 @@ use std::{
 
 use boon::{Compiler, Schemas};
 use kraken_actors::quorum::QuorumError;
-use kraken_engine::model::{command::Command, id::Revision};
+use kraken_engine::model::{command::Command, id::Revision, workload::kinds};
 use serde_json::{Value as Json, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -436,6 +436,23 @@ async fn ask_security(contract: &mut Contract) {
     contract.ask_with(&fixture, (line, &[("host", "evil.example")]), &none, 421).await;
 }
 
+async fn ask_kubeconfig(contract: &mut Contract) {
+    let ((fixture, _client), none) = (fleet().await, Json::Null);
+    fixture.quorum.apply(&proposal(Command::Raise { level: 3 }));
+    let workloads = vec![kinds::groups(), kinds::machines(), kinds::kubernetes()];
+    fixture.declare([manifests(), workloads].concat()).await;
+    contract.ask(&fixture, "PUT /v1/security/mode", &json!({ "mode": "enabled" }), 204).await;
+    let cluster = json!({ "kind": "cluster", "name": "made", "cfg": { "tosca": "a" } });
+    contract.ask(&fixture, "POST /v1/apply", &cluster, 200).await;
+    let line = "GET /v1/security/kubeconfigs/default%2Fmade";
+    contract.ask(&fixture, line, &none, 404).await;
+    let made = "GET /v1/namespaces/default/objects/cluster/made";
+    let uid = contract.ask(&fixture, made, &none, 200).await.json()["uid"].take();
+    let seal = format!("PUT /v1/security/secrets/kubeconfig.{}", uid.as_str().unwrap());
+    exchange(&fixture, &seal, &[], "hush").await;
+    assert_eq!(contract.ask(&fixture, line, &none, 200).await.json()["kubeconfig"], "hush");
+}
+
 async fn ask_site(contract: &mut Contract) {
     let ((fixture, _client), none) = (fleet().await, Json::Null);
     fixture.quorum.apply(&proposal(Command::Raise { level: 3 }));
@@ -502,6 +519,7 @@ async fn every_operation_and_every_error_is_as_the_document_says() {
     ask_slowly(&mut contract).await;
     ask_at_the_beginning(&mut contract).await;
     ask_security(&mut contract).await;
+    ask_kubeconfig(&mut contract).await;
     ask_site(&mut contract).await;
     check_covered(&contract);
 }

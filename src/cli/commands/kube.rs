@@ -15,6 +15,7 @@ use kraken_manifest::kubernetes::{
     kubeconfig::{flatten, secret_name},
     tosca::cluster_template,
 };
+use kraken_types::view::security::KubeconfigView;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -49,6 +50,11 @@ enum Verb {
     Create(Creation),
     /// Give a created cluster a new template, for example to scale it
     Update(Creation),
+    /// Print the kubeconfig of a created cluster; needs an admin
+    Config {
+        /// The cluster, as NAME or NAMESPACE/NAME
+        name: String,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,6 +101,7 @@ impl Args {
         let is_new = matches!(self.verb, Verb::Create(_));
         let Creation { name, file, constraints, mut target } = match self.verb {
             Verb::Register(registration) => return registration.run(client, console).await,
+            Verb::Config { name } => return print_kubeconfig(client, console, &name).await,
             Verb::Create(creation) | Verb::Update(creation) => creation,
         };
         let name = target.name(CLUSTER, &name)?;
@@ -109,6 +116,15 @@ impl Args {
         }
         Ok(())
     }
+}
+
+async fn print_kubeconfig(client: &Client, console: &Console, name: &str) -> Result<(), Failure> {
+    let name = name.strip_prefix("cluster/").filter(|it| it.contains('/')).unwrap_or(name);
+    let (namespace, name) = name.split_once('/').unwrap_or(("default", name));
+    let [namespace, name] = [namespace, name].map(|it| Name::new(it).map_err(Failure::usage));
+    let path = format!("/v1/security/kubeconfigs/{}%2F{}", namespace?, name?);
+    let view: KubeconfigView = client.send(Call::new(Method::GET, path)).await?.json()?;
+    console.print(view.kubeconfig.trim_end())
 }
 
 pub(super) async fn set_secret(client: &Client, name: &str, text: String) -> Result<(), Failure> {

@@ -134,7 +134,58 @@ metrics() {
   rok core mp delete own
   is 1 field metricsProvider length
   fails 'examples/metrics' rok core mp create --type influx --url http://a --token t --org o --bucket b flux
-  fails 'Kraken serves applications' rok infra cloud list
+  says 'Kraken serves applications' curl -s "http://$KRAKE/core/roles"
+}
+
+infrastructure() {
+  local cloud=(--type openstack --url "http://127.0.0.1:$PORT2/v3" --username ann --project lab)
+  background im "$TOOLS/im/bin/python" "$HERE/run_im.py" "$PORT1"
+  # Keystone's stand-in prints the login that IM sends.
+  background keystone python3 -uc 'import http.server as h, sys
+class Handler(h.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.path, self.rfile.read(int(self.headers["content-length"])).decode())
+        self.send_error(401)
+h.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()' "$PORT2"
+  soon curl -f "http://127.0.0.1:$PORT1/version"
+  fails 'does not exist' rok infra cloud register "${cloud[@]}" --password x --global-infra-provider im lab
+  rok infra gip register --type im --url http://127.0.0.1:1 --username ann --password hush-im im
+  fails 'exists already' rok infra gip register --type im --url http://127.0.0.1:1 --username bob --password x im
+  says 'lab*at: lab*ONLINE' rok infra cloud register "${cloud[@]}" --password old --global-infra-provider im -l at=lab -n team lab
+  rok infra gip update --url "http://127.0.0.1:$PORT1" --password hush-im im
+  rok infra cloud update --password 'hush; = "a"' -n team lab
+  converged -k provider team.lab
+  says "im*127.0.0.1:$PORT1" rok infra gip list
+  says team rok infra cloud list -a
+  not says team rok infra cloud list
+  not says hush rok infra cloud get -n team lab -o json
+  not says hush rok infra gip get im -o json
+  fails 'uses it' rok infra gip delete im
+
+  cat >cluster.yaml <<END
+tosca_definitions_version: tosca_simple_yaml_1_0
+topology_template:
+  node_templates:
+    worker: {type: tosca.nodes.Compute, capabilities: {os: {properties: {type: linux, distribution: debian}}}}
+  outputs: {kubeconfig: {value: none}}
+END
+  rok kube cluster create -f cluster.yaml -n other stranger
+  soon says 'no place fits' kraken why -k cluster other/stranger
+  rok kube cluster create -f cluster.yaml -n team own
+  soon grep -F 'hush; = \"a\"' keystone.out
+  says '/v3/auth/tokens*ann*lab' cat keystone.out
+  kraken secret set "kubeconfig.$(field cluster '.[] | select(.name == "own").uid')" <east.yaml
+  says "$TOKEN" rok kube cluster get -n team own -o json
+  rok kube cluster update -n team own -l size=small
+  not says kubeconfig.team.own kraken secret list
+  fails 'another account' rok infra cloud update --password x --project else -n team lab
+  not rok infra cloud delete -n team lab
+  kraken delete cluster other/stranger team/own --yes
+  gone cluster team/own
+  rok infra cloud delete -n team lab
+  rok infra gip delete im
+  not says krake. kraken secret list
+  printf 'hush-im\n' >>tokens
 }
 
 roles() {
@@ -149,6 +200,7 @@ roles() {
   not says sun rok core gm list
   says 'ping m1 a\[0\]' rok kube app get -n old conf -o json
   fails 403 rok kube cluster delete -n old west
+  fails 403 rok infra gip list
   fails 403 rok kube cluster update -n old west -k minikube.yaml
   says 'kubeconfig.old.west*1' kraken secret list
   says 401 curl -s --cacert "$login/ca.pem" -H 'X-Forwarded-For: 192.0.2.1' "https://$KRAKE/$apps"
@@ -163,7 +215,8 @@ callback() {
   ./east get secret "$secret" -o json | jq '.data | map_values(@base64d)' >hook.json
   jq -r .ca hook.json >hook.pem
   jq -r .token hook.json >>tokens
-  curl -s -w '%{http_code}' --cacert hook.pem -X PUT -H 'X-Forwarded-For: 192.0.2.1' \
+  jq -er '.cert, .key' hook.json >client.pem
+  curl -s -w '%{http_code}' --cacert hook.pem --cert client.pem -X PUT -H 'X-Forwarded-For: 192.0.2.1' \
     -d "{\"token\": \"${3:-$(jq -r .token hook.json)}\"}" "$(jq -r .url hook.json)"
 }
 

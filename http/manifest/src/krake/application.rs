@@ -46,6 +46,9 @@ pub(super) fn read(app: &mut Translated, spec: &Json, context: &Context<'_>) -> 
 
 fn read_hooks(app: &mut Translated, spec: &Json, context: &Context<'_>) -> Result<(), String> {
     let url = json!(app.cfg.text(hooks::URL).or(context.hook_url));
+    // For one that runs already, more files would restart its pods.
+    let has_certificate =
+        app.cfg.is_true(hooks::CERTIFICATE) || context.before.is_none() && context.has_certificates;
     app.set("/hooks", &Json::Null)?;
     for hook in items(&spec["hooks"]) {
         if url.is_null() {
@@ -55,6 +58,7 @@ fn read_hooks(app: &mut Translated, spec: &Json, context: &Context<'_>) -> Resul
             );
         }
         app.set(hooks::URL, &url)?;
+        app.set(hooks::CERTIFICATE, &json!(has_certificate.then_some(true)))?;
         // In an update, rok sends the name of a hook in a list, with its grace time.
         match text(hook.get(0).unwrap_or(hook)) {
             "complete" => app.set(hooks::COMPLETE, &json!(true))?,

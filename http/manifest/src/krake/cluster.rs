@@ -45,10 +45,16 @@ fn template(cfg: &State) -> Json {
     tree.map_or(json!({}), |it| it.to_json(Words::Booleans))
 }
 
+/// A kubeconfig as Krake's clients expect it.
+pub fn kubeconfig(text: &str) -> Option<Json> {
+    Some(foreign::document(text.as_bytes()).ok()?.to_json(Words::Booleans))
+}
+
 pub(super) fn read(cluster: &mut Translated, spec: &Json) -> Result<(), String> {
     let (kubeconfig, tosca) = (&spec["kubeconfig"], &spec["tosca"]);
-    // A cluster that Krake has created has both, and is only registered here.
-    if is_empty(kubeconfig) && !is_empty(tosca) {
+    // A cluster that Krake has created has both, and is only registered here. So has the update of
+    // one that was created here, as a client sends back the kubeconfig that it has read.
+    if (is_empty(kubeconfig) || cluster.cfg.get(TOSCA).is_some()) && !is_empty(tosca) {
         if *tosca != template(&cluster.cfg) {
             let text = cluster_template(format!("{tosca:#}").as_bytes());
             cluster.set(TOSCA, &text.map_err(|why| format!("spec.tosca: {why}"))?.into())?;

@@ -10,9 +10,9 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{
         command::Refusal,
-        id::Uid,
+        id::{Name, Uid},
         object::{Object, ObjectRef},
-        workload::SYSTEM,
+        workload::{SYSTEM, TOSCA, kubeconfig_secret},
     },
     store::Store,
 };
@@ -29,7 +29,7 @@ use warp::reply::Response;
 
 use super::Collection;
 use crate::{
-    problem::Problem,
+    problem::{Noted, Problem},
     request::{
         call::Call,
         stream::{self, Gone, Lines},
@@ -109,7 +109,29 @@ pub(super) async fn one(
 
 pub(super) async fn get(call: &Call, at: &Collection, name: &str) -> Result<Response, Problem> {
     let key = at.key(name)?;
-    reply::json(&one(call, at.kind, &key, &[]).await?.ok_or(Refusal::NoSuchObject(key))?)
+    let mut resource =
+        one(call, at.kind, &key, &[]).await?.ok_or(Refusal::NoSuchObject(key.clone()))?;
+    let Some(kubeconfig) = created_kubeconfig(call, &key).await? else {
+        return reply::json(&resource);
+    };
+    resource["spec"]["kubeconfig"] = kubeconfig;
+    let mut response = reply::json(&resource)?;
+    response.extensions_mut().insert(Noted(format!("read the kubeconfig of {key}")));
+    Ok(response)
+}
+
+/// The kubeconfig of a cluster that a provider has created, for an admin.
+async fn created_kubeconfig(call: &Call, key: &ObjectRef) -> Result<Option<Json>, Problem> {
+    let created =
+        |store: &Store| Some(store.find(key).filter(|it| it.cfg.get(TOSCA).is_some())?.uid);
+    let Some(uid) = call.read(Consistency::Linearizable, created).await? else { return Ok(None) };
+    let security = call.security().await?;
+    if !call.rights(&security)?.is_admin() {
+        return Ok(None);
+    }
+    let text =
+        call.shared.api.registrar.reveal(&security, &Name::constant(&kubeconfig_secret(uid)))?;
+    Ok(text.and_then(|it| krake::kubeconfig(&it)))
 }
 
 pub(super) async fn list(call: &Call, at: &Collection) -> Result<Response, Problem> {

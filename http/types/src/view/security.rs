@@ -100,6 +100,13 @@ pub struct RecoveryKey {
     pub key: String,
 }
 
+/// The credentials of a cluster that a provider has created.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KubeconfigView {
+    /// The file, as the cluster's template outputs it.
+    pub kubeconfig: String,
+}
+
 /// A node, or a key of a user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

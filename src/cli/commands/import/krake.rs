@@ -165,6 +165,7 @@ impl Args {
             namespace: if is_shared { SYSTEM } else { text(&metadata["namespace"]) },
             before: None,
             hook_url: self.hook_url.as_deref(),
+            has_certificates: false,
             now,
         };
         let mut object = krake::read(kind, resource, &context)?;

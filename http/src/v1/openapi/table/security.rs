@@ -6,8 +6,8 @@ use kraken_types::{
     view::{
         List,
         security::{
-            AuditList, CaView, CanView, KeyView, LinkView, NewToken, RecoveryKey, SecurityView,
-            TokenView, WayView, WhoView,
+            AuditList, CaView, CanView, KeyView, KubeconfigView, LinkView, NewToken, RecoveryKey,
+            SecurityView, TokenView, WayView, WhoView,
         },
     },
 };
@@ -236,6 +236,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Delete,
         "/v1/security/secrets/{name}",
         "Deletes a secret. If it is in use, a `Warning` header names its users.",
+    ),
+    get(
+        "kubeconfigs.get",
+        "/v1/security/kubeconfigs/{name}",
+        "The kubeconfig of the created cluster NAMESPACE/NAME. It needs an admin, and is audited.",
+        &[told(&[content(JSON, of::<KubeconfigView>)])],
     ),
     get(
         "login.ways",

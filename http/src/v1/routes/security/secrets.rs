@@ -1,4 +1,4 @@
-//! Routes that list, set and delete secrets.
+//! Routes that list, set and delete secrets, and the one that shows a kubeconfig.
 
 use bytes::Bytes;
 use kraken_actors::quorum::Consistency;
@@ -7,17 +7,20 @@ use kraken_engine::{
         id::Name,
         nodeset,
         security::{Operation, SECRET_BYTES_MAX, Verb},
+        workload::{CLUSTER, TOSCA, key_of, kubeconfig_secret},
     },
     store::Store,
 };
+use kraken_types::view::security::KubeconfigView;
 use serde_json::json;
 use warp::http::{HeaderValue, header::WARNING};
 
-use super::{Answer, change, done, listed, name, no_query};
+use super::{Answer, change, done, listed, name, no_query, noted};
 use crate::{
     problem::Problem,
     request::call::Call,
     v1::routes::{Handlers, rollouts::check_level},
+    wire::reply::json,
 };
 
 /// Where the list of users in a header is cut, as proxies refuse long headers.
@@ -27,6 +30,25 @@ pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("secrets.list", list);
     handlers.write("secrets.put", put);
     handlers.write("secrets.delete", |call, _| delete(call));
+    handlers.read("kubeconfigs.get", kubeconfig);
+}
+
+/// The kubeconfig of a cluster that a provider has created, which nobody else has.
+async fn kubeconfig(mut call: Call) -> Answer {
+    no_query(&mut call)?;
+    let (called, store) =
+        (call.name(), Box::new(call.read(Consistency::Linearizable, Store::clone).await?));
+    let cluster = key_of(CLUSTER, None, &called).and_then(|key| store.find(&key));
+    let cluster = cluster.filter(|it| it.cfg.get(TOSCA).is_some());
+    let missing = |what: &str| Problem::NoSuchThing(format!("{what} {called:.256}"));
+    let secret =
+        Name::constant(&kubeconfig_secret(cluster.ok_or_else(|| missing("created cluster"))?.uid));
+    let text = call.shared.api.registrar.reveal(store.security(), &secret)?;
+    let kubeconfig = text.ok_or_else(|| missing("kubeconfig yet of"))?;
+    Ok(noted(
+        json(&KubeconfigView { kubeconfig })?,
+        format!("read the kubeconfig of cluster {called}"),
+    ))
 }
 
 async fn list(mut call: Call) -> Answer {
