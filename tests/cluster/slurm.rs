@@ -13,14 +13,16 @@ use crate::KRAKEN;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Runs a script in an empty folder and in a network of its own.
+/// Runs a script with its arguments in an empty folder and in a network of its own.
 async fn isolated(interpreter: &str, script: &str) -> Result<()> {
     // For its lock and its folder.
     let cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 0))?;
+    let mut words = script.split(' ');
     let mut command = tokio::process::Command::new("timeout");
     command
         .args(["40m", "unshare", "--net", "--mount", interpreter])
-        .arg(format!("{ROOT}/tests/cluster/slurm/{script}"));
+        .args(words.next().map(|it| format!("{ROOT}/tests/cluster/slurm/{it}")))
+        .args(words);
     let output = command.env("KRAKEN", KRAKEN).current_dir(cluster.folder()).output().await?;
     ensure!(
         output.status.success(),
@@ -30,14 +32,33 @@ async fn isolated(interpreter: &str, script: &str) -> Result<()> {
     cluster.pass()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run .ci/run long slurm"]
-async fn the_slurm_example_survives_updates_and_faults() -> Result<()> {
-    let has_debian = Path::new(ROOT).join("target/slurm/root").is_dir();
+async fn example_on(release: &str) -> Result<()> {
+    let has_debian = Path::new(ROOT).join("target/slurm").join(release).is_dir();
     if !needs("root, and target/slurm from .ci/run", is_root() && has_debian)? {
         return Ok(());
     }
-    isolated("bash", "example.sh").await
+    isolated("bash", &format!("example.sh main {release}")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long slurm"]
+async fn the_slurm_example_survives_updates_and_faults() -> Result<()> {
+    example_on("trixie").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long slurm"]
+async fn the_slurm_example_also_runs_on_debian_12() -> Result<()> {
+    example_on("bookworm").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long machines"]
+async fn a_libvirt_domain_is_switched_as_its_page_says() -> Result<()> {
+    if !needs("root and libvirt", is_root() && tool::has("virsh"))? {
+        return Ok(());
+    }
+    isolated("bash", "libvirt.sh").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs examples/slurm/up and check, and then further faults on the same machines. The node c1 has
-# more cards and disks than in the example.
+# more cards and disks than in the example. Usage: example.sh main RELEASE
 # shellcheck disable=SC2016 source-path=SCRIPTDIR
 source "$(dirname "$0")/../site/checks.sh"
 example=$(realpath "$(dirname "$0")/../../../examples/slurm")
@@ -30,7 +30,7 @@ end() {
 
 main() {
   export LAB=$PWD
-  ln -s "$example/../../target/slurm/root" root
+  ln -s "$example/../../target/slurm/$1" root
   make_hardware
   PATH=$PWD/bin:$PATH "$example/up" &>up.log &
   up=$!
@@ -139,4 +139,4 @@ faults() {
   on c2 'test -e /tmp/undisturbed'
 }
 
-"${1:-main}"
+"$@"
