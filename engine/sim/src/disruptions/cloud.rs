@@ -161,6 +161,7 @@ impl Cloud {
         }
         observe(dsc, PRESENCE, Some("ABSENT".into()), now);
         self.world.machines.remove(node);
+        self.world.leader.0.forget(*node);
         // The first removal takes its node.
         while let Some(revision) = self.world.log.store.object(uid).map(|it| it.revision) {
             self.world.write(vec![Op::Remove { uid, revision }])?;
