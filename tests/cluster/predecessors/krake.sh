@@ -180,7 +180,8 @@ END
   not says kubeconfig.team.own kraken secret list
   fails 'another account' rok infra cloud update --password x --project else -n team lab
   not rok infra cloud delete -n team lab
-  kraken delete cluster other/stranger team/own --yes
+  kraken delete cluster other/stranger --yes
+  kraken delete cluster team/own --yes
   gone cluster team/own
   rok infra cloud delete -n team lab
   rok infra gip delete im
@@ -233,8 +234,9 @@ hooks() {
   background app python3 -u -m http.server --bind 127.0.0.1 "$PORT1"
   soon curl -f "http://127.0.0.1:$PORT1"
   web shutdown | sed "s/NodePort/LoadBalancer/; s/port: 80/port: $PORT1/" | rok kube app create db -f - --hook-shutdown 2
-  ready east 'RUNNING*<pending>' rok kube app get db
+  ready east '<pending>' rok kube app get db
   ./east patch service shutdown --subresource status -p '{"status": {"loadBalancer": {"ingress": [{"hostname": "localhost"}]}}}'
+  ready east RUNNING rok kube app get db
   says 409 callback shutdown shutdown
   # On a slow machine the grace time is over before the response, or even before the request.
   says '@(WAITING_FOR_CLEANING|DEGRADED)' rok kube app delete db
