@@ -40,7 +40,7 @@ main() {
 }
 
 on() { kraken run "$1" --timeout 5m -- sh -ec "$2"; }
-host_key() { ctl ssh-keyscan -T 60 "$1" 2>/dev/null | cut -d' ' -f2- | grep .; }
+host_key() { ctl ssh-keyscan -T 60 "$1" 2>/dev/null | grep -v '^#' | cut -d' ' -f2- | grep .; }
 revision() { kraken cluster status -o json | jq -e .revision; }
 
 add_devices() {
