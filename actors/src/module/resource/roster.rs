@@ -102,8 +102,12 @@ pub fn followers(node: &ObjectView) -> Followers {
 fn basis(node: &ObjectView) -> Option<Basis> {
     let is_partial =
         [inherit::UPGRADE, inherit::CONFLICT].iter().any(|it| node.cfg.get(it).is_some());
-    let revision = node.dsc.get(resource::REVISION)?.as_int()?;
-    Some((node.uid, (revision, node.cfg.get(inherit::CONFIRM).is_none()), is_partial))
+    Some((node.uid, version(node)?, is_partial))
+}
+
+/// Orders the Cfgs of one node; see [`Basis`].
+pub(super) fn version(node: &ObjectView) -> Option<(i64, bool)> {
+    Some((node.dsc.get(resource::REVISION)?.as_int()?, node.cfg.get(inherit::CONFIRM).is_none()))
 }
 
 impl Roster {

@@ -10,7 +10,7 @@ use crate::module::{
     resource::{
         Actual, Instance, Values,
         ledger::Snapshot,
-        roster::{Claim, Roster},
+        roster::{Claim, Roster, version},
     },
 };
 
@@ -30,7 +30,23 @@ pub(super) struct Original {
 }
 
 impl Core {
+    /// Executes a batch without the requests that a later Cfg in it has changed or withdrawn.
+    /// Together they could do what neither Cfg allows.
     pub(super) async fn change(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
+        let nodes = requests.iter().map(|it| &it.0.node);
+        let Some(newest) = nodes.max_by_key(|it| version(it)).cloned() else { return Vec::new() };
+        let is_wanted = |(it, _): &Request| {
+            version(&it.node) == version(&newest)
+                || it.node.cfg.below(&it.prefix).eq(newest.cfg.below(&it.prefix))
+        };
+        let wanted: Vec<bool> = requests.iter().map(is_wanted).collect();
+        let requests = requests.into_iter().zip(&wanted).filter(|it| *it.1).map(|it| it.0);
+        let mut results = self.execute(requests.collect()).await.into_iter();
+        let results = wanted.into_iter().map(|it| it.then(|| results.next()).flatten());
+        results.map(|it| it.unwrap_or(Err(MutateError::Cancelled))).collect()
+    }
+
+    async fn execute(&self, requests: Vec<Request>) -> Vec<Result<(), MutateError>> {
         let Some(node) = requests.last().map(|it| &it.0.node) else { return Vec::new() };
         let (roster, all) = (self.roster(node), || requests.iter().map(|it| &it.0));
         self.busy.borrow_mut().extend(all().map(|it| (it.name.clone(), it.clone())));
@@ -272,5 +288,58 @@ impl Core {
             serde_json::to_vec(&saved).unwrap_or_default()
         };
         Ok(Snapshot { exists: actual.exists, settings, data, is_secret: instance.has_secrets() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, collections::BTreeSet};
+
+    use kraken_engine::model::{resource::REVISION, value::Value};
+
+    use super::{Actual, Instance, Values};
+    use crate::module::{
+        Factory, Resource, fake,
+        harness::{self, Harness, Time},
+        resource::{ResourceType, Result},
+    };
+
+    #[derive(Default)]
+    struct Things(RefCell<BTreeSet<String>>);
+
+    impl Resource for Things {
+        type Settings = Values;
+
+        async fn observe(&self, it: &Instance) -> Result<Actual> {
+            let exists = self.0.borrow().contains(&it.name);
+            Ok(if exists { Actual::present(Values::new()) } else { Actual::absent() })
+        }
+
+        async fn apply(&self, it: &Instance) -> Result {
+            self.0.borrow_mut().insert(it.name.clone());
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_batch_leaves_out_what_its_newest_cfg_has_withdrawn() {
+        let node = |revision: u64, names: [&str; 2]| {
+            let empty = fake::seen(&fake::node("n1"), REVISION, Value::count(revision));
+            let paths = names.map(|it| format!("/things/{it}/state"));
+            paths.iter().fold(empty, |node, path| fake::asked(&node, path, "PRESENT"))
+        };
+        let (old, new) = (node(1, ["kept", "withdrawn"]), node(2, ["kept", "added"]));
+        harness::run(Time::Paused, async {
+            let manifest = ResourceType::new("things").batch().manifest();
+            let factory = Factory::resource(manifest, |(): (), _| Things::default());
+            let mut module = Harness::start(factory, serde_json::Value::Null).await.unwrap();
+            let attempts = [("kept", &old), ("added", &new), ("withdrawn", &old)]
+                .map(|(name, node)| module.begin("Apply", &[name], node));
+            for (attempt, is_done) in attempts.into_iter().zip([true, true, false]) {
+                assert_eq!(module.end(attempt).await.0.is_ok(), is_done);
+            }
+            module.poll(std::slice::from_ref(&old)).await;
+            assert_eq!(module.seen(&old, "/things/withdrawn/state"), Some(&"ABSENT".into()));
+        });
     }
 }
