@@ -71,6 +71,18 @@ pub(crate) async fn output(words: &[impl AsRef<str>], limit: Duration) -> Result
     Ok(capture(&call(words), "", limit).await?.1)
 }
 
+/// The standard output of a command that must succeed, or else print `expected`.
+pub(crate) async fn query_for(
+    words: &[impl AsRef<str>],
+    expected: &str,
+    limit: Duration,
+) -> Result<String, String> {
+    let call = call(words);
+    let (finished, output) = capture(&call, "", limit).await?;
+    let is_complete = finished.status.success() || output.contains(expected);
+    if is_complete { Ok(output) } else { Err(failure(&call, &finished)) }
+}
+
 /// Runs a command with a short input, which other users must not see among its arguments.
 pub(crate) async fn feed(words: &[impl AsRef<str>], input: &str) -> Result<(), String> {
     exchange(words, input, CHANGE_TIMEOUT).await.map(drop)

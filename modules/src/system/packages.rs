@@ -157,8 +157,8 @@ async fn apt(command: &[&str], packages: &[&Instance]) -> Result {
 async fn dnf_install(words: &[&str], packages: &[&Instance]) -> Result {
     let command = [&["--setopt=clean_requirements_on_remove=false", "install"], words].concat();
     let simulation = [&["dnf", "--assumeno", DNF[3]], &command[..], &["--allowerasing"]].concat();
-    // If it has no plan, the transaction says why.
-    let plan = tool::output(&simulation, TRANSACTION_TIMEOUT).await?;
+    // It exits with status 1 both when it declines its plan and when it has none.
+    let plan = tool::query_for(&simulation, "Transaction Summary", TRANSACTION_TIMEOUT).await?;
     let may_go = packages.last().map(|it| declared::undone(it)).unwrap_or_default();
     Declared::beside(packages).check_dnf(&plan, &may_go)?;
     let removes = plan.lines().any(|it| it.starts_with("Removing"));

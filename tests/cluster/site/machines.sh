@@ -159,10 +159,15 @@ dnf_transactions() {
     %description %files >n1/spec
   on n1 sh -ec 'rpmbuild --quiet -bb --define "_rpmdir /srv/dnf" /spec; rm -r /srv/dnf/repodata; createrepo_c --quiet /srv/dnf
     dnf -qy --refresh install probe-mailer-a probe-client'
+  # No transaction runs without a plan.
+  printf '%s\n' '#!/bin/sh' 'case $1 in --assumeno) echo mirror is down >&2; exit 1; esac' 'exec /usr/bin/dnf "$@"' |
+    install /dev/stdin n1/usr/local/bin/dnf
   want packages 'packages: {probe-tool: {}, probe-heir: {}}'
+  soon says 'mirror is down' kraken why n1
+  rm n1/usr/local/bin/dnf
   soon says 'conflicts with probe-tool' kraken why n1
   have packages 'packages: {probe-mailer-c: {}, probe-mailer-a: {state: ABSENT}}'
-  on n1 rpm --query probe-client probe-mailer-c
+  on n1 rpm --query probe-client probe-mailer-c probe-tool
   undo_to "$before"
   on n1 rpm --query probe-client probe-mailer-a probe-tool
 }
