@@ -14,6 +14,7 @@
 mod check;
 mod guard;
 mod overview;
+mod results;
 mod standing;
 mod survey;
 mod trial;

@@ -130,7 +130,7 @@ impl Staging {
         self.sequence == 0
     }
 
-    fn changes(&self) -> impl Iterator<Item = &StagedChange> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &StagedChange> {
         self.rollouts.values().flat_map(|it| &it.changes)
     }
 

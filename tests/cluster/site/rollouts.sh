@@ -387,6 +387,10 @@ urgent_rotation() {
   kraken set n3 files/key/owner=nosuchuser --now
   soon says 'failed: *n3' kraken rollout status
   exits 4 'the failure may come from revision*--now' kraken rollout undo
+  kraken rollout history -o json | jq -e '[.[] | select(.result == "Failing").revision] == [map(.revision) | max]'
+  says 'Failing*n3: *nosuchuser' kraken rollout history
+  kraken set n3 files/key/owner- --now
+  soon not says Failing kraken rollout history
 }
 
 # A policy with the default scope, on simulated machines.

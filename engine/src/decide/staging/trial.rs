@@ -271,7 +271,7 @@ fn is_recovering(Trial { was_failing, verdict, .. }: &Trial) -> bool {
 }
 
 /// The error of a step, naming its resource, and the name of that resource.
-fn explain(why: &str, step: Option<&str>) -> (String, Option<String>) {
+pub(super) fn explain(why: &str, step: Option<&str>) -> (String, Option<String>) {
     let key = step.and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
     let unnamed = step.filter(|_| key.is_some_and(|it| !why.contains(it)));
     (unnamed.map_or_else(|| why.to_owned(), |it| format!("{why} ({it})")), key.map(str::to_owned))

@@ -9,9 +9,7 @@ use std::{
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{
-        Facts, Overview, Repetition, RolloutState, may_unguard, repeated_by, unguarded_by,
-    },
+    decide::staging::{Facts, Overview, Repetition, may_unguard, repeated_by, unguarded_by},
     fleet::Fleet,
     model::{
         command::{Command, Targets, Txn},
@@ -22,10 +20,7 @@ use kraken_engine::{
         object::Object,
         time::Millis,
     },
-    store::{
-        ROLLOUT_LEVEL, Store,
-        staging::{Ending, Record},
-    },
+    store::{ROLLOUT_LEVEL, Store, staging::Record},
 };
 use kraken_types::view::{
     List,
@@ -206,18 +201,9 @@ pub(super) async fn check_level(call: &Call, what: &str) -> Result<(), Problem> 
 async fn history(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
-    // Only the objects show whether the steps of the latest write are done.
-    let steps = of_steps(&call, &policy).await?;
-    let ending = |record: &Record| match (&steps, record.ending) {
-        (Some(it), Ending::Open) if it.state == RolloutState::Done => Ending::Done,
-        (Some(it), Ending::Done)
-            if it.state != RolloutState::Done && it.revision == record.revision =>
-        {
-            Ending::Open
-        }
-        (_, ending) => ending,
-    };
-    let list = |store: &Store| {
+    let list = move |facts: Facts<'_>| {
+        let (store, now) = (facts.store, overviews(facts).find(|it| it.policy == policy.key.name));
+        let late = now.as_ref().map(|it| it.late_failures(facts, policy.uid)).unwrap_or_default();
         let view = |it: &Record| RolloutRecordView {
             revision: it.revision.get(),
             at: kraken_types::time::format(it.at),
@@ -227,12 +213,16 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
             paths: it.paths.clone(),
             more_paths: it.more_paths,
             nodes: it.nodes,
-            result: format!("{:?}", ending(it)),
-            failure: it.failure.clone(),
+            result: if late.contains_key(&it.revision) {
+                "Failing".to_owned()
+            } else {
+                format!("{:?}", now.as_ref().map_or(it.ending, |now| now.ending(it)))
+            },
+            failure: late.get(&it.revision).or(it.failure.as_ref()).cloned(),
         };
         let items = store.rollout_history(policy.uid).map(view).collect();
         List { revision: store.revision().get(), items, r#continue: None }
     };
-    let list = call.read(Consistency::Linearizable, list).await?;
+    let list = with_facts(&call, list).await?;
     Ok(with_revision(json(&list)?, Revision::new(list.revision)))
 }

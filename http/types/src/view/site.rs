@@ -59,7 +59,7 @@ pub struct RolloutRecordView {
     pub more_paths: usize,
     /// How many nodes it changes.
     pub nodes: usize,
-    /// Open, Done, Reverted, Undone or Replaced.
+    /// Open, Done, Failing, Reverted, Undone or Replaced.
     pub result: String,
     /// The first failure, with its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
