@@ -66,6 +66,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     side_effects::departures,
     side_effects::unscheduled,
     side_effects::shrinking,
+    side_effects::scaling_down,
     profiles::inherited,
     profiles::not_undone,
     profiles::restored_late,
@@ -160,10 +161,15 @@ pub(crate) fn of_write(scope: &Scope, before: &Store, after: &Store) -> Vec<Stri
 /// Those of them that a person is asked about.
 pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<String> {
     let write = Write { scope, before, after, edits: &scope.edits(before, after) };
-    [side_effects::all_departures, side_effects::shrinking, rollouts::released]
-        .into_iter()
-        .flat_map(|source| Report::collect(|it| source(&write, it)))
-        .collect()
+    [
+        side_effects::all_departures,
+        side_effects::shrinking,
+        side_effects::scaling_down,
+        rollouts::released,
+    ]
+    .into_iter()
+    .flat_map(|source| Report::collect(|it| source(&write, it)))
+    .collect()
 }
 
 /// The warnings of a rollback about resources that have left before it: those with `onLeave: KEEP`,

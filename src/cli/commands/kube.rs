@@ -19,7 +19,10 @@ use kraken_types::view::security::KubeconfigView;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::app::target::{Constraints, Target};
+use super::{
+    app::target::{Constraints, Target},
+    side_effects,
+};
 use crate::{
     cli::selection::Word,
     exit::Failure,
@@ -49,7 +52,13 @@ enum Verb {
     /// Create a cluster from a TOSCA template, through Infrastructure Manager
     Create(Creation),
     /// Give a created cluster a new template, for example to scale it
-    Update(Creation),
+    Update {
+        #[command(flatten)]
+        creation: Creation,
+        /// Do not ask for confirmation if the template destroys servers
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Print the kubeconfig of a created cluster; needs an admin
     Config {
         /// The cluster, as NAME or NAMESPACE/NAME
@@ -99,10 +108,11 @@ struct Creation {
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let is_new = matches!(self.verb, Verb::Create(_));
+        let yes = !matches!(self.verb, Verb::Update { yes: false, .. });
         let Creation { name, file, constraints, mut target } = match self.verb {
             Verb::Register(registration) => return registration.run(client, console).await,
             Verb::Config { name } => return print_kubeconfig(client, console, &name).await,
-            Verb::Create(creation) | Verb::Update(creation) => creation,
+            Verb::Create(creation) | Verb::Update { creation, .. } => creation,
         };
         let name = target.name(CLUSTER, &name)?;
         let mut cfg = constraints.cfg();
@@ -110,6 +120,9 @@ impl Args {
             .map_err(|why| Failure::failed(why).within(file.display()))?
             .into();
         let txn = target.txn(client, (CLUSTER, &name), cfg, is_new).await?;
+        if let Some(planner) = side_effects::planner(client, yes || target.plan, console) {
+            side_effects::confirm(super::adopt::plan(&planner, &txn).await.ok(), console)?;
+        }
         if target.commit(&txn, client, console).await? {
             console
                 .note(format!("follow it: kraken why machine {}/{name}-infra", target.namespace));

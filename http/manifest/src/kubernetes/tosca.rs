@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value as Json;
+
 use crate::parse::{
     self,
     foreign::{self, Words},
@@ -39,6 +41,24 @@ pub fn cluster_template(bytes: &[u8]) -> Result<String, String> {
     template.require("tosca_definitions_version")?;
     template.require("topology_template")?.require("outputs")?.require("kubeconfig")?;
     parse::text(bytes).map_err(|why| why.to_string())
+}
+
+/// The number of servers in each pool of a cluster's template, as Infrastructure Manager reads it.
+/// A pool whose size a function other than `get_input` computes is left out.
+pub fn pool_sizes(template: &str) -> BTreeMap<String, u64> {
+    let Ok(template) = foreign::document(template.as_bytes()) else { return BTreeMap::new() };
+    let topology = &template.to_json(Words::Booleans)["topology_template"];
+    let size = |node: &Json| {
+        let scalable = &node["capabilities"]["scalable"]["properties"];
+        let sizes = ["count", "default_instances", "min_instances"].map(|key| {
+            let input = scalable[key]["get_input"].as_str();
+            input.map_or(&scalable[key], |name| &topology["inputs"][name]["default"])
+        });
+        let size = sizes.into_iter().find(|it| !it.is_null());
+        size.map_or(Some(1), |it| it.as_u64().or_else(|| it.as_str()?.parse().ok()))
+    };
+    let nodes = topology["node_templates"].as_object().into_iter().flatten();
+    nodes.filter_map(|(name, node)| Some((name.clone(), size(node)?))).collect()
 }
 
 /// Each node of an application's template, with the manifest in its `spec`.

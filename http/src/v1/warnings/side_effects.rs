@@ -7,9 +7,10 @@ use kraken_engine::model::{
     manifest::NODE_KIND,
     object::Object,
     resource,
-    workload::{GROUP, MACHINE, TEMPLATE_LABEL},
+    workload::{CLUSTER, GROUP, MACHINE, TEMPLATE_LABEL, TOSCA},
 };
 use kraken_engine::store::Store;
+use kraken_manifest::kubernetes::tosca::pool_sizes;
 
 use super::{Report, Write, report::list};
 
@@ -104,6 +105,24 @@ pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
             if size(new) < had {
                 let lost = had - size(new);
                 report.object(&new.key, format!("this destroys {lost} of its {had} machines"));
+            }
+        }
+    }
+}
+
+/// Says how many servers a created cluster loses by a new template.
+pub(super) fn scaling_down(write: &Write<'_>, report: &mut Report) {
+    for (old, new) in write.edits.iter().filter_map(|it| it.before.zip(it.after)) {
+        let templates = [old, new].map(|it| it.cfg.text(TOSCA).unwrap_or_default());
+        if write.after.workload_kind(&new.key) != Some(CLUSTER) || templates[0] == templates[1] {
+            continue;
+        }
+        let [before, after] = templates.map(pool_sizes);
+        for (pool, had) in before {
+            if let Some(lost) = after.get(&pool).filter(|it| **it < had).map(|it| had - it) {
+                let text =
+                    format!("this drains and destroys {lost} of the {had} servers of {pool}");
+                report.object(&new.key, text);
             }
         }
     }
