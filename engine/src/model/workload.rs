@@ -76,8 +76,10 @@ pub const ADDRESSES: &str = "/addresses";
 pub const STARTS_ON: &str = "/startsOn";
 /// The template of a cluster that a provider creates.
 pub const TOSCA: &str = "/tosca";
-/// Whether scaling such a cluster down drains its servers first.
-pub const DRAINS_SERVERS: &str = "/drainServers";
+/// The digest of that template, on the machine that stands for the cluster's servers.
+pub const TEMPLATE_DIGEST: &str = "/params/template";
+/// The digest of the one template that may destroy servers without a drain.
+pub const SKIP_DRAIN: &str = "/skipDrain";
 /// The only namespace whose clusters a provider creates.
 pub const SERVES: &str = "/serves";
 /// The parents of the node that a machine becomes.

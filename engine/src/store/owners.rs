@@ -61,6 +61,7 @@ impl Staged<'_> {
         if !force {
             self.check_not_infrastructure(object)?;
         }
+        self.check_servers_may_go(object)?;
         let mut family = vec![uid];
         let mut met = BTreeSet::from([uid]);
         let mut next = 0;

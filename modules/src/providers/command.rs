@@ -8,7 +8,9 @@ use std::{
 };
 
 use kraken_actors::module::ObjectView;
-use kraken_engine::model::workload::{DRAINS_SERVERS, TOSCA, provider::OF_CLUSTERS};
+use kraken_engine::model::workload::{
+    SKIP_DRAIN, TEMPLATE_DIGEST, TOSCA, called, provider::OF_CLUSTERS,
+};
 use kraken_os::process::PATH_DEFAULT;
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde_json::{Value as Json, json};
@@ -128,12 +130,20 @@ impl Provider for Command {
 async fn drained(machine: &ObjectView, printed: &[u8]) -> Result<Vec<String>, Failure> {
     let surplus: Surplus = serde_json::from_slice(printed)
         .map_err(|_| refused("surplus has printed no list of servers"))?;
-    if machine.cfg(DRAINS_SERVERS) == Some(&false.into()) {
-        return Ok(surplus.first_candidates());
+    let (unchosen, name) = (surplus.first_candidates(), called(&machine.key));
+    let is_protected = machine.labels.iter().any(|it| it.0.as_str() == "protect" && it.1 == "true");
+    if !unchosen.is_empty() && is_protected {
+        return Err(refused("scaling down waits: its servers have the label protect=true"));
     }
-    surplus.drain(machine.cfg_text(TOSCA).unwrap_or_default()).await.map_err(|why| {
+    let [digest, template] = [TEMPLATE_DIGEST, TOSCA].map(|it| machine.cfg_text(it).unwrap_or(""));
+    if machine.cfg_text(SKIP_DRAIN) == Some(digest) {
+        return Ok(surplus.least_busy().await.unwrap_or(unchosen));
+    }
+    surplus.drain(template).await.map_err(|why| {
         refused(format!(
-            "scaling down waits: {why}; to go on regardless, set drainServers=false on the cluster"
+            "scaling down waits: {why}; to destroy the servers regardless: kraken set cluster/{} \
+             skipDrain={digest}",
+            name.strip_suffix("-infra").unwrap_or(&name)
         ))
     })
 }

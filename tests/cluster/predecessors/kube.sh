@@ -116,7 +116,23 @@ scale_down() {
   waits 'IM keeps the servers of worker'
 
   # The server whose pod can move goes, although it is neither the oldest nor the newest.
+  template 3 | kraken kube update made -f -
+  template 2 | says 'destroys 1 of the 3 servers of worker' kraken kube update made -f - --plan
+  kraken freeze @at=made
   template 2 | kraken kube update made -f -
+  waits Frozen
+  kraken label cluster/default/made protect=true
+  kraken thaw @at=made
+  waits 'label protect=true'
+  fails 'remove that label' kraken delete cluster made --yes
+  is '' cordoned
+  ./east label pod db-0 a=b
+  ./east patch pod db-0 --subresource status -p '{"status": {"phase": "Running"}}'
+  ./east create poddisruptionbudget db --selector a=b --min-available 1
+  kraken label cluster/default/made protect-
+  waits 'cannot evict pod default/db-0'
+  is 3 servers clean
+  ./east delete poddisruptionbudget db
   soon is 2 servers clean
   converged -k machine default/made-infra
   not ./east get pod db-0
@@ -125,7 +141,7 @@ scale_down() {
   ./east delete node w1
 
   template 1 | kraken kube update made -f -
-  waits 'node w2 still has pod default/second*drainServers=false'
+  waits 'node w2 still has pod default/second*skipDrain='
   is w2 cordoned
   is 2 servers clean
   template 2 | kraken kube update made -f -
@@ -136,9 +152,17 @@ scale_down() {
   soon says 'server 2 is stopped' kraken get machine -o json
   template 1 | kraken kube update "$(kraken get cluster made -o name)" -f -
   waits 'still has pod'
-  kraken set cluster/default/made drainServers=false
+  kraken set cluster/default/made "$(kraken why -k machine default/made-infra | grep -om1 'skipDrain=\w*')"
   soon is 1 servers clean
   ./east delete pod first second
+
+  # The override does not hold for the next template.
+  ./east apply -f - <<<'{apiVersion: v1, kind: PersistentVolume, metadata: {name: old}, spec: {hostPath: {path: /data},
+    capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], claimRef: {namespace: default, name: old}}}'
+  template 0 | kraken kube update made -f -
+  waits 'node w0 still has volume old'
+  template 1 | kraken kube update made -f -
+  is 1 servers clean
   ./east delete nodes --all
 }
 

@@ -15,11 +15,11 @@ use crate::{
         object::{Labels, Object, ObjectRef},
         state::State,
         workload::{
-            CLUSTER, DRAINS_SERVERS, MACHINE, PART_LABEL, PLACEMENT, PROVIDER, SERVES, TOSCA,
-            key_of, provider::OF_CLUSTERS, site_of,
+            CLUSTER, MACHINE, MARKS, PART_LABEL, PLACEMENT, PROVIDER, SERVES, SKIP_DRAIN,
+            TEMPLATE_DIGEST, TOSCA, key_of, provider::OF_CLUSTERS, site_of,
         },
     },
-    store::{SITE_LEVEL, txn::Staged},
+    store::{ROLLOUT_LEVEL, SITE_LEVEL, txn::Staged},
 };
 
 impl Staged<'_> {
@@ -33,8 +33,7 @@ impl Staged<'_> {
             "it cannot be added to or removed from a cluster that exists",
         )?;
         if !is_created {
-            for path in ["/provider", "/constraints/labels", "/constraints/metrics", DRAINS_SERVERS]
-            {
+            for path in ["/provider", "/constraints/labels", "/constraints/metrics", SKIP_DRAIN] {
                 ensure(cfg.get(path).is_none(), path, "it needs tosca")?;
             }
             return require(cfg, "/secret");
@@ -89,6 +88,36 @@ impl Staged<'_> {
         ensure(object.deleting, "name", why).map_err(super::refuse(object))
     }
 
+    /// The labels that the machine of a created cluster has besides its mark: its own and the
+    /// cluster's, so that a freeze or protection of either holds its servers.
+    pub(super) fn shared_labels(&self, owner: Uid, part: &Object) -> Labels {
+        let is_cluster = |it: &&Object| it.key.kind.as_str() == CLUSTER;
+        let cluster = self.current(owner).filter(is_cluster);
+        let Some(cluster) = cluster.filter(|_| self.store.level >= ROLLOUT_LEVEL) else {
+            return Labels::new();
+        };
+        let (mut labels, before) = (part.labels.clone(), self.store.objects.get(&owner));
+        labels.retain(|name, _| before.is_none_or(|it| !it.labels.contains_key(name)));
+        labels.extend(cluster.labels.clone());
+        labels.retain(|name, _| !MARKS.contains(&name.as_str()));
+        labels
+    }
+
+    /// Refuses to begin the deletion of a created cluster whose servers are protected.
+    pub(in crate::store) fn check_servers_may_go(&self, object: &Object) -> Result<(), Refusal> {
+        let is_created = self.store.level >= ROLLOUT_LEVEL
+            && self.store.workload_kind(&object.key) == Some(CLUSTER)
+            && object.cfg.get(TOSCA).is_some();
+        let is_protected = || {
+            let parts = self.store.owned_by(object.uid).map(AsRef::as_ref);
+            parts.chain([object]).any(|it| it.label("protect") == Some("true"))
+        };
+        let why = "its servers would be destroyed; remove that label from the cluster and its \
+                   machine first";
+        ensure(!is_created || object.deleting || !is_protected(), "labels.protect", why)
+            .map_err(super::refuse(object))
+    }
+
     /// Continues the deletion of the clusters from which this write removes a placement.
     pub(super) fn delete_vacated_clusters(&mut self) -> Result<(), Refusal> {
         let removed = self.touched.iter().filter(|(_, after)| after.is_none());
@@ -111,9 +140,9 @@ impl Staged<'_> {
 pub(super) fn infrastructure(cluster: &Object) -> Option<(ObjectRef, Labels, State)> {
     let (key, template, mut cfg) = (&cluster.key, cluster.cfg.get(TOSCA)?, State::new());
     cfg.put("/provider", Some(cluster.cfg.get("/provider")?.clone()));
-    cfg.put("/params/template", Some(digest(template).into()));
+    cfg.put(TEMPLATE_DIGEST, Some(digest(template).into()));
     cfg.put(TOSCA, Some(template.clone()));
-    cfg.put(DRAINS_SERVERS, cluster.cfg.get(DRAINS_SERVERS).cloned());
+    cfg.put(SKIP_DRAIN, cluster.cfg.get(SKIP_DRAIN).cloned());
     let labels = [(Name::constant(PART_LABEL), key.name.to_string())].into();
     Some((key_of(MACHINE, key.namespace.as_ref(), &format!("{}-infra", key.name))?, labels, cfg))
 }

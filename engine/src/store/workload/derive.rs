@@ -288,7 +288,7 @@ impl Staged<'_> {
                 self.delete(gone.uid, false)?;
             }
         }
-        for (key, labels, cfg) in parts {
+        for (key, mut labels, cfg) in parts {
             let part = match self.named(&key) {
                 Some(held) if held.owner != Some(owner) => return Err(Refusal::Exists(vec![key])),
                 // People give a node more to do.
@@ -296,6 +296,7 @@ impl Staged<'_> {
                 Some(held) => held.clone(),
                 None => self.fresh(&key),
             };
+            labels.extend(self.shared_labels(owner, &part));
             let mut part =
                 Object { labels, cfg, owner: Some(owner), on_delete: OnDelete::Cascade, ..part };
             self.check_set(self.kind(&key)?, &key, &part.cfg)?;

@@ -1,14 +1,17 @@
 //! Chooses and drains the servers that a created cluster loses when it is scaled down.
 
+mod workloads;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use hyper::Method;
-use kraken_engine::model::workload::resource::{items, text};
+use kraken_engine::model::workload::resource::text;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::workloads::{Workloads, describe_pod, name};
 use super::{
     api::{Api, Error, JSON, unless},
     config,
@@ -37,30 +40,6 @@ struct Pool {
     candidates: Vec<String>,
 }
 
-/// The nodes of a cluster, and what runs on them.
-#[derive(Default)]
-struct Workloads {
-    nodes: Vec<Json>,
-    /// The pods that end with their node, by its name.
-    pods: BTreeMap<String, Vec<Json>>,
-    /// The claimed volumes that lie on the disk of one node.
-    volumes: Vec<Json>,
-}
-
-fn name(object: &Json) -> &str {
-    text(&object["metadata"]["name"])
-}
-
-fn controller(pod: &Json) -> Option<&str> {
-    let mut owners = items(&pod["metadata"]["ownerReferences"]);
-    owners.find(|it| it["controller"] == true).map(|it| text(&it["kind"]))
-}
-
-/// Whether its controller replaces it without losing work. That is not so for a Job.
-fn is_evictable(pod: &Json) -> bool {
-    matches!(controller(pod), Some("ReplicaSet" | "StatefulSet" | "ReplicationController"))
-}
-
 fn mark(template: &str) -> String {
     format!("{:016x}", xxh3_64(template.as_bytes()))
 }
@@ -87,60 +66,6 @@ pub(super) async fn call_off(api: &Api, template: &str) -> Result<(), Error> {
         cordon(api, &name, None).await?;
     }
     Ok(())
-}
-
-impl Workloads {
-    async fn read(api: &Api) -> Result<Self, Error> {
-        let mut all = Self::default();
-        api.each("/api/v1/nodes", JSON, |it| all.nodes.push(it.clone())).await?;
-        let add_pod = |pod: &Json| {
-            if !matches!(text(&pod["status"]["phase"]), "Succeeded" | "Failed")
-                && !matches!(controller(pod), Some("DaemonSet" | "Node"))
-            {
-                let node = text(&pod["spec"]["nodeName"]).to_owned();
-                all.pods.entry(node).or_default().push(json!({ "metadata": pod["metadata"] }));
-            }
-        };
-        api.each("/api/v1/pods", JSON, add_pod).await?;
-        let add_volume = |it: &Json| {
-            let spec = &it["spec"];
-            if spec["claimRef"].is_object()
-                && (spec["local"].is_object() || spec["hostPath"].is_object())
-            {
-                all.volumes.push(it.clone());
-            }
-        };
-        api.each("/api/v1/persistentvolumes", JSON, add_volume).await?;
-        Ok(all)
-    }
-
-    /// The nodes that have one of a server's addresses or names.
-    fn nodes_of(&self, addresses: &[String]) -> Vec<&Json> {
-        let matches = |node: &&Json| {
-            let known = items(&node["status"]["addresses"]).map(|it| text(&it["address"]));
-            known.chain([name(node)]).any(|it| addresses.iter().any(|own| own == it))
-        };
-        self.nodes.iter().filter(matches).collect()
-    }
-
-    fn pods_on(&self, node: &Json) -> &[Json] {
-        self.pods.get(name(node)).map_or(&[], Vec::as_slice)
-    }
-
-    /// What would be lost with a node, and cannot be moved.
-    fn lasting_work(&self, node: &Json) -> Vec<String> {
-        let host =
-            node["metadata"]["labels"]["kubernetes.io/hostname"].as_str().unwrap_or(name(node));
-        let is_there =
-            |it: &&Json| it["spec"]["nodeAffinity"].to_string().contains(&json!(host).to_string());
-        let volumes = self.volumes.iter().filter(is_there).map(|it| format!("volume {}", name(it)));
-        let pods = self.pods_on(node).iter().filter(|it| !is_evictable(it));
-        volumes.chain(pods.map(describe_pod)).collect()
-    }
-}
-
-fn describe_pod(pod: &Json) -> String {
-    format!("pod {}/{}", text(&pod["metadata"]["namespace"]), name(pod))
 }
 
 /// Asks for an eviction, which a disruption budget may refuse for now.
@@ -225,17 +150,27 @@ impl Surplus {
         Ok(obstacle.map_or_else(|| Ok(chosen.into_iter().cloned().collect()), Err))
     }
 
-    /// Returns the ids of the servers that may be destroyed for a template, once they are empty.
-    pub(crate) async fn drain(&self, template: &str) -> Result<Vec<String>, String> {
-        if self.pools.is_empty() {
-            return Ok(Vec::new());
-        }
+    fn api(&self) -> Result<Api, String> {
         let config =
             config::read(self.kubeconfig.as_ref().ok_or("the cluster has no kubeconfig")?)?;
         if config.plugin.is_some() {
             return Err("its kubeconfig needs a credential plugin".to_owned());
         }
-        let (api, deadline) = (Api::new(config, "of the cluster")?, Instant::now() + WAIT);
+        Api::new(config, "of the cluster")
+    }
+
+    /// The servers that a drain would choose; `None` if the cluster does not answer.
+    pub(crate) async fn least_busy(&self) -> Option<Vec<String>> {
+        let now = Box::pin(Workloads::read(&self.api().ok()?)).await.ok()?;
+        Some(self.choose(&now).into_iter().cloned().collect())
+    }
+
+    /// Returns the ids of the servers that may be destroyed for a template, once they are empty.
+    pub(crate) async fn drain(&self, template: &str) -> Result<Vec<String>, String> {
+        if self.pools.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (api, deadline) = (self.api()?, Instant::now() + WAIT);
         loop {
             match Box::pin(self.step(&api, &mark(template))).await.map_err(|it| it.to_string())? {
                 Err(_) if Instant::now() < deadline => sleep(POLL).await,

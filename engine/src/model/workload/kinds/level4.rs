@@ -3,7 +3,7 @@
 use super::{inherited, input};
 use crate::model::{
     manifest::{PathSpec, Type},
-    workload::{APPLICATION, CLUSTER, DRAINS_SERVERS, MACHINE, PLACEMENT, PROVIDER, SERVES, hooks},
+    workload::{APPLICATION, CLUSTER, MACHINE, PLACEMENT, PROVIDER, SERVES, SKIP_DRAIN, hooks},
 };
 
 fn machine() -> Vec<PathSpec> {
@@ -26,12 +26,12 @@ fn provider() -> Vec<PathSpec> {
 /// The paths of one kind.
 pub(super) fn paths(kind: &str) -> Vec<PathSpec> {
     let access = vec![input("/lookup", Type::Bool, "Whether its script has the operation get.")];
-    let drains =
-        input(DRAINS_SERVERS, Type::Bool, "Whether scaling down drains servers; true by default.");
+    let skip_drain =
+        input(SKIP_DRAIN, Type::Text, "The digest of a template that may destroy busy servers.");
     match kind {
         PROVIDER => [access, provider()].concat(),
-        MACHINE => [machine(), vec![drains], inherited(&access)].concat(),
-        CLUSTER => vec![drains],
+        MACHINE => [machine(), vec![skip_drain], inherited(&access)].concat(),
+        CLUSTER => vec![skip_drain],
         APPLICATION | PLACEMENT => {
             vec![input(
                 hooks::CERTIFICATE,
