@@ -64,7 +64,9 @@ fn rank(release: &str) -> (bool, Vec<Segment>) {
     let runs = runs.filter(|it| it[0].is_ascii_alphanumeric()).map(String::from_utf8_lossy);
     let segments =
         runs.map(|it| it.parse().map_or_else(|_| Segment::Word(it.into()), Segment::Number));
-    let is_variant = release.split(['+', '-', '.']).any(|it| VARIANTS.contains(&it));
+    // EL 8 numbers its real-time patches, as in `553.rt7.342`.
+    let mut words = release.split(['+', '-', '.']).map(|it| it.trim_end_matches(char::is_numeric));
+    let is_variant = words.any(|it| VARIANTS.contains(&it));
     (!is_variant, segments.collect())
 }
 
@@ -156,6 +158,7 @@ mod tests {
     fn an_update_follows_its_release_and_a_variant_comes_first() {
         for (older, newer) in [
             ("4.18.0-553.el8_10.x86_64", "4.18.0-553.16.1.el8_10.x86_64"),
+            ("4.18.0-553.16.1.rt7.357.el8_10.x86_64", "4.18.0-553.el8_10.x86_64"),
             ("5.14.0-503.14.1.el9_5.x86_64+debug", "5.14.0-427.13.1.el9_4.x86_64"),
             ("5.14.0-503.el9.aarch64+64k", "5.14.0-503.el9.aarch64"),
             ("6.1.0-9-amd64", "6.1.0-37-amd64"),
