@@ -1,6 +1,6 @@
 //! What has become of the writes in a policy's history, as its nodes show it now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Facts, Overview, RolloutState,
@@ -31,8 +31,8 @@ impl Overview {
     }
 }
 
-/// Blames the latest write that a node has got for its failing resource, or for one that restarts
-/// it. If no write names those, it blames the latest write if that may have changed them.
+/// Blames the latest write that a node has got for its failing resource, one that restarts it, or a
+/// variable that those name. Otherwise it blames the latest write if that may have changed them.
 fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision, String)> {
     let (store, node) = (facts.store, facts.store.node(name)?);
     let status = facts.status(node).filter(is_failing)?;
@@ -44,10 +44,26 @@ fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision,
     let tried = store.staging().changes().filter(|it| it.trials.contains_key(&node.uid));
     let tried: Vec<Revision> = tried.map(|it| store.revision_of(policy, it.write)).collect();
     let has_got = |it: &&Record| it.ending == Ending::Done || tried.contains(&it.revision);
-    let records = || store.rollout_history(policy).filter(has_got);
-    let is_named = |path: &String| keys.iter().any(|it| path.split('/').nth(1) == Some(it));
-    let named = records().filter(|it| it.paths.iter().any(is_named)).max_by_key(|it| it.revision);
-    let latest = records().max_by_key(|it| it.revision).filter(|it| {
+    let records =
+        || store.rollout_history(policy).filter(has_got).filter(|it| it.may_concern(node));
+    let enforced = store.enforced(node);
+    let is_failing_key = |key: Option<&str>| keys.iter().any(|it| key == Some(it));
+    let settings = enforced.cfg.iter().filter(|it| is_failing_key(it.0.segments().nth(1)));
+    let texts =
+        settings.filter(|it| !it.0.as_str().ends_with("/context")).filter_map(|it| it.1.as_str());
+    let words: BTreeSet<&str> =
+        texts.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_')).collect();
+    let is_named = |path: &String| match path.split('/').nth(1) {
+        Some(variable) if path.starts_with("vars/") => words.contains(variable),
+        key => is_failing_key(key),
+    };
+    let is_var = |path: &&String| path.starts_with("vars/");
+    let candidates = || records().filter(|it| it.paths.iter().any(is_named));
+    // A write of any variable lists all resources with templates.
+    let mut of_vars = candidates().take_while(|it| it.paths.iter().any(|path| is_var(&path)));
+    let named = of_vars.find(|it| it.paths.iter().filter(is_var).any(is_named));
+    let named = named.or_else(|| candidates().next());
+    let latest = records().next().filter(|it| {
         keys.is_empty() || it.more_paths > 0 || it.paths.iter().any(|it| !is_resource(facts, it))
     });
     let record = named.or(latest).filter(|it| it.ending == Ending::Done)?;

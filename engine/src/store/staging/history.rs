@@ -7,7 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{change::Unit, difference::resource_of, write::is_urgent};
 use crate::{
-    model::{command::Proposal, id::Revision, time::Millis},
+    model::{
+        command::Proposal,
+        id::{Revision, Uid},
+        object::Object,
+        time::Millis,
+    },
     store::history::caller,
 };
 
@@ -15,6 +20,8 @@ use crate::{
 pub const RECORDS_MAX: usize = 50;
 /// Most resources and paths that one record names.
 const PATHS_MAX: usize = 8;
+/// Most nodes that one record lists.
+const NODES_MAX: usize = 64;
 
 /// What has become of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +64,9 @@ pub struct Record {
     /// Whether it was written with `--now`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_urgent: bool,
+    /// The nodes that it changes, if they are known and at most [`NODES_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) uids: Vec<Uid>,
 }
 
 /// Oldest first.
@@ -84,7 +94,17 @@ impl Record {
             ending: Ending::Open,
             failure: None,
             is_urgent: is_urgent(proposal),
+            uids: Vec::new(),
         }
+    }
+
+    pub(super) fn on<'a>(self, nodes: impl Iterator<Item = &'a Uid>) -> Self {
+        Self { uids: nodes.take_while(|_| self.nodes <= NODES_MAX).copied().collect(), ..self }
+    }
+
+    /// Whether it may have changed a node.
+    pub(crate) fn may_concern(&self, node: &Object) -> bool {
+        self.revision <= node.revision && (self.uids.is_empty() || self.uids.contains(&node.uid))
     }
 
     /// Whether two writes may have changed the same resource or path.

@@ -241,14 +241,18 @@ impl<'a> Recorder<'a> {
             && !nodes.is_empty()
         {
             let units = nodes.values().flat_map(|it| &it.1.touched);
-            rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
+            rollout
+                .history
+                .add(Record::new(revisions, proposal, units, nodes.len()).on(nodes.keys()));
             if new.is_empty() && self.write.is_urgent {
                 rollout.history.end(write, Ending::Done);
             }
         } else if !new.is_empty() {
             let nodes: BTreeSet<_> = new.iter().flat_map(|it| &it.waiting).collect();
             let units = new.iter().flat_map(|it| it.units.iter());
-            rollout.history.add(Record::new(revisions, proposal, units, nodes.len()));
+            rollout
+                .history
+                .add(Record::new(revisions, proposal, units, nodes.len()).on(nodes.into_iter()));
         }
     }
 

@@ -29,12 +29,14 @@ fn conflict(text: String) -> Problem {
     Problem::InUse { text, faults: Vec::new(), more: 0 }
 }
 
-/// The write of the revision that the caller names, or else the one that is in the way.
+/// The write of the revision that the caller names, or else the one that is in the way. `failing`
+/// is a finished write on which a node fails.
 fn choose(
     store: &Store,
     policy: Uid,
     named: Option<Revision>,
     overview: Option<&Overview>,
+    failing: Option<Revision>,
 ) -> Result<Option<Revision>, Problem> {
     if let Some(revision) = named {
         return store.undoable_write(policy, revision).map(Some).ok_or_else(|| {
@@ -51,6 +53,15 @@ fn choose(
     let Some(write) = store.undone_write(policy).filter(|_| failed.is_none()) else {
         return Ok(failed);
     };
+    if let Some(revision) = failing.filter(|it| store.undoable_write(policy, *it).is_none())
+        && store.undone_records(policy, write).all(|it| it.failure.is_none())
+    {
+        return Err(conflict(format!(
+            "nothing was undone, because a node fails on revision {revision}, which an undo no \
+             longer reaches; correct it with a write, see `kraken rollback`, or choose another \
+             write with --revision"
+        )));
+    }
     if let Some(revision) = store.urgent_correction(policy, write) {
         return Err(conflict(format!(
             "nothing was undone, because that would also take back revision {revision}, which was \
@@ -121,10 +132,15 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     let named = call.query.number::<u64>("revision")?.map(Revision::new);
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
-    let name = policy.key.name.clone();
-    let overview = with_facts(&call, move |it| overviews(it).find(|it| it.policy == name)).await?;
+    let (name, uid) = (policy.key.name.clone(), policy.uid);
+    let (overview, failing) = with_facts(&call, move |facts| {
+        let overview = overviews(facts).find(|it| it.policy == name);
+        let failing = overview.as_ref().and_then(|it| it.late_failures(facts, uid).pop_last());
+        (overview, failing.map(|it| it.0))
+    })
+    .await?;
     let read = |store: &Store| {
-        let write = choose(store, policy.uid, named, overview.as_ref())?;
+        let write = choose(store, policy.uid, named, overview.as_ref(), failing)?;
         let txn = store.undo_write(policy.uid, write).map_err(|error| match error {
             Unundoable::TooMany(_) => {
                 Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 }
