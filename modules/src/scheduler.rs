@@ -227,7 +227,8 @@ impl Inner {
 
     /// Succeeds once the node is ready for jobs, or can get none before a resume.
     async fn prepare_for_slurmd(&self, node: &ObjectView) -> Result<(), String> {
-        if Client(node).status().await.is_ok_and(|it| it.stays_drained()) {
+        // This also marks a node that wakes, before slurmd registers it.
+        if self.observe(node).await.is_ok_and(|it| it.stays_drained()) {
             return Ok(());
         }
         boot_gate::check_disks(&node.cfg)?;

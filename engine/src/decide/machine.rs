@@ -240,6 +240,8 @@ pub struct Machine {
     ended_at: Millis,
     /// When a look may be asked for again.
     next_look: Millis,
+    /// When the node was asked about its jobs, for a step that nothing else holds back.
+    jobs_asked_at: Millis,
     presumed: Presumed,
     /// What was said of presumptions. In a box: it is rare.
     presumed_said: Option<Box<Presumed>>,
@@ -266,6 +268,7 @@ impl Machine {
             declined: None,
             ended_at: Millis::ZERO,
             next_look: Millis::ZERO,
+            jobs_asked_at: Millis::NEVER,
             presumed: Presumed::new(),
             presumed_said: None,
             brake: Brake::default(),

@@ -10,6 +10,7 @@ use super::{
     inherit,
     link::{LINK_PATH, Link, up_link},
     object::{Labels, Object},
+    resource,
     schema::Schema,
     state::State,
     value::Value,
@@ -44,6 +45,9 @@ pub const HELD: &str = "HELD";
 /// The scheduler has marked the node down because it was unreachable or rebooted.
 pub const DOWN: &str = "DOWN";
 
+/// The reason of a node that is held for power saving.
+pub const POWERING_DOWN: &str = "Slurm is powering it down";
+
 /// Whether a Cfg names a scheduler.
 pub fn has_driver(cfg: &State) -> bool {
     matches!(cfg.text(DRIVER), Some("slurm" | "command"))
@@ -54,7 +58,7 @@ pub fn is_enabled(schema: &Schema, cfg: &State) -> bool {
     has_driver(cfg) && schema.is_built_in(MODULE)
 }
 
-/// Whether a node has its settings only because they guard its jobs after a write took them away.
+/// Whether a write has taken these settings or the daemon from a node, whose jobs stay guarded.
 pub fn is_leaving(cfg: &State) -> bool {
     cfg.is_true(inherit::LEAVES_SCHEDULER)
 }
@@ -74,6 +78,18 @@ pub(crate) fn departures(before: &State, after: impl FnOnce() -> Arc<State>) -> 
     let mut kept = before.section("/scheduler/");
     kept.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
     kept
+}
+
+/// Whether the departures of a node stop Slurm's daemon. It then leaves its scheduler too, although
+/// it keeps its settings.
+pub(crate) fn stops_daemon(departures: &State) -> bool {
+    resource::prefixes(departures).into_iter().any(|prefix| {
+        let Some(key) = prefix.strip_prefix("/units/") else { return false };
+        let name = departures.text(&format!("{prefix}name")).unwrap_or(key.trim_end_matches('/'));
+        matches!(name, "slurmd" | "slurmd.service")
+            && resource::is_leaving(departures, prefix)
+            && !resource::is_restored(departures, prefix)
+    })
 }
 
 /// The earlier value of each label that differs, as `NAME=VALUE`, or as `NAME` if it had none.
@@ -117,6 +133,13 @@ pub fn is_leaving_in_service(schema: &Schema, cfg: &State, dsc: &Dsc) -> bool {
 /// Whether the desired state keeps the node out of service.
 pub fn is_parked(cfg: &State) -> bool {
     cfg.text(DRAIN_STATE) == Some(DRAINED) || cfg.text("/physState") == Some("POWER_OFF")
+}
+
+/// Whether a node is to be switched off for its scheduler's power saving.
+pub(crate) fn is_suspending(cfg: &State, dsc: &Dsc) -> bool {
+    has_driver(cfg)
+        && cfg.text("/physState") == Some("POWER_OFF")
+        && text(dsc, REASON) == Some(POWERING_DOWN)
 }
 
 fn text<'a>(dsc: &'a Dsc, path: &str) -> Option<&'a str> {

@@ -40,6 +40,7 @@ impl Store {
                 (None, _) => Some("the object is gone".to_owned()),
                 (Some(object), _) if object.frozen.is_some() => Some("it is frozen".to_owned()),
                 (_, Some(open)) => Some(format!("attempt {open} is open")),
+                (Some(_), None) if intent.is_exempt => None,
                 (Some(object), None) => admission.as_mut().and_then(|admission| {
                     let hold = admission.open(object, intent).err()?;
                     Some(format!("{}: {}", hold.waits_for(), hold.reason()))

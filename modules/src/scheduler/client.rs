@@ -78,10 +78,10 @@ impl Client<'_> {
         self.change("drain", &["State=DRAIN", &format!("Reason={}", slurm::OUR_REASON)]).await
     }
 
-    /// Has the comment of a Slurm node say whether Kraken has drained it. Before 20.11, nodes have
-    /// no comment.
+    /// Has the comment of a Slurm node say whether Kraken resumes it after a rejection. Before
+    /// 20.11, nodes have no comment.
     pub(super) async fn mark(&self, status: &Status) {
-        let is_ours = status.state == DRAINED;
+        let is_ours = status.state == DRAINED || status.is_expected;
         if self.is_slurm() && is_ours != status.is_marked {
             let comment = format!("{} {}", status.comment, if is_ours { slurm::MARK } else { "" });
             let marked = self.change("", &[&format!("Comment={}", comment.trim())]).await;

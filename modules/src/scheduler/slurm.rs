@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kraken_engine::model::batch::{ACTIVE, DOWN, DRAINED, HELD};
+use kraken_engine::model::batch::{ACTIVE, DOWN, DRAINED, HELD, POWERING_DOWN};
 
 /// The reason of Kraken's own drains.
 pub(super) const OUR_REASON: &str = "kraken: maintenance";
@@ -50,6 +50,9 @@ pub(super) struct Status {
     pub(super) has_drain: bool,
     /// Whether `scontrol reboot` is under way. Its end may clear any drain.
     pub(super) is_rebooting: bool,
+    /// Whether it is in a wake-up or a reboot after which it is meant to serve. It has the mark
+    /// meanwhile, so that it is resumed after a rejection or a timeout.
+    pub(super) is_expected: bool,
 }
 
 impl Status {
@@ -87,9 +90,10 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
     let unmarked = comment.strip_suffix(MARK).map(str::trim_end);
     let is_drained = has(&["DRAIN", "DRAINED", "DRAINING", "FAIL", "FAILING"]);
     let is_rebooting = has(&["REBOOT_REQUESTED", "REBOOT_ISSUED"]);
+    let is_late = !is_rebooting && is_late_reboot(text, unmarked.is_some());
     let mut status = Status {
         state: match (is_drained, has(&["DOWN"])) {
-            (_, true) if !is_rebooting && is_late_reboot(text) => DOWN,
+            (_, true) if is_late => DOWN,
             (true, _) if is_ours(text, unmarked.is_some()) => DRAINED,
             (false, true) if text.split(" : ").all(|it| OUTAGES.contains(&it)) => DOWN,
             (false, false) => ACTIVE,
@@ -111,12 +115,15 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         is_marked: unmarked.is_some(),
         has_drain: is_drained,
         is_rebooting,
+        is_expected: has(&["POWERING_UP"]) && !is_drained
+            || is_rebooting && field("NextState=").is_some_and(|it| it.trim() == "RESUME")
+            || is_late && unmarked.is_some(),
     };
     // A resume of a node that was down leaves it so until the controller's next ping succeeds.
     let is_silent = has(&["NOT_RESPONDING"]) || flags.contains('*');
     if status.state == ACTIVE && has(&["POWERING_DOWN"]) {
         // It gets no job until it is woken, and Slurm wakes no drained node.
-        (status.state, status.reason) = (HELD, "Slurm is powering it down".to_owned());
+        (status.state, status.reason) = (HELD, POWERING_DOWN.to_owned());
     } else if status.state == ACTIVE && is_silent && has(&["IDLE"]) && !has(&POWER_SAVING) {
         status.reason = "the controller cannot reach slurmd".into();
         (status.state, status.is_unreached) = (DOWN, true);
@@ -133,10 +140,12 @@ fn is_ours(reason: &str, is_marked: bool) -> bool {
         && parts.all(|it| it == OUR_REASON || OUTAGES.contains(&it) || REBOOTS.contains(&it))
 }
 
-/// Whether a reason says only that `scontrol reboot` has timed out.
-fn is_late_reboot(reason: &str) -> bool {
+/// Whether a reason says only that `scontrol reboot` has timed out. That of a marked node may
+/// begin with the reason for the reboot, unless that is Kraken's drain.
+fn is_late_reboot(reason: &str, is_marked: bool) -> bool {
+    let own = usize::from(is_marked && !reason.starts_with(OUR_REASON));
     let is_known = |it: &str| it == REBOOT_ASAP || REBOOTS.contains(&it) || OUTAGES.contains(&it);
-    reason.split(" : ").all(is_known) && reason.contains(REBOOTS[1])
+    reason.split(" : ").skip(own).all(is_known) && reason.contains(REBOOTS[1])
 }
 
 /// Whether the node in the output of `scontrol` has this host name, with or without a domain.
@@ -194,6 +203,7 @@ mod tests {
             ("DOWN+DRAIN+REBOOT_ISSUED", "kraken: maintenance : reboot issued", DRAINED, false),
             ("IDLE+DRAIN", "kraken: maintenance : reboot issued", DRAINED, true),
             ("DOWN+DRAIN", "kraken: maintenance : reboot issued : reboot complete", HELD, true),
+            ("DOWN+DRAIN", "bios : reboot issued : reboot timed out", DOWN, true),
             ("IDLE+DRAIN", "bad DIMM", HELD, true),
             ("IDLE+DRAIN", "Prolog error", HELD, true),
             ("IDLE+POWERING_DOWN", "", HELD, true),

@@ -158,7 +158,7 @@ reboot_node() {
 
 failing_mount() {
   mv c1/export{,.away}
-  reboot_node c1 ASAP nextstate=RESUME
+  reboot_node c1 ASAP nextstate=RESUME reason=firmware
   slurmd_waits c1
   soon says 'reboot timed out' node c1
   soon says 'slurmd waits: mounts/data has not converged' kraken events
@@ -177,6 +177,25 @@ suspend_and_resume() {
   soon says 'slurmd waits: health check' kraken events
   touch c2/healthy
   soon grep Name=woken "$ended"
+  rm paused
+}
+
+# The settings of the scheduler stay, and only its daemon leaves.
+split_profiles() {
+  kraken set profile/machines node/scheduler/driver=slurm
+  typo 'label c2 role=comptue' 'label c2 role=compute'
+  kraken set profile/machines node/scheduler-
+}
+
+wake_into_bad_image() {
+  touch paused
+  soon not says '[0-9]' on ctl squeue --noheader
+  on ctl scontrol update NodeName=c2 State=POWER_DOWN
+  soon says POWERED_DOWN node c2
+  kraken set c2 image=compute-2
+  on ctl scontrol update NodeName=c2 State=POWER_UP
+  soon says 'Slurm rejects' kraken why c2
+  kraken set c2 image-
   rm paused
 }
 
@@ -201,7 +220,7 @@ soon grep COMPLETED "$ended"
 for step in bad_image \
   "typo 'set profile/compute selector=role=comptue' 'set profile/compute selector=role=compute'" \
   "typo 'label c2 role=comptue' 'label c2 role=compute'" \
-  'reboot_node c2 ASAP nextstate=RESUME' failing_mount suspend_and_resume; do
+  'reboot_node c2 ASAP nextstate=RESUME' failing_mount suspend_and_resume split_profiles wake_into_bad_image; do
   echo "after $SECONDS s: $step"
   eval "$step"
   is_unharmed

@@ -91,8 +91,14 @@ async fn an_intent_that_an_earlier_leader_left_open_is_closed_once_its_node_is_a
     let uid = fixture.member.state().read(read).await.unwrap().unwrap();
     let attempt = AttemptId::derive(&name("m9"), 1, 1);
     let ends_by = Clock::new().wall().after(Duration::from_secs(630));
-    let intent =
-        Intent { uid, mutation: "pump/Purge".to_owned(), attempt, host: name("n1"), ends_by };
+    let intent = Intent {
+        uid,
+        mutation: "pump/Purge".to_owned(),
+        attempt,
+        host: name("n1"),
+        ends_by,
+        is_exempt: false,
+    };
     let term = fixture.quorum.leadership().borrow().term;
     fixture.propose(Command::OpenIntents { term, intents: vec![intent] }).await;
     let revision = fixture.merge("/valve", "OPEN").await;

@@ -36,6 +36,19 @@ fn ask<'a>(plan: &Plan, subject: Subject<'a>, module: &'a Name, now: Millis) -> 
     Ask { object: subject.object, module, differs, has_jobs, changes, now }
 }
 
+fn has_level_4(subject: Subject<'_>) -> bool {
+    let policies = subject.catalog.kind(&Name::constant(POLICY_KIND));
+    policies.and_then(|it| it.schema.rule_at(&Path::constant(CHANGES_PATH))).is_some()
+}
+
+/// Whether a step switches off a node that Slurm is powering down. No policy holds that, because
+/// Slurm cannot wake a node that has stayed on.
+fn is_exempt(instance: &Instance, subject: Subject<'_>) -> bool {
+    batch::is_suspending(&subject.object.cfg, subject.dsc)
+        && instance.changes().any(|(path, _)| path.as_str() == "/physState")
+        && has_level_4(subject)
+}
+
 impl Machine {
     /// Takes the first step that can go: the plan's first, or one that commutes with all before it.
     /// Where none can, rests in the phase that most needs help, until the first could go.
@@ -158,10 +171,15 @@ impl Machine {
             return wait(Waiting::Policy { step, hold: Box::new(hold) }, Millis::NEVER);
         }
         if mutation.disruptive
+            && !is_exempt(instance, subject)
             && let Verdict::Wait(hold) = scope.gate.ask(ask())
         {
             let until = hold.until.unwrap_or(Millis::NEVER);
             return wait(Waiting::Policy { step, hold: Box::new(hold) }, until);
+        }
+        if let Some(path) = self.unconfirmed_jobs(instance, subject, now) {
+            self.ask_for_a_look(scope);
+            return wait(Waiting::Look { step, path }, now.after_ms(SERVICE_RETRY_MS));
         }
         if gives_power(instance)
             && let Verdict::Wait(hold) = scope.gate.start(subject.object, now)
@@ -276,7 +294,7 @@ impl Machine {
         subject: Subject<'_>,
         scope: &mut Scope<'_>,
     ) {
-        self.declined = None;
+        (self.declined, self.jobs_asked_at) = (None, Millis::NEVER);
         let kind = subject.catalog.kind(&subject.object.key.kind);
         for (path, _) in step.instance.changes() {
             if kind.is_some_and(|kind| flaps_max(kind, &path) < u32::MAX) {
@@ -286,7 +304,8 @@ impl Machine {
         }
         let flight = Flight::new(scope.ids.next(), step, subject, &self.presumed, scope.now);
         if step.instance.mutation.disruptive {
-            let intent = flight.intent(self.uid, scope.gate.ahead());
+            let mut intent = flight.intent(self.uid, scope.gate.ahead());
+            intent.is_exempt = is_exempt(&step.instance, subject);
             scope.effects.push(super::Effect::OpenIntent(intent));
             self.phase = Phase::Waiting(Waiting::Intent(Box::new(flight)));
         } else {
@@ -412,8 +431,7 @@ fn told_beside<'a>(subject: Subject<'a>, path: &Path, key: &str) -> Option<&'a s
 /// For each disruptive step of a plan, the digest of the values that it leads to; none if policies
 /// cannot store them. A drain counts only on its own, as all changes have the same.
 fn digests(plan: &Plan, subject: Subject<'_>) -> BTreeSet<u64> {
-    let policies = subject.catalog.kind(&Name::constant(POLICY_KIND));
-    if policies.and_then(|it| it.schema.rule_at(&Path::constant(CHANGES_PATH))).is_none() {
+    if !has_level_4(subject) {
         return BTreeSet::new();
     }
     let disruptive = || plan.steps.iter().filter(|it| it.instance.mutation.disruptive);

@@ -181,6 +181,7 @@ impl Flight {
             attempt: self.attempt.clone(),
             host,
             ends_by: ahead.day(self.ends_by()),
+            is_exempt: false,
         }
     }
 

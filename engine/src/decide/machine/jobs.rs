@@ -11,6 +11,7 @@ use crate::{
         object::Object,
         path::Path,
         resource,
+        time::Millis,
         workload::{CHECK, MACHINE, STOPPED},
     },
     plan::{catalog::Catalog, planner::drain, view::Subject},
@@ -19,6 +20,9 @@ use crate::{
         workload::parts_of,
     },
 };
+
+/// How long the answer of a node about its jobs lets a step go, in milliseconds.
+const ANSWER_MS: u64 = 2_000;
 
 /// Proof that a step ends no jobs. Only [`clear`] makes one, and no step is dispatched without it.
 pub(super) struct Clearance(());
@@ -39,6 +43,25 @@ impl Machine {
     pub(super) fn jobs_evidence(instance: &Instance, subject: Subject<'_>) -> Option<Path> {
         (is_guarded(instance, subject) && up_link(subject.dsc).is_some())
             .then(|| Path::constant(batch::BUSY))
+    }
+
+    /// That path, until the node has reported it for a step that could otherwise go now. A person
+    /// may have resumed the node since any earlier report.
+    pub(super) fn unconfirmed_jobs(
+        &mut self,
+        instance: &Instance,
+        subject: Subject<'_>,
+        now: Millis,
+    ) -> Option<Path> {
+        // A drain asks the controller itself.
+        let path =
+            Self::jobs_evidence(instance, subject).filter(|_| !drain::is(instance, "Drain"))?;
+        let seen_at = subject.dsc.get(batch::BUSY).map_or(Millis::ZERO, |it| it.seen_at);
+        let is_answered = seen_at >= self.jobs_asked_at;
+        if self.jobs_asked_at == Millis::NEVER || is_answered && now.since_ms(seen_at) > ANSWER_MS {
+            (self.jobs_asked_at, self.next_look) = (now, now);
+        }
+        (seen_at < self.jobs_asked_at).then_some(path)
     }
 }
 

@@ -20,6 +20,9 @@ pub struct Intent {
     pub host: Name,
     /// When it has certainly ended, in milliseconds since the Unix epoch by the leader's clock.
     pub ends_by: Millis,
+    /// Whether policies neither limit nor count it. From feature level 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exempt: bool,
 }
 
 /// How far the clocks of two members may be apart, in milliseconds: a leader that closes the

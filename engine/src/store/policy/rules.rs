@@ -206,7 +206,7 @@ impl Rules {
     pub(crate) fn adopt(&mut self, object: &Object, intent: &Intent, at: Millis) {
         let under = self.covering(object);
         let held = self.ledger.opened().any(|opened| opened.attempt == intent.attempt);
-        if !under.is_empty() && !held {
+        if !under.is_empty() && !held && !intent.is_exempt {
             self.ledger.open(opened(intent, under, at));
         }
     }

@@ -149,6 +149,9 @@ impl<'a> Departures<'a> {
         let mut values = transition.departures();
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
+        if batch::stops_daemon(&values) {
+            values.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
+        }
         if batch::is_leaving(&values) {
             values.put(inherit::LISTED_LABELS, batch::listed_labels(transition.pending, &key.2));
         }

@@ -69,6 +69,7 @@ pub(super) fn intent(uid: Uid, attempt: u64) -> Intent {
         attempt: AttemptId::derive(&name("leader"), 1, attempt),
         host: name("n1"),
         ends_by: Millis::new(1_000),
+        is_exempt: false,
     }
 }
 

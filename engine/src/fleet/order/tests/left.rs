@@ -19,7 +19,14 @@ fn intent(count: u64) -> Intent {
     let order = nth(count, 3);
     let mutation = "pump/Purge".to_owned();
     let (uid, attempt) = (order.object.uid, order.attempt);
-    Intent { uid, mutation, attempt, host: name("n1"), ends_by: Millis::new(900_000) }
+    Intent {
+        uid,
+        mutation,
+        attempt,
+        host: name("n1"),
+        ends_by: Millis::new(900_000),
+        is_exempt: false,
+    }
 }
 
 fn asks(left: &mut Left, open: &[Intent], now: Millis) -> Vec<(Name, AttemptId)> {

@@ -130,6 +130,7 @@ impl Rules {
                 attempt: AttemptId::derive(&host, index.get(), count),
                 host,
                 ends_by: at,
+                is_exempt: false,
             };
             admission.open(&Object { revision: rollout_of(group, *cause), ..member }, &intent)?;
             attempts.push(intent.attempt);

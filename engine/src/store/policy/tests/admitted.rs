@@ -227,6 +227,7 @@ fn apply_refuses_what_a_policy_does_not_let_through_whoever_asks() {
             attempt: AttemptId::derive(&super::kit::name("x"), 1, *number),
             host: super::kit::name("m1"),
             ends_by: Millis::new(9_000_000),
+            is_exempt: false,
         };
         let intents: Vec<Intent> = numbers.iter().map(intent).collect();
         let refused = yard.write(Command::OpenIntents { term: Term::new(1), intents }).unwrap();
