@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use kraken_client::Client;
+use kraken_engine::model::workload::{CLUSTER, MACHINE};
 use kraken_types::view::ObjectView;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -76,6 +77,22 @@ impl Condition {
     }
 }
 
+/// Gives a created cluster the status of its servers while those have not converged.
+async fn include_servers(client: &Client, clusters: &mut [ObjectView]) -> Result<(), Failure> {
+    let machines = client.get_fields(MACHINE, &Objects::listed(None), Some(FIELDS)).await;
+    let machines = match machines {
+        Err(error) if error.code() == Some("forbidden") => return Ok(()),
+        result => result?.items,
+    };
+    for machine in machines.into_iter().filter(|it| !is_converged(it)) {
+        let owner = (&machine.namespace, machine.name.strip_suffix("-infra"));
+        if let Some(it) = clusters.iter_mut().find(|it| (&it.namespace, Some(&*it.name)) == owner) {
+            (it.status, it.revision) = (machine.status, machine.revision);
+        }
+    }
+    Ok(())
+}
+
 impl Args {
     /// Waits.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
@@ -125,7 +142,11 @@ impl Args {
         nodes: &Objects,
         before: usize,
     ) -> Result<Standing, Failure> {
-        let found = client.get_fields(kind, &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
+        let mut found =
+            client.get_fields(kind, &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
+        if kind == CLUSTER && self.r#for == Condition::Converged {
+            include_servers(client, &mut found.items).await?;
+        }
         let mut standing = Standing::of(&found.items, |node| self.r#for.holds(node));
         if self.r#for == Condition::Deleted {
             standing.gone(nodes.names().map_or(before, <[_]>::len));

@@ -114,6 +114,10 @@ scale_down() {
   waits 'cannot change the host of the servers of worker'
   template 3 | sed 's/worker:/other:/' | kraken kube update made -f -
   waits 'IM keeps the servers of worker'
+  template 3 | sed 's/min_instances/count: 2, &/' | kraken kube update made -f -
+  waits 'IM does not accept the template'
+  exits 3 'IM does not accept' kraken wait cluster made --timeout 5s
+  is 3 servers clean
 
   # The server whose pod can move goes, although it is neither the oldest nor the newest.
   template 3 | kraken kube update made -f -
@@ -132,6 +136,9 @@ scale_down() {
   kraken label cluster/default/made protect-
   waits 'cannot evict pod default/db-0'
   is 3 servers clean
+  ./east label node w1 node-role.kubernetes.io/control-plane=
+  soon is w2 cordoned
+  ./east label node w1 node-role.kubernetes.io/control-plane-
   ./east delete poddisruptionbudget db
   soon is 2 servers clean
   converged -k machine default/made-infra
@@ -159,7 +166,7 @@ scale_down() {
   # The override does not hold for the next template.
   ./east apply -f - <<<'{apiVersion: v1, kind: PersistentVolume, metadata: {name: old}, spec: {hostPath: {path: /data},
     capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], claimRef: {namespace: default, name: old}}}'
-  template 0 | kraken kube update made -f -
+  template 0 | sed 's/min_instances: 1/min_instances: 0/' | kraken kube update made -f -
   waits 'node w0 still has volume old'
   template 1 | kraken kube update made -f -
   is 1 servers clean

@@ -2,16 +2,15 @@
 
 mod workloads;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use hyper::Method;
 use kraken_engine::model::workload::resource::text;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::workloads::{Workloads, describe_pod, name};
+use self::workloads::{Workloads, describe_pod, name, pin};
 use super::{
     api::{Api, Error, JSON, unless},
     config,
@@ -20,9 +19,9 @@ use crate::runtime::web::escaped;
 
 /// On a node that Kraken has cordoned: the digest of the template that it was done for.
 const MARK: &str = "kraken/scale-down";
-/// How long one attempt waits for pods to end, and how often it polls them.
-const WAIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_secs(2);
+/// Rounds of one attempt: one cordons, one evicts, one confirms. An attempt does not wait for pods,
+/// because it would miss a freeze or a corrected template meanwhile.
+const ROUNDS_MAX: usize = 3;
 
 /// What a provider says about the servers of a cluster before it applies a template.
 #[derive(Deserialize)]
@@ -95,7 +94,13 @@ impl Surplus {
             let nodes = now.nodes_of(self.servers.get(*id).map_or(&[], Vec::as_slice));
             let lasting: usize = nodes.iter().map(|it| now.lasting_work(it).len()).sum();
             let is_open = nodes.iter().any(|it| it["spec"]["unschedulable"] != true);
-            (lasting, is_open, nodes.iter().map(|it| now.pods_on(it).len()).sum::<usize>())
+            let is_pinned = nodes.iter().any(|it| pin(it).is_some());
+            (
+                is_pinned,
+                lasting,
+                is_open,
+                nodes.iter().map(|it| now.pods_on(it).len()).sum::<usize>(),
+            )
         };
         let mut chosen = Vec::new();
         for pool in &self.pools {
@@ -170,10 +175,10 @@ impl Surplus {
         if self.pools.is_empty() {
             return Ok(Vec::new());
         }
-        let (api, deadline) = (self.api()?, Instant::now() + WAIT);
+        let (api, mut round) = (self.api()?, 1);
         loop {
             match Box::pin(self.step(&api, &mark(template))).await.map_err(|it| it.to_string())? {
-                Err(_) if Instant::now() < deadline => sleep(POLL).await,
+                Err(_) if round < ROUNDS_MAX => round += 1,
                 result => return result,
             }
         }

@@ -116,12 +116,23 @@ class Provider(Cloud):
             for key in sorted(found, key=int, reverse=True)
         }
 
+    def validate(self, machine: Json) -> None:
+        """Refuse a template that IM cannot parse, by sending it for an id that does not exist."""
+        try:
+            self.request("POST", "/kraken-validation", template_of(machine))
+        except StatusError as error:
+            if "Invalid infrastructure ID" not in str(error):
+                why = f"IM does not accept the template: {error}"
+                raise Refused(why) from error
+
     def surplus(self, machine: Json) -> Json:
         resource, new = machine["id"], nodes_of(yaml.safe_load(template_of(machine)))
         servers, pools = self.servers(resource), []
         for name, old in nodes_of(self.template(resource)).items():
             own = [key for key, it in servers.items() if it["id"] == name]
             pools.append(surplus_of(name, old, new.get(name), own))
+        if any(pools):
+            self.validate(machine)
         return {
             "pools": [it for it in pools if it],
             "servers": {key: addresses_of(it) for key, it in servers.items()},

@@ -1,6 +1,9 @@
 //! The nodes of a cluster, and the pods and data that each would take with it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use kraken_engine::model::workload::resource::{items, text};
 use serde_json::{Value as Json, json};
@@ -8,6 +11,17 @@ use serde_json::{Value as Json, json};
 use crate::platforms::kubernetes::api::{Api, Error, JSON};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
+/// The folders that hold no data of pods, and those in which daemons keep their node's own state.
+const SYSTEM_FOLDERS: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
+const DAEMON_FOLDERS: [&str; 4] = ["/lib", "/opt/cni", "/usr", "/var"];
+const CONTROL_PLANE: [&str; 2] =
+    ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+/// The annotations that keep autoscalers from removing a node.
+const PINS: [(&str, &str); 3] = [
+    ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+    ("cluster-autoscaler.kubernetes.io/scale-down-disabled", "true"),
+    ("karpenter.sh/do-not-disrupt", "true"),
+];
 
 #[derive(Default)]
 pub(super) struct Workloads {
@@ -33,9 +47,21 @@ fn controller(pod: &Json) -> Option<&str> {
     owners.find(|it| it["controller"] == true).map(|it| text(&it["kind"]))
 }
 
+fn is_daemon(pod: &Json) -> bool {
+    matches!(controller(pod), Some("DaemonSet" | "Node"))
+}
+
 /// Whether its controller replaces it without losing work. That is not so for a Job.
 fn is_evictable(pod: &Json) -> bool {
     matches!(controller(pod), Some("ReplicaSet" | "StatefulSet" | "ReplicationController"))
+        && pin(pod).is_none()
+}
+
+/// The label or annotation by which a node or a pod must stay.
+pub(super) fn pin(object: &Json) -> Option<&'static str> {
+    let meta = &object["metadata"];
+    let role = CONTROL_PLANE.into_iter().find(|it| meta["labels"][it].is_string());
+    role.or_else(|| PINS.into_iter().find(|it| meta["annotations"][it.0] == it.1).map(|it| it.0))
 }
 
 /// The folders of its node in which a pod may keep data. Those of the cluster's own components hold
@@ -49,10 +75,9 @@ fn data_folders(pod: &Json) -> impl Iterator<Item = &str> {
             && mounts.any(|it| it["name"] == volume["name"] && it["readOnly"] != true)
     };
     let paths = items(&spec["volumes"]).filter(holds_data);
-    paths.filter_map(|it| it["hostPath"]["path"].as_str()).filter(|path| {
-        !["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"]
-            .iter()
-            .any(|it| std::path::Path::new(path).starts_with(it))
+    paths.filter_map(|it| it["hostPath"]["path"].as_str()).filter(move |path| {
+        let of_daemon = DAEMON_FOLDERS.iter().filter(|_| is_daemon(pod));
+        !SYSTEM_FOLDERS.iter().chain(of_daemon).any(|it| Path::new(path).starts_with(it))
     })
 }
 
@@ -72,14 +97,17 @@ impl Workloads {
             let key = [text(&pod["metadata"]["namespace"]), claim].map(str::to_owned);
             self.claims.entry(key).or_default().insert(node.to_owned());
         }
-        if matches!(text(&pod["status"]["phase"]), "Succeeded" | "Failed")
-            || matches!(controller(pod), Some("DaemonSet" | "Node"))
-        {
+        if matches!(text(&pod["status"]["phase"]), "Succeeded" | "Failed") {
             return;
         }
         let folders = data_folders(pod).map(|it| format!("folder {it} of {}", describe_pod(pod)));
         self.data.entry(node.to_owned()).or_default().extend(folders);
-        self.pods.entry(node.to_owned()).or_default().push(json!({ "metadata": pod["metadata"] }));
+        if !is_daemon(pod) {
+            self.pods
+                .entry(node.to_owned())
+                .or_default()
+                .push(json!({ "metadata": pod["metadata"] }));
+        }
     }
 
     /// Adds a claimed volume to the nodes that its affinity names. A local one without such a name
@@ -133,7 +161,7 @@ impl Workloads {
     pub(super) fn lasting_work(&self, node: &Json) -> Vec<String> {
         let pods = self.pods_on(node).iter().filter(|it| !is_evictable(it));
         let data = self.data.get(name(node)).into_iter().flatten().cloned();
-        data.chain(pods.map(describe_pod)).collect()
+        pin(node).map(str::to_owned).into_iter().chain(data).chain(pods.map(describe_pod)).collect()
     }
 }
 
@@ -148,7 +176,9 @@ mod tests {
         let owners = json!([{ "kind": "StatefulSet", "controller": true }]);
         all.add_pod(&json!({
             "metadata": { "namespace": "n", "ownerReferences": owners },
-            "spec": { "nodeName": "a", "volumes": [of_pod], "containers": [{ "volumeMounts": [{}] }] },
+            "spec": {
+                "nodeName": "a", "volumes": [of_pod], "containers": [{ "volumeMounts": [{}] }],
+            },
         }));
         spec["claimRef"] = json!({ "namespace": "n", "name": "c" });
         all.add_volume(&json!({ "spec": spec }));
