@@ -48,7 +48,7 @@ use crate::{
         reason::ReasonCode,
         time::Millis,
         value::Value,
-        workload::{Action, Cause, DIGEST, MOVES_MAX, Move, ONCE},
+        workload::{Action, Cause, DIGEST, MACHINE, MOVES_MAX, Move, ONCE},
     },
     store::{
         Store,
@@ -305,7 +305,11 @@ impl<'a> Round<'a> {
 
     fn retire(&mut self, member: &Member, cause: Cause, why: &str) -> bool {
         let (uid, revision) = member.at();
+        let is_protected = self.group.object.label("protect") == Some("true")
+            && member.object.key.kind.as_str() == MACHINE
+            && !member.resource.is_absent;
         self.may("retire")
+            && (!is_protected || self.wait("the group has the label protect=true".to_owned()))
             && self.may_touch(member)
             && self.make(
                 (Action::Retire(uid, revision), cause),

@@ -12,6 +12,7 @@ pub(super) async fn check(shell: &Shell) -> Result<()> {
     tokio::try_join!(
         conditions_and_load_balancers_count(shell),
         a_running_job_is_left_to_finish(shell),
+        the_job_of_a_schedule_is_left_to_finish(shell),
         two_applications_share_a_namespace(shell),
         a_finished_helm_hook_runs_again_with_a_new_image(shell),
         an_adopted_object_loses_the_fields_that_leave_its_manifest(shell)
@@ -78,6 +79,26 @@ async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
     app.reports("it moves when its Job has ended").await?;
     shell.fails("./west get job train", "not found").await?;
     shell.says("./east get job train -o yaml", "ready: 1").await?;
+    app.delete().await
+}
+
+async fn the_job_of_a_schedule_is_left_to_finish(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "nightly").await?;
+    let cron = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: nightly}, spec: {schedule: \
+                '@daily', jobTemplate: {spec: {template: {spec: {restartPolicy: Never, \
+                containers: [{name: c, image: i}]}}}}}}";
+    app.deploy(&[cron], "").await?;
+    set_status(shell, "cronjob nightly", r#"{"active": [{"name": "nightly-1"}]}"#).await?;
+    shell.soon("kraken delete application nightly --plan", "it has work running").await?;
+    app.apply_until(&[&cron.replace("nightly", "renamed")], "", "is still at work").await?;
+    app.deploy(&[cron], "").await?;
+    shell.run("kraken set metric/default/nightly values/west=1").await?;
+    shell
+        .run("kraken set application/default/nightly 'constraints/metrics=[nightly > 0.9]'")
+        .await?;
+    app.reports("it moves when CronJob nightly has finished").await?;
+    set_status(shell, "cronjob nightly", r#"{"active": null}"#).await?;
+    app.reports("READY on default/west").await?;
     app.delete().await
 }
 

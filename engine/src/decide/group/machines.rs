@@ -8,7 +8,7 @@ use crate::{
     model::{
         id::Uid,
         value::Value,
-        workload::{Action, Cause, MACHINE, called},
+        workload::{Action, Cause, HEALTH_CHECK, MACHINE, called},
     },
     plan::planner::Planner,
     store::workload::spec::Order,
@@ -27,8 +27,10 @@ impl Group {
 }
 
 impl Round<'_> {
-    fn keeps_replaced(&self) -> bool {
-        let by_default = self.group.spec.order == Order::NewFirst;
+    /// A failing health check may be a typo, so by default it destroys nothing.
+    fn keeps_replaced(&self, member: &Member) -> bool {
+        let by_default = self.group.spec.order == Order::NewFirst
+            || member.health.why().starts_with(HEALTH_CHECK);
         self.group.object.cfg.text("/replaced").map_or(by_default, |it| it == "KEEP")
     }
 
@@ -44,7 +46,7 @@ impl Round<'_> {
     pub(super) fn dismiss(&mut self, member: &Member, cause: Cause, why: &str) -> bool {
         let key = &member.object.key;
         if key.kind.as_str() != MACHINE {
-            return self.retire(member, cause, why);
+            return self.has_finished_work(member) && self.retire(member, cause, why);
         }
         let is_requested = self.is_rolled_out(member) && !self.group.keeps_outdated();
         if is_requested || member.resource.is_absent && !member.is_missing() {
@@ -59,7 +61,7 @@ impl Round<'_> {
             let words = format!("removes the missing {}: {why}", key.name);
             return self.make((Action::Abandon(uid, revision), cause), &member.object, words);
         }
-        if !self.keeps_replaced() {
+        if !self.keeps_replaced(member) {
             return !self.is_paused && self.retire(member, cause, why);
         }
         if self.retained.len() >= RETAINED_MAX {

@@ -16,7 +16,11 @@ use crate::{
         reason::ReasonCode,
         schema::Goal,
         value::Value,
-        workload::{Action, Cause, MACHINE, called, site_of},
+        workload::{
+            Action, Cause, MACHINE, called,
+            resource::{AT_WORK, ON_REMOVAL, title_in},
+            site_of,
+        },
     },
     plan::planner::{Facts, Planner, Question},
     store::{
@@ -158,6 +162,16 @@ impl<'a> Round<'a> {
         is_made
     }
 
+    /// Whether a copy of an application runs no Job of a schedule and no Pod that ends. They may
+    /// never rest, so an explicit `migration` does not wait for them.
+    pub(super) fn has_finished_work(&mut self, member: &Member) -> bool {
+        let mut lines = self.scope.world.dsc(member.object.uid).texts(ON_REMOVAL);
+        let Some(line) = lines.find(|it| it.ends_with(AT_WORK)) else { return true };
+        member.health == Health::Lost
+            || self.group.object.cfg.get("/migration").is_some()
+            || self.wait(format!("it moves when {} has finished its work", title_in(line)))
+    }
+
     /// Replaces members, each for a reason, for as long as that can be done.
     fn replace(&mut self, mut members: Vec<(&'a Member, String)>, cause: Cause) {
         let (spec, store) = (&self.group.spec, self.scope.world.store);
@@ -175,7 +189,7 @@ impl<'a> Round<'a> {
         let world = self.scope.world;
         let may_rerun = self.group.object.cfg.get("/migration").is_some();
         members.retain(|(it, _)| match it.health {
-            _ if !runs_job(world, &it.object) => true,
+            _ if !runs_job(world, &it.object) => self.has_finished_work(it),
             Health::Lost => may_rerun || self.wait(JOB_LOST.to_owned()),
             _ => self.wait("it moves when its Job has ended".to_owned()),
         });

@@ -123,6 +123,20 @@ pub const JOB_RUNS: &str = "the Job is running";
 /// In a [removal line](removal_line), before the name of a claim that the object owns.
 pub const OWNS_CLAIM: &str = "it owns PersistentVolumeClaim";
 
+/// Ends the removal line of an object that [is at work](is_at_work).
+pub(crate) const AT_WORK: &str = ": it has work running";
+
+/// Whether deleting an object would end work that nothing repeats.
+pub fn is_at_work(object: &Json) -> bool {
+    let (spec, status) = (&object["spec"], &object["status"]);
+    match (text(&object["apiVersion"]), text(&object["kind"])) {
+        ("batch/v1", "Job") => status["ready"].as_u64() > Some(0),
+        ("batch/v1", "CronJob") => items(&status["active"]).next().is_some(),
+        ("v1", "Pod") => status["phase"] == "Running" && spec["restartPolicy"] != "Always",
+        _ => false,
+    }
+}
+
 /// What removing an object does: `deletes TITLE` or `keeps TITLE`, and perhaps `: DETAIL`.
 pub fn removal_line(title: &str, object: &Json, is_adopted: bool) -> String {
     if let Some(reason) = keep_reason(object, is_adopted) {
@@ -130,6 +144,7 @@ pub fn removal_line(title: &str, object: &Json, is_adopted: bool) -> String {
     }
     let has_claims = items(&object["spec"]["volumeClaimTemplates"]).next().is_some();
     let detail = match (text(&object["kind"]), requests_deletion(object)) {
+        _ if is_at_work(object) => AT_WORK,
         (NAMESPACE | CRD, true) => ": with the unmanaged objects that it holds",
         (NAMESPACE | CRD, false) => ": only if it holds no other objects",
         (kind, _) if STORAGE_KINDS.contains(&kind) => ": with its data",
@@ -158,7 +173,7 @@ pub fn holds(container: &Json, object: &Json) -> bool {
 }
 
 /// The title in a [`removal_line`].
-fn title_in(line: &str) -> &str {
+pub(crate) fn title_in(line: &str) -> &str {
     let (_, rest) = line.split_once(' ').unwrap_or_default();
     rest.split_once(": ").map_or(rest, |(title, _)| title)
 }

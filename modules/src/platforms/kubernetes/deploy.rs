@@ -110,7 +110,7 @@ impl Deployment<'_> {
         let pruned: Vec<String> =
             inventory.paths.iter().filter(|path| !paths.contains(path)).cloned().collect();
         let mut removal = Removal::new(self, &inventory);
-        removal.staying = uids;
+        (removal.staying, removal.spares_work) = (uids, true);
         removal.run(&pruned).await?;
         inventory.complete(paths, self.view.cfg_text(DIGEST).unwrap_or_default());
         inventory.save(self.api).await

@@ -185,7 +185,9 @@ fn unmet_condition(object: &Json) -> Option<String> {
     if is_stale(status) || ready.is_some_and(is_stale) {
         return Some("its controller has not seen the latest change".to_owned());
     }
-    let mut bad = ["Stalled", "Reconciling"].into_iter().filter_map(find);
+    // Beside Ready, Failed may be about an earlier operation.
+    let failed = find("Failed").filter(|_| ready.is_none());
+    let mut bad = ["Stalled", "Reconciling"].into_iter().filter_map(find).chain(failed);
     let unmet = ready
         .filter(|it| it["status"] != "True")
         .or_else(|| bad.find(|it| it["status"] == "True"))?;
@@ -235,6 +237,9 @@ pub(super) fn unready(object: &Json) -> Option<String> {
         ("v1", "Service") => address(object, None)
             .filter(|it| it == PENDING)
             .map(|_| "its load balancer has no address yet".to_owned()),
+        ("v1", "PersistentVolumeClaim") if status["phase"] == "Lost" => {
+            Some("its volume is lost".to_owned())
+        }
         ("v1", _) => None,
         _ => unmet_condition(object),
     }?;
@@ -295,6 +300,8 @@ mod tests {
             ("Pod", "phase: Running", false),
             ("Pod", "phase: Succeeded", true),
             ("Service", "", true),
+            ("PersistentVolumeClaim", "phase: Lost", false),
+            ("Database", "conditions: [{type: Failed, status: 'True'}]", false),
             ("Database", "", true),
             ("Database", "conditions: [{type: Ready, status: 'False'}]", false),
             ("Database", "conditions: [{type: Available, status: Unknown}]", false),
@@ -309,7 +316,7 @@ mod tests {
         ] {
             let version = match kind {
                 "Job" => "batch/v1",
-                "Pod" | "Service" => "v1",
+                "Pod" | "Service" | "PersistentVolumeClaim" => "v1",
                 _ => "apps/v1",
             };
             let mut object =

@@ -8,8 +8,8 @@ use std::{
 
 use hyper::Method;
 use kraken_engine::model::workload::resource::{
-    CRD, NAMESPACE, custom_group, deletes_claims, keep_annotation, keep_reason, requests_deletion,
-    text, title,
+    CRD, NAMESPACE, custom_group, deletes_claims, is_at_work, keep_annotation, keep_reason,
+    requests_deletion, text, title,
 };
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
@@ -35,6 +35,8 @@ pub(super) struct Removal<'a> {
     pub(super) annotated: BTreeMap<String, String>,
     /// The uids of objects that stay. Under another API version an object has another path.
     pub(super) staying: Vec<Json>,
+    /// Whether it fails rather than end running work.
+    pub(super) spares_work: bool,
     kept: Vec<Dependent>,
     /// By namespace; `None` if the account may not list them.
     claims: BTreeMap<String, Option<Vec<Dependent>>>,
@@ -48,6 +50,7 @@ impl<'a> Removal<'a> {
             inventory,
             annotated: BTreeMap::new(),
             staying: Vec::new(),
+            spares_work: false,
             kept: Vec::new(),
             claims: BTreeMap::new(),
             deleted: BTreeSet::new(),
@@ -62,6 +65,9 @@ impl<'a> Removal<'a> {
             order.push((LAST.iter().position(|kind| live["kind"] == *kind), path));
             if self.own_reason(path, &live).is_some() {
                 self.kept.push(Dependent::read(api, live).await?);
+            } else if self.spares_work && is_at_work(&live) && self.deployment.is_ours(&live) {
+                let why = "has left the manifest, but is still at work; wait for it, or delete it";
+                return Err(format!("{} {why} with kubectl", called(&live)).into());
             }
         }
         order.sort_by_key(|(rank, _)| *rank);

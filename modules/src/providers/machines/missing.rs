@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use kraken_actors::module::ObjectView;
-use kraken_engine::model::workload::{PRESENCE, RECREATE, called, provider::Properties};
+use kraken_engine::model::workload::{ADOPTS, PRESENCE, RECREATE, called, provider::Properties};
 use tokio::time::Instant;
 
 use super::{
@@ -104,14 +104,22 @@ impl Machines {
         })
     }
 
-    /// Asks the provider for the latest resources of a machine, if a listing omits them.
+    /// Asks the provider for the latest resources of a machine, if a listing omits them. Its
+    /// current one also counts if somebody has removed the tag.
     pub(super) async fn look_up(
         &self,
         machine: &Machine,
         provider: &Session,
         listing: &Listing,
     ) -> Result<Vec<Resource>, Failure> {
-        let mut ids = self.history(machine)?.latest();
+        let (history, view) = (self.history(machine)?, machine.view());
+        let current = history.current.as_ref().filter(|_| view.cfg_text(ADOPTS).is_none());
+        let has_lost_tag = |it: &Resource| it.tag.is_empty() && Some(&it.id) == current;
+        if let Some(it) = current.and_then(|id| listing.by_id.get(id)).filter(|it| has_lost_tag(it))
+        {
+            return Ok(vec![it.clone()]);
+        }
+        let mut ids = history.latest();
         ids.retain(|it| provider.can_get() && !listing.by_id.contains_key(it));
         let known = machine.state.looked_up.borrow().clone();
         if let Some((.., found)) = known.filter(|it| it.0 == listing.begun && it.1 == ids) {
@@ -121,7 +129,7 @@ impl Machines {
         for id in &ids {
             found.extend(provider.get(id).await?);
         }
-        found.retain(|it| machine.view().cfg_text("/tag") == Some(&it.tag));
+        found.retain(|it| view.cfg_text("/tag") == Some(&it.tag) || has_lost_tag(it));
         machine.state.looked_up.replace(Some((listing.begun, ids, found.clone())));
         Ok(found)
     }

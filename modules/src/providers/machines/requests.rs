@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::OpenOptionsExt};
 
-use kraken_engine::model::workload::{ADOPTS, CHECK, PRESENCE, provider::Properties};
+use kraken_engine::model::workload::{ADOPTS, CHECK, PRESENCE, called, provider::Properties};
 use tokio::time::Instant;
 
 use super::{Doubt, Machine, Machines, missing, session::Session, user_data};
@@ -132,6 +132,17 @@ impl Machines {
     ) -> Result<(), Failure> {
         let mut doomed = self.until(machine, |_| true).await?.resources;
         doomed.retain(|it| selects(&it.id));
+        let view = machine.view();
+        // Without its tag, it may be somebody else's by now.
+        if let Some(it) = doomed.iter().find(|it| it.tag.is_empty() && view.cfg(ADOPTS).is_none()) {
+            return Err(Failure::Refused(format!(
+                "{} still exists, but has lost its tag {}; restore the tag or destroy it at its \
+                 provider. To keep it, run: kraken delete -k machine {} --force",
+                it.id,
+                view.cfg_text("/tag").unwrap_or_default(),
+                called(&view.key)
+            )));
+        }
         machine.state.destroyed.take();
         for resource in &doomed {
             provider.change(Change::Destroy, &machine.view(), &resource.id).await?;
