@@ -2,6 +2,7 @@
 
 pub mod decider;
 mod group;
+pub mod hazards;
 pub mod machine;
 pub mod quorum_guard;
 pub mod removal;

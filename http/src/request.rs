@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod call;
+pub(crate) mod facts;
 pub(crate) mod legacy;
 pub(crate) mod limits;
 pub(crate) mod memory;

@@ -123,6 +123,13 @@ async fn a_scheduler_of_commands_is_drained_and_resumed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn neither_a_late_resume_nor_a_deletion_nor_a_copied_address_ends_a_job() -> Result<()> {
+    let cluster = with_scheduler().await?;
+    play(&cluster, "mistakes").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_old_report_of_an_idle_node_does_not_allow_a_power_off() -> Result<()> {
     let mut cluster = with_scheduler().await?;
     play(&cluster, "take_both_out_of_service").await?;

@@ -21,6 +21,7 @@ mod trial;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+pub(super) use self::guard::dry_run;
 pub use self::{
     check::{Checked, DueCheck},
     guard::{Repetition, Unguarded, may_unguard, repeated_by, unguarded_by},

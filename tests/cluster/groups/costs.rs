@@ -14,6 +14,14 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
             format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         let delete = "kraken delete -k group default/web";
         shell.says(&format!("{label} protect=true; ! {delete} 2>&1"), "remove that label").await?;
+        let group = "kraken label group/default/web";
+        shell
+            .says(&format!("{group} protect=true a=b; ! {delete} 2>&1"), "web has the label")
+            .await?;
+        shell
+            .says(&format!("{group} protect-; kraken freeze @a=b; ! {delete} 2>&1"), "is frozen")
+            .await?;
+        shell.run("kraken thaw @a=b").await?;
         shell
             .says(&format!("{label} protect-; {delete}; {WAIT} --for deleted; {COUNT}"), "<0>")
             .await
@@ -29,6 +37,9 @@ async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
         shell
             .says(&format!("{SET} size=0 --plan 2>&1"), "this destroys 1 of its 1 machines")
             .await?;
+        shell.run(&format!("kraken label group/default/web protect=true; {SET} size=0")).await?;
+        shell.soon("kraken get group -o yaml", "the group has the label protect").await?;
+        shell.says(COUNT, "<1>").await?;
         assert!(!shell.run(&format!("{SET} size=2 2>&1")).await?.contains("destroys"));
         Ok(())
     })
@@ -42,7 +53,36 @@ async fn a_provider_with_machines_keeps_its_region() -> Result<()> {
         shell.run("kraken set provider/east options/region=a").await?;
         fleet.web(ONE).await?;
         shell.says("! kraken set provider/east options/region=b 2>&1", "a second provider").await?;
+        let readdress = "kraken set provider/east options/endpoint=b";
+        shell.says(&format!("! {readdress} 2>&1 && {readdress} --now"), "run on unseen").await?;
         shell.run("kraken set provider/east options/keyName=b").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_has_lost_its_tag_is_neither_forgotten_nor_destroyed() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell.run("sed -i 's/\"tag\"/\"was\"/' east/*; kraken delete -k group default/web").await?;
+        shell.soon("kraken get machine -o json", "has lost its tag").await?;
+        shell.says(COUNT, "<1>").await?;
+        let restore = "sed -i 's/\"was\"/\"tag\"/' east/*";
+        shell.says(&format!("{restore}; {WAIT} --for deleted; {COUNT}"), "<0>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_health_check_destroys_no_machine() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(&format!("replace: OLD_FIRST, {ONE}")).await?;
+        let first = shell.run("ls east").await?;
+        shell.run(&format!("{SET} graceMs=2000 'template/cfg/health/exec=[/bin/ture]'")).await?;
+        shell.soon("kraken events", "retains").await?;
+        shell.says("ls east", &first).await
     })
     .await
 }

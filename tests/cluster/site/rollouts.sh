@@ -387,10 +387,18 @@ urgent_rotation() {
   kraken set n3 files/key/owner=nosuchuser --now
   soon says 'failed: *n3' kraken rollout status
   exits 4 'the failure may come from revision*--now' kraken rollout undo
-  kraken rollout history -o json | jq -e '[.[] | select(.result == "Failing").revision] == [map(.revision) | max]'
-  says 'Failing*n3: *nosuchuser' kraken rollout history
+  kraken set n2 files/key/content=innocent --now
+  kraken set profile/app node/vars/unread=1 --now
+  soon bash -c 'kraken rollout history -o json | jq -e "map(.result) | indices(\"Failing\") == [2]"'
+  soon says 'Failing*n3: *nosuchuser' kraken rollout history
+  soon exits 4 'a node fails on revision' kraken rollout undo --plan
   kraken set n3 files/key/owner- --now
   soon not says Failing kraken rollout history
+  kraken set n3 files/greeting/{state=PRESENT,template='x{{ vars[vars.pick] }}'} vars/pick=unread --now
+  soon holds n3 greeting x1
+  kraken set n3 vars/pick=typo --now
+  kraken set n3 vars/other=1 --now
+  soon says 'Done*vars/other*Failing*vars/pick*Done*vars/pick' kraken rollout history
 }
 
 # A policy with the default scope, on simulated machines.
@@ -407,6 +415,7 @@ disruptive_steps() {
   second=$(curl -fsS "$URL/v1/rollouts/sim/history" | jq -e '.items | select(length == 2)[0].revision')
   soon exits 4 'would release the changes that policy sim holds back' kraken label 's[1-6]' role=typo --plan
   exits 4 'would release' kraken set policy/sim scope=all
+  exits 4 'would release' kraken apply -f - <<<'{kind: policy, name: all, cfg: {selector: role=sim, scope: all}}'
   says 'this write releases' kraken delete -k policy sim --plan
   kraken rollout undo --revision "$second"
   converged 's[4-6]'

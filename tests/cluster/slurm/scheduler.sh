@@ -57,6 +57,30 @@ stays_on() {
   says on cat "n$1.power"
 }
 
+mistakes() {
+  local bmc=(power/driver=ipmi power/address=127.0.0.1:1)
+  take_both_out_of_service
+  # A person resumes n2 between two polls.
+  put q2.jobs busy && put q2.state active
+  kraken set n2 physState=POWER_OFF
+  soon says 'jobs are still running' kraken why n2
+  says 'on?drained' cat n2.power q2.state
+  exits 4 'n2 runs batch jobs' kraken delete n2
+  profile conf role=ctl "files: {conf: {path: $PWD/slurm.conf, template: '{{ nodes(\"role=compute\") | fold }}'}}"
+  exits 4 'would no longer list n2' kraken set profile/conf 'node/files/conf/template=x{{ nodes("role=comptue") | fold }}'
+  kraken set profile/conf 'node/files/conf/template=x{{ nodes("role!=ctl") | fold }}'
+
+  # No policy holds a suspend.
+  put q1.state held && put q1.jobs 'idle Slurm is powering it down'
+  kraken set policy/one minHealthy=2
+  kraken set n1 drainState- physState=POWER_OFF
+  soon says off cat n1.power
+
+  kraken set n2 "${bmc[@]}"
+  exits 4 'n1 would have the power/address and power/plug of n2' kraken set n1 "${bmc[@]}"
+  kraken delete n2 --force
+}
+
 scenario() {
   join_scheduler
   soon says 'busy: BUSY' kraken get nodes n1 -o yaml

@@ -33,7 +33,7 @@ pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
     };
     let changes_policy = |op: &Op| match op {
         Op::Put { object, cfg, .. } if object.kind.as_str() == POLICY_KIND => {
-            store.find(object).is_some_and(|it| !is_same(it, cfg))
+            store.find(object).map_or(cfg.text("/scope") == Some("all"), |it| !is_same(it, cfg))
         }
         Op::Delete { object, .. } | Op::Merge { target: Target::One(object), .. } => {
             object.kind.as_str() == POLICY_KIND
@@ -80,8 +80,25 @@ fn deselecting(before: &Store, after: &Store) -> Option<Name> {
     before.staging_policies().find(is_deselecting).map(|it| it.name.clone())
 }
 
+/// A policy with the default scope whose waiting nodes come under another with `scope: all`. That
+/// would keep a correction from them, while the recovery of their canary lets them go on.
+fn overlaid(facts: Facts<'_>, after: &Store) -> Option<Name> {
+    let holds = |store: &Store, uid: Uid| {
+        store.object(uid).is_some_and(|node| store.staging_policies().any(|it| it.covers(node)))
+    };
+    let is_overlaid = |policy: &&Policy| {
+        let waiting = Overview::of_steps(facts, policy).waiting;
+        waiting.iter().any(|it| holds(after, *it) && !holds(facts.store, *it))
+    };
+    let staging = facts.store.step_policies().filter(|it| is_staging(facts.store, it));
+    staging
+        .take_while(|_| after.staging_policies().next().is_some())
+        .find(is_overlaid)
+        .map(|it| it.name.clone())
+}
+
 /// A copy of the store after a transaction, and what that changes.
-fn dry_run(facts: Facts<'_>, txn: &Txn) -> (Store, Vec<Change>) {
+pub(in crate::decide) fn dry_run(facts: Facts<'_>, txn: &Txn) -> (Store, Vec<Change>) {
     let next = Revision::new(facts.store.revision().get().saturating_add(1));
     let (mut after, command) = (facts.store.clone(), Command::Txn(txn.clone()));
     let by = Some(By::new("", Proof::Owner));
@@ -137,7 +154,7 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
             && waiting.iter().any(is_freed)
             || leavers.any(|it| waiting.contains(&it.object().uid) || is_held(&it.object().uid))
     };
-    if let Some(policy) = deselecting(store, &after) {
+    if let Some(policy) = deselecting(store, &after).or_else(|| overlaid(facts, &after)) {
         return Some(Unguarded { policy, is_meant: false });
     }
     let policy = store.step_policies().find(is_unguarded)?;

@@ -57,6 +57,13 @@ impl NodeQueries {
         self.queries.iter().any(|it| !matches!(it, Query::Matching(it) if !it.matches(labels)))
     }
 
+    /// The selectors that are literals.
+    pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        self.queries
+            .iter()
+            .filter_map(|it| if let Query::Matching(it) = it { Some(it) } else { None })
+    }
+
     /// Whether the result can change when the labels of one node do.
     pub(crate) fn depends_on(&self, before: &Labels, after: &Labels) -> bool {
         let is_read = |it: &Name| self.labels.as_ref().is_none_or(|all| all.contains(it.as_str()));

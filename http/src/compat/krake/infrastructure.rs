@@ -26,7 +26,7 @@ use warp::reply::Response;
 use super::invalid;
 use crate::{
     problem::{Noted, Problem},
-    request::call::Call,
+    request::{call::Call, facts::check_hazards},
     wire::reply,
 };
 
@@ -172,6 +172,12 @@ impl Request<'_> {
         for ((provider, cloud), before) in clouds.iter().zip(before.iter().cycle()) {
             self.check_account(provider, [before, &manager].map(|it| account_of(cloud, it)))?;
         }
+        let mut set = State::new();
+        set.put("/options/url", Some(text(&manager["spec"]["im"]["url"]).into()));
+        let targets = clouds.iter().map(|it| Target::One(it.0.key.clone()));
+        let ops = targets.map(|target| Op::Merge { target, set: set.clone(), unset: Vec::new() });
+        let readdress = Txn { ops: ops.collect(), ..Txn::default() };
+        check_hazards(self.call, &readdress, false).await?;
         for (provider, _) in clouds {
             let name =
                 Name::new(provider.cfg.text("/secret").unwrap_or_default()).map_err(invalid)?;
@@ -182,14 +188,9 @@ impl Request<'_> {
                 &[login.as_str()].into_iter().chain(others).collect::<Vec<_>>().join("\n"),
             )
             .await?;
-            let mut set = State::new();
-            set.put("/options/url", Some(text(&manager["spec"]["im"]["url"]).into()));
-            self.write(Op::Merge {
-                target: Target::One(provider.key.clone()),
-                set,
-                unset: Vec::new(),
-            })
-            .await?;
+        }
+        if !readdress.ops.is_empty() {
+            self.call.propose(Command::Txn(readdress)).await?;
         }
         self.set_secret(&secret, &manager.to_string()).await?;
         Ok(show_manager(&manager))

@@ -156,7 +156,7 @@ impl Counts {
 
     /// Adds the rollouts. A node that has converged on its previous state is waiting.
     fn with_rollouts(mut self, store: &Store, seen: &BTreeMap<Uid, Arc<Dsc>>, now: Millis) -> Self {
-        self.rollouts = super::rollouts::overviews(super::rollouts::facts(store, seen, now))
+        self.rollouts = super::rollouts::overviews(crate::request::facts::facts(store, seen, now))
             .map(|it| {
                 let [a, b, c, d] =
                     [&it.updated, &it.in_flight, &it.waiting, &it.skipped].map(BTreeSet::len);

@@ -2,23 +2,17 @@
 
 mod undo;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     decide::staging::{Facts, Overview, Repetition, may_unguard, repeated_by, unguarded_by},
-    fleet::Fleet,
     model::{
         command::{Command, Targets, Txn},
-        dsc::Dsc,
         id::{Name, Revision, Uid},
         manifest::NODE_KIND,
         nodeset,
         object::Object,
-        time::Millis,
     },
     store::{ROLLOUT_LEVEL, Store, staging::Record},
 };
@@ -31,11 +25,8 @@ use warp::{http::StatusCode, reply::Response};
 use super::{Handlers, write::written};
 use crate::{
     problem::Problem,
-    request::call::Call,
-    wire::{
-        offload::offload,
-        reply::{json, with_revision},
-    },
+    request::{call::Call, facts::with_facts},
+    wire::reply::{json, with_revision},
 };
 
 pub(super) fn routes(handlers: &mut Handlers) {
@@ -56,25 +47,6 @@ async fn list(mut call: Call) -> Result<Response, Problem> {
         Ok(with_revision(json(&list)?, revision))
     };
     with_facts(&call, list).await?
-}
-
-/// What a member knows without the leader's checks.
-pub(super) fn facts<'a>(
-    store: &'a Store,
-    seen: &'a BTreeMap<Uid, Arc<Dsc>>,
-    now: Millis,
-) -> Facts<'a> {
-    Facts { store, seen, checks: const { &BTreeMap::new() }, now, watched_since: Millis::ZERO }
-}
-
-async fn with_facts<T: Send + 'static>(
-    call: &Call,
-    read: impl FnOnce(Facts<'_>) -> T + Send + 'static,
-) -> Result<T, Problem> {
-    let store = call.read(Consistency::Linearizable, Store::clone).await?;
-    let (seen, now) =
-        (call.shared.api.state.read(Fleet::all_dsc).await?, call.shared.api.clock.wall());
-    offload(move || read(facts(&store, &seen, now))).await
 }
 
 /// The rollout of each policy that the caller may see.

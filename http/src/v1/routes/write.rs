@@ -20,6 +20,7 @@ use crate::{
     request::{
         access::halt,
         call::{Call, Done, IfMatch},
+        facts::check_hazards,
     },
     v1::{dry_run, warnings},
     wire::reply::{json, with_revision, with_status, with_tag},
@@ -147,6 +148,7 @@ impl WriteOptions {
     ) -> Result<Response, Problem> {
         txn = call.admit_txn(txn).await?;
         halt::check(call, &txn).await?;
+        check_hazards(call, &txn, self.now).await?;
         super::images::guard(call, &mut txn).await?;
         self.warnings.extend(if self.now {
             Box::pin(super::rollouts::guard_urgent(call, &txn)).await?

@@ -1,0 +1,196 @@
+//! Finds the writes that would end work or lose machines in a way that no step's guard can hold.
+//! The store cannot refuse them, because that takes the actual state.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::staging::{Facts, dry_run};
+use crate::{
+    model::{
+        batch,
+        command::{Op, Target, Txn},
+        manifest::NODE_KIND,
+        object::{Object, ObjectRef},
+        template::NodeQueries,
+        workload::{APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER},
+    },
+    store::{Change, Store},
+};
+
+/// The settings that say which machine a node's power driver switches.
+const OUTLET: [&str; 3] = ["/power/driver", "/power/address", "/power/plug"];
+/// The options that say where a provider's API is.
+const ENDPOINTS: [&str; 2] = ["/options/endpoint", "/options/url"];
+
+fn sets_address(op: &Op) -> bool {
+    let (Op::Put { cfg, .. } | Op::Merge { set: cfg, .. }) = op else { return false };
+    OUTLET.iter().chain(&ENDPOINTS).any(|it| cfg.get(it).is_some())
+        || cfg.starting_with("/node/power/").next().is_some()
+}
+
+/// The templates with `nodes()` that a transaction writes: object, resource and source.
+fn templates(txn: &Txn) -> impl Iterator<Item = (&ObjectRef, &str, &str)> {
+    let written = txn.ops.iter().filter_map(|op| match op {
+        Op::Put { object, cfg, .. } | Op::Merge { target: Target::One(object), set: cfg, .. } => {
+            Some((object, cfg))
+        }
+        _ => None,
+    });
+    written.flat_map(|(object, cfg)| {
+        cfg.iter().filter_map(move |(path, value)| {
+            let prefix = path.as_str().strip_suffix("/template")?;
+            Some((object, prefix, value.as_str().filter(|it| it.contains("nodes"))?))
+        })
+    })
+}
+
+fn has_jobs(facts: Facts<'_>, node: &Arc<Object>) -> bool {
+    facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it))
+        && batch::has_driver(&facts.store.enforced(node).cfg)
+}
+
+fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
+    txn.ops.iter().filter_map(|op| match op {
+        Op::Delete { object, force: false } => Some(object),
+        _ => None,
+    })
+}
+
+/// Whether it is worth asking [`find`] about a transaction.
+pub fn may_have(txn: &Txn) -> bool {
+    txn.ops.iter().any(sets_address)
+        || templates(txn).next().is_some()
+        || deleted(txn)
+            .any(|it| [NODE_KIND, MACHINE, GROUP, APPLICATION].contains(&it.kind.as_str()))
+}
+
+/// Why a transaction must not be written, with the remedy. `is_urgent` stands for `--now`.
+pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
+    let store = facts.store;
+    let objects = deleted(txn).filter_map(|it| store.find(it));
+    let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
+    let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
+    if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(sets_address) {
+        return kept;
+    }
+    let (after, mut changes) = dry_run(facts, txn);
+    changes.retain(|it| matches!(it, Change::Put { .. }) && store.shows(it.object()));
+    let moved = changes.iter().find_map(|it| moved_provider(facts, it.before()?, it.object()));
+    let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, &after, it)));
+    doubt.filter(|_| !is_urgent).or_else(|| shared_outlet([store, &after], &changes))
+}
+
+/// Why an object must not be deleted. A node leaves the results of `nodes()` at once.
+fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
+    let key = &object.key;
+    if key.is_node() {
+        return has_jobs(facts, object).then(|| {
+            format!(
+                "{key} runs batch jobs; run `kraken set {} drainState=DRAINED` and wait for it, or \
+                 delete it with --force",
+                key.name
+            )
+        });
+    }
+    // The replicas of a frozen group would go at once.
+    if object.frozen.is_some() && facts.store.owned_by(object.uid).any(|it| it.frozen.is_none()) {
+        return Some(format!("{key} is frozen; run `kraken thaw` first"));
+    }
+    let is_protected =
+        matches!(facts.store.workload_kind(key), Some(MACHINE | GROUP | APPLICATION))
+            && object.owner.is_none()
+            && object.label("protect") == Some("true");
+    is_protected.then(|| format!("{key} has the label protect=true; remove that label first"))
+}
+
+/// The path of one of Slurm's files, and its queries before and after a write.
+type SlurmEdit<'a> = (&'a str, NodeQueries, NodeQueries);
+
+fn slurm_edit<'a>(
+    store: &'a Store,
+    (key, prefix, new): (&ObjectRef, &str, &str),
+) -> Option<SlurmEdit<'a>> {
+    let cfg = &store.find(key).filter(|it| store.shows(it))?.cfg;
+    let path = cfg.text(&format!("{prefix}/path")).filter(|it| it.contains("/slurm"))?;
+    let old = cfg.text(&format!("{prefix}/template")).filter(|it| *it != new)?;
+    Some((path, NodeQueries::of(old)?, NodeQueries::of(new)?))
+}
+
+/// Slurm ends the jobs of a node that its configuration loses. That is likely if no selector has
+/// the node any more, or if one of them gives way to one that has no node at all.
+fn unlisted(facts: Facts<'_>, after: &Store, (path, old, new): &SlurmEdit<'_>) -> Option<String> {
+    let mut added = new.selectors().filter(|it| old.selectors().all(|known| known != *it));
+    let has_typo = added.any(|it| after.of_kind(NODE_KIND).all(|node| !it.matches(&node.labels)));
+    let count = |of: &NodeQueries, node: &Object| {
+        of.selectors().filter(|it| it.matches(&node.labels)).count()
+    };
+    let is_lost = |was: &Object, is: &Object| {
+        old.lists(&was.labels) && !new.lists(&is.labels)
+            || has_typo && count(new, is) < count(old, was)
+    };
+    let mut nodes = facts.store.of_kind(NODE_KIND).filter(|it| facts.store.shows(it));
+    let node = nodes.find(|it| {
+        after.object(it.uid).is_some_and(|now| is_lost(it, now)) && has_jobs(facts, it)
+    })?;
+    Some(format!(
+        "nodes() in {path} would no longer list {}, which runs batch jobs; correct the selector, \
+         drain that node, or add --now",
+        node.key.name
+    ))
+}
+
+/// At another endpoint, the machines of a provider would count as gone. One that no longer answers
+/// may have moved.
+fn moved_provider(facts: Facts<'_>, old: &Object, new: &Object) -> Option<String> {
+    let option = ENDPOINTS.into_iter().find(|it| old.cfg.get(it) != new.cfg.get(it))?;
+    let seen = |of: &Object, path| facts.seen.get(&of.uid)?.value(path)?.as_str();
+    let is_there = |machine: &Arc<Object>| {
+        machine.cfg.text("/provider") == Some(old.key.name.as_str())
+            && seen(machine, PRESENCE) == Some("PRESENT")
+    };
+    let is_in_use = facts.store.workload_kind(&old.key) == Some(PROVIDER)
+        && seen(old, CHECK) == Some(PASS)
+        && facts.store.of_kind(MACHINE).any(is_there);
+    is_in_use.then(|| {
+        format!(
+            "{} lists machines at its present {option}, and they would run on unseen; create a \
+             second provider, or add --now if both addresses lead to the same machines",
+            old.key
+        )
+    })
+}
+
+/// The machine that the effective Cfg of a node switches. A site's own program may need more than
+/// these settings to tell machines apart.
+fn outlet(node: &Object) -> Option<[String; 3]> {
+    let [driver, address, plug] = OUTLET.map(|it| node.cfg.text(it));
+    let plug = match driver? {
+        "ipmi" => "",
+        "redfish" => plug.unwrap_or_default(),
+        "powerman" | "powerapi" => plug.unwrap_or(node.key.name.as_str()),
+        _ => return None,
+    };
+    Some([driver?, address?, plug].map(str::to_owned))
+}
+
+/// A node that gets the outlet of another would switch that one off without a drain.
+fn shared_outlet([before, after]: [&Store; 2], changes: &[Change]) -> Option<String> {
+    let of = |store: &Store, node: &Object| outlet(&store.effective(store.object(node.uid)?));
+    let nodes = changes.iter().map(Change::object).filter(|it| it.key.is_node());
+    let new: BTreeMap<_, _> = nodes
+        .filter_map(|it| {
+            Some((of(after, it).filter(|new| Some(new) != of(before, it).as_ref())?, it))
+        })
+        .collect();
+    let others = after.of_kind(NODE_KIND).take_while(|_| !new.is_empty());
+    others.filter(|it| !it.deleting).map(|it| after.effective(it)).find_map(|other| {
+        let node = new.get(&outlet(&other)?).filter(|it| it.uid != other.uid)?;
+        let name = if before.shows(&other) { other.key.name.as_str() } else { "another node" };
+        batch::has_driver(&other.cfg).then(|| {
+            format!(
+                "{} would have the power/address and power/plug of {name}, and so could switch \
+                 that off with its jobs; correct them, or unset them there first",
+                node.key
+            )
+        })
+    })
+}
