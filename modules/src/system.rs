@@ -28,8 +28,8 @@ use crate::runtime::NoConfig;
 
 pub(crate) fn factories() -> [Factory; 7] {
     [
-        factory(Packages::declaration(), "Installs and removes packages with apt or dnf.", |_| {
-            Packages::default()
+        factory(Packages::declaration(), "Installs and removes packages with apt or dnf.", |kit| {
+            Packages::new(kit.data.clone())
         }),
         factory(
             Units::declaration(),

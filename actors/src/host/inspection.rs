@@ -190,6 +190,8 @@ impl Inspector {
                 self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);
             let (is_service, runs) =
                 (follower.starts_with("/services/"), state.as_deref() == Some("RUN"));
+            let remark = all.get(&follower).or(others.get(&follower));
+            let remark = remark.and_then(|it| it.restart_remark.clone());
             let comparison = all
                 .entry(follower)
                 .or_insert_with(|| Comparison { state, ..Comparison::default() });
@@ -197,6 +199,9 @@ impl Inspector {
                 comparison.state = runs.then(|| "OUTDATED".to_owned());
             }
             comparison.differences.push(format!("it is {}ed if it runs", how.as_str()));
+            comparison
+                .warnings
+                .extend(remark.filter(|_| is_plan && how == resource::Refresh::Restart));
         }
     }
 }

@@ -9,7 +9,7 @@ mod preview;
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
@@ -47,6 +47,8 @@ pub(super) struct MountPoints {
     boot: String,
     /// For each mount point: a mount, and the label or UUID that it is known to have.
     confirmed: RefCell<BTreeMap<PathBuf, (Mount, String)>>,
+    /// The mount points that have stayed busy with their bound units stopped, until a step succeeds.
+    busy: RefCell<BTreeSet<String>>,
 }
 
 fn table() -> Result<Vec<u8>> {
@@ -230,7 +232,7 @@ async fn rehearse(path: &str, Entry { device, fs_type, options }: &Entry) -> Res
 
 impl MountPoints {
     pub(super) fn new(data: PathBuf) -> Self {
-        Self { data, boot: boot_id(), confirmed: RefCell::default() }
+        Self { data, boot: boot_id(), confirmed: RefCell::default(), busy: RefCell::default() }
     }
 
     pub(super) fn declaration() -> ResourceType {
@@ -316,6 +318,7 @@ impl MountPoints {
                 self.remount(point, &current, listed.as_ref(), wanted).await?;
             }
         }
+        self.busy.borrow_mut().remove(path);
         Ok(wanted)
     }
 

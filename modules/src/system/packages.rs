@@ -1,13 +1,14 @@
 //! The module `packages`, with apt or dnf. No transaction may contradict a declared package.
 
 mod declared;
+mod dependents;
 mod preview;
 
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     rc::Rc,
     time::{Duration, SystemTime},
 };
@@ -16,14 +17,19 @@ use kraken_actors::module::{
     Resource,
     resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use self::declared::{Declared, bare};
-use super::{config_file, name, observe_alone, validate, values};
+use super::{config_file, name, observe_alone, units::boot_id, validate, values};
 use crate::runtime::tool;
 
-/// How long one transaction may take, with the wait for the lock.
+/// How long one transaction may take.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(50);
+/// How long a transaction waits for another one to end, and how often it tries meanwhile.
+const LOCK_TIMEOUT: Duration = Duration::from_mins(10);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// What apt and dnf say while another one is running.
+const LOCKED: [&str; 2] = ["Could not get lock", "already locked by"];
 /// The shortest time between two downloads of the package index.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// How long the list of packages is used while their database looks unchanged.
@@ -33,13 +39,13 @@ const APT: [&str; 8] = [
     "apt-get",
     "--yes",
     "--quiet=2",
-    "-oDPkg::Lock::Timeout=600",
+    "-oDPkg::Lock::Timeout=0",
     "-oDpkg::Options::=--force-confold",
     "-oDpkg::Use-Pty=false",
     "-oAPT::Cmd::Pattern-Only=true",
     "-oAPT::Get::AutomaticRemove=false",
 ];
-const DNF: [&str; 4] = ["dnf", "--assumeyes", "--quiet", "--setopt=exit_on_lock=false"];
+const DNF: [&str; 4] = ["dnf", "--assumeyes", "--quiet", "--setopt=exit_on_lock=true"];
 const DPKG_FORMAT: &str =
     "--showformat=${db:Status-Status} ${Package} ${Package}:${Architecture} ${Version}\n";
 const RPM_FORMAT: &str = "installed %{NAME} %{NAME}.%{ARCH} %{VERSION}-%{RELEASE} \
@@ -66,8 +72,10 @@ const INCOMPLETE: &str = "incomplete";
 /// What apt says until dpkg has run again after a crash.
 const INTERRUPTED: &str = "dpkg was interrupted";
 
-#[derive(Default)]
 pub(super) struct Packages {
+    /// The module's directory, and the id of this boot.
+    data: PathBuf,
+    boot: String,
     refreshed: Cell<Option<Instant>>,
     listing: RefCell<Option<Listing>>,
 }
@@ -107,6 +115,27 @@ fn parse(listing: &str) -> Installed {
 
 async fn transaction(parts: &[&[&str]]) -> Result {
     Ok(tool::run_within(&parts.concat(), TRANSACTION_TIMEOUT).await?)
+}
+
+/// Repeats work while the package manager is locked, unless one of its packages is changed or
+/// withdrawn meanwhile. If the manager waited itself, it would still make that change.
+async fn when_unlocked(packages: &[&Instance], work: impl AsyncFn() -> Result) -> Result {
+    let until = Instant::now() + LOCK_TIMEOUT;
+    loop {
+        for package in packages {
+            package.unless_outdated(async { Ok(()) }).await?;
+        }
+        match Box::pin(work()).await {
+            Err(error) if is_locked(&error.to_string()) && Instant::now() < until => {
+                sleep(LOCK_RETRY_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn is_locked(error: &str) -> bool {
+    LOCKED.iter().any(|it| error.contains(it))
 }
 
 /// The packages that `apt autoremove` takes once nothing needs them.
@@ -191,9 +220,10 @@ fn word(name: &str, version: Option<&str>) -> String {
 
 async fn install_words(words: &[&str], packages: &[&Instance]) -> Result {
     if uses_apt() {
-        apt(&[&["install", "--allow-downgrades"], words].concat(), packages).await
+        let command = [&["install", "--allow-downgrades"], words].concat();
+        when_unlocked(packages, async || apt(&command, packages).await).await
     } else {
-        dnf_install(words, packages).await
+        when_unlocked(packages, async || dnf_install(words, packages).await).await
     }
 }
 
@@ -202,6 +232,10 @@ fn has_version(installed: &Installed, name: &str, version: Option<&str>) -> bool
 }
 
 impl Packages {
+    pub(super) fn new(data: PathBuf) -> Self {
+        Self { data, boot: boot_id(), refreshed: Cell::default(), listing: RefCell::default() }
+    }
+
     async fn installed(&self) -> Result<Rc<Installed>> {
         let (databases, command) = if uses_apt() {
             (&DPKG_DATABASE[..], &["dpkg-query", "--show", DPKG_FORMAT][..])
@@ -305,13 +339,25 @@ impl Packages {
 
     /// All of `packages` are to be installed, or all removed.
     async fn change(&self, packages: &[&Instance]) -> Result {
-        let result = if packages.iter().all(|it| it.is_present) {
-            self.install(packages).await
-        } else {
-            remove(packages).await
-        };
+        if packages.iter().all(|it| it.is_present) {
+            let installed = self.install(packages).await;
+            self.listing.take();
+            installed?;
+            for package in packages {
+                self.stopped(package).start(package).await?;
+            }
+            return Ok(());
+        }
+        let mut running = Vec::new();
+        for package in packages {
+            running.push(dependents::of(package).await?);
+        }
+        let removed = when_unlocked(packages, async || remove(packages).await).await;
         self.listing.take();
-        result
+        for (package, units) in packages.iter().zip(running) {
+            self.stopped(package).add_stopped(units).await?;
+        }
+        removed
     }
 }
 
@@ -338,6 +384,7 @@ impl Resource for Packages {
                 package.is_present && is_alone && automatic.contains(bare(name(package)));
             Actual::present(values([("version", version.map(|it| it.as_str().into()))]))
                 .drift(versions.is_empty().then(|| "its installation is incomplete".to_owned()))
+                .drift(self.stopped(package).drift(package).filter(|_| package.is_present))
                 .drift(
                     is_automatic
                         .then(|| "it is marked as automatic, so autoremove may take it".to_owned()),
@@ -373,7 +420,16 @@ impl Resource for Packages {
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
-        if uses_apt() { self.preview_apt(differing).await } else { BTreeMap::new() }
+        let mut remarks =
+            if uses_apt() { self.preview_apt(differing).await } else { BTreeMap::new() };
+        for package in differing.iter().filter(|it| !it.is_present) {
+            let units =
+                Vec::from_iter(dependents::of(package).await.unwrap_or_default()).join(", ");
+            if !units.is_empty() {
+                remarks.entry(package.name.clone()).or_insert(format!("it also stops {units}"));
+            }
+        }
+        remarks
     }
 
     async fn save(&self, package: &Instance) -> Result<Saved> {

@@ -26,11 +26,12 @@ use kraken_engine::model::{
 };
 
 pub(super) use self::{
-    bystanders::{BoundUnit, bound_to},
+    bystanders::{BoundUnit, bound_to, requiring, stopped_with},
     stopped::{StoppedUnits, boot_id},
+    systemd::runs_systemd,
 };
 use self::{
-    bystanders::{excluded_by, stopped_by, stopped_by_leaving},
+    bystanders::{declared_victim, note_leaving, restarted_with, stopped_by},
     directives::Directives,
     health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
     links::Links,
@@ -224,15 +225,12 @@ impl Units {
         }
         actual = remark(desired, unit, has_drop_ins).into_iter().fold(actual, Actual::remark);
         if !record.ran_before {
-            actual = stopped_by_leaving(desired, unit)
-                .await?
-                .as_deref()
-                .into_iter()
-                .fold(actual, Actual::remark);
+            actual = note_leaving(desired, unit, actual).await?;
         }
         let is_gone = unit.get("LoadState") == "not-found";
         actual = actual.keep(is_gone.then(|| "it is no longer installed".to_owned()));
         (actual.was_created, actual.skips_refresh) = (!record.ran_before, unit.is_group());
+        actual.restart_remark = restarted_with(unit);
         Ok(actual)
     }
 
@@ -255,8 +253,7 @@ impl Units {
     async fn enforce(&self, desired: &Instance) -> Result {
         let (inputs, found) = (self.records.inputs(desired), show_one(name(desired)).await?);
         contradiction(desired, &found).map_or(Ok(()), Err)?;
-        let excluded = excluded_by(&found, desired.is_present).await?;
-        if let Some(other) = excluded.iter().find(|it| is_to_run(desired, it) == Some(true)) {
+        if let Some(other) = declared_victim(desired, &found, desired.is_present).await? {
             return Err(format!("that would stop {other}, which is declared RUN").into());
         }
         let mut record = self.records.follow(desired, &found, &inputs)?;
@@ -288,7 +285,8 @@ impl Units {
             && unit.is_active()
             && !unit.is_group()
             && unit.drop_ins().ok()? != drop_ins(desired);
-        let all = restarts.then(|| "it is restarted".to_owned()).into_iter().chain(all);
+        let restart = ["it is restarted".to_owned()].into_iter().chain(restarted_with(&unit));
+        let all = restart.filter(|_| restarts).chain(all);
         Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
     }
 
@@ -376,7 +374,8 @@ impl Resource for Units {
     }
 
     async fn apply(&self, desired: &Instance) -> Result {
-        self.records.switch(desired, name(desired), self.enforce(desired)).await
+        let goal = (name(desired), desired.is_present);
+        self.records.switch(desired, goal, self.enforce(desired)).await
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
@@ -406,7 +405,9 @@ impl Resource for Units {
         }
         reread(desired).await?;
         let found = show_one(name(desired)).await?.drop_ins()?;
-        self.restart_once(desired, command(how), &load(name(desired), &found).await?).await
+        let unit = load(name(desired), &found).await?;
+        let restart = self.restart_once(desired, command(how), &unit);
+        self.records.switch(desired, (name(desired), true), restart).await
     }
 
     async fn refresh_stopped(&self, desired: &Instance) -> Result {
@@ -435,12 +436,14 @@ impl Resource for Units {
         if desired.is_enforced {
             self.apply(desired).await
         } else {
-            self.records.switch(desired, name(desired), self.give_back(desired)).await
+            let goal = (name(desired), desired.is_present);
+            self.records.switch(desired, goal, self.give_back(desired)).await
         }?;
         if let Some(links) = links { links.restore().await } else { Ok(()) }
     }
 
-    /// Removes the drop-ins, and stops and disables a unit if Kraken was the one to start it.
+    /// Removes the drop-ins, and stops and disables a unit if Kraken was the one to start it. It
+    /// keeps running if a declared one requires it.
     async fn leave(&self, desired: &Instance, was_created: bool) -> Result {
         let Some(record) = self.records.read(&desired.name).filter(|it| !it.name.is_empty()) else {
             return Ok(());
@@ -452,14 +455,31 @@ impl Resource for Units {
             names(&desired.node, "units").into_iter().map(|it| format!("/units/{it}/"));
         if !others.any(|it| !resource::is_leaving(cfg, &it) && record.is_of(&of.identity(cfg, &it)))
         {
+            let found = show_one(&record.name).await?;
+            let had_drop_ins = !found.drop_ins()?.is_empty();
             if (was_created || is_bare && !record.ran_before)
-                && !show_one(&record.name).await?.is_stopped()
+                && !found.is_stopped()
+                && declared_victim(desired, &found, false).await?.is_none()
             {
-                self.records.switch(desired, &record.name, systemctl("stop", &record.name)).await?;
+                let stop = systemctl("stop", &record.name);
+                self.records.switch(desired, (&record.name, false), stop).await?;
             }
             let unit = load(&record.name, &BTreeMap::new()).await?;
             if record.was_enabled_here && unit.is_enabled().await? == Some(true) {
                 unit.change_file("disable").await?;
+            }
+            // One of the drop-ins may be why it no longer runs as it did.
+            if record.ran_before
+                && self.records.has_run(&record)
+                && found.get("ActiveState") == "failed"
+                && had_drop_ins
+            {
+                let started = start("start", &unit, &record.name);
+                if let Err(error) =
+                    self.records.switch(desired, (&record.name, true), started).await
+                {
+                    tracing::warn!(unit = record.name, %error, "it does not start without its drop-ins");
+                }
             }
         }
         self.records.write(desired, None)

@@ -75,6 +75,14 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
 }
 
 impl Instance {
+    /// A copy with another value of one setting.
+    pub fn with_value(&self, key: &str, value: Value) -> Self {
+        let mut copy = self.clone();
+        copy.values.insert(key.to_owned(), value.clone());
+        copy.settings.insert(key.to_owned(), value);
+        copy
+    }
+
     /// A copy with typed settings.
     pub(super) fn typed<S: Serialize + DeserializeOwned + Default>(
         &self,
@@ -167,6 +175,8 @@ pub struct Actual<S = Values> {
     pub was_created: bool,
     /// Whether a refresh does nothing to it, so that plans announce none.
     pub skips_refresh: bool,
+    /// What a plan adds if the thing is restarted, such as what else that restarts.
+    pub restart_remark: Option<String>,
 }
 
 impl<S> Actual<S> {
@@ -182,6 +192,7 @@ impl<S> Actual<S> {
             is_urgent: false,
             was_created: false,
             skips_refresh: false,
+            restart_remark: None,
         }
     }
 
@@ -236,6 +247,7 @@ impl<S: Serialize> Actual<S> {
             is_urgent,
             was_created,
             skips_refresh,
+            restart_remark,
             ..
         } = self;
         let read = serde_json::to_value(self.settings).and_then(serde_json::from_value);
@@ -252,6 +264,7 @@ impl<S: Serialize> Actual<S> {
             is_urgent,
             was_created,
             skips_refresh,
+            restart_remark,
         })
     }
 }

@@ -58,6 +58,9 @@ pub struct Comparison {
     /// Whether it takes up the changes of others without a restart or a reload.
     #[serde(default)]
     pub skips_refresh: bool,
+    /// What a plan adds if it is restarted. Only its node reads this.
+    #[serde(skip)]
+    pub restart_remark: Option<String>,
 }
 
 impl Comparison {

@@ -1,6 +1,4 @@
-//! The units that systemd stops when a file system is unmounted.
-
-use std::path::Path;
+//! The units that depend on a file system which is unmounted.
 
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
@@ -8,33 +6,38 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Entry, MountPoints, mount, unmount};
 use crate::{
     runtime::tool,
-    system::units::{BoundUnit, StoppedUnits, bound_to},
+    system::units::{BoundUnit, StoppedUnits, bound_to, requiring, runs_systemd},
 };
-
-/// This folder exists if systemd runs the machine.
-const SYSTEMD: &str = "/run/systemd/system";
 
 /// The running ones.
 #[derive(Default)]
-pub(super) struct BoundUnits(Vec<BoundUnit>);
+pub(super) struct BoundUnits {
+    /// Those that systemd stops.
+    bound: Vec<BoundUnit>,
+    /// The services that require it, and keep running.
+    requiring: Vec<String>,
+}
 
 impl BoundUnits {
     pub(super) async fn of(mount_point: &str) -> Result<Self> {
-        if !Path::new(SYSTEMD).is_dir() {
+        if !runs_systemd() {
             return Ok(Self::default());
         }
-        let found = bound_to(mount_point).await;
-        Ok(Self(found.map_err(|it| format!("cannot find the units that stop with it: {it}"))?))
+        let explain = |error| format!("cannot find the units that stop with it: {error}");
+        let bound = bound_to(mount_point).await.map_err(explain)?;
+        let mut requiring = requiring(mount_point).await.map_err(explain)?;
+        requiring.retain(|name| bound.iter().all(|it| it.name != *name));
+        Ok(Self { bound, requiring })
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().map(|it| &it.name)
+        self.bound.iter().map(|it| &it.name)
     }
 
     /// What a plan says of them, when their mount is replaced or removed.
     pub(super) fn describe(&self, is_replaced: bool) -> Vec<String> {
         let list = |is_transient: bool| {
-            let units = self.0.iter().filter(|it| it.is_transient == is_transient);
+            let units = self.bound.iter().filter(|it| it.is_transient == is_transient);
             let names = units.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
             Some(names).filter(|it| !it.is_empty())
         };
@@ -42,14 +45,23 @@ impl BoundUnits {
         let lasting = list(false).map(|it| format!("{effect} {it}"));
         let transient =
             list(true).map(|it| format!("it stops {it} (transient, so not started again)"));
-        lasting.into_iter().chain(transient).collect()
+        let names = Some(self.requiring.join(", ")).filter(|it| !it.is_empty());
+        let requiring = names.map(|it| {
+            if is_replaced {
+                format!("{effect} {it}")
+            } else {
+                format!("it is required by {it}, which Kraken does not stop")
+            }
+        });
+        lasting.into_iter().chain(transient).chain(requiring).collect()
     }
 
     /// Restarts them on a new mount. A restart reaches those that depend on a unit and still run.
     /// It does not wait: the step checks them once it has written the table.
     async fn restart(&self) {
-        for BoundUnit { name: unit, is_direct, .. } in &self.0 {
-            let command = if *is_direct { "restart" } else { "start" };
+        let bound =
+            self.bound.iter().map(|it| (&it.name, if it.is_direct { "restart" } else { "start" }));
+        for (unit, command) in bound.chain(self.requiring.iter().map(|it| (it, "try-restart"))) {
             if let Err(error) = tool::run(&["systemctl", command, "--no-block", "--", unit]).await {
                 tracing::warn!(%unit, %error, "a unit of a replaced mount was not restarted");
             }
@@ -68,11 +80,37 @@ impl MountPoints {
     pub(super) async fn remove(&self, path: &str) -> Result<BoundUnits> {
         let (units, note) = (BoundUnits::of(path).await?, self.stopped(path));
         let earlier = note.read();
-        note.write(earlier.iter().chain(units.names()).cloned().collect())?;
-        match unmount(path).await {
-            Ok(()) => Ok(units),
-            Err(error) => note.write(earlier).and(Err(error)),
+        note.add(units.names().cloned())?;
+        let Err(error) = unmount(path).await else { return Ok(units) };
+        let is_busy = error.to_string().contains("is busy");
+        if is_busy && self.unmount_stopped(path, &units).await? {
+            return Ok(units);
         }
+        note.write(earlier)?;
+        let users = units.requiring.join(", ");
+        Err(if is_busy && !users.is_empty() {
+            format!("{error}; it is required by {users}").into()
+        } else {
+            error
+        })
+    }
+
+    /// Stops the units bound to a busy mount, and returns whether it can then be unmounted. If not,
+    /// something else uses it: they are started again, and later attempts leave them running.
+    async fn unmount_stopped(&self, path: &str, units: &BoundUnits) -> Result<bool> {
+        if units.bound.is_empty() || self.busy.borrow().contains(path) {
+            return Ok(false);
+        }
+        let names: Vec<&str> = units.names().map(String::as_str).collect();
+        let stopped = tool::run(&[&["systemctl", "stop", "--"], &names[..]].concat()).await;
+        if stopped.is_ok() && unmount(path).await.is_ok() {
+            return Ok(true);
+        }
+        self.busy.borrow_mut().insert(path.to_owned());
+        for unit in units.bound.iter().filter(|it| !it.is_transient) {
+            tool::run(&["systemctl", "start", "--", &unit.name]).await?;
+        }
+        Ok(false)
     }
 
     /// Mounts `new` in place of `old`, or else `old` again, and restarts the units bound to it.

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use kraken_actors::module::resource::{Instance, Result};
+use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::resource;
 
 use super::{
-    is_declared,
+    is_declared, is_to_run,
     record::Records,
-    systemd::{Unit, show, show_one},
+    systemd::{Unit, is_of_type, show, show_one},
 };
 
 /// The properties with the units that stop together with a unit, and when it starts.
@@ -21,23 +21,60 @@ pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<Str
     follow(unit, starts, &DEPENDENTS).await
 }
 
-/// Those of them that cannot be started again without taking that back.
-pub(super) async fn excluded_by(unit: &Unit, starts: bool) -> Result<BTreeSet<String>> {
-    follow(unit, starts, &DEPENDENTS[..3]).await
+/// The other running services that stop with the services among some unit files.
+pub(in crate::system) async fn stopped_with(files: &[&str]) -> Result<BTreeSet<String>> {
+    let is_service =
+        |it: &str| is_of_type(it, "service") && !it.contains('/') && !it.contains("@.");
+    let mut all = BTreeSet::new();
+    for name in files.iter().filter(|it| is_service(it)) {
+        all.extend(stopped_by(&show_one(name).await?, false).await?);
+    }
+    all.retain(|it| is_service(it) && !files.contains(&it.as_str()));
+    Ok(all)
 }
 
-/// Names those that stop with a unit which Kraken has started, when that leaves its node. A
-/// restore has a preview instead.
-pub(super) async fn stopped_by_leaving(desired: &Instance, unit: &Unit) -> Result<Option<String>> {
+/// A unit that is declared RUN, and cannot run once another is started, or stopped.
+pub(super) async fn declared_victim(
+    beside: &Instance,
+    unit: &Unit,
+    starts: bool,
+) -> Result<Option<String>> {
+    let excluded = follow(unit, starts, &DEPENDENTS[..3]).await?;
+    Ok(excluded.into_iter().find(|it| is_to_run(beside, it) == Some(true)))
+}
+
+/// The services that these properties of a unit list.
+fn services<'a>(unit: &'a Unit, properties: &[&str]) -> BTreeSet<&'a str> {
+    let names = properties.iter().flat_map(|it| unit.get(it).split_whitespace());
+    names.filter(|it| is_of_type(it, "service")).collect()
+}
+
+/// Names the services that systemd restarts together with a unit.
+pub(super) fn restarted_with(unit: &Unit) -> Option<String> {
+    let names = Vec::from_iter(services(unit, &DEPENDENTS)).join(", ");
+    (!names.is_empty()).then(|| format!("that also restarts {names}, if running"))
+}
+
+/// Adds what becomes of a unit which Kraken has started, when that leaves its node. A restore has a
+/// preview instead.
+pub(super) async fn note_leaving(
+    desired: &Instance,
+    unit: &Unit,
+    actual: Actual,
+) -> Result<Actual> {
     let (cfg, prefix) = (&desired.node.cfg, desired.prefix());
     if !resource::is_leaving(cfg, prefix)
         || resource::is_restored(cfg, prefix)
         || is_declared(desired, unit.get("Id"))
     {
-        return Ok(None);
+        return Ok(actual);
+    }
+    if let Some(other) = declared_victim(desired, unit, false).await? {
+        let why = format!("{other}, which is declared RUN, requires it");
+        return Ok(actual.remark(&format!("it keeps running, because {why}")).needed(Some(why)));
     }
     let units = Vec::from_iter(stopped_by(unit, false).await?).join(", ");
-    Ok((!units.is_empty()).then(|| format!("it also stops {units}")))
+    Ok(if units.is_empty() { actual } else { actual.remark(&format!("it also stops {units}")) })
 }
 
 async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeSet<String>> {
@@ -103,18 +140,31 @@ pub(in crate::system) async fn bound_to(mount_point: &str) -> Result<Vec<BoundUn
     Ok(all.iter().map(describe).collect())
 }
 
+/// The running services that require a mount point without being bound to it, as with
+/// `RequiresMountsFor=`. systemd does not stop them when something else unmounts it.
+pub(in crate::system) async fn requiring(mount_point: &str) -> Result<Vec<String>> {
+    let mount = show_one(mount_point).await?;
+    let names = &services(&mount, &["RequiredBy"]) - &services(&mount, &["BoundBy"]);
+    let units = if names.is_empty() { Vec::new() } else { show(&Vec::from_iter(names)).await? };
+    let daemons = units.iter().filter(|it| it.get("SubState") == "running");
+    Ok(daemons.map(|it| it.get("Id").to_owned()).collect())
+}
+
 impl Records {
-    /// Does work that gives a unit its desired state, and looks after the units that it affects.
+    /// Does work that starts, restarts or stops a unit, and looks after the units that it affects.
     pub(super) async fn switch(
         &self,
         desired: &Instance,
-        name: &str,
+        (name, starts): (&str, bool),
         work: impl Future<Output = Result>,
     ) -> Result {
-        let (unit, starts) = (show_one(name).await?, desired.is_present);
-        let (stopped, note) = (stopped_by(&unit, starts).await?, self.stopped(&unit, starts));
-        note.write(note.read().into_iter().chain(stopped).collect())?;
-        Box::pin(work).await?;
+        let unit = show_one(name).await?;
+        self.stopped(&unit, starts).add(stopped_by(&unit, starts).await?)?;
+        let dependents = if starts { stopped_by(&unit, false).await? } else { BTreeSet::new() };
+        if let Err(error) = Box::pin(work).await {
+            // A restart has stopped them, and a failed one does not start them again.
+            return self.stopped(&unit, false).add_stopped(dependents).await.and(Err(error));
+        }
         self.stopped(&unit, !starts).start(desired).await
     }
 }

@@ -40,6 +40,20 @@ impl StoppedUnits<'_> {
         Ok(config_file::write(&self.path, lines.map(|it| [self.boot, &it].concat()))?)
     }
 
+    pub(in crate::system) fn add(&self, units: impl IntoIterator<Item = String>) -> Result {
+        self.write(self.read().into_iter().chain(units).collect())
+    }
+
+    /// Adds those of some units that no longer run. A job that has run to its end is left out.
+    pub(in crate::system) async fn add_stopped(&self, units: BTreeSet<String>) -> Result {
+        let mut stopped = Vec::new();
+        for name in units {
+            let unit = show_one(&name).await?;
+            stopped.extend((!unit.is_active() && !unit.is_job()).then_some(name));
+        }
+        self.add(stopped)
+    }
+
     /// Those that the node of an instance does not declare. The others follow their declaration.
     fn undeclared(&self, beside: &Instance) -> Vec<String> {
         self.read().into_iter().filter(|it| !is_declared(beside, it)).collect()

@@ -1,6 +1,6 @@
 //! Asks and commands systemd.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
@@ -17,7 +17,7 @@ const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
-    Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient";
+    Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient,RemainAfterExit";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -39,6 +39,11 @@ impl Unit {
     /// Whether it only groups processes. Such a unit takes its drop-ins without a restart.
     pub(super) fn is_group(&self) -> bool {
         ["slice", "scope"].iter().any(|it| is_of_type(self.get("Id"), it))
+    }
+
+    /// Whether it ends by itself, and is then inactive.
+    pub(super) fn is_job(&self) -> bool {
+        (self.get("Type"), self.get("RemainAfterExit")) == ("oneshot", "no")
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -174,6 +179,11 @@ impl Unit {
         });
         ours.map(|(name, path)| Ok((name, config_file::text(path)?))).collect()
     }
+}
+
+/// Whether systemd runs the machine.
+pub(in crate::system) fn runs_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
 }
 
 /// The seconds since the machine booted.

@@ -67,7 +67,10 @@ impl Core {
             if !is_leaving(instance) && !result.differences.is_empty() && !is_reverted() {
                 changing.push(Instance { is_enforced: true, ..instance.clone() });
             }
-            if is_leaving(instance) && (is_undone(instance) || !self.was_created(instance, &roster))
+            let is_needed =
+                self.of.process && seen.as_ref().is_ok_and(|it| it.needed_because.is_some());
+            if is_leaving(instance)
+                && (is_undone(instance) || is_needed || !self.was_created(instance, &roster))
             {
                 let Comparison { state, warnings, .. } = result;
                 result = Comparison { state, warnings, ..Comparison::default() };
@@ -78,7 +81,10 @@ impl Core {
             {
                 result = Comparison::failed(why);
             }
-            result.skips_refresh = seen.is_ok_and(|it| it.skips_refresh);
+            if let Ok(seen) = seen {
+                (result.skips_refresh, result.restart_remark) =
+                    (seen.skips_refresh, seen.restart_remark);
+            }
             result.missing_original = self.missing_original(instance);
             results.insert(instance.prefix.clone(), result);
         }
