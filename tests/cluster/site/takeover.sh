@@ -312,6 +312,30 @@ daemons() {
   have cache 'units: {cache: {}}'
   on n1 systemctl start shop
   says 'also stops shop.service' kraken delete profile cache --plan
+  daemon till Requires=cache.service
+  have till 'units: {till: {}}'
+  says 'keeps running, because till.service' kraken delete profile cache --plan
+  have cache ''
+  on n1 systemctl is-active shop
+  have till ''
+
+  # The units that a failed restart has stopped come back with the correction.
+  local conf='files: {db: {path: /etc/db.conf, content: CONTENT}}, units: {db: {restartOn: [files/db]}}'
+  daemon web $'Requires=db.service\nAfter=db.service'
+  echo 'ExecStartPre=grep -q good /etc/db.conf' >>n1/etc/systemd/system/db.service
+  on n1 systemctl daemon-reload
+  have rivals "${conf/CONTENT/good}"
+  says 'also restarts web.service' kraken set profile/rivals node/files/db/content=typo --plan
+  want rivals "${conf/CONTENT/typo}"
+  soon says 'failures:  [1-9]' kraken why n1
+  not on n1 systemctl is-active web
+  have rivals "${conf/CONTENT/good again}"
+  on n1 systemctl is-active web
+  daemon db && on n1 systemctl daemon-reload
+  want rivals 'units: {db: {dropIns: {user: "[Service]\nUser=nobdy"}}}'
+  soon on n1 systemctl is-failed db
+  have rivals ''
+  on n1 systemctl is-active db
   want rivals 'units: {db: {state: STOP}, web: {}}'
   soon says 'which is declared' kraken why n1
   on n1 systemctl is-active db web
@@ -330,8 +354,14 @@ daemons() {
   undo_to "$before"
   not compgen -G 'n1/etc/systemd/system/old.service.d/*'
 
+  daemon front Requires=nginx.service
+  rm -f n1/etc/nginx/conf.d/late.conf
+  on n1 systemctl start front
+  soon says 'also stops front.service' kraken set n1 packages/nginx{,-common}/state=ABSENT --plan
   have nginx 'packages: {nginx: {state: ABSENT}, nginx-common: {state: ABSENT}}'
+  not on n1 systemctl is-active front
   undo_to "$before"
+  on n1 systemctl is-active front
   [[ $(grep -a Commandline n1/var/log/apt/history.log | tail -1) = *nginx*=*nginx*=* ]]
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
@@ -347,6 +377,18 @@ bound_units() {
   undo_to "$before"
   on n1 systemctl is-active needs
   says 'replacing it restarts bound.service' kraken set n1 mounts/vol/device=/opt --plan
+
+  # One unit keeps the mount busy, and another only requires it.
+  printf '[Unit]\nBindsTo=vol.mount\n[Service]\nWorkingDirectory=/vol\nExecStart=sleep 300\n' >n1/etc/systemd/system/inside.service
+  printf '[Unit]\nRequires=vol.mount\n[Service]\nExecStart=sh -c "ls /vol >/run/loose; exec sleep 300"\n' \
+    >n1/etc/systemd/system/loose.service
+  on n1 systemctl start inside loose
+  says 'required by loose.service, which Kraken does not stop' kraken set n1 mounts/vol/state=ABSENT --plan
+  have binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
+  on n1 systemctl is-active inside
+  soon says replaced on n1 cat /run/loose
+  undo_to "$before"
+  on n1 systemctl stop inside loose
 
   on n1 systemd-run --quiet --unit once -p BindsTo=vol.mount -p After=vol.mount sleep 300
   says 'stops once.service (transient' kraken set n1 mounts/vol/device=/opt --plan
@@ -456,6 +498,18 @@ transactions() {
   on n1 apt-get -qqy install probe-mailer-a probe-client probe-app
   plans 'this fails: it is needed by probe-app' 'probe-lib: {state: ABSENT}'
   plans 'this fails: ssh-server is a virtual package' 'ssh-server: {}'
+  # A removal is withdrawn while it waits for the lock.
+  on n1 python3 -c 'import fcntl, os, time
+fcntl.lockf(lock := open("/var/lib/dpkg/lock-frontend", "w"), fcntl.LOCK_EX); open("/locked", "w")
+while os.path.exists("/locked"): time.sleep(0.1)' &
+  soon test -e n1/locked
+  want apt 'packages: {probe-app: {state: ABSENT}}'
+  soon says 'packages/Apply' kraken why n1
+  sleep 3
+  have apt 'packages: {}'
+  rm n1/locked
+  have apt 'packages: {probe-tool: {}}'
+  says 'install ok installed' on n1 dpkg --status probe-app
   on n1 apt-mark hold probe-lib
   plans 'this fails: *Held packages' 'probe-lib: {version: "1.0"}'
   on n1 apt-mark unhold probe-lib
@@ -992,23 +1046,38 @@ second_lives() {
   not logs_in new 22 wed
 
   # A renamed account loses the groups that Kraken gave it, and keeps the others.
-  on n1 sh -ec 'for name in cut gone back far heir; do useradd -m -p "*" -G staff $name; done'
-  have lives "users: {$(for name in cut gone back far heir; do echo "$name: {groups: [staff, sudo]},"; done) keyed: {authorizedKeys: [$(key new)]}}"
-  on n1 sh -ec 'for name in cut gone back heir keyed; do usermod -l ${name}2 $name; done; usermod -l far2 -m -d /home/far2 far'
-  want lives 'users: {cut: {groups: [staff]}, gone: {state: ABSENT}, keyed: {state: ABSENT}, heir2: {groups: [staff]}}'
+  on n1 sh -ec 'for name in cut gone back far heir same roamed; do useradd -m -p "*" -G staff $name; done'
+  have lives "users: {$(for name in cut gone back far heir same roamed; do echo "$name: {groups: [staff, sudo]},"; done) keyed: {authorizedKeys: [$(key new)]}}"
+  on n1 sh -ec 'for name in cut gone back heir keyed same; do usermod -l ${name}2 $name; done
+    for name in far roamed; do usermod -l ${name}2 -m -d /home/${name}2 $name; done'
+  want lives 'users: {cut: {groups: [staff]}, gone: {state: ABSENT}, keyed: {state: ABSENT}, heir2: {groups: [staff]},
+    same2: {groups: [staff, sudo]}, roamed2: {groups: [staff]}}'
+  soon not says sudo on n1 id roamed2
   soon not says sudo on n1 id cut2
   soon not says '@(staff|sudo)' on n1 id gone2
   soon not says sudo on n1 id heir2
   not on n1 id cut
   kraken rollback "$before" --all
   soon says 'seems to have been renamed to far2, which is still in sudo' kraken why n1
+  not says sudo on n1 id roamed2
   on n1 gpasswd --delete far2 sudo
   converged n1
-  for name in cut back far heir; do
+  for name in cut back far heir same roamed; do
     says staff on n1 id "${name}2"
     not says sudo on n1 id "${name}2"
     not on n1 id "$name"
   done
+
+  # It loses them too if it was removed under its new name, and comes back.
+  on n1 useradd -m -p '*' mo
+  have lives "users: {mo: {groups: [sudo], authorizedKeys: [$(key new)]}}"
+  on n1 usermod -l moe mo
+  have lives "users: {moe: {groups: [sudo], authorizedKeys: [$(key new)]}}"
+  have lives 'users: {moe: {state: ABSENT}}'
+  undo_to "$before"
+  on n1 id moe
+  not says sudo on n1 id moe
+  not logs_in new 22 moe
 
   # Another tool rewrites the file, and exclusiveKeys then removes a key that it has added.
   have lives "users: {carol: {authorizedKeys: [$(key new)]}}"

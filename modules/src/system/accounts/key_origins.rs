@@ -31,7 +31,7 @@ pub(super) struct KeyOrigins {
     adopted: BTreeSet<(String, String)>,
     /// The ids that the user has had, each with all names that it had then.
     #[serde(default)]
-    accounts: BTreeMap<String, BTreeSet<String>>,
+    pub(super) accounts: BTreeMap<String, BTreeSet<String>>,
     /// Whether its key file had a block when keys were first declared, as after a rename.
     #[serde(default)]
     pub(super) has_inherited: bool,

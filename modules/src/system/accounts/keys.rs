@@ -267,6 +267,11 @@ impl Keys {
         heirs.find(|it| !self.origins_path(&it[0]).exists()).map(<[String]>::to_vec)
     }
 
+    /// Whether a user has had declared keys under an id.
+    pub(super) fn has_had_id(&self, name: &str, id: &str) -> bool {
+        self.origins(name).accounts.contains_key(id)
+    }
+
     /// Forgets the keys of such an account after their undo, which has brought back the block of
     /// its former name.
     pub(super) fn disinherit(&self, name: &str) -> Result {

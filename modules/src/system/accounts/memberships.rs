@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use kraken_actors::module::resource::{Actual, Instance, Result};
+use kraken_actors::module::resource::{Actual, Instance, Result, roster::names};
 use kraken_engine::model::resource;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,9 @@ struct Record {
     /// The groups that Kraken has added it to, and those that Kraken has removed it from.
     added: Names,
     removed: Names,
+    /// Those of `added` that Kraken has since taken from its renamed account.
+    #[serde(default)]
+    taken_back: Names,
 }
 
 /// The account that has taken over the id of a user.
@@ -37,8 +40,6 @@ struct Heir {
     is_certain: bool,
     /// The groups that it is in and must leave.
     revoked: Names,
-    /// The groups that the undo of its own declaration is about to give back to it.
-    returning: Names,
 }
 
 /// The names of the supplementary groups of an account.
@@ -103,6 +104,11 @@ impl Memberships {
         if before.as_ref() == Some(&after) { Ok(()) } else { self.write(&user.name, Some(&after)) }
     }
 
+    /// Whether a user has had declared groups under an id.
+    pub(super) fn has_had_id(&self, name: &str, id: &str) -> bool {
+        self.read(name).is_some_and(|it| it.uid == id)
+    }
+
     /// Forgets a user whose groups an undo has restored.
     pub(super) fn finish_undo(&self, user: &Instance) -> Result {
         let is_own = |it: Record| {
@@ -124,13 +130,9 @@ impl Memberships {
         let prefix = format!("/users/{name}/");
         let is_declared =
             resource::is_enforced(cfg, &prefix) && !resource::is_leaving(cfg, &prefix);
-        let mut returning = Names::new();
         let revoked = if is_declared && cfg.get(&format!("{prefix}{GROUPS}")).is_some() {
             Names::new()
         } else if is_undone(cfg, &user.name, GROUPS) {
-            if let Some(own) = self.read(&name).filter(|_| is_undone(cfg, &name, GROUPS)) {
-                returning = &(&own.removed & &record.added) - &has;
-            }
             record.added
         } else if resource::is_leaving(cfg, user.prefix()) {
             return None;
@@ -141,7 +143,28 @@ impl Memberships {
         } else {
             record.declared
         };
-        Some(Heir { name, is_certain: row[5] == record.home, revoked: &revoked & &has, returning })
+        Some(Heir { name, is_certain: row[5] == record.home, revoked: &revoked & &has })
+    }
+
+    /// A user that is being restored, without the groups that it lacks and that it only had because
+    /// Kraken gave them to its former name, whose groups are undone too. `None` if there are none.
+    pub(super) fn without_former_grants(
+        &self,
+        user: &Instance,
+        [users, groups]: [&Table; 2],
+    ) -> Option<Instance> {
+        let cfg = &user.node.cfg;
+        let uid = &users.get(&user.name).filter(|_| is_undone(cfg, &user.name, GROUPS))?[2];
+        let wanted = declared_groups(user, groups)?;
+        let missing = Some(&wanted - &groups_of(&user.name, groups)).filter(|it| !it.is_empty())?;
+        let undone = names(&user.node, "users").into_iter().filter(|it| is_undone(cfg, it, GROUPS));
+        let former = undone
+            .filter_map(|it| self.read(it))
+            .filter(|it| it.uid == *uid && !it.accounts.contains(&user.name));
+        let grants: Names = former.flat_map(|it| &it.added | &it.taken_back).collect();
+        let rest = &wanted - &(&grants & &missing);
+        let list = rest.iter().map(|it| it.as_str().into()).collect();
+        (rest != wanted).then(|| user.with_value(GROUPS, list))
     }
 
     /// The new name of a user's account, if it has been renamed.
@@ -179,7 +202,7 @@ impl Memberships {
         if !heir.is_certain && !heir.revoked.is_empty() {
             why.push_str(" (this fails until you confirm that by hand)");
         }
-        let due = &heir.revoked | &heir.returning;
+        let due = heir.revoked;
         if is_undone(&user.node.cfg, &user.name, GROUPS) && !actual.exists {
             // The runtime restores a thing that stays only if it has some of Kraken's references.
             let due = due.iter().map(|it| it.as_str().into()).collect();
@@ -195,12 +218,9 @@ impl Memberships {
     /// Removes a renamed account from the groups that its user is to lose.
     pub(super) async fn revoke(&self, user: &Instance) -> Result {
         let tables = [&table("/etc/passwd", 7)?, &table("/etc/group", 4)?];
-        let Some(Heir { name, is_certain, revoked, returning }) = self.heir(user, tables) else {
+        let Some(Heir { name, is_certain, revoked }) = self.heir(user, tables) else {
             return Ok(());
         };
-        if !returning.is_empty() {
-            return Err(format!("it waits until users/{name} is restored").into());
-        }
         if !is_certain && !revoked.is_empty() {
             return Err(format!(
                 "it seems to have been renamed to {name}, which is still in {}; remove {name} from \
@@ -214,7 +234,7 @@ impl Memberships {
             // If somebody adds the account again, that is no longer a grant of Kraken's.
             let mut record = self.read(&user.name).unwrap_or_default();
             record.declared.remove(group);
-            record.added.remove(group);
+            record.taken_back.extend(record.added.take(group));
             self.write(&user.name, Some(&record))?;
         }
         Ok(())

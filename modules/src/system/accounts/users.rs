@@ -8,7 +8,10 @@ use std::{
 use futures_util::future::join_all;
 use kraken_actors::module::{
     Reporter, Resource,
-    resource::{Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values},
+    resource::{
+        Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values,
+        roster::names,
+    },
 };
 use kraken_engine::model::{
     manifest::Type,
@@ -223,6 +226,28 @@ impl Users {
         (!self.uid_marker(user).exists()).then(|| row[0].clone())
     }
 
+    /// Fails while an undo has yet to bring back the account that a user was renamed to, which
+    /// Kraken has removed since. It comes back with what Kraken gave it under the former name.
+    fn check_heir_is_back(&self, user: &Instance, users: &Table) -> Result {
+        let cfg = &user.node.cfg;
+        if users.contains_key(&user.name)
+            || !resource::is_restored(cfg, user.prefix())
+            || self.uid_marker(user).exists()
+        {
+            return Ok(());
+        }
+        let is_heir = |name: &&str| {
+            let id =
+                config_file::text(self.locks.0.join(format!("{name}.uid"))).unwrap_or_default();
+            !users.contains_key(*name)
+                && renamed::is_undone(cfg, name, "state")
+                && (self.keys.has_had_id(&user.name, &id)
+                    || self.memberships.has_had_id(&user.name, &id))
+        };
+        let heir = names(&user.node, "users").into_iter().find(is_heir);
+        heir.map_or(Ok(()), |it| Err(format!("it waits until users/{it} is restored").into()))
+    }
+
     /// The group that `useradd` gave a user that was removed and declared again, if an undo now
     /// returns the user to another.
     fn group_to_remove(&self, user: &Instance) -> Result<Option<Vec<String>>> {
@@ -370,11 +395,23 @@ impl Resource for Users {
         let (users, groups, shadow) =
             (table("/etc/passwd", 7)?, table("/etc/group", 4)?, shadow::rows().unwrap_or_default());
         let observe = async |user: &Instance| {
+            self.check_heir_is_back(user, &users)?;
             let has_expired = shadow.get(&user.name).is_some_and(|it| shadow::has_expired(it));
-            let actual = match users.get(&user.name) {
-                Some(row) => self.observe_local(user, row, [&users, &groups], has_expired).await?,
+            let narrowed = self.memberships.without_former_grants(user, [&users, &groups]);
+            let target = narrowed.as_ref().unwrap_or(user);
+            let mut actual = match users.get(&user.name) {
+                Some(row) => {
+                    self.observe_local(target, row, [&users, &groups], has_expired).await?
+                }
                 None => remote(user, look_up(&user.name, User::from_name).await?.is_some())?,
             };
+            // The groups that it does not get back count as restored.
+            if let Some(has) = actual.settings.as_mut().and_then(|it| it.get_mut("groups"))
+                && let Some(wanted) = user.value("groups")
+                && Some(&*has) == target.value("groups")
+            {
+                has.clone_from(wanted);
+            }
             let left = self.left_as(user, &users).map(|it| format!("it has been renamed to {it}"));
             let actual = if left.is_some() { actual.needed(left) } else { actual };
             // Groups that were right from the start have had no step to record them.
@@ -447,7 +484,9 @@ impl Resource for Users {
         let users = table("/etc/passwd", 7)?;
         let new_name = self.memberships.new_name(user)?.or_else(|| self.left_as(user, &users));
         if users.contains_key(&user.name) || !is_renamed && new_name.is_none() {
-            self.restore_account(user, saved, is_renamed).await?;
+            let tables = [&users, &table("/etc/group", 4)?];
+            let narrowed = self.memberships.without_former_grants(user, tables);
+            self.restore_account(narrowed.as_ref().unwrap_or(user), saved, is_renamed).await?;
         }
         revoked.and_then(|()| self.memberships.finish_undo(user))
     }
