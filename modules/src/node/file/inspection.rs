@@ -156,7 +156,10 @@ impl Keeper {
             }
         }
         if let Some(path) = removed {
-            result.differences.push(format!("{} is removed", path.display()));
+            let is_full =
+                !path.is_symlink() && path.read_dir().is_ok_and(|mut it| it.next().is_some());
+            let condition = if is_full { ", but only if it is empty by then" } else { "" };
+            result.differences.push(format!("{} is removed{condition}", path.display()));
             result.refreshes = true;
         } else if target.is_released {
             // The state of its tombstone, so that the plan has no step that reads as a removal.
