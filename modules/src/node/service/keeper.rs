@@ -295,6 +295,10 @@ impl Keeper {
             let mut told = String::new();
             let mut wait = READY_INTERVAL_FIRST.min(ready.interval);
             loop {
+                // The engine does not recall the first start of a service.
+                if !slot.is_desired(up) {
+                    return Err(MutateError::Cancelled);
+                }
                 let left = deadline.saturating_duration_since(Instant::now());
                 let Err(why) = probe::attempt(&ready.probe, &subject, left).await else {
                     if let Some(steady) = steady {

@@ -174,6 +174,11 @@ impl Slot {
         inner.standing.lag == Lag::Reload && !inner.is_restart_asked()
     }
 
+    /// Whether a process is of the present spec.
+    pub(super) fn is_desired(&self, up: &Up) -> bool {
+        up.spec == self.lock().desired.digest
+    }
+
     /// The process, if it is of the present spec and of all that calls for a new one.
     pub(super) fn present(&self) -> Option<Arc<Up>> {
         let inner = self.lock();
