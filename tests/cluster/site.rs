@@ -237,6 +237,26 @@ async fn a_good_write_is_not_blamed_after_the_bad_one_is_undone() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_fails_already_is_not_the_canary() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "broken_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revert_ends_a_start_that_hangs() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "hung_start").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_not_blamed_for_the_service_of_its_name() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "namesakes").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_asks_if_nodes_without_its_change_fail_on_an_urgent_write() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "urgent_failure").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_write_to_the_file_of_a_crashing_service_is_blamed_first() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "crash_on_a_file").await
 }

@@ -26,6 +26,7 @@ pub use self::{
     check::{Checked, DueCheck},
     guard::{Repetition, Unguarded, may_unguard, repeated_by, unguarded_by},
     overview::Overview,
+    results::urgent_suspect,
     survey::{RolloutState, Survey},
     trial::Facts,
 };
@@ -301,8 +302,11 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
                 && confirmation != Some(Confirmation::Returned)
                 && changes().all(|it| it.change.removes == 0);
             let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
-            let is_usable = is_exposed || facts.scheduler_obstacle(node).is_none();
-            // A machine that is off or out of service proves little; one with more changes, more.
+            let is_usable = is_exposed
+                || facts.scheduler_obstacle(node).is_none()
+                    && !facts.status(node).as_ref().is_some_and(trial::is_failing);
+            // A machine that is off, broken or out of service proves little; one with more
+            // changes, more.
             let worth = (is_connected, is_usable, is_troubled, is_exposed, changes().count());
             let is_idle = !facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it));
             let rank = (is_urgent, worth, is_idle);

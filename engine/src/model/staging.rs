@@ -81,9 +81,9 @@ pub struct Verdict {
     /// Whether it was failing before the change, and has converged since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_recovered: bool,
-    /// The key of the resource whose step has failed.
+    /// The resource whose step has failed, as `TYPE/NAME`.
     pub culprit: Option<String>,
-    /// The keys of the resources whose changes restart or reload that one.
+    /// The resources whose changes restart or reload that one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<String>,
 }

@@ -95,7 +95,7 @@ pub(crate) struct Rollout {
     pub(crate) is_paused: bool,
     /// The changes that are not done, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    changes: Vec<StagedChange>,
+    pub(crate) changes: Vec<StagedChange>,
     /// What an undo takes back, by [write](StagedChange::write): for those changes, and for the
     /// latest write that is done.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -602,6 +602,11 @@ rollout_permissions() {
   kraken label policy/app role=app
   exits 4 'check without the verb run on all nodes' as "$team" kraken set policy/app check='["id"]'
   as "$team" kraken set n1 vars/x=2 --now
+
+  # Two people write to one resource.
+  kraken set n1 files/late/{state=PRESENT,content=one}
+  as "$team" kraken set n1 files/late/mode=0600
+  exits 4 'by token/team change the same resource' kraken rollout undo
 }
 
 # A service crashes on its file, and the canary has got a later write too.
@@ -621,4 +626,61 @@ crash_on_a_file() {
   says 'takes back*files/conf*may be the cause too' kraken rollout undo
   soon holds n1 other better
   holds n1 conf good
+}
+
+namesakes() {
+  staged 'canary: 1 1h'
+  # A correction with --now is not undone by whoever reacts late to the failure.
+  kraken set profile/app node/services/app/command=/no/such
+  soon says Stopped kraken rollout status
+  kraken set profile/app node/services/app/command=/bin/sh --now
+  soon says Done kraken rollout status
+  exits 4 'with --now' kraken rollout undo
+
+  # A file has the name of the service that fails.
+  kraken set profile/app node/services/app/command=/no/such
+  soon says Stopped kraken rollout status
+  kraken set profile/app node/files/app/content=harmless
+  soon holds n1 app harmless
+  # Time in which the leader judges the second write on its failing node.
+  sleep 4
+  says 'takes back*services/app' kraken rollout undo
+  says harmless kraken get profile app -o yaml
+}
+
+# A write with --now breaks all nodes, before or after a harmless one has reached its canary.
+urgent_failure() {
+  local urgent script="until grep -qs bad $PWD/\$KRAKEN_NODE/$FILES/motd; do sleep 0.2; done; exit 1"
+  staged 'canary: 1 pause'
+  kraken set profile/app "node/services/app/args=[\"-c\", \"$script\"]" node/files/motd/content=good \
+    node/services/app/restartOn='[files/conf]' --now
+  converged 'n[1-3]'
+  kraken set profile/app node/files/conf/content=next
+  soon says Paused kraken rollout status
+  urgent=$(kraken set profile/app node/files/motd/content=bad --now | grep -oP '^revision \K\d+')
+  soon says 'failed: *n1*has failed on n1' kraken rollout status
+  soon exits 4 "revision $urgent," kraken rollout undo --plan
+  says next kraken get profile app -o yaml
+}
+
+# A new service never becomes ready, and its own timeout is longer than the deadline.
+hung_start() {
+  staged 'canary: 1 1s, onFailure: revert, deadline: 5s'
+  kraken set profile/app node/services/hung/args='["300"]' \
+    node/services/hung/{command=sleep,ready/tcp=127.0.0.1:9,ready/timeoutMs=300000}
+  soon says 'Stopped*n1: reverted' kraken rollout status
+  kraken rollout undo
+  converged 'n[1-3]'
+}
+
+broken_canary() {
+  kraken set n1 services/own/{command=/no/such,state=RUN}
+  soon says BackingOff kraken get nodes n1
+  kraken label 'n[1-3]' role=app
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 pause}}'
+  soon says 'failures:  [3-9]' kraken why n1
+  app good 'exec sleep 300'
+  soon says Paused kraken rollout status
+  holds n2 conf good
+  [[ ! -e n1/$FILES/conf ]]
 }

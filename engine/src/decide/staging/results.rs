@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    Facts, Overview, RolloutState,
-    trial::{explain, is_failing},
-};
+use super::{Facts, Overview, RolloutState, trial::is_failing};
 use crate::{
     model::id::{Name, Revision, Uid},
     store::staging::{Ending, Record},
@@ -31,13 +28,39 @@ impl Overview {
     }
 }
 
+/// The revision of a write with `--now` that may be why a node fails which has never had the
+/// changes of another write. Undoing that other write would not mend it.
+pub fn urgent_suspect(facts: Facts<'_>, policy: Uid, write: Revision) -> Option<Revision> {
+    let store = facts.store;
+    let changes = &store.staging().rollouts.get(&policy)?.changes;
+    let own = || changes.iter().filter(|it| it.write == write);
+    let has_had = |uid: &Uid| {
+        own().any(|it| {
+            it.trials.contains_key(uid) || it.exposed.contains_key(uid) || it.returned.contains(uid)
+        })
+    };
+    let untouched = own().flat_map(|it| &it.waiting).filter(|it| !has_had(it));
+    let nodes = untouched.filter_map(|it| store.object(*it));
+    let latest = store.revision_of(policy, write);
+    nodes.filter(|it| facts.status(it).is_some_and(|it| is_failing(&it))).find_map(|node| {
+        let blamed = late_failure(facts, policy, &node.key.name).map(|it| it.0);
+        let is_suspect = |it: &&Record| {
+            it.is_urgent
+                && it.ending != Ending::Undone
+                && it.may_concern(node)
+                && (it.revision > latest || Some(it.revision) == blamed)
+        };
+        store.rollout_history(policy).find(is_suspect).map(|it| it.revision)
+    })
+}
+
 /// Blames the latest write that a node has got for its failing resource, one that restarts it, or a
 /// variable that those name. Otherwise it blames the latest write if that may have changed them.
 fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision, String)> {
     let (store, node) = (facts.store, facts.store.node(name)?);
     let status = facts.status(node).filter(is_failing)?;
-    let (why, key) =
-        explain(&status.last_error.or(status.reason).unwrap_or_default(), status.step.as_deref());
+    let (why, key) = facts
+        .explain(&status.last_error.or(status.reason).unwrap_or_default(), status.step.as_deref());
     let sources = key.iter().flat_map(|it| facts.sources(node.uid, it));
     let keys: Vec<String> = sources.chain(key.clone()).collect();
 
@@ -47,15 +70,15 @@ fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision,
     let records =
         || store.rollout_history(policy).filter(has_got).filter(|it| it.may_concern(node));
     let enforced = store.enforced(node);
-    let is_failing_key = |key: Option<&str>| keys.iter().any(|it| key == Some(it));
-    let settings = enforced.cfg.iter().filter(|it| is_failing_key(it.0.segments().nth(1)));
+    let prefixes: Vec<String> = keys.iter().map(|it| format!("/{it}/")).collect();
+    let settings = prefixes.iter().flat_map(|it| enforced.cfg.starting_with(it));
     let texts =
         settings.filter(|it| !it.0.as_str().ends_with("/context")).filter_map(|it| it.1.as_str());
     let words: BTreeSet<&str> =
         texts.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_')).collect();
     let is_named = |path: &String| match path.split('/').nth(1) {
         Some(variable) if path.starts_with("vars/") => words.contains(variable),
-        key => is_failing_key(key),
+        _ => keys.contains(path),
     };
     let is_var = |path: &&String| path.starts_with("vars/");
     let candidates = || records().filter(|it| it.paths.iter().any(is_named));

@@ -20,7 +20,7 @@ use crate::{
     model::{
         batch, confirmation,
         dsc::Dsc,
-        id::{Revision, Uid},
+        id::{Name, Revision, Uid},
         link::{LINK_PATH, up_link},
         manifest::NODE_KIND,
         mutation::Lane,
@@ -167,7 +167,7 @@ impl<'a> Facts<'a> {
             }
             Some(it)
                 if matches!(it.reason_code, Some(ReasonCode::Held | ReasonCode::Scheduled))
-                    || dsc.is_some_and(|it| it.value(batch::BUSY) == Some(&true.into()))
+                    || dsc.is_some_and(|it| batch::has_jobs(it))
                         && it.phase == PhaseName::Waiting =>
             {
                 Health::Excused
@@ -176,13 +176,24 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The keys of the resources whose changes restart or reload one on a node.
-    pub(super) fn sources(&self, node: Uid, key: &str) -> Vec<String> {
+    /// The resources whose changes restart or reload one on a node, all as `TYPE/NAME`.
+    pub(super) fn sources(&self, node: Uid, reference: &str) -> Vec<String> {
         let Some(node) = self.store.object(node) else { return Vec::new() };
-        let key_of = |prefix: &str| prefix.split('/').nth(2).map(str::to_owned);
-        let is_meant = |prefix: &str| key_of(prefix).is_some_and(|it| it == key);
+        let is_meant = |prefix: &str| prefix.trim_matches('/') == reference;
         let all = resource::followers(&self.store.enforced(node).cfg, is_meant);
-        all.keys().filter_map(|it| key_of(it)).collect()
+        all.keys().map(|it| it.trim_matches('/').to_owned()).collect()
+    }
+
+    /// The error of a step, naming its resource, and that resource as `TYPE/NAME`. A file and a
+    /// unit often have the same name.
+    pub(super) fn explain(&self, why: &str, step: Option<&str>) -> (String, Option<String>) {
+        let key = step.and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
+        let unnamed = step.filter(|_| key.is_some_and(|it| !why.contains(it)));
+        let kind = self.store.catalog().kind(&Name::constant(NODE_KIND));
+        let top =
+            step.and_then(|it| kind?.mutation_of(it)?.changes.first()?.path.segments().next());
+        let reference = top.zip(key).map(|(top, key)| format!("{top}/{key}"));
+        (unnamed.map_or_else(|| why.to_owned(), |it| format!("{why} ({it})")), reference)
     }
 
     /// How long ago something began, as far as the leader has watched it.
@@ -221,14 +232,14 @@ impl<'a> Facts<'a> {
                         .is_some_and(|it| (it.session, it.revision) == (now.session, now.revision))
             }
             Health::Failing(why, step) => {
-                let (failure, culprit) = explain(why, step.as_deref());
+                let (failure, culprit) = self.explain(why, step.as_deref());
                 (next.failure, next.culprit) = (Some(failure), next.culprit.or(culprit));
                 false
             }
             Health::Lost(why, step) => {
                 let since = *next.lost_since.insert(old.lost_since.unwrap_or(self.now));
                 if self.watched_ms(since) >= LOST_MS {
-                    let (failure, culprit) = explain(why, step.as_deref());
+                    let (failure, culprit) = self.explain(why, step.as_deref());
                     (next.failure, next.culprit) = (Some(failure), next.culprit.or(culprit));
                 }
                 false
@@ -268,13 +279,6 @@ impl<'a> Facts<'a> {
 /// Whether a node was failing before the change, and has neither converged nor failed on it yet.
 fn is_recovering(Trial { was_failing, verdict, .. }: &Trial) -> bool {
     *was_failing && !verdict.has_recovered && verdict.failure.is_none()
-}
-
-/// The error of a step, naming its resource, and the name of that resource.
-pub(super) fn explain(why: &str, step: Option<&str>) -> (String, Option<String>) {
-    let key = step.and_then(|it| it.split_once('(')?.1.strip_suffix(')'));
-    let unnamed = step.filter(|_| key.is_some_and(|it| !why.contains(it)));
-    (unnamed.map_or_else(|| why.to_owned(), |it| format!("{why} ({it})")), key.map(str::to_owned))
 }
 
 pub(super) fn is_failing(status: &Status) -> bool {

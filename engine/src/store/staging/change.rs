@@ -9,7 +9,7 @@ use std::{
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::RECORDS_MAX;
+use super::{RECORDS_MAX, difference::reference_of};
 use crate::model::{
     id::{Name, Revision, Uid},
     object::Object,
@@ -190,7 +190,7 @@ impl StagedChange {
     /// node got it.
     pub(crate) fn blame(&self) -> Option<(Evidence, Revision)> {
         let keys = LazyCell::new(|| {
-            self.units.iter().filter_map(|it| it.0.segments().nth(1)).collect::<BTreeSet<&str>>()
+            self.units.iter().map(|it| reference_of(&it.0)).collect::<BTreeSet<&str>>()
         });
         let blame = |trial @ Trial { verdict, had_failed, revision, .. }: &Trial| {
             let has = |key: &String| keys.contains(key.as_str());
@@ -216,9 +216,9 @@ impl StagedChange {
         self.has_foreign_failure(trial) && !trial.verdict.sources.iter().any(|it| self.has_key(it))
     }
 
-    /// Whether it changes a resource of this name.
+    /// Whether it changes a resource, given as `TYPE/NAME`.
     pub(super) fn has_key(&self, key: &str) -> bool {
-        self.units.iter().any(|it| it.0.segments().nth(1) == Some(key))
+        self.units.iter().any(|it| reference_of(&it.0) == key)
     }
 
     /// The nodes that have it or a version that it replaces, each with the state to return to.

@@ -39,6 +39,11 @@ pub(super) fn resource_of(path: &Path) -> &str {
     resource::split(path.as_str()).map_or(path.as_str(), |it| it.0)
 }
 
+/// The same as a reference, such as `files/motd`.
+pub(super) fn reference_of(path: &Path) -> &str {
+    resource_of(path).trim_matches('/')
+}
+
 /// Whether a path holds what the template of a resource reads.
 pub(super) fn is_context(path: &Path) -> bool {
     resource::split(path.as_str()).is_some_and(|it| it.1 == "context")

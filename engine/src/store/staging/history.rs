@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
-use super::{change::Unit, difference::resource_of, write::is_urgent};
+use super::{change::Unit, difference::reference_of, write::is_urgent};
 use crate::{
     model::{
         command::Proposal,
@@ -63,7 +63,7 @@ pub struct Record {
     pub failure: Option<String>,
     /// Whether it was written with `--now`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_urgent: bool,
+    pub(crate) is_urgent: bool,
     /// The nodes that it changes, if they are known and at most [`NODES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) uids: Vec<Uid>,
@@ -81,7 +81,7 @@ impl Record {
         units: impl Iterator<Item = &'a Unit>,
         nodes: usize,
     ) -> Self {
-        let paths: BTreeSet<&str> = units.map(|it| resource_of(&it.0).trim_matches('/')).collect();
+        let paths: BTreeSet<&str> = units.map(|it| reference_of(&it.0)).collect();
         Self {
             revision,
             write,
@@ -115,7 +115,7 @@ impl Record {
 
     /// Whether it may have changed the resource or the path of one of these units.
     pub(super) fn has_any(&self, units: &BTreeSet<Unit>) -> bool {
-        let mut paths = units.iter().map(|it| resource_of(&it.0).trim_matches('/'));
+        let mut paths = units.iter().map(|it| reference_of(&it.0));
         self.more_paths > 0 || paths.any(|path| self.paths.iter().any(|it| it == path))
     }
 }

@@ -261,12 +261,11 @@ impl Store {
         self.undone_records(policy, write).find(|it| it.is_urgent).map(|it| it.revision)
     }
 
-    /// The revision of a write with `--now` that has not failed, if an undo takes back only that.
+    /// The revision of a write, or of its latest correction, if that was made with `--now` and has
+    /// not failed.
     pub fn healthy_urgent_write(&self, policy: Uid, write: Revision) -> Option<Revision> {
         let latest = self.undone_records(policy, write).next()?;
-        let is_healthy =
-            self.undone_records(policy, write).all(|it| it.is_urgent && it.failure.is_none());
-        is_healthy.then_some(latest.revision)
+        (latest.is_urgent && latest.failure.is_none()).then_some(latest.revision)
     }
 
     /// The write of a revision in the history of a policy, if an undo can take it back.

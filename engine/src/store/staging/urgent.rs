@@ -8,7 +8,7 @@ use std::{
 use super::{
     Ending, Record, StagedChange, Write,
     change::Unit,
-    difference::{Difference, differing, paths, resource_of},
+    difference::{Difference, differing, paths, reference_of, resource_of},
     losses::groups,
     record::Nodes,
     steer::permit_resume,
@@ -85,7 +85,7 @@ pub(super) fn passed_units<'a>(nodes: &Nodes<'a>) -> BTreeSet<&'a Unit> {
 pub(super) fn note_overtaking(changes: &mut [StagedChange], nodes: &Nodes<'_>, revision: Revision) {
     for (difference, uids) in groups(nodes) {
         let keys: BTreeSet<&str> =
-            difference.touched.iter().filter_map(|it| it.0.segments().nth(1)).collect();
+            difference.touched.iter().map(|it| reference_of(&it.0)).collect();
         for change in changes.iter_mut().filter(|it| it.is_staged()) {
             let foreign: Vec<&str> =
                 keys.iter().copied().filter(|it| !change.has_key(it)).collect();

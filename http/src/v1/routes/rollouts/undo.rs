@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{Overview, RolloutState},
+    decide::staging::{Overview, RolloutState, urgent_suspect},
     model::{
         command::{Former, OPS_MAX, Op, Txn},
         id::{Revision, Uid},
@@ -29,14 +29,22 @@ fn conflict(text: String) -> Problem {
     Problem::InUse { text, faults: Vec::new(), more: 0 }
 }
 
-/// The write of the revision that the caller names, or else the one that is in the way. `failing`
-/// is a finished write on which a node fails.
+/// The writes that failing nodes point to.
+#[derive(Clone, Copy)]
+struct Suspects {
+    /// A finished write on which a node fails.
+    finished: Option<Revision>,
+    /// See [`urgent_suspect`].
+    urgent: Option<Revision>,
+}
+
+/// The write of the revision that the caller names, or else the one that is in the way.
 fn choose(
     store: &Store,
     policy: Uid,
     named: Option<Revision>,
     overview: Option<&Overview>,
-    failing: Option<Revision>,
+    suspects: Suspects,
 ) -> Result<Option<Revision>, Problem> {
     if let Some(revision) = named {
         return store.undoable_write(policy, revision).map(Some).ok_or_else(|| {
@@ -53,9 +61,9 @@ fn choose(
     let Some(write) = store.undone_write(policy).filter(|_| failed.is_none()) else {
         return Ok(failed);
     };
-    if let Some(revision) = failing.filter(|it| store.undoable_write(policy, *it).is_none())
-        && store.undone_records(policy, write).all(|it| it.failure.is_none())
-    {
+    let is_healthy = store.undone_records(policy, write).all(|it| it.failure.is_none());
+    let failing = suspects.finished.filter(|_| is_healthy).or(suspects.urgent);
+    if let Some(revision) = failing.filter(|it| store.undoable_write(policy, *it).is_none()) {
         return Err(conflict(format!(
             "nothing was undone, because a node fails on revision {revision}, which an undo no \
              longer reaches; correct it with a write, see `kraken rollback`, or choose another \
@@ -79,18 +87,31 @@ fn choose(
     let suspect = overview
         .filter(|it| !it.failed.is_empty())
         .and_then(|_| later_urgent_write(store, policy, write));
-    if let Some(revision) = suspect {
+    if let Some(revision) = suspect.or(suspects.urgent) {
         return Err(conflict(format!(
             "nothing was undone, because the failure may come from revision {revision}, which was \
              made with --now; choose a write of `kraken rollout history` with --revision"
         )));
     }
+    check_one_author(store, policy, write)?;
     store.bystander(policy, write).map_or(Ok(Some(write)), |revision| {
         Err(conflict(format!(
             "nothing was undone, because another undo came first, and revision {revision} has not \
              failed since; --revision {revision} takes that back too"
         )))
     })
+}
+
+/// Refuses to take back, as a correction, what somebody else has written to the same resource.
+fn check_one_author(store: &Store, policy: Uid, write: Revision) -> Result<(), Problem> {
+    let mut records = store.undone_records(policy, write);
+    let Some(latest) = records.next() else { return Ok(()) };
+    let Some(first) = records.filter(|it| it.author != latest.author).last() else { return Ok(()) };
+    Err(conflict(format!(
+        "nothing was undone, because revision {} by {} and revision {} by {} change the same \
+         resource; correct the change with a write, or take back both with --revision {}",
+        first.revision, first.author, latest.revision, latest.author, latest.revision
+    )))
 }
 
 /// The latest write with `--now` that has come after a write which has not failed.
@@ -133,14 +154,15 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let (name, uid) = (policy.key.name.clone(), policy.uid);
-    let (overview, failing) = with_facts(&call, move |facts| {
+    let (overview, suspects) = with_facts(&call, move |facts| {
         let overview = overviews(facts).find(|it| it.policy == name);
         let failing = overview.as_ref().and_then(|it| it.late_failures(facts, uid).pop_last());
-        (overview, failing.map(|it| it.0))
+        let urgent = facts.store.undone_write(uid).and_then(|it| urgent_suspect(facts, uid, it));
+        (overview, Suspects { finished: failing.map(|it| it.0), urgent })
     })
     .await?;
     let read = |store: &Store| {
-        let write = choose(store, policy.uid, named, overview.as_ref(), failing)?;
+        let write = choose(store, policy.uid, named, overview.as_ref(), suspects)?;
         let txn = store.undo_write(policy.uid, write).map_err(|error| match error {
             Unundoable::TooMany(_) => {
                 Problem::TooMany { what: "objects".to_owned(), limit: OPS_MAX as u64 }
