@@ -130,6 +130,13 @@ async fn neither_a_late_resume_nor_a_deletion_nor_a_copied_address_ends_a_job() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_in_service_keeps_slurms_configuration_and_its_place_in_it() -> Result<()> {
+    let cluster = with_scheduler().await?;
+    play(&cluster, "typos").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_old_report_of_an_idle_node_does_not_allow_a_power_off() -> Result<()> {
     let mut cluster = with_scheduler().await?;
     play(&cluster, "take_both_out_of_service").await?;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::staging::{Facts, dry_run};
 use crate::{
     model::{
-        batch,
+        batch::{self, slurm},
         command::{Op, Target, Txn},
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
@@ -43,14 +43,22 @@ fn templates(txn: &Txn) -> impl Iterator<Item = (&ObjectRef, &str, &str)> {
     })
 }
 
-fn has_jobs(facts: Facts<'_>, node: &Arc<Object>) -> bool {
-    facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it))
-        && batch::has_driver(&facts.store.enforced(node).cfg)
+/// Says so if a node has batch jobs, or may have got one since its last report.
+fn jobs(facts: Facts<'_>, node: &Arc<Object>) -> Option<&'static str> {
+    let dsc = facts.seen.get(&node.uid).filter(|it| batch::may_have_jobs(it))?;
+    let text = if batch::has_jobs(dsc) { "runs batch jobs" } else { "may run batch jobs" };
+    batch::has_driver(&facts.store.enforced(node).cfg).then_some(text)
 }
 
+/// The objects whose deletion stops or destroys something. Force spares only the object itself, and
+/// not what a group or an application owns.
 fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
     txn.ops.iter().filter_map(|op| match op {
-        Op::Delete { object, force: false } => Some(object),
+        Op::Delete { object, force }
+            if !force || [GROUP, APPLICATION].contains(&object.kind.as_str()) =>
+        {
+            Some(object)
+        }
         _ => None,
     })
 }
@@ -83,9 +91,9 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
 fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     let key = &object.key;
     if key.is_node() {
-        return has_jobs(facts, object).then(|| {
+        return jobs(facts, object).map(|jobs| {
             format!(
-                "{key} runs batch jobs; run `kraken set {} drainState=DRAINED` and wait for it, or \
+                "{key} {jobs}; run `kraken set {} drainState=DRAINED` and wait for it, or \
                  delete it with --force",
                 key.name
             )
@@ -110,7 +118,7 @@ fn slurm_edit<'a>(
     (key, prefix, new): (&ObjectRef, &str, &str),
 ) -> Option<SlurmEdit<'a>> {
     let cfg = &store.find(key).filter(|it| store.shows(it))?.cfg;
-    let path = cfg.text(&format!("{prefix}/path")).filter(|it| it.contains("/slurm"))?;
+    let path = cfg.text(&format!("{prefix}/path")).filter(|it| slurm::is_configuration(it))?;
     let old = cfg.text(&format!("{prefix}/template")).filter(|it| *it != new)?;
     Some((path, NodeQueries::of(old)?, NodeQueries::of(new)?))
 }
@@ -128,11 +136,12 @@ fn unlisted(facts: Facts<'_>, after: &Store, (path, old, new): &SlurmEdit<'_>) -
             || has_typo && count(new, is) < count(old, was)
     };
     let mut nodes = facts.store.of_kind(NODE_KIND).filter(|it| facts.store.shows(it));
-    let node = nodes.find(|it| {
-        after.object(it.uid).is_some_and(|now| is_lost(it, now)) && has_jobs(facts, it)
+    let (node, jobs) = nodes.find_map(|it| {
+        after.object(it.uid).filter(|now| is_lost(it, now))?;
+        Some((it, jobs(facts, it)?))
     })?;
     Some(format!(
-        "nodes() in {path} would no longer list {}, which runs batch jobs; correct the selector, \
+        "nodes() in {path} would no longer list {}, which {jobs}; correct the selector, \
          drain that node, or add --now",
         node.key.name
     ))

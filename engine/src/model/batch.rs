@@ -1,6 +1,8 @@
 //! The paths by which a node reports its state in a batch scheduler such as Slurm, and what they
 //! allow.
 
+pub(crate) mod slurm;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
@@ -10,7 +12,6 @@ use super::{
     inherit,
     link::{LINK_PATH, Link, up_link},
     object::{Labels, Object},
-    resource,
     schema::Schema,
     state::State,
     value::Value,
@@ -58,7 +59,8 @@ pub fn is_enabled(schema: &Schema, cfg: &State) -> bool {
     has_driver(cfg) && schema.is_built_in(MODULE)
 }
 
-/// Whether a write has taken these settings or the daemon from a node, whose jobs stay guarded.
+/// Whether a write has taken from a node these settings, something that Slurm needs there, or its
+/// place in Slurm's configuration. Its jobs stay guarded.
 pub fn is_leaving(cfg: &State) -> bool {
     cfg.is_true(inherit::LEAVES_SCHEDULER)
 }
@@ -78,18 +80,6 @@ pub(crate) fn departures(before: &State, after: impl FnOnce() -> Arc<State>) -> 
     let mut kept = before.section("/scheduler/");
     kept.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
     kept
-}
-
-/// Whether the departures of a node stop Slurm's daemon. It then leaves its scheduler too, although
-/// it keeps its settings.
-pub(crate) fn stops_daemon(departures: &State) -> bool {
-    resource::prefixes(departures).into_iter().any(|prefix| {
-        let Some(key) = prefix.strip_prefix("/units/") else { return false };
-        let name = departures.text(&format!("{prefix}name")).unwrap_or(key.trim_end_matches('/'));
-        matches!(name, "slurmd" | "slurmd.service")
-            && resource::is_leaving(departures, prefix)
-            && !resource::is_restored(departures, prefix)
-    })
 }
 
 /// The earlier value of each label that differs, as `NAME=VALUE`, or as `NAME` if it had none.
@@ -113,8 +103,16 @@ pub(crate) fn listed_labels(pending: &State, earlier: &[String]) -> Option<Value
 /// The labels by which `nodes()` lists a node. One that leaves its scheduler keeps the earlier
 /// ones, because a node that is dropped from the scheduler's configuration loses its jobs.
 pub(crate) fn labels_in_lists(node: &Object) -> Labels {
-    let mut labels = node.labels.clone();
-    for entry in node.cfg.texts(inherit::LISTED_LABELS).filter(|_| has_driver(&node.cfg)) {
+    let earlier = node.cfg.texts(inherit::LISTED_LABELS).filter(|_| has_driver(&node.cfg));
+    with_earlier(node.labels.clone(), earlier)
+}
+
+/// Puts [earlier values](earlier_labels) back into labels.
+pub(crate) fn with_earlier<'a>(
+    mut labels: Labels,
+    earlier: impl Iterator<Item = &'a str>,
+) -> Labels {
+    for entry in earlier {
         let (name, value) = entry.split_once('=').map_or((entry, None), |it| (it.0, Some(it.1)));
         let Ok(name) = Name::new(name) else { continue };
         labels.remove(&name);
@@ -162,6 +160,12 @@ pub fn is_out_of_service(node: &Object, dsc: &Dsc) -> bool {
 /// Whether the scheduler answers, and says that a node has jobs.
 pub(crate) fn has_jobs(dsc: &Dsc) -> bool {
     text(dsc, CONTACT) == Some("OK") && text(dsc, BUSY) == Some("BUSY")
+}
+
+/// Whether a node that has reached its scheduler may have jobs. Its last report may be half a
+/// minute old, so that holds for any node that is not drained.
+pub(crate) fn may_have_jobs(dsc: &Dsc) -> bool {
+    matches!(text(dsc, CONTACT), Some("OK" | "LOST")) && Risk::of(dsc).is_some()
 }
 
 /// Whether the last report of a node says that its scheduler cannot use it.

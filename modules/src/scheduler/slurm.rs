@@ -14,8 +14,8 @@ const OUTAGES: [&str; 3] =
     ["Not responding", "Node unexpectedly rebooted", "ResumeTimeout reached"];
 /// Those that it adds to the reason of a drained node during `scontrol reboot`.
 const REBOOTS: [&str; 2] = ["reboot issued", "reboot timed out"];
-/// The one that it gives to `scontrol reboot ASAP`.
-const REBOOT_ASAP: &str = "Reboot ASAP";
+/// Those that it gives to `scontrol reboot` without a reason, with and without `ASAP`.
+const REBOOT_REQUESTS: [&str; 2] = ["Reboot ASAP", "reboot requested"];
 /// How the reasons begin for which it rejects the registration of a node.
 const REJECTIONS: [&str; 9] = [
     "Low RealMemory",
@@ -144,7 +144,8 @@ fn is_ours(reason: &str, is_marked: bool) -> bool {
 /// begin with the reason for the reboot, unless that is Kraken's drain.
 fn is_late_reboot(reason: &str, is_marked: bool) -> bool {
     let own = usize::from(is_marked && !reason.starts_with(OUR_REASON));
-    let is_known = |it: &str| it == REBOOT_ASAP || REBOOTS.contains(&it) || OUTAGES.contains(&it);
+    let is_known =
+        |it: &str| REBOOT_REQUESTS.contains(&it) || REBOOTS.contains(&it) || OUTAGES.contains(&it);
     reason.split(" : ").skip(own).all(is_known) && reason.contains(REBOOTS[1])
 }
 
@@ -182,6 +183,7 @@ mod tests {
             ("DOWN+POWERED_DOWN", "ResumeTimeout reached", DOWN, false),
             ("DOWN+DRAIN", "Reboot ASAP : reboot issued : reboot timed out", DOWN, false),
             ("DOWN+DRAIN+REBOOT_ISSUED", "Reboot ASAP : reboot issued", HELD, false),
+            ("DOWN", "reboot requested : reboot issued : reboot timed out", DOWN, false),
             ("DOWN", "new BIOS : reboot issued : reboot timed out", HELD, false),
             ("DOWN", "bad fan : Node unexpectedly rebooted", HELD, false),
         ] {

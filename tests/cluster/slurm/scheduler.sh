@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A scheduler and a power switch that keep their state in files, and a scenario for the leaves n1 and n2.
-# shellcheck source-path=SCRIPTDIR
+# shellcheck disable=SC2016 source-path=SCRIPTDIR
 source "$(dirname "$0")/../site/checks.sh"
 
 put() { echo "$2" >"$1.$$" && mv "$1.$$" "$1"; }
@@ -79,6 +79,31 @@ mistakes() {
   kraken set n2 "${bmc[@]}"
   exits 4 'n1 would have the power/address and power/plug of n2' kraken set n1 "${bmc[@]}"
   kraken delete n2 --force
+}
+
+# Label typos would take slurm.conf from a node, or the node from slurm.conf.
+typos() {
+  local conf=n2/slurm/slurm.conf
+  join_scheduler
+  put q1.jobs idle
+  kraken label 'n[1-2]' site=lab hw=small part=a
+  profile conf site=lab 'files: {conf: {path: "'"$PWD"'/${node.name}/slurm/slurm.conf", template: "{{ nodes(\"hw=small\") | fold }}\n{{ nodes(\"hw=big\") | fold }}\nPartitionName={{ nodes(\"part=a\") | fold }}"}}'
+  converged 'n[1-2]'
+  exits 4 'n1 may run batch jobs' kraken delete n1
+  not says leaves kraken label n1 hw=big part=b
+  soon says 'n2?n1?PartitionName=n2' cat $conf
+
+  says 'leaves its batch scheduler' kraken label n1 hw=bgi
+  kraken set n1 vars/other=1
+  says 'leaves its batch scheduler' kraken label n2 site=lba
+  soon says 'a drain' kraken why n2
+  # Time in which the leader would have ended the wait of n1.
+  sleep 3
+  kraken label n2 site=lab
+  converged n2
+  says 'n2?n1?' cat $conf
+  put q1.state held
+  soon not grep n1 $conf
 }
 
 scenario() {

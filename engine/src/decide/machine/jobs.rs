@@ -4,7 +4,7 @@
 use super::Machine;
 use crate::{
     model::{
-        batch::{self, Risk},
+        batch::{self, Risk, slurm},
         dsc::Dsc,
         link::up_link,
         mutation::Instance,
@@ -97,10 +97,13 @@ pub(in crate::decide) fn destruction_risk(
     Some(format!("node {}: {why}", node.key.name))
 }
 
-/// What the removal of a resource waits for, if its node leaves its scheduler. Kraken does not
+/// What the removal of a resource waits for, if it could end jobs. Kraken does not
 /// drain the node itself, because a mistyped selector would then drain the whole cluster.
 pub(super) fn cleanup_hold(prefix: &str, subject: Subject<'_>) -> Option<String> {
     let cfg = &subject.object.cfg;
+    if slurm::breaks_controller(cfg, prefix) {
+        return Some("a correction, because the unit slurmctld needs it".to_owned());
+    }
     let is_held = batch::is_leaving_in_service(subject.catalog.node_schema()?, cfg, subject.dsc)
         && resource::is_leaving(cfg, prefix);
     is_held.then(|| "a drain, because the node leaves its batch scheduler".to_owned())

@@ -1,12 +1,12 @@
 //! The part of a transaction that compares the resources of each node before and after it.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     model::{
-        batch,
+        batch::{self, slurm},
         command::{Former, Op},
         id::{Revision, Uid},
         inherit,
@@ -14,6 +14,7 @@ use crate::{
         resource::{self, Transition},
         schema::Schema,
         state::State,
+        template::NodeQueries,
         value::Value,
     },
     store::{
@@ -33,11 +34,14 @@ pub(super) struct Departures<'a> {
     /// For each node that has former resources: their indexes in `former`.
     had: BTreeMap<Uid, Vec<usize>>,
     known: BTreeMap<Key, Option<Value>>,
+    /// The calls of `nodes()` in the profiles' files for Slurm.
+    slurm_queries: OnceCell<Vec<NodeQueries>>,
 }
 
 /// A node's layers and whether it is in observe mode, as enforced, stored and written; the
-/// indexes of its former resources; and the earlier values of the labels that the write changes.
-type Key = ([(Layers, bool); 3], Vec<usize>, Vec<String>);
+/// indexes of its former resources; the earlier values of the labels that the write changes; and
+/// whether its labels drop it from Slurm's configuration.
+type Key = ([(Layers, bool); 3], Vec<usize>, Vec<String>, bool);
 
 /// Stores departures, and returns their id.
 fn store(profiles: &mut Part<Profiles>, values: State) -> Option<Value> {
@@ -54,7 +58,10 @@ impl Store {
     pub(crate) fn scheduler_departures(&self, node: &Object) -> Option<State> {
         let all = &self.profiles.listed(node.cfg.get(inherit::DEPARTURES)).first().copied()?.values;
         let mut kept = batch::departures(all, Arc::default);
-        kept.put(inherit::LISTED_LABELS, all.get(inherit::LISTED_LABELS).cloned());
+        if let Some(labels) = all.get(inherit::LISTED_LABELS) {
+            kept.put(inherit::LISTED_LABELS, Some(labels.clone()));
+            kept.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
+        }
         (kept != *all || node.cfg.get(inherit::FORMER).is_some()).then_some(kept)
     }
 
@@ -77,7 +84,8 @@ impl<'a> Departures<'a> {
                 had.entry(*node).or_default().push(index);
             }
         }
-        Self { schema, revision, is_undo, back_to, former, had, known: BTreeMap::new() }
+        let (known, slurm_queries) = <_>::default();
+        Self { schema, revision, is_undo, back_to, former, had, known, slurm_queries }
     }
 
     /// Says whether resources that leave get their originals back.
@@ -98,6 +106,30 @@ impl<'a> Departures<'a> {
         all
     }
 
+    /// Whether a node of a scheduler would lose its place in Slurm's configuration if `nodes()`
+    /// showed its present labels. `earlier` has the values from before this write.
+    fn is_dropped(
+        &self,
+        profiles: &Profiles,
+        node: &Object,
+        old: &State,
+        earlier: &[String],
+    ) -> bool {
+        let pending = profiles.listed(node.cfg.get(inherit::DEPARTURES));
+        let listed =
+            batch::listed_labels(pending.first().map_or(&State::new(), |it| &it.values), earlier);
+        let Some(listed) = listed else { return false };
+        if !batch::has_driver(old) && !batch::has_driver(&profiles.merged(&layers_of(old)).state) {
+            return false;
+        }
+        let before = batch::with_earlier(node.labels.clone(), listed.texts());
+        let queries = self.slurm_queries.get_or_init(|| {
+            let current = profiles.current.values().filter_map(|it| profiles.version(it));
+            current.flat_map(|it| slurm::node_queries(&it.values)).collect()
+        });
+        queries.iter().any(|it| slurm::drops(it, [&before, &node.labels]))
+    }
+
     /// Stores the departures of a node whose own Cfg becomes `cfg`, and returns their id. Refuses
     /// new conflicts between its resources.
     pub(super) fn after(
@@ -109,14 +141,18 @@ impl<'a> Departures<'a> {
     ) -> Result<Option<Value>, Fault> {
         let (schema, empty) = (self.schema, State::new());
         let old = enforced.map_or(&empty, |it| &it.cfg);
+        let earlier =
+            enforced.map(|it| batch::earlier_labels(&it.labels, &node.labels)).unwrap_or_default();
+        let is_dropped = self.is_dropped(profiles, node, old, &earlier);
         let key: Key = (
             [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it))),
             self.had.get(&node.uid).cloned().unwrap_or_default(),
-            enforced.map(|it| batch::earlier_labels(&it.labels, &node.labels)).unwrap_or_default(),
+            earlier,
+            is_dropped,
         );
         let is_plain =
             old.iter().chain(cfg.iter()).all(|it| schema.resource_type(it.0.as_str()).is_none());
-        if is_plain && key.1.is_empty() && key.0.iter().all(|it| it.0 == NO_LAYERS) {
+        if is_plain && !is_dropped && key.1.is_empty() && key.0.iter().all(|it| it.0 == NO_LAYERS) {
             return Ok(None);
         }
         if let Some(id) = self.known.get(&key).filter(|_| is_plain) {
@@ -149,7 +185,7 @@ impl<'a> Departures<'a> {
         let mut values = transition.departures();
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
-        if batch::stops_daemon(&values) {
+        if is_dropped || slurm::breaks_node(&values) {
             values.put(inherit::LEAVES_SCHEDULER, Some(true.into()));
         }
         if batch::is_leaving(&values) {
