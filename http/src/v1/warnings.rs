@@ -66,6 +66,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     side_effects::departures,
     side_effects::unscheduled,
     side_effects::shrinking,
+    side_effects::deleted_groups,
     side_effects::scaling_down,
     profiles::inherited,
     profiles::not_undone,

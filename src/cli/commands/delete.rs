@@ -36,7 +36,7 @@ pub(crate) struct Args {
     /// Delete the objects that this file or folder declares; may be repeated
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["words", "Scope"])]
     file: Vec<PathBuf>,
-    /// Remove them at once, without stopping or cleaning up anything
+    /// Remove them at once, without stopping or cleaning up; what they own is deleted as usual
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation
@@ -141,10 +141,13 @@ fn next(kind: &str, names: &str) -> String {
              {names} --force removes it now, whatever still runs there"
         );
     }
-    format!(
-        "it is removed once it is observed to be absent; check: kraken get {kind} {names}\n\
-         to remove it now, without any clean-up: kraken delete {kind} {names} --force"
-    )
+    let check =
+        format!("it is removed once it is observed to be absent; check: kraken get {kind} {names}");
+    // Force would not spare what these own.
+    if [GROUP, APPLICATION].contains(&kind) {
+        return check;
+    }
+    format!("{check}\nto remove it now, without any clean-up: kraken delete {kind} {names} --force")
 }
 
 /// Lists what goes along, and asks if there is somebody to ask.

@@ -86,6 +86,10 @@ pub(super) fn unscheduled(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+fn is_protected(object: &Object) -> bool {
+    object.label("protect") == Some("true")
+}
+
 /// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
 pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
     let size = |group: &Object| {
@@ -102,10 +106,33 @@ pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
         {
             let had =
                 size(old).min(write.after.owned_by(new.uid).filter(is_machine).count() as u64);
-            if size(new) < had {
-                let lost = had - size(new);
-                report.object(&new.key, format!("this destroys {lost} of its {had} machines"));
+            let machines = write.after.owned_by(new.uid).filter(is_machine);
+            let free = machines.filter(|it| !is_protected(it) && !is_protected(new)).count() as u64;
+            let surplus = had.saturating_sub(size(new));
+            if surplus.min(free) > 0 {
+                let text = format!("this destroys {} of its {had} machines", surplus.min(free));
+                report.object(&new.key, text);
             }
+            if surplus > free {
+                let text = "it keeps more machines than its size, because of protect=true";
+                report.object(&new.key, text.to_owned());
+            }
+        }
+    }
+}
+
+/// Says how many machines go with a deleted group, also with one that is deleted by force.
+pub(super) fn deleted_groups(write: &Write<'_>, report: &mut Report) {
+    let deleted = write.edits.iter().filter(|it| it.after.is_none_or(|new| new.deleting));
+    for group in deleted.filter_map(|it| it.before) {
+        let is_lost = |it: &&Arc<Object>| {
+            it.key.kind.as_str() == MACHINE
+                && !it.deleting
+                && write.after.object(it.uid).is_some_and(|new| new.deleting)
+        };
+        let lost = write.before.owned_by(group.uid).filter(is_lost).count();
+        if lost > 0 && write.before.workload_kind(&group.key) == Some(GROUP) {
+            report.object(&group.key, format!("this destroys {lost} of its machines"));
         }
     }
 }
