@@ -91,6 +91,8 @@ pub(crate) struct State {
     /// An unreadable history is logged once, not at every poll.
     has_logged_damage: Cell<bool>,
     absence: Cell<Option<Absence>>,
+    /// Whether listings omit its resource since they are made with other credentials.
+    is_hidden: Cell<bool>,
     /// The resources that were last destroyed, whose absence needs no confirmation.
     destroyed: RefCell<Vec<String>>,
     /// The hash of the kubeconfig that was stored last.
@@ -209,7 +211,7 @@ impl Machines {
         let (listing, view, look) =
             (provider.list(after).await?, machine.view(), self.kit.reporter.look());
         let (mut resources, is_in_doubt) = self.search(machine, &provider, &listing).await?;
-        self.follow(machine, &provider.access, listing.begun, &mut resources)?;
+        self.follow(machine, &provider.access, &listing, &mut resources)?;
         let absence = machine.state.absence.get();
         let may_return = missing::awaited(machine).is_some()
             && (machine.state.history.borrow().is_unlisted()
@@ -255,7 +257,9 @@ impl Machines {
             None => view.cfg(DIGEST).cloned(),
         };
         let check = first.map(|it| it.unhealthy.as_deref().unwrap_or(PASS));
-        let unlisted = (absence.is_some() && !is_in_doubt).then_some("it is no longer listed");
+        let is_hidden = machine.state.is_hidden.get();
+        let why = if is_hidden { missing::HIDDEN } else { "it is no longer listed" };
+        let unlisted = (absence.is_some() && !is_in_doubt).then_some(why);
         let mut values = machine.state.history.borrow().values();
         values.extend([
             (PRESENCE, Some(presence.into())),

@@ -131,6 +131,33 @@ async fn a_machine_that_is_not_listed_is_looked_up_and_destroyed_by_its_id() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_secret_of_another_account_makes_no_machine_count_as_destroyed() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        let script = r#"cd "${0%/*}"; "$1" "$KRAKEN_SECRET" "$2""#;
+        shell.run(&format!("mkdir east foreign; cat > cloud <<'END'\n{script}\nEND")).await?;
+        shell.run("for it in east foreign; do echo $it | kraken secret set $it; done").await?;
+        let cfg = format!(
+            "module: command, command: [bash, $PWD/cloud, {PROVIDER}], secret: east, \
+             listMs: 0, settleMs: 200, lookup: true"
+        );
+        fleet.apply(&format!("{{kind: provider, name: east, cfg: {{{cfg}}}}}")).await?;
+        fleet.web(ONE).await?;
+        shell.run("kraken label group/default/web protect=true").await?;
+        let delete = "kraken delete -k group default/web --force 2>&1";
+        shell.says(&format!("{delete} || true"), "protect=true").await?;
+        shell.run("kraken label group/default/web protect-").await?;
+        shell.run("kraken set provider/east secret=foreign").await?;
+        shell.soon("kraken get machine -o yaml", "since the secret").await?;
+        shell.says(delete, "this destroys 1 of its machines").await?;
+        shell.soon("kraken events", "leads to another account").await?;
+        shell.says(COUNT, "<1>").await?;
+        shell.run("kraken set provider/east secret=east").await?;
+        shell.soon(COUNT, "<0>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_machine_stays_until_its_successor_passes_the_health_checks() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         shell

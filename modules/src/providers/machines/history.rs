@@ -25,6 +25,10 @@ pub(super) struct History {
     pub(super) current: Option<String>,
     /// All that may have served, the oldest first.
     pub(super) ids: Vec<String>,
+    /// The [credentials](super::session::Listing::credentials) of the last listing that has shown
+    /// the current one. They are kept on disk only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) credentials: Option<u32>,
 }
 
 impl History {
@@ -32,19 +36,23 @@ impl History {
     /// Otherwise the history is unknown, which is an error, and the file stays.
     pub(super) fn load(view: &ObjectView, file: &Path) -> io::Result<Self> {
         let reported = view.dsc.get(RESOURCE_IDS).and_then(Value::as_list).unwrap_or_default();
-        let Self { current, ids } = match fs::read(file).map(|it| serde_json::from_slice(&it)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
-            Ok(Err(error)) if !reported.is_empty() => {
-                let aside = file.with_extension("unreadable");
-                fs::rename(file, &aside)?;
-                let kept = aside.display();
-                tracing::warn!(%error, %kept, "restored a machine's damaged history from Dsc");
-                Self::default()
-            }
-            stored => stored??,
-        };
-        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(current.as_deref());
-        let mut history = Self { current: current.map(str::to_owned), ids: Vec::new() };
+        let Self { current, ids, credentials } =
+            match fs::read(file).map(|it| serde_json::from_slice(&it)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
+                Ok(Err(error)) if !reported.is_empty() => {
+                    let aside = file.with_extension("unreadable");
+                    fs::rename(file, &aside)?;
+                    let kept = aside.display();
+                    tracing::warn!(%error, %kept, "restored a machine's damaged history from Dsc");
+                    Self::default()
+                }
+                stored => stored??,
+            };
+        let stored = current.as_deref();
+        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(stored);
+        let credentials = credentials.filter(|_| current == stored);
+        let mut history =
+            Self { current: current.map(str::to_owned), ids: Vec::new(), credentials };
         let reported = reported.iter().filter_map(Value::as_str);
         for id in reported.chain(ids.iter().map(String::as_str)).chain(current) {
             history.add(id);
@@ -86,7 +94,7 @@ impl History {
     pub(super) fn note_unlisted(&mut self, token: Uid) {
         let id = format!("{UNLISTED}{:08x}", xxh3_64(&token.to_bytes()) >> 32);
         self.add(&id);
-        self.current = Some(id);
+        (self.current, self.credentials) = (Some(id), None);
     }
 
     /// Whether that is the current one.
@@ -134,7 +142,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (file, view) = (folder.path().join("a.history"), fake::object("machine", "a"));
         assert_eq!(History::load(&view, &file).unwrap(), History::default());
-        let history = History { current: Some("z".into()), ids: vec!["y".into(), "z".into()] };
+        let history = History {
+            current: Some("z".into()),
+            ids: vec!["y".into(), "z".into()],
+            credentials: None,
+        };
         let reported = history
             .values()
             .into_iter()

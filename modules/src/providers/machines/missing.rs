@@ -45,10 +45,16 @@ pub(super) fn awaited(machine: &Machine) -> Option<String> {
     current.filter(|id| machine.view().cfg_text(RECREATE) != Some(id))
 }
 
-/// Refuses to go on with a machine that was created and never listed, as it may cost money.
+/// The check of a machine that may belong to another account than its provider has now.
+pub(super) const HIDDEN: &str =
+    "it is not listed since the secret or endpoint of its provider has changed";
+
+/// Refuses to go on with a machine that was created and never listed, or was only listed with
+/// other credentials, as it may cost money.
 pub(super) fn check_listed(machine: &Machine) -> Result<(), Failure> {
     let (view, history) = (machine.view(), machine.state.history.borrow());
-    let id = history.current.as_ref().filter(|_| history.is_unlisted());
+    let is_hidden = machine.state.is_hidden.get();
+    let id = history.current.as_ref().filter(|_| history.is_unlisted() || is_hidden);
     let Some(id) = id.filter(|it| view.cfg_text(RECREATE) != Some(it)) else { return Ok(()) };
     let name = called(&view.key);
     let remedy = if view.cfg_text(PRESENCE) == Some("ABSENT") {
@@ -56,6 +62,10 @@ pub(super) fn check_listed(machine: &Machine) -> Result<(), Failure> {
     } else {
         format!("kraken set machine/{name} recreate={id}")
     };
+    if is_hidden {
+        let advice = format!("correct that if it leads to another account. If {id} is gone");
+        return Err(Failure::Refused(format!("{HIDDEN}; {advice}, run: {remedy}")));
+    }
     Err(Failure::Refused(format!(
         "its provider has accepted its creation, but does not list it; look for the tag {} there. \
          If no such resource exists, run: {remedy}",
@@ -139,15 +149,20 @@ impl Machines {
         &self,
         machine: &Machine,
         access: &Access,
-        begun: Instant,
+        listing: &Listing,
         resources: &mut [Resource],
     ) -> Result<(), Failure> {
         let (view, state) = (machine.view(), &machine.state);
         let mut history = self.history(machine)?;
         resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
-        let absence = Absence::extend(state.absence.take(), begun);
+        // Another account's listing proves nothing, however often it omits the resource.
+        let is_hidden = resources.is_empty()
+            && history.credentials.is_some_and(|it| Some(it) != listing.credentials)
+            && history.current.as_ref().is_some_and(|id| view.cfg_text(RECREATE) != Some(id));
+        let absence = Absence::extend(state.absence.take().filter(|_| !is_hidden), listing.begun);
         if let Some(Resource { id, .. }) = resources.first() {
             history.serve(id);
+            history.credentials = listing.credentials;
         } else if let Some(id) = &history.current {
             let is_gone = Properties::of(Some(&access.module)).is_bound_to_host
                 || state.destroyed.take().contains(id)
@@ -157,6 +172,7 @@ impl Machines {
             history.current.take_if(|_| is_gone);
             state.absence.set((!is_gone).then_some(absence));
         }
+        state.is_hidden.set(is_hidden && history.current.is_some());
         self.record(machine, &history);
         Ok(())
     }

@@ -11,10 +11,14 @@ use tokio::{
     sync::{Mutex, Semaphore},
     time::{Instant, timeout},
 };
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::providers::{
-    Account, CHANGE_TIMEOUT, Change, Creation, Failure, LIST_TIMEOUT, Provider, Providers, Reply,
-    Resource, refused,
+use crate::{
+    providers::{
+        Account, CHANGE_TIMEOUT, Change, Creation, Failure, LIST_TIMEOUT, Provider, Providers,
+        Reply, Resource, refused,
+    },
+    runtime::secrets::AGE_FOR_LOOKS,
 };
 
 /// Requests to one provider at a time, from one node.
@@ -43,6 +47,8 @@ pub(super) struct Access {
 
 pub(super) struct Listing {
     pub(super) begun: Instant,
+    /// A digest of the endpoint and the secret with which it was made.
+    pub(super) credentials: Option<u32>,
     pub(super) by_id: BTreeMap<String, Resource>,
     pub(super) by_tag: BTreeMap<String, Vec<Resource>>,
 }
@@ -141,7 +147,7 @@ impl Session {
         if let Some((_, listed)) = last.as_ref().filter(|(begun, _)| *begun >= after) {
             return listed.clone();
         }
-        let begun = Instant::now();
+        let (begun, credentials) = (Instant::now(), self.credentials().await);
         let listed = self.resources().await.map(|resources| {
             let mut by_tag = BTreeMap::<_, Vec<_>>::new();
             // Pages of a provider may overlap, and a resource is not its own double.
@@ -150,9 +156,19 @@ impl Session {
             for resource in by_id.values().cloned() {
                 by_tag.entry(resource.tag.clone()).or_default().push(resource);
             }
-            Rc::new(Listing { begun, by_id, by_tag })
+            Rc::new(Listing { begun, credentials, by_id, by_tag })
         });
         last.insert((begun, listed)).1.clone()
+    }
+
+    async fn credentials(&self) -> Option<u32> {
+        let endpoints = ["endpoint", "url"].iter().filter_map(|it| self.access.options.get(*it));
+        let mut bytes: Vec<u8> = endpoints.flat_map(|it| it.bytes()).collect();
+        if let Some(name) = &self.access.secret {
+            let secrets = self.account.kit.reporter.secrets();
+            bytes.extend(Box::pin(secrets.open(name, AGE_FOR_LOOKS)).await.ok()?.bytes());
+        }
+        u32::try_from(xxh3_64(&bytes) >> 32).ok()
     }
 
     async fn resources(&self) -> Result<Vec<Resource>, Failure> {
