@@ -97,7 +97,12 @@ async fn the_job_of_a_schedule_is_left_to_finish(shell: &Shell) -> Result<()> {
         .run("kraken set application/default/nightly 'constraints/metrics=[nightly > 0.9]'")
         .await?;
     app.reports("it moves when CronJob nightly has finished").await?;
+    shell.run("./east create job by-hand --from cronjob/nightly").await?;
     set_status(shell, "cronjob nightly", r#"{"active": null}"#).await?;
+    // Time in which it would have moved.
+    shell.run("sleep 5").await?;
+    app.reports("it moves when CronJob nightly has finished").await?;
+    shell.run("./east delete job by-hand").await?;
     app.reports("READY on default/west").await?;
     app.delete().await
 }

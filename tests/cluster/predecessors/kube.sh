@@ -140,6 +140,7 @@ scale_down() {
   soon is w2 cordoned
   ./east label node w1 node-role.kubernetes.io/control-plane-
   ./east delete poddisruptionbudget db
+  soon says 'the next attempt destroys them' kraken events
   soon is 2 servers clean
   converged -k machine default/made-infra
   not ./east get pod db-0

@@ -19,6 +19,11 @@ use crate::runtime::web::escaped;
 
 /// On a node that Kraken has cordoned: the digest of the template that it was done for.
 const MARK: &str = "kraken/scale-down";
+/// On a node that an attempt has found empty: the same digest.
+const EMPTY: &str = "kraken/drained";
+/// What that attempt ends with. An attempt takes seconds, and would miss a freeze or a corrected
+/// template that comes before the last pod ends. So only the next one destroys anything.
+const DRAINED: &str = "its servers are drained, and the next attempt destroys them";
 /// Rounds of one attempt: one cordons, one evicts, one confirms. An attempt does not wait for pods,
 /// because it would miss a freeze or a corrected template meanwhile.
 const ROUNDS_MAX: usize = 3;
@@ -46,7 +51,7 @@ fn mark(template: &str) -> String {
 /// Cordons a node with a mark, or uncordons it without one.
 async fn cordon(api: &Api, node: &str, mark: Option<&str>) -> Result<(), Error> {
     let patch = json!({
-        "metadata": { "annotations": { MARK: mark } },
+        "metadata": { "annotations": { MARK: mark, EMPTY: null } },
         "spec": { "unschedulable": mark.map(|_| true) },
     });
     api.merge(&format!("/api/v1/nodes/{}", escaped(node)), &patch).await.map(drop)
@@ -152,6 +157,14 @@ impl Surplus {
             let work = lasting.into_iter().chain(pods.iter().map(describe_pod)).next();
             obstacle = work.map(|it| format!("node {} still has {it}", name(node))).or(obstacle);
         }
+        let wanted = obstacle.is_none().then_some(mark);
+        for node in
+            leaving.iter().filter(|it| it["metadata"]["annotations"][EMPTY].as_str() != wanted)
+        {
+            let patch = json!({ "metadata": { "annotations": { EMPTY: wanted } } });
+            api.merge(&format!("/api/v1/nodes/{}", escaped(name(node))), &patch).await?;
+            obstacle.get_or_insert_with(|| DRAINED.to_owned());
+        }
         Ok(obstacle.map_or_else(|| Ok(chosen.into_iter().cloned().collect()), Err))
     }
 
@@ -178,7 +191,7 @@ impl Surplus {
         let (api, mut round) = (self.api()?, 1);
         loop {
             match Box::pin(self.step(&api, &mark(template))).await.map_err(|it| it.to_string())? {
-                Err(_) if round < ROUNDS_MAX => round += 1,
+                Err(why) if round < ROUNDS_MAX && why != DRAINED => round += 1,
                 result => return result,
             }
         }

@@ -38,6 +38,8 @@ const RESULT_WITHIN: Duration = Duration::from_secs(3);
 
 /// How often the claims of custom resources are listed. They are not watched.
 const CLAIMS_EVERY: Duration = Duration::from_secs(10);
+/// The same for the Jobs of a CronJob.
+const JOBS_EVERY: Duration = Duration::from_secs(10);
 
 type Seen = Vec<(&'static str, Option<Value>)>;
 
@@ -79,6 +81,8 @@ struct Finding {
     address: Option<String>,
     is_unobserved_job: bool,
     owner: Option<Owner>,
+    /// When the object is read again, although its watch has no news.
+    expires: Option<Instant>,
 }
 
 impl Finding {
@@ -140,7 +144,8 @@ impl Inspections {
         Ok(())
     }
 
-    /// Asks the server nothing while all is ready and no watch has news, except for new claims.
+    /// Asks the server nothing while all is ready and no watch has news, except for new claims
+    /// and the Jobs of CronJobs.
     pub(super) async fn look(&mut self, deployment: &Deployment<'_>) -> Result<Seen, Error> {
         let are_claims_known = self.claims_due.is_none_or(|it| Instant::now() < it);
         let seen = match self.last.take().filter(|_| are_claims_known) {
@@ -214,7 +219,9 @@ impl Inspections {
 impl Inspection {
     /// Pods are not watched, so what is not ready is read at each poll.
     fn is_current(&self) -> bool {
-        self.read_at == Some(self.interest.news.get()) && self.finding.unready.is_none()
+        self.read_at == Some(self.interest.news.get())
+            && self.finding.unready.is_none()
+            && self.finding.expires.is_none_or(|it| Instant::now() < it)
     }
 
     async fn inspect(
@@ -228,7 +235,7 @@ impl Inspection {
             return Ok(self.finding.clone());
         }
         let (api, mut read_at) = (deployment.api, Some(self.interest.news.get()));
-        let Some(live) = api.get(path).await? else {
+        let Some(mut live) = api.get(path).await? else {
             if !job::has_ttl(object) {
                 return Ok(Finding::drifted("it was deleted"));
             }
@@ -270,7 +277,9 @@ impl Inspection {
             }
         }
         let is_adopted = inventory.is_adopted(path, &live);
+        job::add_manual_runs(api, &mut live).await?;
         self.finding = Finding {
+            expires: job::is_cron_job(&live).then(|| Instant::now() + JOBS_EVERY),
             drift,
             unready: why_unready(api, &live).await,
             on_removal: Some(removal_line(&title(object), &live, is_adopted)),

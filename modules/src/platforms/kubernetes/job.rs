@@ -2,9 +2,13 @@
 
 use kraken_engine::model::workload::resource::{items, text};
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
-use super::{api::Error, object};
+use super::{
+    api::{Api, Error, JSON, unless},
+    object,
+};
+use crate::runtime::web::escaped;
 
 /// One run of such a Job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +55,31 @@ pub(super) fn is_running<'a>(live: &Json, pods: impl Iterator<Item = &'a Json>) 
         && Outcome::of(live).is_none()
         && (live["status"]["ready"].as_u64() > Some(0)
             || containers.any(|it| it["state"]["running"].is_object()))
+}
+
+pub(super) fn is_cron_job(live: &Json) -> bool {
+    (text(&live["apiVersion"]), text(&live["kind"])) == ("batch/v1", "CronJob")
+}
+
+/// Adds to the status of a CronJob its unfinished Jobs that somebody has created by hand.
+/// Kubernetes does not list those as active, but deletes them with their owner.
+pub(super) async fn add_manual_runs(api: &Api, live: &mut Json) -> Result<(), Error> {
+    if !is_cron_job(live) || items(&live["status"]["active"]).next().is_some() {
+        return Ok(());
+    }
+    let (meta, mut active) = (&live["metadata"], Vec::new());
+    let path = format!("/apis/batch/v1/namespaces/{}/jobs", escaped(text(&meta["namespace"])));
+    let listed = api.each(&path, JSON, |job| {
+        if items(&job["metadata"]["ownerReferences"]).any(|it| it["uid"] == meta["uid"])
+            && Outcome::of(job).is_none()
+            && job["spec"]["suspend"] != true
+        {
+            active.push(json!({ "name": job["metadata"]["name"] }));
+        }
+    });
+    unless(&[403], listed.await)?;
+    live["status"]["active"] = active.into();
+    Ok(())
 }
 
 impl Outcome {

@@ -19,7 +19,7 @@ use super::{
     contents::{self, CLAIM, Dependent},
     deploy::{Deployment, PAUSE},
     inventory::{Inventory, key},
-    kept,
+    job, kept,
     object::called,
 };
 
@@ -61,7 +61,10 @@ impl<'a> Removal<'a> {
     pub(super) async fn run(mut self, paths: &[String]) -> Result<(), Error> {
         let (api, mut order) = (self.deployment.api, Vec::new());
         for path in paths.iter().rev() {
-            let Some(live) = api.get(path).await? else { continue };
+            let Some(mut live) = api.get(path).await? else { continue };
+            if self.spares_work {
+                job::add_manual_runs(api, &mut live).await?;
+            }
             order.push((LAST.iter().position(|kind| live["kind"] == *kind), path));
             if self.own_reason(path, &live).is_some() {
                 self.kept.push(Dependent::read(api, live).await?);
