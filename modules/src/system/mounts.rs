@@ -47,7 +47,7 @@ pub(super) struct MountPoints {
     boot: String,
     /// For each mount point: a mount, and the label or UUID that it is known to have.
     confirmed: RefCell<BTreeMap<PathBuf, (Mount, String)>>,
-    /// The mount points that have stayed busy with their bound units stopped, until a step succeeds.
+    /// The mount points that stayed busy with their bound units stopped, until a step succeeds.
     busy: RefCell<BTreeSet<String>>,
 }
 

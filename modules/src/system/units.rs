@@ -478,7 +478,7 @@ impl Resource for Units {
                 if let Err(error) =
                     self.records.switch(desired, (&record.name, true), started).await
                 {
-                    tracing::warn!(unit = record.name, %error, "it does not start without its drop-ins");
+                    tracing::warn!(unit = record.name, %error, "it fails without its drop-ins too");
                 }
             }
         }
