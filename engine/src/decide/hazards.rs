@@ -103,11 +103,15 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     if object.frozen.is_some() && facts.store.owned_by(object.uid).any(|it| it.frozen.is_none()) {
         return Some(format!("{key} is frozen; run `kraken thaw` first"));
     }
-    let is_protected =
-        matches!(facts.store.workload_kind(key), Some(MACHINE | GROUP | APPLICATION))
-            && object.owner.is_none()
-            && object.label("protect") == Some("true");
-    is_protected.then(|| format!("{key} has the label protect=true; remove that label first"))
+    let kind =
+        facts.store.workload_kind(key).filter(|it| [MACHINE, GROUP, APPLICATION].contains(it))?;
+    let owner = object.owner.and_then(|it| facts.store.object(it)).filter(|_| kind == MACHINE);
+    if let Some(owner) = owner.filter(|it| it.frozen.is_some() && object.frozen.is_none()) {
+        return Some(format!("{} is frozen; run `kraken thaw` first", owner.key));
+    }
+    let protected =
+        [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"))?;
+    Some(format!("{} has the label protect=true; remove that label first", protected.key))
 }
 
 /// The path of one of Slurm's files, and its queries before and after a write.

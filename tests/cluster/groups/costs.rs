@@ -30,6 +30,25 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_selector_deletes_no_machine_that_is_protected_or_whose_group_is() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let machine = format!("machine/default/{}", fleet.find("machine", ".[0].name").await?);
+        let refused = "! kraken delete -k machine -l group=web --yes 2>&1";
+        let group = "kraken label group/default/web";
+        shell.says(&format!("{group} protect=true a=b; {refused}"), "web has the label").await?;
+        shell
+            .says(&format!("{group} protect-; kraken freeze @a=b; {refused}"), "is frozen")
+            .await?;
+        shell.run(&format!("kraken thaw @a=b; kraken label {machine} protect=true")).await?;
+        shell.says(refused, "remove that label").await?;
+        shell.says(COUNT, "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;
