@@ -390,6 +390,16 @@ bound_units() {
   undo_to "$before"
   on n1 systemctl stop inside loose
 
+  # A unit takes some seconds to find that its data is gone.
+  printf '[Unit]\nBindsTo=vol.mount\nAfter=vol.mount\n[Service]\nExecStart=sh -c "test -e /vol/only && exec sleep 300; sleep 3; false"\n' \
+    >n1/etc/systemd/system/late.service
+  on n1 systemctl start late
+  want binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
+  soon says 'late.service does not start again' kraken why n1
+  undo_to "$before"
+  on n1 systemctl is-active late
+  on n1 systemctl stop late
+
   on n1 systemd-run --quiet --unit once -p BindsTo=vol.mount -p After=vol.mount sleep 300
   says 'stops once.service (transient' kraken set n1 mounts/vol/device=/opt --plan
   printf '[Service]\nExecStart=\nExecStart=sh -ec "test -e /vol/only; exec sleep 300"\n' >>n1/etc/systemd/system/bound.service

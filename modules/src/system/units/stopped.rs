@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     path::PathBuf,
     time::Duration,
 };
@@ -11,12 +12,9 @@ use tokio::time::sleep;
 
 use super::{
     is_declared,
-    systemd::{show_one, start},
+    systemd::{STEADY_SECONDS, show_one, start},
 };
 use crate::system::config_file;
-
-/// How long a unit must run to count as started.
-const MIN_UPTIME: Duration = Duration::from_secs(1);
 
 /// The id of this boot.
 pub(in crate::system) fn boot_id() -> String {
@@ -74,7 +72,7 @@ impl StoppedUnits<'_> {
         Ok(names)
     }
 
-    /// Starts them. Those that fail or do not stay up stay in the note.
+    /// Starts them. Those that fail, or exit before they are steady, stay in the note.
     pub(in crate::system) async fn start(&self, beside: &Instance) -> Result {
         let (mut errors, mut started) = (BTreeMap::new(), Vec::new());
         for name in self.startable(beside).await? {
@@ -83,13 +81,18 @@ impl StoppedUnits<'_> {
                 Err(error) => drop(errors.insert(name, error.to_string())),
             }
         }
-        if !started.is_empty() {
-            sleep(MIN_UPTIME).await;
-        }
-        for (before, name) in started {
-            let now = show_one(&name).await?;
-            if !now.is_active() || now.get("InvocationID") != before.get("InvocationID") {
-                errors.insert(name, "it has exited at once".to_owned());
+        for seconds in 1..=STEADY_SECONDS[0] {
+            if started.is_empty() {
+                break;
+            }
+            sleep(Duration::from_secs(1)).await;
+            for (before, name) in mem::take(&mut started) {
+                let now = show_one(&name).await?;
+                if now.is_active() && now.get("InvocationID") == before.get("InvocationID") {
+                    started.push((before, name));
+                } else {
+                    errors.insert(name, format!("it has exited within {seconds} s"));
+                }
             }
         }
         self.write(errors.keys().cloned().collect())?;
