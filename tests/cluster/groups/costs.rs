@@ -99,9 +99,17 @@ async fn a_mistyped_health_check_destroys_no_machine() -> Result<()> {
         fleet.provider("east").await?;
         fleet.web(&format!("replace: OLD_FIRST, {ONE}")).await?;
         let first = shell.run("ls east").await?;
+        let label =
+            format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         shell.run(&format!("{SET} graceMs=2000 'template/cfg/health/exec=[/bin/ture]'")).await?;
         shell.soon("kraken events", "retains").await?;
-        shell.says("ls east", &first).await
+        shell.says("ls east", &first).await?;
+        shell.run(&format!("{SET} 'template/cfg/health/exec=[/bin/true]'; {WAIT}")).await?;
+        shell.run(&format!("{label} protect=true; {SET} retained-")).await?;
+        shell.soon(COUNT, "<1>").await?;
+        shell.run(&format!("{label} protect-; {WAIT}")).await?;
+        assert_eq!(shell.run("ls east").await?, first);
+        Ok(())
     })
     .await
 }
