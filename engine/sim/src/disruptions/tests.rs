@@ -97,6 +97,12 @@ fn a_drained_node_that_has_left_its_scheduler_holds_up_no_rollout() {
 }
 
 #[test]
+fn a_busy_node_is_never_listed_by_a_label_that_has_been_corrected() {
+    let steps = [Step::Prune(("compute", "good")), Step::Relabel("c4", 7), Step::Mistype(56)];
+    World::after(true, &steps).unwrap().settle().unwrap();
+}
+
+#[test]
 fn an_urgent_write_skips_the_stages_but_takes_no_other_change_along() {
     let urgent = [Step::Urgent("compute"), Step::Wait(40)];
     assert_eq!(running(&World::after(true, &urgent).unwrap(), "urgent good"), 4);

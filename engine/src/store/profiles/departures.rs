@@ -53,6 +53,17 @@ fn store(profiles: &mut Part<Profiles>, values: State) -> Option<Value> {
     })
 }
 
+/// The values that `nodes()` has shown so far for the labels that differ now. A node that waits
+/// for the correction of a mistyped label still has that label, but was never listed by it.
+fn earlier_labels(profiles: &Profiles, enforced: &Object, node: &Object) -> Vec<String> {
+    let departures = profiles.listed(enforced.cfg.get(inherit::DEPARTURES));
+    let Some(departures) = departures.first() else {
+        return batch::earlier_labels(&enforced.labels, &node.labels);
+    };
+    let listed = departures.values.texts(inherit::LISTED_LABELS);
+    batch::earlier_labels(&batch::with_earlier(enforced.labels.clone(), listed), &node.labels)
+}
+
 impl Store {
     /// The departures of a node without its tombstones and marks, unless that is all it has.
     pub(crate) fn scheduler_departures(&self, node: &Object) -> Option<State> {
@@ -141,8 +152,7 @@ impl<'a> Departures<'a> {
     ) -> Result<Option<Value>, Fault> {
         let (schema, empty) = (self.schema, State::new());
         let old = enforced.map_or(&empty, |it| &it.cfg);
-        let earlier =
-            enforced.map(|it| batch::earlier_labels(&it.labels, &node.labels)).unwrap_or_default();
+        let earlier = enforced.map(|it| earlier_labels(profiles, it, node)).unwrap_or_default();
         let is_dropped = self.is_dropped(profiles, node, old, &earlier);
         let key: Key = (
             [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it))),
