@@ -164,14 +164,17 @@ fn a_policy_limits_which_nodes_have_a_change() {
     let tolerant = [("/canary", "1"), ("/maxFailed", "25%"), ("/maxInFlight", "25%")];
     for (limits, reports, first, later) in [
         (&[("/canary", "1")][..], "cccc", "1111", "1111"),
-        (&[("/canary", "1")], "fccc", "1000", "1000"),
+        (&[("/canary", "1")], "bccc", "1000", "1000"),
+        (&[("/canary", "1")], "fbcc", "0100", "0100"),
         (&[("/canary", "1")], "-icc", "0100", "0100"),
         (&[("/canary", "1 1h, 75% pause")], "cccc", "1000", "1110"),
         (&[("/maxInFlight", "50%")], "ciii", "1110", "1110"),
         (&[("/windows", "daily 01:00-03:00 UTC")], "cccc", "0000", "1111"),
-        (&tolerant, "fccc", "1000", "1000"),
+        (&tolerant, "bccc", "1000", "1000"),
+        (&tolerant, "fccc", "1111", "1111"),
         (&tolerant, "cbbc", "1110", "1110"),
-        (&tolerant, "cffc", "1100", "1110"),
+        (&tolerant, "cffc", "1101", "1111"),
+        (&tolerant, "cfff", "1100", "1110"),
     ] {
         let mut fleet = staged(limits);
         assert_eq!(
@@ -185,7 +188,7 @@ fn a_policy_limits_which_nodes_have_a_change() {
 #[test]
 fn a_correction_reaches_the_failed_node_alone_and_at_once() {
     let mut fleet = staged(&[("/canary", "1"), ("/windows", "daily 00:00-01:00 UTC")]);
-    assert_eq!(roll(&mut fleet, "fccc", 0), "1000");
+    assert_eq!(roll(&mut fleet, "bccc", 0), "1000");
     fleet.apply_txn(vec![put("node", "n3", &[("/files/other/content", "x")])]);
     assert_eq!(roll(&mut fleet, "fccc", 0), "1000", "an unrelated write restarts nothing");
     fleet.apply_txn(vec![profile("2")]);
@@ -213,7 +216,7 @@ fn a_decision_from_before_a_write_releases_nothing() {
 fn a_rollout_from_level_3_goes_on_and_releases_nobody_early() {
     for (canary, reports, expected) in [
         ("1 pause", "cccc", "1000"),
-        ("1", "fccc", "1000"),
+        ("1", "bccc", "1000"),
         ("1 1h", "cccc", "1000"),
         ("1", "ccc-", "1110"),
     ] {
