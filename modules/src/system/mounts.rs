@@ -416,7 +416,7 @@ impl Resource for MountPoints {
                     .and_then(|it| options::missing(mount, it))
                     .map(|it| format!("it is mounted without {it}")),
             );
-            drift.extend(self.stopped(path).drift(point));
+            drift.extend(self.stopped(path).drift(point).await?);
             if !self.is_same(path, mount, &wanted).await? {
                 drift.push(format!("{} is mounted there", mount.source));
                 let is_lost = is_undone(point) && mount.fs_type == "tmpfs" && mount.root == "/";

@@ -350,7 +350,7 @@ impl Packages {
         }
         let mut running = Vec::new();
         for package in packages {
-            running.push(dependents::of(package).await?);
+            running.push(&dependents::of(package).await? | &self.stopped(package).crashed().await?);
         }
         let removed = when_unlocked(packages, async || remove(packages).await).await;
         self.listing.take();
@@ -384,13 +384,21 @@ impl Resource for Packages {
                 package.is_present && is_alone && automatic.contains(bare(name(package)));
             Actual::present(values([("version", version.map(|it| it.as_str().into()))]))
                 .drift(versions.is_empty().then(|| "its installation is incomplete".to_owned()))
-                .drift(self.stopped(package).drift(package).filter(|_| package.is_present))
                 .drift(
                     is_automatic
                         .then(|| "it is marked as automatic, so autoremove may take it".to_owned()),
                 )
         };
-        Ok(all.iter().map(|it| Ok(observe(it))).collect())
+        let mut seen = Vec::new();
+        for package in all {
+            let actual = observe(package);
+            seen.push(if package.is_present && installed.contains_key(name(package)) {
+                self.stopped(package).drift(package).await.map(|it| actual.drift(it))
+            } else {
+                Ok(actual)
+            });
+        }
+        Ok(seen)
     }
 
     async fn apply(&self, package: &Instance) -> Result {

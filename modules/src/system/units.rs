@@ -26,7 +26,7 @@ use kraken_engine::model::{
 };
 
 pub(super) use self::{
-    bystanders::{BoundUnit, bound_to, requiring, stopped_with},
+    bystanders::{BoundUnit, bound_to, requiring, stopped_with, with_restarted},
     stopped::{StoppedUnits, boot_id},
     systemd::runs_systemd,
 };
@@ -173,6 +173,9 @@ impl Units {
         let exists = if desired.is_present { is_up } else { needs_stop(unit).await? };
         let inputs = self.records.inputs(desired);
         let record = self.records.follow(desired, unit, &inputs)?;
+        if desired.is_enforced && desired.is_present {
+            self.records.note_exit(unit).await?;
+        }
         let enabled = match desired.flag("enabled") {
             Some(declared) => Some(unit.is_enabled().await?.unwrap_or(declared).into()),
             None => None,
@@ -215,7 +218,7 @@ impl Units {
         if exists == desired.is_present
             && !resource::is_observed(&desired.node.cfg, desired.prefix())
         {
-            actual.drift.extend(self.records.stopped(unit, !exists).drift(desired));
+            actual.drift.extend(self.records.stopped(unit, !exists).drift(desired).await?);
         }
         if has_drop_ins && !declared.is_empty() {
             actual.drift.extend(directives::refusal(unit).await);
@@ -275,16 +278,16 @@ impl Units {
     async fn side_effects(&self, desired: &Instance) -> Option<String> {
         let unit = show_one(name(desired)).await.ok()?;
         let stopped = stopped_by(&unit, desired.is_present).await.ok()?;
-        let started =
-            self.records.stopped(&unit, !desired.is_present).startable(desired).await.ok()?;
-        let all = [("stops", Vec::from_iter(stopped)), ("starts", started)]
-            .into_iter()
-            .filter(|it| !it.1.is_empty());
-        let all = all.map(|(verb, units)| format!("it also {verb} {}", units.join(", ")));
         let restarts = desired.is_present
             && unit.is_active()
             && !unit.is_group()
             && unit.drop_ins().ok()? != drop_ins(desired);
+        let note = self.records.stopped(&unit, !desired.is_present);
+        let started = note.startable(desired, restarts).await.ok()?;
+        let all = [("stops", Vec::from_iter(stopped)), ("starts", started)]
+            .into_iter()
+            .filter(|it| !it.1.is_empty());
+        let all = all.map(|(verb, units)| format!("it also {verb} {}", units.join(", ")));
         let restart = ["it is restarted".to_owned()].into_iter().chain(restarted_with(&unit));
         let all = restart.filter(|_| restarts).chain(all);
         Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())

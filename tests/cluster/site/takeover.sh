@@ -291,7 +291,7 @@ daemons() {
   have daemons 'units: {late: {state: STOP, dropIns: {nice: "[Service]\nNice=5"}}}'
   grep Nice n1/etc/systemd/system/late.service.d/kraken-nice.conf
   have daemons ''
-  local before
+  local before ended
   daemon() { printf '[Unit]\n%s\n[Service]\nExecStart=sleep infinity\n' "${2:-}" >"n1/etc/systemd/system/$1.service"; }
   daemon db && daemon web Requires=db.service && daemon old && daemon new Conflicts=old.service
   on n1 systemctl start web old
@@ -345,6 +345,19 @@ daemons() {
   soon says 'would stop proxy.service' kraken why n1
   on n1 systemctl is-active proxy
   undo_to "$before"
+
+  # A crash takes the bound unit with it, and a restart makes one fail that requires the unit.
+  have rivals 'units: {web: {}}'
+  ended=$(invocation proxy)
+  on n1 systemctl kill --signal KILL web
+  soon not says "$ended" invocation proxy
+  soon on n1 systemctl is-active proxy
+  converged n1
+  have rivals 'units: {web: {dropIns: {a: "[Service]\nNice=1"}}}'
+  on n1 systemctl kill --signal KILL proxy
+  soon says "proxy.service failed after Kraken's restart" kraken why n1
+  undo_to "$before"
+  on n1 systemctl is-active proxy
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
   says 'its drop-ins are removed, without a restart' kraken set profile/one node- --plan
@@ -392,13 +405,24 @@ bound_units() {
 
   # A unit takes some seconds to find that its data is gone.
   printf '[Unit]\nBindsTo=vol.mount\nAfter=vol.mount\n[Service]\nExecStart=sh -c "test -e /vol/only && exec sleep 300; sleep 3; false"\n' \
-    >n1/etc/systemd/system/late.service
-  on n1 systemctl start late
+    >n1/etc/systemd/system/tardy.service
+  on n1 systemctl start tardy
   want binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
-  soon says 'late.service does not start again' kraken why n1
+  soon says 'tardy.service does not start again' kraken why n1
   undo_to "$before"
-  on n1 systemctl is-active late
-  on n1 systemctl stop late
+  on n1 systemctl is-active tardy
+
+  # Another fails only after the node has converged, and takes a third with it.
+  printf '[Unit]\nRequires=vol.mount\n[Service]\nExecStart=sh -c "while test -e /vol/only -o ! -e /run/fail; do sleep 0.2; done; false"\n' \
+    >n1/etc/systemd/system/later.service
+  printf '[Unit]\nBindsTo=later.service\nAfter=later.service\n[Service]\nExecStart=sleep 300\n' >n1/etc/systemd/system/last.service
+  on n1 sh -ec 'systemctl stop tardy; systemctl start last'
+  have binds 'mounts: {vol: {path: /vol, device: /second, options: bind}}'
+  on n1 touch /run/fail
+  soon says "later.service failed after Kraken's restart" kraken why n1
+  says 'also starts last.service, later.service' kraken rollback "$before" --all --plan
+  undo_to "$before"
+  on n1 sh -ec 'systemctl is-active later; systemctl is-active last; systemctl stop later'
 
   on n1 systemd-run --quiet --unit once -p BindsTo=vol.mount -p After=vol.mount sleep 300
   says 'stops once.service (transient' kraken set n1 mounts/vol/device=/opt --plan

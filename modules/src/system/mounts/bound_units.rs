@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Entry, MountPoints, mount, unmount};
 use crate::{
     runtime::tool,
-    system::units::{BoundUnit, StoppedUnits, bound_to, requiring, runs_systemd},
+    system::units::{BoundUnit, StoppedUnits, bound_to, requiring, runs_systemd, with_restarted},
 };
 
 /// The running ones.
@@ -81,6 +81,7 @@ impl MountPoints {
         let (units, note) = (BoundUnits::of(path).await?, self.stopped(path));
         let earlier = note.read();
         note.add(units.names().cloned())?;
+        note.add_crashed().await?;
         let Err(error) = unmount(path).await else { return Ok(units) };
         let is_busy = error.to_string().contains("is busy");
         if is_busy && self.unmount_stopped(path, &units).await? {
@@ -120,7 +121,8 @@ impl MountPoints {
         if mounted.is_err() {
             mount(path, old).await?;
         }
+        let restarted = with_restarted(&units.requiring).await;
         units.restart().await;
-        mounted
+        mounted.and(restarted.and_then(|it| self.stopped(path).add(it)))
     }
 }

@@ -33,15 +33,15 @@ impl MountPoints {
 
     async fn effects_on_units(&self, point: &Instance) -> Result<Vec<String>> {
         let path = &*mount_point(point).await?;
-        let mut bound = BoundUnits::default();
+        let (mut bound, mut is_unmounted) = (BoundUnits::default(), false);
         if let Some(mount) = mounted(path).await?
             && (!point.is_present || self.needs_replacing(point, &mount).await == Some(true))
         {
-            bound = BoundUnits::of(path).await?;
+            (bound, is_unmounted) = (BoundUnits::of(path).await?, true);
         }
         let mut effects = bound.describe(point.is_present);
         if point.is_present {
-            let mut started = self.stopped(path).startable(point).await?;
+            let mut started = self.stopped(path).startable(point, is_unmounted).await?;
             started.retain(|it| bound.names().all(|name| name != it));
             effects.extend(
                 (!started.is_empty()).then(|| format!("it also starts {}", started.join(", "))),

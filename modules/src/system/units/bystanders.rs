@@ -9,12 +9,22 @@ use kraken_engine::model::resource;
 use super::{
     is_declared, is_to_run,
     record::Records,
-    systemd::{Unit, is_of_type, show, show_one},
+    systemd::{Unit, is_of_type, show, show_all, show_one, uptime},
 };
 
 /// The properties with the units that stop together with a unit, and when it starts.
 const DEPENDENTS: [&str; 4] = ["RequiredBy", "BoundBy", "RequisiteOf", "ConsistsOf"];
 const RIVALS: [&str; 2] = ["Conflicts", "ConflictedBy"];
+
+/// For how long a poll is taken to show which units ran just before a crash.
+const COMPANIONS_SECONDS: i64 = 120;
+
+/// The units that are bound to one, and ran with it at its last poll.
+pub(super) struct Companions {
+    invocation: String,
+    polled_at: i64,
+    names: BTreeSet<String>,
+}
 
 /// The running units that stop if one is started, or stopped.
 pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<String>> {
@@ -117,6 +127,13 @@ async fn with_dependents(mut units: Vec<Unit>, dependents: &[&str]) -> Result<Ve
     Ok(units)
 }
 
+/// The running units that stop whenever one does, the direct ones first.
+async fn bound(unit: &Unit) -> Result<Vec<Unit>> {
+    let mut first = listed(unit, &["BoundBy"]).await?;
+    first.retain(|it| !it.is_stopped());
+    Ok(running(with_dependents(first, &DEPENDENTS).await?))
+}
+
 /// A running unit that stops when a file system is unmounted.
 pub(in crate::system) struct BoundUnit {
     pub(in crate::system) name: String,
@@ -129,15 +146,12 @@ pub(in crate::system) struct BoundUnit {
 /// Those of a mount point, the direct ones first.
 pub(in crate::system) async fn bound_to(mount_point: &str) -> Result<Vec<BoundUnit>> {
     let mount = show_one(mount_point).await?;
-    let mut first = listed(&mount, &["BoundBy"]).await?;
-    first.retain(|it| !it.is_stopped());
-    let all = running(with_dependents(first, &DEPENDENTS).await?);
     let describe = |unit: &Unit| BoundUnit {
         name: unit.get("Id").to_owned(),
         is_direct: mount.get("BoundBy").split_whitespace().any(|it| it == unit.get("Id")),
         is_transient: unit.get("Transient") == "yes",
     };
-    Ok(all.iter().map(describe).collect())
+    Ok(bound(&mount).await?.iter().map(describe).collect())
 }
 
 /// The running services that require a mount point without being bound to it, as with
@@ -150,7 +164,37 @@ pub(in crate::system) async fn requiring(mount_point: &str) -> Result<Vec<String
     Ok(daemons.map(|it| it.get("Id").to_owned()).collect())
 }
 
+/// Some units, and the running services that are restarted with them.
+pub(in crate::system) async fn with_restarted(names: &[String]) -> Result<BTreeSet<String>> {
+    let first = show_all(names.to_vec()).await?.into_iter().map(|it| it.1).collect();
+    let all = running(with_dependents(first, &DEPENDENTS).await?);
+    let daemons = all.iter().filter(|it| it.get("SubState") == "running");
+    Ok(daemons.map(|it| it.get("Id").to_owned()).filter(|it| is_of_type(it, "service")).collect())
+}
+
 impl Records {
+    /// Notes the units that systemd has stopped because this one has exited since its last poll.
+    pub(super) async fn note_exit(&self, unit: &Unit) -> Result {
+        let (id, invocation) = (unit.get("Id"), unit.get("InvocationID"));
+        let before = self.companions.borrow_mut().remove(id);
+        match before.filter(|it| uptime() - it.polled_at < COMPANIONS_SECONDS) {
+            // They may still be stopping.
+            Some(it) if !unit.is_active() => self.stopped(unit, false).add(it.names)?,
+            Some(it) if it.invocation != invocation => {
+                self.stopped(unit, false).add_stopped(it.names).await?;
+            }
+            _ => {}
+        }
+        let mut all = if unit.is_active() { bound(unit).await? } else { Vec::new() };
+        all.retain(|it| !it.is_job() && it.get("Id") != id);
+        if !all.is_empty() {
+            let names = all.iter().map(|it| it.get("Id").to_owned()).collect();
+            let now = Companions { invocation: invocation.to_owned(), polled_at: uptime(), names };
+            self.companions.borrow_mut().insert(id.to_owned(), now);
+        }
+        Ok(())
+    }
+
     /// Does work that starts, restarts or stops a unit, and looks after the units that it affects.
     pub(super) async fn switch(
         &self,
@@ -159,12 +203,19 @@ impl Records {
         work: impl Future<Output = Result>,
     ) -> Result {
         let unit = show_one(name).await?;
-        self.stopped(&unit, starts).add(stopped_by(&unit, starts).await?)?;
+        let (stopped, restarted) = (self.stopped(&unit, starts), self.stopped(&unit, !starts));
+        stopped.add(stopped_by(&unit, starts).await?)?;
+        stopped.add_crashed().await?;
         let dependents = if starts { stopped_by(&unit, false).await? } else { BTreeSet::new() };
         if let Err(error) = Box::pin(work).await {
             // A restart has stopped them, and a failed one does not start them again.
             return self.stopped(&unit, false).add_stopped(dependents).await.and(Err(error));
         }
-        self.stopped(&unit, !starts).start(desired).await
+        if starts && !show_one(name).await?.has_stayed_up(&unit) {
+            restarted.add_crashed().await?;
+            let services = dependents.into_iter().filter(|it| is_of_type(it, "service"));
+            restarted.watched().add(services)?;
+        }
+        restarted.start(desired).await
     }
 }

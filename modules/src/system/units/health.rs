@@ -44,8 +44,7 @@ pub(super) async fn check_stays_up(desired: &Instance) -> Result {
     let started = show_one(name(desired)).await?;
     loop {
         sleep(PROBATION).await;
-        let later = show_one(name(desired)).await?;
-        if !later.is_active() || later.get("InvocationID") != started.get("InvocationID") {
+        if !show_one(name(desired)).await?.has_stayed_up(&started) {
             return with_hint("it did not stay up", desired);
         }
         if Instant::now() >= until {

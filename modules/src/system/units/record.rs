@@ -1,13 +1,14 @@
 //! Records with which files a unit was started, so that a change leads to exactly one restart,
 //! also if the agent crashes in between.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{cell::RefCell, collections::BTreeMap, fs, path::PathBuf};
 
 use kraken_actors::module::resource::{Instance, Refresh, Result};
 use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    bystanders::Companions,
     stopped::{StoppedUnits, boot_id},
     systemd::{STEADY_SECONDS, Unit, drop_ins, uptime},
 };
@@ -86,6 +87,8 @@ impl Record {
 pub(super) struct Records {
     directory: PathBuf,
     boot: String,
+    /// By the id of a unit.
+    pub(super) companions: RefCell<BTreeMap<String, Companions>>,
 }
 
 impl Records {
@@ -95,7 +98,7 @@ impl Records {
     }
 
     pub(super) fn new(directory: PathBuf) -> Self {
-        Self { directory, boot: boot_id() }
+        Self { directory, boot: boot_id(), companions: RefCell::default() }
     }
 
     /// The units that the last start, or stop, of a unit has stopped.

@@ -36,6 +36,11 @@ impl Unit {
         matches!(self.get("ActiveState"), "active" | "reloading")
     }
 
+    /// Whether it has been active without interruption since an earlier poll.
+    pub(super) fn has_stayed_up(&self, earlier: &Self) -> bool {
+        self.is_active() && self.get("InvocationID") == earlier.get("InvocationID")
+    }
+
     /// Whether it only groups processes. Such a unit takes its drop-ins without a restart.
     pub(super) fn is_group(&self) -> bool {
         ["slice", "scope"].iter().any(|it| is_of_type(self.get("Id"), it))
@@ -210,6 +215,16 @@ pub(super) async fn show(names: &[&str]) -> Result<Vec<Unit>> {
     let units: Vec<Unit> = output.split("\n\n").map(|it| Unit(it.to_owned())).collect();
     let is_complete = units.len() == names.len() && units.iter().all(|it| !it.get("Id").is_empty());
     if is_complete { Ok(units) } else { Err("systemd does not report its units".into()) }
+}
+
+/// Some units, each with its name. There may be none.
+pub(super) async fn show_all(
+    names: impl IntoIterator<Item = String>,
+) -> Result<Vec<(String, Unit)>> {
+    let names = Vec::from_iter(names);
+    let words: Vec<&str> = names.iter().map(String::as_str).collect();
+    let units = if words.is_empty() { Vec::new() } else { show(&words).await? };
+    Ok(names.into_iter().zip(units).collect())
 }
 
 pub(super) async fn show_one(name: &str) -> Result<Unit> {
