@@ -79,8 +79,12 @@ impl Client<'_> {
     }
 
     /// Has the comment of a Slurm node say whether Kraken resumes it after a rejection. Before
-    /// 20.11, nodes have no comment.
+    /// 20.11, nodes have no comment. Also marks a reason as outdated.
     pub(super) async fn mark(&self, status: &Status) {
+        if let Some(reason) = &status.new_reason {
+            let changed = self.change("", &[&format!("Reason={reason}")]).await;
+            changed.unwrap_or_else(|why| tracing::debug!("cannot set the node's reason: {why}"));
+        }
         let is_ours = status.state == DRAINED || status.is_expected;
         if self.is_slurm() && is_ours != status.is_marked {
             let comment = format!("{} {}", status.comment, if is_ours { slurm::MARK } else { "" });

@@ -9,6 +9,9 @@ pub(super) const OUR_REASON: &str = "kraken: maintenance";
 /// Ends the comment of a node that Kraken has drained, because the controller may replace the
 /// reason. Slurm keeps both, so they survive reboots and changes of leader.
 pub(super) const MARK: &str = "[drained by kraken]";
+/// Begins a reason that has outlasted its drain. Without accounting, Slurm 24.11 keeps it after a
+/// resume, and shows it in place of the cause when it next drains the node. It cannot be unset.
+const OUTDATED: &str = "kraken: outdated: ";
 /// The reasons that the controller itself gives to a node that lost power or did not wake.
 const OUTAGES: [&str; 3] =
     ["Not responding", "Node unexpectedly rebooted", "ResumeTimeout reached"];
@@ -53,6 +56,8 @@ pub(super) struct Status {
     /// Whether it is in a wake-up or a reboot after which it is meant to serve. It has the mark
     /// meanwhile, so that it is resumed after a rejection or a timeout.
     pub(super) is_expected: bool,
+    /// What must replace the reason of a node in service, lest it be taken for that of a drain.
+    pub(super) new_reason: Option<String>,
 }
 
 impl Status {
@@ -95,7 +100,8 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         state: match (is_drained, has(&["DOWN"])) {
             (_, true) if is_late => DOWN,
             (true, _) if is_ours(text, unmarked.is_some()) => DRAINED,
-            (false, true) if text.split(" : ").all(|it| OUTAGES.contains(&it)) => DOWN,
+            (true, _) if is_outdated(text) && unmarked.is_some() && !is_rebooting => DRAINED,
+            (false, true) if text.split(" : ").all(is_outage) => DOWN,
             (false, false) => ACTIVE,
             _ => HELD,
         },
@@ -118,6 +124,9 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         is_expected: has(&["POWERING_UP"]) && !is_drained
             || is_rebooting && field("NextState=").is_some_and(|it| it.trim() == "RESUME")
             || is_late && unmarked.is_some(),
+        new_reason: (!is_drained && !has(&["DOWN"]) && !is_rebooting && !text.is_empty())
+            .then(|| format!("{OUTDATED}{}", text.replace(" : ", ", ")))
+            .filter(|_| !text.split(" : ").all(is_outage)),
     };
     // A resume of a node that was down leaves it so until the controller's next ping succeeds.
     let is_silent = has(&["NOT_RESPONDING"]) || flags.contains('*');
@@ -129,6 +138,16 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         (status.state, status.is_unreached) = (DOWN, true);
     }
     Ok(status)
+}
+
+/// Whether a part of a reason is the controller's own for an outage, or says nothing.
+fn is_outage(part: &str) -> bool {
+    OUTAGES.contains(&part) || part.starts_with(OUTDATED)
+}
+
+/// Whether the controller has drained a node without giving its reason.
+fn is_outdated(reason: &str) -> bool {
+    reason.starts_with(OUTDATED) && reason.split(" : ").all(is_outage)
 }
 
 /// Whether the reason of a drain is Kraken's, or the controller's in its place. Since 23.02, the
@@ -145,7 +164,7 @@ fn is_ours(reason: &str, is_marked: bool) -> bool {
 fn is_late_reboot(reason: &str, is_marked: bool) -> bool {
     let own = usize::from(is_marked && !reason.starts_with(OUR_REASON));
     let is_known =
-        |it: &str| REBOOT_REQUESTS.contains(&it) || REBOOTS.contains(&it) || OUTAGES.contains(&it);
+        |it: &str| REBOOT_REQUESTS.contains(&it) || REBOOTS.contains(&it) || is_outage(it);
     reason.split(" : ").skip(own).all(is_known) && reason.contains(REBOOTS[1])
 }
 
@@ -186,6 +205,9 @@ mod tests {
             ("DOWN", "reboot requested : reboot issued : reboot timed out", DOWN, false),
             ("DOWN", "new BIOS : reboot issued : reboot timed out", HELD, false),
             ("DOWN", "bad fan : Node unexpectedly rebooted", HELD, false),
+            ("DOWN", "kraken: outdated: bad fan : Not responding", DOWN, false),
+            ("DOWN", "kraken: outdated: bad fan : Slurmd could not connect IO", HELD, false),
+            ("IDLE+DRAIN", "kraken: outdated: kraken: maintenance", HELD, false),
         ] {
             let output =
                 format!("NodeName=c1\n   State={flags} Weight=1\n   Reason={reason} [root@2026]\n");
@@ -201,6 +223,7 @@ mod tests {
         for (flags, reason, state, can_resume) in [
             ("IDLE+DRAIN+INVALID_REG", gpu, DRAINED, false),
             ("IDLE+DRAIN", gpu, DRAINED, true),
+            ("IDLE+DRAIN+INVALID_REG", "kraken: outdated: bad DIMM", DRAINED, false),
             ("DOWN+DRAIN", "Low CPUs, Low TmpDisk : Not responding", DRAINED, true),
             ("DOWN+DRAIN+REBOOT_ISSUED", "kraken: maintenance : reboot issued", DRAINED, false),
             ("IDLE+DRAIN", "kraken: maintenance : reboot issued", DRAINED, true),
@@ -217,6 +240,23 @@ mod tests {
             assert_eq!((status.state, status.obstacle.is_none()), (state, can_resume), "{output}");
             assert_eq!((&*status.comment, status.is_marked), ("rack 4", true));
         }
+    }
+
+    #[test]
+    fn only_a_reason_that_has_outlasted_its_drain_is_replaced() {
+        for (flags, reason, new) in [
+            ("IDLE", "fan : Not responding", Some("kraken: outdated: fan, Not responding")),
+            ("MIXED", OUR_REASON, Some("kraken: outdated: kraken: maintenance")),
+            ("IDLE", "kraken: outdated: fan", None),
+            ("IDLE+NOT_RESPONDING", "Not responding", None),
+            ("MIXED+REBOOT_REQUESTED", "new BIOS", None),
+            ("IDLE+DRAIN", "fan", None),
+            ("DOWN", "fan", None),
+        ] {
+            let status = parse(&format!("State={flags}\n Reason={reason} [root@2026]\n")).unwrap();
+            assert_eq!(status.new_reason.as_deref(), new, "{flags} {reason}");
+        }
+        assert_eq!(parse("State=IDLE").unwrap().new_reason, None);
     }
 
     #[test]

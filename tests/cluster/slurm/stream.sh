@@ -190,6 +190,8 @@ split_profiles() {
 wake_into_bad_image() {
   touch paused
   soon not says '[0-9]' on ctl squeue --noheader
+  # Slurm keeps this reason, and gives none of its own for the rejection.
+  on ctl sh -ec 'scontrol update NodeName=c2 State=DRAIN Reason=dimm; scontrol update NodeName=c2 State=RESUME'
   on ctl scontrol update NodeName=c2 State=POWER_DOWN
   soon says POWERED_DOWN node c2
   kraken set c2 image=compute-2
