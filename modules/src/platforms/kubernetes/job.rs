@@ -62,10 +62,11 @@ pub(super) fn is_cron_job(live: &Json) -> bool {
 }
 
 /// Adds to the status of a CronJob its unfinished Jobs that somebody has created by hand.
-/// Kubernetes does not list those as active, but deletes them with their owner.
-pub(super) async fn add_manual_runs(api: &Api, live: &mut Json) -> Result<(), Error> {
+/// Kubernetes does not list those as active, but deletes them with their owner. Returns false if
+/// the account may not list them.
+pub(super) async fn add_manual_runs(api: &Api, live: &mut Json) -> Result<bool, Error> {
     if !is_cron_job(live) || items(&live["status"]["active"]).next().is_some() {
-        return Ok(());
+        return Ok(true);
     }
     let (meta, mut active) = (&live["metadata"], Vec::new());
     let path = format!("/apis/batch/v1/namespaces/{}/jobs", escaped(text(&meta["namespace"])));
@@ -77,9 +78,9 @@ pub(super) async fn add_manual_runs(api: &Api, live: &mut Json) -> Result<(), Er
             active.push(json!({ "name": job["metadata"]["name"] }));
         }
     });
-    unless(&[403], listed.await)?;
+    let is_listed = unless(&[403], listed.await)?.is_some();
     live["status"]["active"] = active.into();
-    Ok(())
+    Ok(is_listed)
 }
 
 impl Outcome {

@@ -173,11 +173,16 @@ impl<'a> Removal<'a> {
     }
 
     async fn delete(&mut self, path: &str, live: &Json) -> Result<(), Error> {
-        // Foreground waits for pods. For a new kind it would wait for the garbage collector.
-        let has_pods = matches!(text(&live["apiVersion"]), "apps/v1" | "batch/v1");
+        let policy = match text(&live["apiVersion"]) {
+            // A Job that somebody has created from this CronJob may be running unseen.
+            _ if !job::add_manual_runs(self.deployment.api, &mut live.clone()).await? => "Orphan",
+            // This waits for pods. For a new kind it would wait for the garbage collector.
+            "apps/v1" | "batch/v1" => "Foreground",
+            _ => "Background",
+        };
         let meta = &live["metadata"];
         let options = json!({
-            "propagationPolicy": if has_pods { "Foreground" } else { "Background" },
+            "propagationPolicy": policy,
             "preconditions": { "uid": meta["uid"], "resourceVersion": meta["resourceVersion"] },
         });
         self.deployment.api.ask(Method::DELETE, path, JSON, Some(&options)).await?;
