@@ -36,7 +36,7 @@ pub(crate) struct Args {
     /// Delete the objects that this file or folder declares; may be repeated
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["words", "Scope"])]
     file: Vec<PathBuf>,
-    /// Remove them at once, without stopping or cleaning up; what they own is deleted as usual
+    /// Remove them at once, without stopping or cleaning up; a group's machines are still destroyed
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation

@@ -218,7 +218,7 @@ pub(super) const NODES_OF: Parameter = Parameter::query(
 pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A message to record in the history.");
 pub(super) const FORCE: Parameter =
-    Parameter::query("force", Form::Flag, "Removes at once, without any clean-up.");
+    Parameter::query("force", Form::Flag, "Removes at once; only what it owns is cleaned up.");
 pub(super) const SET: Parameter =
     Parameter::query("set", Form::Text, "Marks the objects that are created as part of this set.");
 pub(super) const PRUNE: Parameter =
