@@ -11,7 +11,9 @@ use crate::{
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
         template::NodeQueries,
-        workload::{APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER},
+        workload::{
+            APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
+        },
     },
     store::{Change, Store},
 };
@@ -25,6 +27,16 @@ fn sets_address(op: &Op) -> bool {
     let (Op::Put { cfg, .. } | Op::Merge { set: cfg, .. }) = op else { return false };
     OUTLET.iter().chain(&ENDPOINTS).any(|it| cfg.get(it).is_some())
         || cfg.starting_with("/node/power/").next().is_some()
+}
+
+fn edits_retained(op: &Op) -> bool {
+    let Op::Merge { set, unset, .. } = op else { return false };
+    set.get(RETAINED).is_some() || unset.iter().any(|it| it.as_str() == RETAINED)
+}
+
+/// Whether only the result of an operation shows its hazards.
+fn needs_dry_run(op: &Op) -> bool {
+    sets_address(op) || edits_retained(op)
 }
 
 /// The templates with `nodes()` that a transaction writes: object, resource and source.
@@ -65,7 +77,7 @@ fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
 
 /// Whether it is worth asking [`find`] about a transaction.
 pub fn may_have(txn: &Txn) -> bool {
-    txn.ops.iter().any(sets_address)
+    txn.ops.iter().any(needs_dry_run)
         || templates(txn).next().is_some()
         || deleted(txn)
             .any(|it| [NODE_KIND, MACHINE, GROUP, APPLICATION].contains(&it.kind.as_str()))
@@ -77,14 +89,18 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     let objects = deleted(txn).filter_map(|it| store.find(it));
     let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
     let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
-    if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(sets_address) {
+    if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
         return kept;
     }
     let (after, mut changes) = dry_run(facts, txn);
     changes.retain(|it| matches!(it, Change::Put { .. }) && store.shows(it.object()));
     let moved = changes.iter().find_map(|it| moved_provider(facts, it.before()?, it.object()));
     let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, &after, it)));
-    doubt.filter(|_| !is_urgent).or_else(|| shared_outlet([store, &after], &changes))
+    let surplus = || changes.iter().find_map(|it| returned(&after, it.before()?, it.object()));
+    doubt
+        .filter(|_| !is_urgent)
+        .or_else(surplus)
+        .or_else(|| shared_outlet([store, &after], &changes))
 }
 
 /// Why an object must not be deleted. A node leaves the results of `nodes()` at once.
@@ -99,19 +115,39 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
             )
         });
     }
+    let thaw = |it: &Object| Some(format!("{} is frozen; run `kraken thaw` first", it.key));
     // The replicas of a frozen group would go at once.
     if object.frozen.is_some() && facts.store.owned_by(object.uid).any(|it| it.frozen.is_none()) {
-        return Some(format!("{key} is frozen; run `kraken thaw` first"));
+        return thaw(object);
     }
     let kind =
         facts.store.workload_kind(key).filter(|it| [MACHINE, GROUP, APPLICATION].contains(it))?;
     let owner = object.owner.and_then(|it| facts.store.object(it)).filter(|_| kind == MACHINE);
     if let Some(owner) = owner.filter(|it| it.frozen.is_some() && object.frozen.is_none()) {
-        return Some(format!("{} is frozen; run `kraken thaw` first", owner.key));
+        return thaw(owner);
     }
     let protected =
         [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"))?;
     Some(format!("{} has the label protect=true; remove that label first", protected.key))
+}
+
+/// A machine that is no longer retained is one too many for its group, which would destroy the
+/// unhealthy and outdated ones first.
+fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
+    let is_retained =
+        |by: &Object, it: &Object| by.cfg.texts(RETAINED).any(|name| name == it.key.name.as_str());
+    let machine = after.owned_by(new.uid).find(|it| {
+        is_retained(old, it)
+            && !is_retained(new, it)
+            && !it.deleting
+            && it.label("protect") != Some("true")
+    })?;
+    let name = called(&machine.key);
+    Some(format!(
+        "{} would destroy the retained machine {name} as one too many; to keep it, first run \
+         `kraken label machine/{name} protect=true`, and otherwise `kraken delete -k machine {name}`",
+        new.key
+    ))
 }
 
 /// The path of one of Slurm's files, and its queries before and after a write.

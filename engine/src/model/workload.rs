@@ -66,6 +66,10 @@ pub const ADOPTS: &str = "/adopts";
 pub const RESOURCE_ID: &str = "/resourceId";
 /// The resources that a machine has had, the oldest first.
 pub const RESOURCE_IDS: &str = "/resourceIds";
+/// A short digest of the endpoint and the secret with which a machine was last listed.
+pub const LISTED_WITH: &str = "/listedWith";
+/// The path of a group that names the machines it has replaced and not destroyed.
+pub const RETAINED: &str = "/retained";
 /// The id of a missing resource in whose place another may be created.
 pub const RECREATE: &str = "/recreate";
 /// The command that one member of a group runs, once.
@@ -171,7 +175,7 @@ pub fn is_workload(manifest: &Manifest) -> bool {
 
 /// Whether a path of a machine's Dsc identifies its resources.
 pub fn is_resource_id(path: &Path) -> bool {
-    matches!(path.as_str(), RESOURCE_ID | RESOURCE_IDS)
+    matches!(path.as_str(), RESOURCE_ID | RESOURCE_IDS | LISTED_WITH)
 }
 
 /// Whether the engine has made an object and keeps it.

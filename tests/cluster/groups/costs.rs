@@ -99,15 +99,10 @@ async fn a_mistyped_health_check_destroys_no_machine() -> Result<()> {
         fleet.provider("east").await?;
         fleet.web(&format!("replace: OLD_FIRST, {ONE}")).await?;
         let first = shell.run("ls east").await?;
-        let label =
-            format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         shell.run(&format!("{SET} graceMs=2000 'template/cfg/health/exec=[/bin/ture]'")).await?;
-        shell.soon("kraken events", "retains").await?;
-        shell.says("ls east", &first).await?;
+        shell.soon("kraken events", "creates a replacement").await?;
         shell.run(&format!("{SET} 'template/cfg/health/exec=[/bin/true]'; {WAIT}")).await?;
-        shell.run(&format!("{label} protect=true; {SET} retained-")).await?;
         shell.soon(COUNT, "<1>").await?;
-        shell.run(&format!("{label} protect-; {WAIT}")).await?;
         assert_eq!(shell.run("ls east").await?, first);
         Ok(())
     })
@@ -159,7 +154,7 @@ async fn a_machine_that_is_not_listed_is_looked_up_and_destroyed_by_its_id() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_secret_of_another_account_makes_no_machine_count_as_destroyed() -> Result<()> {
-    with(1, 0, async |fleet, shell| {
+    with(3, 0, async |fleet, shell| {
         let script = r#"cd "${0%/*}"; "$1" "$KRAKEN_SECRET" "$2""#;
         shell.run(&format!("mkdir east foreign; cat > cloud <<'END'\n{script}\nEND")).await?;
         shell.run("for it in east foreign; do echo $it | kraken secret set $it; done").await?;
@@ -177,6 +172,12 @@ async fn the_secret_of_another_account_makes_no_machine_count_as_destroyed() -> 
         shell.soon("kraken get machine -o yaml", "since the secret").await?;
         shell.says(delete, "this destroys 1 of its machines").await?;
         shell.soon("kraken events", "leads to another account").await?;
+        // The next leader has never listed it.
+        let leader = fleet.cluster.leader().await?;
+        fleet.cluster.kill9(&leader)?;
+        shell.soon("kraken set provider/east settleMs=300", "").await?;
+        // Time in which it would count as gone.
+        shell.says("sleep 8; kraken get machine -o yaml", "since the secret").await?;
         shell.says(COUNT, "<1>").await?;
         shell.run("kraken set provider/east secret=east").await?;
         shell.soon(COUNT, "<0>").await

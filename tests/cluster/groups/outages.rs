@@ -91,6 +91,28 @@ async fn a_vanished_machine_is_created_again_and_the_original_wins_if_it_returns
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_retained_machine_returns_to_its_group_only_if_it_is_protected() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(&THREE.replace("size: 3", "size: 1")).await?;
+        let first = shell.run("ls east | tee unhealthy").await?;
+        let label =
+            format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
+        shell.soon(WHY, "1 replaced and retained").await?;
+        shell.says(&format!("{SET} retained- 2>&1 || true"), "as one too many").await?;
+        shell.run(&format!(": > unhealthy; {label} protect=true; {SET} retained-")).await?;
+        shell.soon("kraken events", "is protected and healthy").await?;
+        shell.says(&format!("{WAIT}; {label} protect-; {CALLS}"), "2 created, 0 destroyed").await?;
+        shell.run(&format!("{SET} replaced=DELETE")).await?;
+        shell.soon(CALLS, "2 created, 1 destroyed").await?;
+        shell.run(WAIT).await?;
+        assert_eq!(shell.run("ls east").await?, first);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unhealthy_machines_are_replaced_only_while_most_are_healthy_and_are_kept() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         cloud(fleet, "").await?;

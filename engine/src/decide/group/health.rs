@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Group, claims::has_claims, machines::RETAINED};
+use super::{Group, claims::has_claims};
 use crate::{
     decide::steward::{Missing, ResourceState, Sites, World},
     model::{
@@ -13,7 +13,7 @@ use crate::{
         value::Value,
         workload::{
             APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
-            REPLACES_LABEL, SOLO, TASK, TEMPLATE_LABEL,
+            REPLACES_LABEL, RETAINED, SOLO, TASK, TEMPLATE_LABEL,
             resource::{JOB_RUNS, ON_REMOVAL, OWNS_CLAIM},
             site_of,
         },

@@ -3,19 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use super::{Group, Member, Round};
+use super::{Group, Health, Member, Round};
 use crate::{
     model::{
         id::Uid,
         value::Value,
-        workload::{Action, Cause, HEALTH_CHECK, MACHINE, called},
+        workload::{Action, Cause, HEALTH_CHECK, MACHINE, RETAINED, called},
     },
     plan::planner::Planner,
     store::workload::spec::Order,
 };
 
-/// The path of a group that names the machines it has replaced and not destroyed.
-pub(super) const RETAINED: &str = "/retained";
 /// Most machines that one group retains.
 const RETAINED_MAX: usize = 100;
 
@@ -26,12 +24,31 @@ impl Group {
     }
 }
 
+impl Member {
+    fn fails_health_check(&self) -> bool {
+        self.object.key.kind.as_str() == MACHINE && self.health.why().starts_with(HEALTH_CHECK)
+    }
+
+    /// Whether an operator wants a replaced machine, which has recovered, to be the replica again.
+    pub(super) fn is_taken_back(&self) -> bool {
+        self.object.key.kind.as_str() == MACHINE
+            && self.object.label("protect") == Some("true")
+            && self.health == Health::Well
+            && !self.is_outdated
+    }
+}
+
 impl Round<'_> {
     /// A failing health check may be a typo, so by default it destroys nothing.
     fn keeps_replaced(&self, member: &Member) -> bool {
-        let by_default = self.group.spec.order == Order::NewFirst
-            || member.health.why().starts_with(HEALTH_CHECK);
+        let by_default = self.group.spec.order == Order::NewFirst || member.fails_health_check();
         self.group.object.cfg.text("/replaced").map_or(by_default, |it| it == "KEEP")
+    }
+
+    /// Whether a machine stays in its group until a successor has passed the health check that it
+    /// fails. It would be retained, so `OLD_FIRST` has nothing to free.
+    pub(super) fn awaits_successor(&self, member: &Member) -> bool {
+        member.fails_health_check() && self.keeps_replaced(member) && !self.is_rolled_out(member)
     }
 
     /// Whether someone has asked for the replacement of a replica by changing the template.
@@ -64,13 +81,19 @@ impl Round<'_> {
         if !self.keeps_replaced(member) {
             return !self.is_paused && self.retire(member, cause, why);
         }
+        self.retain(member, why)
+    }
+
+    /// Takes a machine out of the group, and leaves it running. Returns whether it did.
+    pub(super) fn retain(&mut self, member: &Member, why: &str) -> bool {
         if self.retained.len() >= RETAINED_MAX {
             return self
                 .wait(format!("a group retains up to {RETAINED_MAX} machines; delete some"));
         }
-        self.retained.insert(key.name.to_string());
+        let name = &member.object.key.name;
+        self.retained.insert(name.to_string());
         self.busy.insert(member.object.uid);
-        self.out.told.insert(format!("retains {}: {why}", key.name), 1);
+        self.out.told.insert(format!("retains {name}: {why}"), 1);
         true
     }
 

@@ -206,6 +206,11 @@ impl<'a> Round<'a> {
                 member.health == Health::Lost || cause == Cause::Balance || spec.is_application;
             let is_made = match spec.order {
                 Order::NewFirst => self.raise(Some((member, &why)), cause),
+                // `heal` has limited their number.
+                _ if self.awaits_successor(member) => {
+                    self.surge_room = self.surge_room.max(1);
+                    self.raise(Some((member, &why)), cause)
+                }
                 _ if !must_move => self.dismiss(member, cause, &why),
                 // Its lease sees to it that it has stopped before it runs elsewhere.
                 _ if is_singleton => self
@@ -259,8 +264,11 @@ impl<'a> Round<'a> {
             self.wait(why.to_owned());
             return;
         }
-        let coming =
-            self.live.iter().filter(|it| it.due(spec).is_none() && !self.is_steady(it)).count();
+        let is_coming = |it: &&&Member| {
+            it.due(spec).is_none() && !self.is_steady(it)
+                || self.pairs.iter().any(|(new, _)| new.object.uid == it.object.uid)
+        };
+        let coming = self.live.iter().filter(is_coming).count();
         let mut room = if spec.order == Order::NewFirst {
             usize::MAX
         } else {

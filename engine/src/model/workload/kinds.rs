@@ -120,8 +120,9 @@ fn inherited(from: &[PathSpec]) -> Vec<PathSpec> {
 }
 
 fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest {
-    let (paths, newer) = (paths.concat(), level3::paths(kind));
-    for spec in paths.iter().chain(&newer).filter(|it| it.seen_by != SeenBy::Nobody) {
+    let (paths, newer, newest) = (paths.concat(), level3::paths(kind), level4::paths(kind));
+    for spec in paths.iter().chain(&newer).chain(&newest).filter(|it| it.seen_by != SeenBy::Nobody)
+    {
         if !manifest.discovers.contains(&spec.path) {
             manifest.discovers.push(spec.path.clone());
         }
@@ -133,7 +134,7 @@ fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest
     };
     manifest =
         manifest.extension(Extension { paths, ..Extension::new(EXTENSION).kind(kind) }).kind(spec);
-    let levels = [(SITE_EXTENSION, newer), (RESOURCE_EXTENSION, level4::paths(kind))];
+    let levels = [(SITE_EXTENSION, newer), (RESOURCE_EXTENSION, newest)];
     let levels = levels.into_iter().filter(|it| !it.1.is_empty());
     let extension = |(name, paths)| Extension { paths, ..Extension::new(name).kind(kind) };
     levels.map(extension).fold(manifest, Manifest::extension)

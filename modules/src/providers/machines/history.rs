@@ -8,7 +8,7 @@ use kraken_actors::module::ObjectView;
 use kraken_engine::model::{
     id::Uid,
     value::Value,
-    workload::{RESOURCE_ID, RESOURCE_IDS},
+    workload::{LISTED_WITH, RESOURCE_ID, RESOURCE_IDS},
 };
 use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
@@ -26,9 +26,9 @@ pub(super) struct History {
     /// All that may have served, the oldest first.
     pub(super) ids: Vec<String>,
     /// The [credentials](super::session::Listing::credentials) of the last listing that has shown
-    /// the current one. They are kept on disk only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) credentials: Option<u32>,
+    /// the current one.
+    #[serde(default, rename = "listedWith", skip_serializing_if = "Option::is_none")]
+    pub(super) credentials: Option<u16>,
 }
 
 impl History {
@@ -50,7 +50,8 @@ impl History {
             };
         let stored = current.as_deref();
         let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(stored);
-        let credentials = credentials.filter(|_| current == stored);
+        let listed_with = view.dsc.get(LISTED_WITH).and_then(|it| it.as_str()?.parse().ok());
+        let credentials = listed_with.or(credentials.filter(|_| current == stored));
         let mut history =
             Self { current: current.map(str::to_owned), ids: Vec::new(), credentials };
         let reported = reported.iter().filter_map(Value::as_str);
@@ -127,6 +128,7 @@ impl History {
         vec![
             (RESOURCE_ID, self.current.as_deref().map(Into::into)),
             (RESOURCE_IDS, Some(self.ids.iter().cloned().map(Value::from).collect())),
+            (LISTED_WITH, self.credentials.map(|it| it.to_string().into())),
         ]
     }
 }
@@ -145,7 +147,7 @@ mod tests {
         let history = History {
             current: Some("z".into()),
             ids: vec!["y".into(), "z".into()],
-            credentials: None,
+            credentials: Some(7),
         };
         let reported = history
             .values()

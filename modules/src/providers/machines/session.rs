@@ -47,8 +47,9 @@ pub(super) struct Access {
 
 pub(super) struct Listing {
     pub(super) begun: Instant,
-    /// A digest of the endpoint and the secret with which it was made.
-    pub(super) credentials: Option<u32>,
+    /// A digest of the endpoint and the secret with which it was made. It goes into Dsc, so it is
+    /// too short to confirm a guess of the secret.
+    pub(super) credentials: Option<u16>,
     pub(super) by_id: BTreeMap<String, Resource>,
     pub(super) by_tag: BTreeMap<String, Vec<Resource>>,
 }
@@ -161,14 +162,14 @@ impl Session {
         last.insert((begun, listed)).1.clone()
     }
 
-    async fn credentials(&self) -> Option<u32> {
+    async fn credentials(&self) -> Option<u16> {
         let endpoints = ["endpoint", "url"].iter().filter_map(|it| self.access.options.get(*it));
         let mut bytes: Vec<u8> = endpoints.flat_map(|it| it.bytes()).collect();
         if let Some(name) = &self.access.secret {
             let secrets = self.account.kit.reporter.secrets();
             bytes.extend(Box::pin(secrets.open(name, AGE_FOR_LOOKS)).await.ok()?.bytes());
         }
-        u32::try_from(xxh3_64(&bytes) >> 32).ok()
+        u16::try_from(xxh3_64(&bytes) >> 48).ok()
     }
 
     async fn resources(&self) -> Result<Vec<Resource>, Failure> {

@@ -116,6 +116,24 @@ fn a_replaced_machine_is_destroyed_only_on_request() {
 }
 
 #[test]
+fn a_machine_that_fails_a_health_check_stays_until_a_successor_passes_it() {
+    for size in [1, 3] {
+        let mut fleet = Fleet::with(MACHINES, &format!("size={size}; replace=OLD_FIRST"));
+        let old = fleet.live("machine").remove(0);
+        fleet.see(&old.key, "check=health check: refused");
+        for _ in 0..100 {
+            if fleet.live("machine").len() == size {
+                fleet.run(1);
+            }
+        }
+        assert!(fleet.all("group", "/retained").is_empty());
+        fleet.run(100);
+        fleet.says(WEB, "1 replaced and retained");
+        assert!(fleet.has(&old) && fleet.live("machine").len() == size + 1);
+    }
+}
+
+#[test]
 fn a_group_retains_up_to_a_hundred_machines() {
     for (size, expected) in [(100, "Converged"), (101, "retains up to 100")] {
         let mut fleet = Fleet::with(MACHINES, &format!("size={size}; surge=200; replaced=KEEP"));

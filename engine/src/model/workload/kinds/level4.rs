@@ -1,9 +1,11 @@
 //! The paths of workloads that need feature level 4.
 
-use super::{inherited, input};
+use super::{inherited, input, seen};
 use crate::model::{
     manifest::{PathSpec, Type},
-    workload::{APPLICATION, CLUSTER, MACHINE, PLACEMENT, PROVIDER, SERVES, SKIP_DRAIN, hooks},
+    workload::{
+        APPLICATION, CLUSTER, LISTED_WITH, MACHINE, PLACEMENT, PROVIDER, SERVES, SKIP_DRAIN, hooks,
+    },
 };
 
 fn machine() -> Vec<PathSpec> {
@@ -13,6 +15,7 @@ fn machine() -> Vec<PathSpec> {
         check("/health/exec", Type::Texts, "a command that must exit with status 0"),
         check("/health/tcp", Type::Text, "a host:port that must accept connections"),
         check("/health/http", Type::Text, "a URL that must return a status below 400"),
+        seen(LISTED_WITH, Type::Text, "A digest of the endpoint and secret that last listed it."),
     ]
 }
 
