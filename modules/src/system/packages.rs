@@ -350,7 +350,7 @@ impl Packages {
         }
         let mut running = Vec::new();
         for package in packages {
-            running.push(&dependents::of(package).await? | &self.stopped(package).crashed().await?);
+            running.push(&dependents::of(package).await? | &self.stopped(package).down().await?);
         }
         let removed = when_unlocked(packages, async || remove(packages).await).await;
         self.listing.take();

@@ -174,7 +174,8 @@ impl Units {
         let inputs = self.records.inputs(desired);
         let record = self.records.follow(desired, unit, &inputs)?;
         if desired.is_enforced && desired.is_present {
-            self.records.note_exit(unit).await?;
+            // A full disk must not keep it from being observed and started.
+            drop(self.records.note_exit(desired, unit).await);
         }
         let enabled = match desired.flag("enabled") {
             Some(declared) => Some(unit.is_enabled().await?.unwrap_or(declared).into()),

@@ -358,6 +358,22 @@ daemons() {
   soon says "proxy.service failed after Kraken's restart" kraken why n1
   undo_to "$before"
   on n1 systemctl is-active proxy
+
+  # A person stops a unit that fails on that, and later repairs another that took one with it.
+  printf '[Unit]\nRequires=web.service\n[Service]\nExecStart=sh -c "trap \\"exit 143\\" TERM; sleep 300 & wait"\n' \
+    >n1/etc/systemd/system/java.service
+  daemon edge $'BindsTo=proxy.service\nAfter=proxy.service'
+  printf '[Unit]\nRequires=web.service\n[Service]\nExecStart=sh -c "until rm /run/quit 2>&-; do sleep 0.5; done"\n[Install]\nWantedBy=multi-user.target\n' \
+    >n1/etc/systemd/system/quitter.service
+  on n1 sh -ec 'systemctl start java edge; systemctl enable --now quitter'
+  have rivals 'units: {web: {dropIns: {a: "[Service]\nNice=2"}}}'
+  on n1 sh -ec 'touch /run/quit; systemctl stop java; systemctl is-failed java; systemctl kill --signal KILL proxy'
+  soon says "edge.service, proxy.service failed after" kraken why n1
+  on n1 systemctl start proxy
+  soon on n1 systemctl is-active edge
+  undo_to "$before"
+  not on n1 systemctl is-active java
+  on n1 sh -ec 'systemctl is-active quitter; systemctl disable --now quitter'
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
   says 'its drop-ins are removed, without a restart' kraken set profile/one node- --plan

@@ -81,7 +81,7 @@ impl MountPoints {
         let (units, note) = (BoundUnits::of(path).await?, self.stopped(path));
         let earlier = note.read();
         note.add(units.names().cloned())?;
-        note.add_crashed().await?;
+        note.add_down().await?;
         let Err(error) = unmount(path).await else { return Ok(units) };
         let is_busy = error.to_string().contains("is busy");
         if is_busy && self.unmount_stopped(path, &units).await? {

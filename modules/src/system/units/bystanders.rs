@@ -5,24 +5,25 @@ use std::collections::BTreeSet;
 
 use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::resource;
+use serde::{Deserialize, Serialize};
 
 use super::{
     is_declared, is_to_run,
     record::Records,
-    systemd::{Unit, is_of_type, show, show_all, show_one, uptime},
+    systemd::{Unit, is_of_type, show, show_all, show_one},
 };
+use crate::system::config_file;
 
 /// The properties with the units that stop together with a unit, and when it starts.
 const DEPENDENTS: [&str; 4] = ["RequiredBy", "BoundBy", "RequisiteOf", "ConsistsOf"];
 const RIVALS: [&str; 2] = ["Conflicts", "ConflictedBy"];
 
-/// For how long a poll is taken to show which units ran just before a crash.
-const COMPANIONS_SECONDS: i64 = 120;
-
 /// The units that are bound to one, and ran with it at its last poll.
-pub(super) struct Companions {
+#[derive(Serialize, Deserialize)]
+struct Companions {
+    boot: String,
+    unit: String,
     invocation: String,
-    polled_at: i64,
     names: BTreeSet<String>,
 }
 
@@ -174,25 +175,37 @@ pub(in crate::system) async fn with_restarted(names: &[String]) -> Result<BTreeS
 
 impl Records {
     /// Notes the units that systemd has stopped because this one has exited since its last poll.
-    pub(super) async fn note_exit(&self, unit: &Unit) -> Result {
+    pub(super) async fn note_exit(&self, desired: &Instance, unit: &Unit) -> Result {
         let (id, invocation) = (unit.get("Id"), unit.get("InvocationID"));
-        let before = self.companions.borrow_mut().remove(id);
-        match before.filter(|it| uptime() - it.polled_at < COMPANIONS_SECONDS) {
+        let file = self.companions_file(desired);
+        let before = serde_json::from_str::<Companions>(&config_file::text(&file)?).ok();
+        let before = before.filter(|it| it.boot == self.boot && it.unit == id);
+        let earlier = before.as_ref().map(|it| it.names.clone()).unwrap_or_default();
+        match before {
             // They may still be stopping.
             Some(it) if !unit.is_active() => self.stopped(unit, false).add(it.names)?,
-            Some(it) if it.invocation != invocation => {
+            Some(it) if it.invocation != invocation && unit.get("NRestarts") != "0" => {
                 self.stopped(unit, false).add_stopped(it.names).await?;
             }
             _ => {}
         }
         let mut all = if unit.is_active() { bound(unit).await? } else { Vec::new() };
         all.retain(|it| !it.is_job() && it.get("Id") != id);
-        if !all.is_empty() {
-            let names = all.iter().map(|it| it.get("Id").to_owned()).collect();
-            let now = Companions { invocation: invocation.to_owned(), polled_at: uptime(), names };
-            self.companions.borrow_mut().insert(id.to_owned(), now);
+        let names: BTreeSet<String> = all.iter().map(|it| it.get("Id").to_owned()).collect();
+        // It may have exited since it was shown. The next poll then needs the earlier list.
+        if unit.is_active()
+            && !earlier.is_subset(&names)
+            && !show_one(id).await?.has_stayed_up(unit)
+        {
+            return Ok(());
         }
-        Ok(())
+        let now = (!names.is_empty()).then(|| Companions {
+            boot: self.boot.clone(),
+            unit: id.to_owned(),
+            invocation: invocation.to_owned(),
+            names,
+        });
+        Ok(config_file::write(file, now.as_ref().map(serde_json::to_vec).transpose()?)?)
     }
 
     /// Does work that starts, restarts or stops a unit, and looks after the units that it affects.
@@ -205,16 +218,15 @@ impl Records {
         let unit = show_one(name).await?;
         let (stopped, restarted) = (self.stopped(&unit, starts), self.stopped(&unit, !starts));
         stopped.add(stopped_by(&unit, starts).await?)?;
-        stopped.add_crashed().await?;
+        stopped.add_down().await?;
         let dependents = if starts { stopped_by(&unit, false).await? } else { BTreeSet::new() };
         if let Err(error) = Box::pin(work).await {
             // A restart has stopped them, and a failed one does not start them again.
             return self.stopped(&unit, false).add_stopped(dependents).await.and(Err(error));
         }
         if starts && !show_one(name).await?.has_stayed_up(&unit) {
-            restarted.add_crashed().await?;
-            let services = dependents.into_iter().filter(|it| is_of_type(it, "service"));
-            restarted.watched().add(services)?;
+            restarted.add_down().await?;
+            restarted.watch(dependents).await?;
         }
         restarted.start(desired).await
     }

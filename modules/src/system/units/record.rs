@@ -1,14 +1,13 @@
 //! Records with which files a unit was started, so that a change leads to exactly one restart,
 //! also if the agent crashes in between.
 
-use std::{cell::RefCell, collections::BTreeMap, fs, path::PathBuf};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use kraken_actors::module::resource::{Instance, Refresh, Result};
 use kraken_engine::model::resource::{self, WATCH_KEYS};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    bystanders::Companions,
     stopped::{StoppedUnits, boot_id},
     systemd::{STEADY_SECONDS, Unit, drop_ins, uptime},
 };
@@ -86,9 +85,7 @@ impl Record {
 /// The records of all units, each named after its key in Cfg.
 pub(super) struct Records {
     directory: PathBuf,
-    boot: String,
-    /// By the id of a unit.
-    pub(super) companions: RefCell<BTreeMap<String, Companions>>,
+    pub(super) boot: String,
 }
 
 impl Records {
@@ -97,8 +94,13 @@ impl Records {
         self.directory.join(format!("{}.restarting", desired.name))
     }
 
+    /// The file that lists the running units which are bound to one.
+    pub(super) fn companions_file(&self, desired: &Instance) -> PathBuf {
+        self.directory.join(format!("{}.companions", desired.name))
+    }
+
     pub(super) fn new(directory: PathBuf) -> Self {
-        Self { directory, boot: boot_id(), companions: RefCell::default() }
+        Self { directory, boot: boot_id() }
     }
 
     /// The units that the last start, or stop, of a unit has stopped.
@@ -160,6 +162,9 @@ impl Records {
     }
 
     pub(super) fn write(&self, desired: &Instance, record: Option<&Record>) -> Result {
+        if record.is_none() {
+            config_file::write(self.companions_file(desired), None::<&str>)?;
+        }
         Ok(config_file::write(
             self.path(&desired.name),
             record.map(serde_json::to_vec).transpose()?,

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::{
     is_declared,
-    systemd::{STEADY_SECONDS, Unit, show_all, show_one, start},
+    systemd::{STEADY_SECONDS, Unit, is_of_type, show_all, show_one, start},
 };
 use crate::system::config_file;
 
@@ -30,10 +30,22 @@ pub(in crate::system) struct StoppedUnits<'a> {
     pub(in crate::system) boot: &'a str,
 }
 
-fn has_crashed(unit: &Unit) -> bool {
-    unit.get("ActiveState") == "failed"
-        || unit.get("SubState") == "auto-restart"
-        || unit.crash_loop(0).is_some()
+fn is_down(unit: &Unit) -> bool {
+    unit.has_crashed() || unit.seconds_since_quitting().is_some_and(|it| it < WATCH_SECONDS)
+}
+
+/// The units for which `is_first` holds, and the stopped ones that need one of those.
+fn with_stopped(units: &[(String, Unit)], is_first: impl Fn(&Unit) -> bool) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let is_next = |(name, unit): &(String, Unit), found: &BTreeSet<String>| {
+        let mut needed = ["BindsTo", "Requires"].into_iter().flat_map(|it| unit.get(it).split(' '));
+        !found.contains(name)
+            && (is_first(unit) || unit.is_stopped() && needed.any(|it| found.contains(it)))
+    };
+    while let Some((name, _)) = units.iter().find(|it| is_next(it, &found)) {
+        found.insert(name.clone());
+    }
+    found
 }
 
 impl StoppedUnits<'_> {
@@ -47,8 +59,15 @@ impl StoppedUnits<'_> {
         Ok(config_file::write(&self.path, lines.map(|it| [self.boot, &it].concat()))?)
     }
 
-    pub(in crate::system) fn add(&self, units: impl IntoIterator<Item = String>) -> Result {
+    fn extend(&self, units: impl IntoIterator<Item = String>) -> Result {
         self.write(self.read().into_iter().chain(units).collect())
+    }
+
+    /// Notes units that are about to stop. That must not look as if a person had stopped them.
+    pub(in crate::system) fn add(&self, units: impl IntoIterator<Item = String>) -> Result {
+        let units = BTreeSet::from_iter(units);
+        self.watched().write(&self.watched().read() - &units)?;
+        self.extend(units)
     }
 
     /// Adds those of some units that no longer run. A job that has run to its end is left out.
@@ -57,50 +76,70 @@ impl StoppedUnits<'_> {
         self.add(all.filter(|(_, it)| !it.is_active() && !it.is_job()).map(|it| it.0))
     }
 
+    fn sibling(&self, extension: &str) -> Self {
+        Self { path: self.path.with_added_extension(extension), boot: self.boot }
+    }
+
     /// The units that Kraken has restarted, and that have not run for [`WATCH_SECONDS`] since.
-    pub(super) fn watched(&self) -> Self {
-        Self { path: self.path.with_added_extension("watched"), boot: self.boot }
+    fn watched(&self) -> Self {
+        self.sibling("watched")
+    }
+
+    /// Watches units that have just been restarted. A job is not expected to keep running.
+    pub(super) async fn watch(&self, units: BTreeSet<String>) -> Result {
+        let all = show_all(units).await?.into_iter();
+        let services = all.filter(|(name, it)| is_of_type(name, "service") && !it.is_job());
+        self.watched().extend(services.map(|it| it.0))
     }
 
     /// The watched units that have crashed, and those that systemd has stopped with them. One that
-    /// has run for long enough, or that somebody has stopped, is no longer watched.
-    pub(in crate::system) async fn crashed(&self) -> Result<BTreeSet<String>> {
-        let watched = self.watched();
-        let mut rest = show_all(watched.read()).await?;
-        let mut crashed = BTreeSet::new();
-        let is_down = |unit: &Unit, crashed: &BTreeSet<String>| {
-            let mut needed =
-                ["BindsTo", "Requires"].into_iter().flat_map(|it| unit.get(it).split(' '));
-            has_crashed(unit) || unit.is_stopped() && needed.any(|it| crashed.contains(it))
-        };
-        while let Some(at) = rest.iter().position(|(_, it)| is_down(it, &crashed)) {
-            crashed.insert(rest.swap_remove(at).0);
-        }
+    /// has run for long enough, or that somebody has stopped or reset, is forgotten.
+    async fn crashed(&self) -> Result<BTreeSet<String>> {
+        let (all, last) = (show_all(self.watched().read()).await?, self.sibling("crashed"));
+        let (crashed, before) = (with_stopped(&all, Unit::has_crashed), last.read());
+        let down = with_stopped(&all, is_down);
+        let (recovered, rest): (Vec<_>, Vec<_>) = all
+            .into_iter()
+            .filter(|it| !down.contains(&it.0))
+            .partition(|it| before.contains(&it.0));
+        // Somebody has repaired a unit, and not started those that it took with it.
+        let due = with_stopped(&recovered, Unit::is_active);
         let is_settled = |unit: &Unit| {
             unit.is_stopped() && !unit.is_queued()
                 || unit.is_active() && unit.seconds_up() >= Some(WATCH_SECONDS)
         };
-        let settled: BTreeSet<String> =
-            rest.into_iter().filter(|(_, it)| is_settled(it)).map(|it| it.0).collect();
+        let settled = recovered.into_iter().chain(rest).filter(|it| is_settled(&it.1));
+        // A step may have noted some since they were shown.
+        let settled = &settled.map(|it| it.0).collect::<BTreeSet<_>>() & &self.watched().read();
         if !settled.is_empty() {
-            watched.write(&watched.read() - &settled)?;
+            self.write(&(&self.read() - &settled) | &(&due & &settled))?;
+            self.watched().write(&self.watched().read() - &settled)?;
+        }
+        if crashed != before {
+            last.write(crashed.clone())?;
         }
         Ok(crashed)
     }
 
-    /// Adds the [crashed](Self::crashed) units, because the next change may be their remedy.
-    pub(in crate::system) async fn add_crashed(&self) -> Result {
-        self.add(self.crashed().await?)
+    /// The watched units that have crashed or just quit, and those that have stopped with them.
+    pub(in crate::system) async fn down(&self) -> Result<BTreeSet<String>> {
+        Ok(with_stopped(&show_all(self.watched().read()).await?, is_down))
+    }
+
+    /// Adds the units that are [down](Self::down), because the next change may be their remedy.
+    pub(in crate::system) async fn add_down(&self) -> Result {
+        self.add(self.down().await?)
     }
 
     /// Says so if some have yet to be started, or have crashed since. Those that the node of an
     /// instance declares are left out: they follow their declaration.
     pub(in crate::system) async fn drift(&self, beside: &Instance) -> Result<Option<String>> {
         let list = |units| Some(undeclared(units, beside).join(", ")).filter(|it| !it.is_empty());
+        let crashed = self.crashed().await?;
         if let Some(units) = list(self.read()) {
             return Ok(Some(format!("Kraken has yet to start {units} again")));
         }
-        Ok(list(self.crashed().await?).map(|units| {
+        Ok(list(crashed).map(|units| {
             format!(
                 "{units} failed after Kraken's restart; undo the change, or repair that, or stop \
                  it and run `systemctl reset-failed`"
@@ -109,25 +148,27 @@ impl StoppedUnits<'_> {
     }
 
     /// Those that can be started. One may have been masked or removed since, or be transient.
-    /// `with_crashed` is for a change that has yet to [add](Self::add_crashed) those.
+    /// `with_down` is for a change that has yet to [add](Self::add_down) those.
     pub(in crate::system) async fn startable(
         &self,
         beside: &Instance,
-        with_crashed: bool,
+        with_down: bool,
     ) -> Result<Vec<String>> {
-        let crashed = if with_crashed { self.crashed().await? } else { BTreeSet::new() };
-        let all = show_all(undeclared(&self.read() | &crashed, beside)).await?.into_iter();
+        let down = if with_down { self.down().await? } else { BTreeSet::new() };
+        let all = show_all(undeclared(&self.read() | &down, beside)).await?.into_iter();
         Ok(all.filter(|(_, it)| it.get("CanStart") == "yes").map(|it| it.0).collect())
     }
 
-    /// Starts them. Those that fail, or exit before they are steady, stay in the note.
+    /// Starts them. Those that fail, or exit before they are steady, stay in the note. A `oneshot`
+    /// unit is only watched then, because its work may not bear repeating.
     pub(in crate::system) async fn start(&self, beside: &Instance) -> Result {
         let (mut errors, mut started) = (BTreeMap::new(), BTreeMap::new());
         for name in self.startable(beside, false).await? {
             let unit = show_one(&name).await?;
             // Only a restart ends the delay of a crash loop, and resets its count.
-            let command = if has_crashed(&unit) { "restart" } else { "start" };
+            let command = if unit.has_crashed() { "restart" } else { "start" };
             match start(command, &unit, &name).await {
+                Ok(()) if unit.is_job() => {}
                 Ok(()) => drop(started.insert(name.clone(), show_one(&name).await?)),
                 Err(error) => drop(errors.insert(name, error.to_string())),
             }
@@ -144,11 +185,14 @@ impl StoppedUnits<'_> {
                 }
             }
         }
-        self.watched().add(started.into_keys())?;
-        self.write(errors.keys().cloned().collect())?;
+        let failed = show_all(errors.keys().cloned().collect::<Vec<_>>()).await?;
+        let is_retried = |it: &Unit| it.get("Type") != "oneshot" || !it.has_crashed();
+        self.write(failed.iter().filter(|it| is_retried(&it.1)).map(|it| it.0.clone()).collect())?;
+        let crashed = failed.into_iter().filter(|it| it.1.has_crashed()).map(|it| it.0);
+        self.watch(started.into_keys().chain(crashed).collect()).await?;
         errors.pop_first().map_or(Ok(()), |(name, error)| {
-            Err(format!("{name} does not start again; repair it, mask it or declare it: {error}")
-                .into())
+            let remedy = "repair it, declare it, or run `systemctl reset-failed`";
+            Err(format!("{name} does not start again; {remedy}: {error}").into())
         })
     }
 }

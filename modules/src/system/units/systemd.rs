@@ -17,7 +17,8 @@ const JOB_TIMEOUT: Duration = Duration::from_mins(5);
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,\
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
-    Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient,RemainAfterExit";
+    Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient,RemainAfterExit,Result,\
+    ActiveExitTimestampMonotonic,InactiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -53,6 +54,37 @@ impl Unit {
 
     pub(super) fn is_stopped(&self) -> bool {
         matches!(self.get("ActiveState"), "inactive" | "failed")
+    }
+
+    /// When something last happened to it, in microseconds since the boot; 0 for never.
+    fn moment(&self, event: &str) -> i64 {
+        self.get(&format!("{event}TimestampMonotonic")).parse().unwrap_or(0)
+    }
+
+    /// How many seconds ago a daemon exited with status 0, if nobody had asked it to and nothing
+    /// starts it on demand. systemd remembers that only for a unit that is enabled or required.
+    pub(super) fn seconds_since_quitting(&self) -> Option<i64> {
+        let moments = ["ActiveEnter", "ExecMainExit", "ActiveExit"].map(|it| self.moment(it));
+        let is_daemon = self.get("Type") != "oneshot"
+            && ["TriggeredBy", "BusName"].iter().all(|it| self.get(it).is_empty());
+        (self.get("ActiveState") == "inactive"
+            && is_daemon
+            && moments[0] > 0
+            && moments.is_sorted())
+        .then(|| uptime() - moments[2] / 1_000_000)
+    }
+
+    /// Whether it has failed, or is in a crash loop. Some daemons also fail when they are stopped,
+    /// as with status 143: the main process then exits only after the unit has ceased to be active.
+    pub(super) fn has_crashed(&self) -> bool {
+        let moments =
+            ["InactiveExit", "ActiveEnter", "ActiveExit", "ExecMainExit"].map(|it| self.moment(it));
+        let was_stopped = moments.is_sorted()
+            && moments[2] < moments[3]
+            && matches!(self.get("Result"), "exit-code" | "timeout");
+        self.get("ActiveState") == "failed" && !was_stopped
+            || self.get("SubState") == "auto-restart"
+            || self.crash_loop(0).is_some()
     }
 
     /// Whether systemd is going to start it once the units before it are done, as during a boot.
