@@ -367,7 +367,7 @@ impl<'a> Round<'a> {
             if new.has_failed_to_come(&self.group.spec, self.now) {
                 continue;
             }
-            if old.is_taken_back() {
+            if self.is_taken_back(old) {
                 self.retain(new, &format!("{} is protected and healthy", old.object.key.name));
             } else if self.is_steady(new) {
                 self.dismiss(old, Cause::Upkeep, &format!("{name} has taken over"));

@@ -88,8 +88,6 @@ pub const SKIP_DRAIN: &str = "/skipDrain";
 pub const SERVES: &str = "/serves";
 /// The parents of the node that a machine becomes.
 pub const JOIN_PARENTS: &str = "/join/parents";
-/// Begins the check of a machine that fails a health check of its user.
-pub const HEALTH_CHECK: &str = "health check: ";
 /// The check of a machine that its provider lists as switched off.
 pub const STOPPED: &str = "it is stopped";
 /// With `PLACEMENT_UID.HOOK`, names a derived secret: a line with the hook's token, and the CA.

@@ -8,7 +8,7 @@ use crate::{
     model::{
         id::Uid,
         value::Value,
-        workload::{Action, Cause, HEALTH_CHECK, MACHINE, RETAINED, called},
+        workload::{Action, Cause, MACHINE, RETAINED, called},
     },
     plan::planner::Planner,
     store::workload::spec::Order,
@@ -25,30 +25,37 @@ impl Group {
 }
 
 impl Member {
-    fn fails_health_check(&self) -> bool {
-        self.object.key.kind.as_str() == MACHINE && self.health.why().starts_with(HEALTH_CHECK)
-    }
-
-    /// Whether an operator wants a replaced machine, which has recovered, to be the replica again.
-    pub(super) fn is_taken_back(&self) -> bool {
+    /// Whether it is a machine with a health check of its user. That may be mistyped, and
+    /// may have used up the grace time of a machine that now fails briefly for another reason.
+    fn may_fail_by_typo(&self) -> bool {
         self.object.key.kind.as_str() == MACHINE
-            && self.object.label("protect") == Some("true")
-            && self.health == Health::Well
-            && !self.is_outdated
+            && self.object.cfg.below("/health/").next().is_some()
+            && !self.resource.is_absent
     }
 }
 
 impl Round<'_> {
     /// A failing health check may be a typo, so by default it destroys nothing.
     fn keeps_replaced(&self, member: &Member) -> bool {
-        let by_default = self.group.spec.order == Order::NewFirst || member.fails_health_check();
+        let by_default = self.group.spec.order == Order::NewFirst || member.may_fail_by_typo();
         self.group.object.cfg.text("/replaced").map_or(by_default, |it| it == "KEEP")
     }
 
-    /// Whether a machine stays in its group until a successor has passed the health check that it
-    /// fails. It would be retained, so `OLD_FIRST` has nothing to free.
+    /// Whether an unhealthy machine stays in its group until a successor has passed their health
+    /// check. It would be retained, so `OLD_FIRST` has nothing to free.
     pub(super) fn awaits_successor(&self, member: &Member) -> bool {
-        member.fails_health_check() && self.keeps_replaced(member) && !self.is_rolled_out(member)
+        member.health.is_unwell()
+            && member.may_fail_by_typo()
+            && self.keeps_replaced(member)
+            && !self.is_rolled_out(member)
+    }
+
+    /// Whether an operator wants a replaced machine, which has recovered, to be the replica again.
+    pub(super) fn is_taken_back(&self, member: &Member) -> bool {
+        member.object.key.kind.as_str() == MACHINE
+            && member.object.label("protect") == Some("true")
+            && member.health == Health::Well
+            && !self.is_rolled_out(member)
     }
 
     /// Whether someone has asked for the replacement of a replica by changing the template.

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use kraken_engine::model::{state::State, workload::HEALTH_CHECK};
+use kraken_engine::model::state::State;
 use tokio::time::Instant;
 
 use crate::{
@@ -58,7 +58,7 @@ impl Health {
         if let Some((.., why)) = known.filter(|it| it.0.elapsed() < INTERVAL && it.1 == inputs) {
             return why;
         }
-        let why = Box::pin(run(&inputs)).await.err().map(|why| format!("{HEALTH_CHECK}{why:.400}"));
+        let why = Box::pin(run(&inputs)).await.err().map(|why| format!("health check: {why:.400}"));
         self.0.replace(Some((Instant::now(), inputs, why.clone())));
         why
     }

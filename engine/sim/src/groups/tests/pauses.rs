@@ -116,11 +116,12 @@ fn a_replaced_machine_is_destroyed_only_on_request() {
 }
 
 #[test]
-fn a_machine_that_fails_a_health_check_stays_until_a_successor_passes_it() {
-    for size in [1, 3] {
-        let mut fleet = Fleet::with(MACHINES, &format!("size={size}; replace=OLD_FIRST"));
+fn a_machine_with_a_health_check_stays_until_a_successor_passes_it() {
+    for (size, why) in [(1, "health check: refused"), (3, "it is stopped")] {
+        let cfg = format!("size={size}; replace=OLD_FIRST; template/cfg/health/tcp=a:22");
+        let mut fleet = Fleet::with(MACHINES, &cfg);
         let old = fleet.live("machine").remove(0);
-        fleet.see(&old.key, "check=health check: refused");
+        fleet.see(&old.key, &format!("check={why}"));
         for _ in 0..100 {
             if fleet.live("machine").len() == size {
                 fleet.run(1);
