@@ -211,7 +211,7 @@ impl Machines {
         let (listing, view, look) =
             (provider.list(after).await?, machine.view(), self.kit.reporter.look());
         let (mut resources, is_in_doubt) = self.search(machine, &provider, &listing).await?;
-        self.follow(machine, &provider.access, &listing, &mut resources)?;
+        self.follow(machine, &provider.access, &listing, (&mut resources, is_in_doubt))?;
         let absence = machine.state.absence.get();
         let may_return = missing::awaited(machine).is_some()
             && (machine.state.history.borrow().is_unlisted()

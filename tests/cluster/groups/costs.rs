@@ -186,6 +186,33 @@ async fn the_secret_of_another_account_makes_no_machine_count_as_destroyed() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_is_not_listed_yet_is_not_bought_again_in_another_account() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        let script = r#"cd "${0%/*}"
+            [[ -e late && $2 = list ]] && exec echo []
+            [[ -e late && $2 = get ]] && exec echo null
+            "$1" "$KRAKEN_SECRET" "$2""#;
+        shell.run(&format!("mkdir east foreign; cat > cloud <<'END'\n{script}\nEND")).await?;
+        shell
+            .run("touch late; for it in east foreign; do echo $it | kraken secret set $it; done")
+            .await?;
+        let cfg = format!(
+            "module: command, command: [bash, $PWD/cloud, {PROVIDER}], secret: east, \
+             listMs: 0, settleMs: 600000, lookup: true"
+        );
+        fleet.apply(&format!("{{kind: provider, name: east, cfg: {{{cfg}}}}}")).await?;
+        fleet.apply("{kind: machine, name: a, cfg: {provider: east}}").await?;
+        shell.soon("kraken get machine -o yaml", "resourceIds").await?;
+        shell.run("kraken set provider/east secret=foreign settleMs=200").await?;
+        shell.soon("kraken get machine -o yaml", "since the secret").await?;
+        shell.run("rm late; sleep 5; kraken set provider/east secret=east").await?;
+        shell.run("kraken wait -k machine default/a; test -z \"$(ls foreign)\"").await?;
+        shell.says(COUNT, "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_machine_stays_until_its_successor_passes_the_health_checks() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         shell

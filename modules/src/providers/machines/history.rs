@@ -25,8 +25,8 @@ pub(super) struct History {
     pub(super) current: Option<String>,
     /// All that may have served, the oldest first.
     pub(super) ids: Vec<String>,
-    /// The [credentials](super::session::Listing::credentials) of the last listing that has shown
-    /// the current one.
+    /// The [credentials](super::session::Listing::credentials) with which the latest one was
+    /// created or listed, unless it is known to be gone.
     #[serde(default, rename = "listedWith", skip_serializing_if = "Option::is_none")]
     pub(super) credentials: Option<u16>,
 }

@@ -150,15 +150,20 @@ impl Machines {
         machine: &Machine,
         access: &Access,
         listing: &Listing,
-        resources: &mut [Resource],
+        (resources, is_in_doubt): (&mut [Resource], bool),
     ) -> Result<(), Failure> {
         let (view, state) = (machine.view(), &machine.state);
         let mut history = self.history(machine)?;
         resources.sort_by_key(|it| history.rank(&it.id).unwrap_or(usize::MAX));
         // Another account's listing proves nothing, however often it omits the resource.
-        let is_hidden = resources.is_empty()
-            && history.credentials.is_some_and(|it| Some(it) != listing.credentials)
-            && history.current.as_ref().is_some_and(|id| view.cfg_text(RECREATE) != Some(id));
+        let is_foreign = resources.is_empty()
+            && history.credentials.is_some_and(|it| Some(it) != listing.credentials);
+        let is_awaited = |id: &String| view.cfg_text(RECREATE) != Some(id);
+        if is_foreign && !history.current.as_ref().is_some_and(is_awaited) {
+            // One may have been created, and not listed yet.
+            history.current = history.ids.last().cloned();
+        }
+        let is_hidden = is_foreign && history.current.as_ref().is_some_and(is_awaited);
         let absence = Absence::extend(state.absence.take().filter(|_| !is_hidden), listing.begun);
         if let Some(Resource { id, .. }) = resources.first() {
             history.serve(id);
@@ -171,6 +176,9 @@ impl Machines {
                     && (!history.is_unlisted() || view.cfg_text(RECREATE) == Some(id));
             history.current.take_if(|_| is_gone);
             state.absence.set((!is_gone).then_some(absence));
+        }
+        if history.current.is_none() && !is_in_doubt {
+            history.credentials = None;
         }
         state.is_hidden.set(is_hidden && history.current.is_some());
         self.record(machine, &history);

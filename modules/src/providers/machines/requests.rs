@@ -40,6 +40,7 @@ impl Machines {
             [(PRESENCE, Some("UNSURE".into())), (CHECK, None)],
         )
         .await;
+        let credentials = provider.credentials().await;
         let answer = provider.create(&view, Creation { token, lock: request, user_data }).await;
         machine.state.doubt.set(Doubt::OverSince(Instant::now()));
         if matches!(answer, Err(Failure::Refused(_))) {
@@ -48,6 +49,7 @@ impl Machines {
         if let Ok(Some(id)) = &answer {
             let mut history = machine.state.history.borrow().clone();
             history.add(id);
+            history.credentials = credentials;
             self.record(machine, &history);
         }
         let properties = Properties::of(Some(&provider.access.module));

@@ -162,7 +162,7 @@ impl Session {
         last.insert((begun, listed)).1.clone()
     }
 
-    async fn credentials(&self) -> Option<u16> {
+    pub(super) async fn credentials(&self) -> Option<u16> {
         let endpoints = ["endpoint", "url"].iter().filter_map(|it| self.access.options.get(*it));
         let mut bytes: Vec<u8> = endpoints.flat_map(|it| it.bytes()).collect();
         if let Some(name) = &self.access.secret {
