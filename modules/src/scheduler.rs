@@ -188,7 +188,7 @@ impl Handler<Mutate> for Scheduler {
                 } else {
                     let resumed = inner.resume(&ask.object).await;
                     // A bake begins now, also after a reboot or long after the change of Cfg.
-                    inner.changed.replace(Some((ask.object.cfg.clone(), Some(Instant::now()))));
+                    inner.watch(&ask.object.cfg);
                     resumed
                 }
             };
@@ -202,6 +202,11 @@ impl Handler<Mutate> for Scheduler {
 }
 
 impl Inner {
+    /// Has the controller asked at the shorter interval for a while.
+    fn watch(&self, cfg: &State) {
+        self.changed.replace(Some((cfg.clone(), Some(Instant::now()))));
+    }
+
     /// Whether Cfg has changed a short time ago. A rollout then needs to hear soon of any harm.
     fn is_watched(&self, cfg: &State) -> bool {
         let since = self
@@ -216,7 +221,11 @@ impl Inner {
     async fn open_gate(self: Rc<Self>, node: Arc<ObjectView>) {
         let prepared = self.prepare_for_slurmd(&node).await;
         match prepared.and_then(|()| boot_gate::open().map_err(|error| error.to_string())) {
-            Ok(()) => self.opened_at.set(Some(Instant::now())),
+            Ok(()) => {
+                self.opened_at.set(Some(Instant::now()));
+                // The controller may reject the slurmd that now starts.
+                self.watch(&node.cfg);
+            }
             Err(why) if self.closed_for.replace(why.clone()) != why => {
                 self.reporter.event(node.uid, format!("slurmd waits: {why}")).await;
             }

@@ -133,6 +133,10 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
     if status.state == ACTIVE && has(&["POWERING_DOWN"]) {
         // It gets no job until it is woken, and Slurm wakes no drained node.
         (status.state, status.reason) = (HELD, POWERING_DOWN.to_owned());
+    } else if status.state == ACTIVE && has(&["POWERING_UP"]) {
+        // Slurm may yet reject it.
+        status.reason = "Slurm is waking it, and waits for slurmd".into();
+        (status.state, status.is_unreached) = (DOWN, true);
     } else if status.state == ACTIVE && is_silent && has(&["IDLE"]) && !has(&POWER_SAVING) {
         status.reason = "the controller cannot reach slurmd".into();
         (status.state, status.is_unreached) = (DOWN, true);
@@ -265,7 +269,8 @@ mod tests {
             ("IDLE+NOT_RESPONDING", DOWN, true),
             ("IDLE*", DOWN, true),
             ("IDLE+DRAIN+NOT_RESPONDING", HELD, false),
-            ("IDLE+CLOUD+NOT_RESPONDING+POWERING_UP", ACTIVE, false),
+            ("IDLE+CLOUD+NOT_RESPONDING+POWERING_UP", DOWN, true),
+            ("IDLE+NOT_RESPONDING+POWERED_DOWN", ACTIVE, false),
             ("UNKNOWN+NOT_RESPONDING", ACTIVE, false),
             ("ALLOCATED+NOT_RESPONDING", ACTIVE, false),
         ] {
