@@ -196,8 +196,14 @@ wake_into_bad_image() {
   soon says POWERED_DOWN node c2
   kraken set c2 image=compute-2
   on ctl scontrol update NodeName=c2 State=POWER_UP
+  soon says INVALID_REG node c2
+  not kraken wait c2 --timeout 1s
   soon says 'Slurm rejects' kraken why c2
-  kraken set c2 image-
+
+  # A correction is a new change, although it takes the same power cycle as the one that has failed.
+  kraken set c1 image=compute-2
+  soon says Stopped kraken rollout status
+  kraken set 'c[1-2]' image-
   rm paused
 }
 

@@ -23,7 +23,7 @@ use crate::{
         time::{Millis, Moment},
     },
     plan::{
-        planner::{NoPlan, Plan, Step, drain},
+        planner::{NoPlan, Plan, Step, StepChange, drain},
         view::{Subject, View, is_stale, seen},
     },
     store::policy::{Ask, CHANGES_PATH, Hold, POLICY_KIND, Verdict, gives_power},
@@ -436,7 +436,14 @@ fn digests(plan: &Plan, subject: Subject<'_>) -> BTreeSet<u64> {
     }
     let disruptive = || plan.steps.iter().filter(|it| it.instance.mutation.disruptive);
     let digest = |step: &Step| {
-        let values: Vec<_> = step.changes.iter().map(|it| (it.path.as_str(), &it.to)).collect();
+        // All reasons for a power cycle have the same step, which only forgets what must change.
+        let value = |change: &StepChange| {
+            let all = plan.steps.iter().flat_map(|it| &it.changes);
+            let last = || all.rev().find(|it| it.path == change.path)?.to.clone();
+            let is_new = |it: &_| change.from.as_ref().is_some_and(|from| from != it);
+            change.to.clone().or_else(|| last().filter(is_new))
+        };
+        let values: Vec<_> = step.changes.iter().map(|it| (it.path.as_str(), value(it))).collect();
         Some(xxh3_64(&rmp_serde::to_vec(&values).ok()?))
     };
     let is_alone = disruptive().count() == 1;
