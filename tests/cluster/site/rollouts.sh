@@ -108,6 +108,7 @@ second_sources() {
   kraken rollout undo
   stays_stopped
   kraken apply -f - <<<'{kind: policy, name: two, cfg: {selector: role=app, scope: all, canary: 1 2s}}'
+  exits 4 'nothing that an undo restores' kraken rollout undo two
   kraken delete -k policy app
   stays_stopped
   app good 'exec sleep 300'
@@ -296,6 +297,7 @@ staged_secrets() {
   converged 'n[1-3]'
   all_hold five n1 n2 n3
   printf six | kraken secret set db --now
+  says 'skips the stages' kraken rollout history -o json
   converged 'n[1-3]'
   all_hold six n1 n2 n3
 

@@ -82,12 +82,17 @@ impl Record {
         nodes: usize,
     ) -> Self {
         let paths: BTreeSet<&str> = units.map(|it| reference_of(&it.0)).collect();
+        let note = match proposal.command.txn() {
+            Some(txn) => txn.note.clone(),
+            // A secret has no note of its own.
+            None => is_urgent(proposal).then(|| "skips the stages".to_owned()),
+        };
         Self {
             revision,
             write,
             at: proposal.at,
             author: caller(proposal.by.as_ref().map(|it| &*it.subject), &proposal.author),
-            note: proposal.command.txn().and_then(|it| it.note.clone()),
+            note,
             paths: paths.iter().take(PATHS_MAX).map(|it| (*it).to_owned()).collect(),
             more_paths: paths.len().saturating_sub(PATHS_MAX),
             nodes,

@@ -154,11 +154,15 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let (name, uid) = (policy.key.name.clone(), policy.uid);
-    let (overview, suspects) = with_facts(&call, move |facts| {
+    let (overview, suspects, is_held) = with_facts(&call, move |facts| {
         let overview = overviews(facts).find(|it| it.policy == name);
+        // Its nodes may wait for another policy that selects them too.
+        let is_held = overview.as_ref().is_some_and(|own| {
+            overviews(facts).any(|it| it.reason.is_some() && !it.waiting.is_disjoint(&own.waiting))
+        });
         let failing = overview.as_ref().and_then(|it| it.late_failures(facts, uid).pop_last());
         let urgent = facts.store.undone_write(uid).and_then(|it| urgent_suspect(facts, uid, it));
-        (overview, Suspects { finished: failing.map(|it| it.0), urgent })
+        (overview, Suspects { finished: failing.map(|it| it.0), urgent }, is_held)
     })
     .await?;
     let read = |store: &Store| {
@@ -179,7 +183,7 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     if taken.is_empty() && txn.preconditions.is_empty() {
         let why = "the rollout has nothing that an undo restores, and an undo neither adds nor \
                    deletes a node; correct the change with a write, or see `kraken rollback`";
-        if overview.is_some_and(|it| it.reason.is_some() && !it.waiting.is_empty()) {
+        if is_held {
             return Err(conflict(why.to_owned()));
         }
         options.warnings.push(why.to_owned());
