@@ -61,7 +61,7 @@ impl Objects {
             Some([_]) => return Ok(self.to_string()),
             Some(names) => names.len(),
             None => {
-                let found = Self::find(client, kind, Some(self)).await?.items;
+                let found = Self::find_fields(client, kind, Some(self), Some("name")).await?.items;
                 self.require_any(kind, &found)?;
                 match found.as_slice() {
                     [object] => return Ok(called(object)),
@@ -86,7 +86,17 @@ impl Objects {
         kind: &str,
         objects: Option<&Self>,
     ) -> Result<List<ObjectView>, Failure> {
-        let list = client.get_objects(kind, &Self::listed(objects)).await?;
+        Self::find_fields(client, kind, objects, None).await
+    }
+
+    /// The same with only some fields.
+    pub(crate) async fn find_fields(
+        client: &Client,
+        kind: &str,
+        objects: Option<&Self>,
+        fields: Option<&str>,
+    ) -> Result<List<ObjectView>, Failure> {
+        let list = client.get_fields(kind, &Self::listed(objects), fields).await?;
         if list.items.is_empty() {
             declared(client, kind).await.map_err(|failure| match objects {
                 _ if own_command(kind).is_some() => failure,

@@ -61,8 +61,8 @@ impl Args {
         let is_alias = kind == APPLICATION
             && !self.scope.has_kind()
             && typed.is_some_and(|it| it != APPLICATION);
-        let list = Objects::find(client, kind, names.as_ref()).await?;
         let format = self.output.output;
+        let list = Objects::find_fields(client, kind, names.as_ref(), fields(kind, format)).await?;
         let is_for_people = matches!(format, Format::Table | Format::Wide);
         if self.watch && is_for_people && !is_alias && console.is_terminal() {
             let query = Objects::listed(names.as_ref());
@@ -113,7 +113,8 @@ impl Args {
             }
             match (line.r#type, line.object) {
                 (WatchKind::Connected, _) => {
-                    for object in client.get_objects(kind, &query).await?.items {
+                    let list = client.get_fields(kind, &query, fields(kind, shown.format)).await?;
+                    for object in list.items {
                         shown.change(&object)?.map_or(Ok(()), |text| console.print(text))?;
                     }
                 }
@@ -130,6 +131,15 @@ impl Args {
                 | (WatchKind::Bookmark | WatchKind::Lagged, _) => {}
             }
         }
+    }
+}
+
+/// The fields that a list needs, if not all. A node can have tens of thousands of paths.
+fn fields(kind: &str, format: Format) -> Option<&'static str> {
+    match format {
+        Format::Name => Some("name"),
+        Format::Table | Format::Wide if kind == NODE_KIND => Some("status,labels,dsc/link"),
+        Format::Table | Format::Wide | Format::Json | Format::Yaml => None,
     }
 }
 

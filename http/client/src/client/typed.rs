@@ -154,14 +154,20 @@ impl Client {
         self.get_fields(kind, wanted, None).await
     }
 
-    /// The same with only some fields, such as `status,dsc/link`.
+    /// The same with only some fields, such as `status,dsc/link`. A member of the first release
+    /// returns all of them.
     pub async fn get_fields(
         &self,
         kind: &str,
         wanted: &ListQuery,
         fields: Option<&str>,
     ) -> Result<List<ObjectView>, Error> {
-        let mut all = self.page(kind, wanted, fields, None).await?;
+        let (mut all, fields) = match self.page(kind, wanted, fields, None).await {
+            Err(error) if fields.is_some() && error.code() == Some("bad_query") => {
+                (self.page(kind, wanted, None, None).await?, None)
+            }
+            first => (first?, fields),
+        };
         while let Some(next) = all.r#continue.take() {
             let page = self.page(kind, wanted, fields, Some(next)).await?;
             all.items.extend(page.items);

@@ -51,7 +51,8 @@ impl Board {
                 line = watch.next() => is_stale |= line?.r#type != WatchKind::Bookmark,
                 _ = clock.tick() => {
                     if std::mem::take(&mut is_stale) {
-                        self.list = client.get_objects(&self.kind, &self.query).await?;
+                        let fields = super::fields(&self.kind, self.format);
+                        self.list = client.get_fields(&self.kind, &self.query, fields).await?;
                         drawn = None;
                     }
                     if drawn.is_none_or(|drawn| drawn.elapsed() >= SAME_INTERVAL) {
