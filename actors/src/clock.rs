@@ -74,6 +74,11 @@ impl Clock {
         Millis::ZERO.after(self.started_wall + self.started.elapsed() + asleep)
     }
 
+    /// What [`steady`](Self::steady) read at the start.
+    pub(crate) fn origin(&self) -> Millis {
+        Millis::ZERO.after(self.started_wall)
+    }
+
     /// Now, by both.
     pub fn moment(&self) -> Moment {
         Moment { steady: self.steady(), ahead: self.ahead() }

@@ -1,11 +1,12 @@
-//! When a module is asked to look: at everything on its interval with jitter, at what changed soon
-//! after it did, and never while it still looks. Pure.
+//! When a module is polled: for everything on its interval, for what changed soon after it did, and
+//! never while its last poll runs. Pure.
+//!
+//! All modules of a node count their intervals from the same moment, so that an idle agent wakes
+//! once for several of them. Each node has a slightly different pace, so that nodes drift apart.
 
 use std::time::Duration;
 
-use kraken_engine::model::time::Millis;
-
-use super::jitter::jittered;
+use kraken_engine::model::time::{Millis, whole_ms};
 
 /// What happens within this time is looked at once; also the least pause between two looks.
 pub const POLL_GAP: Duration = Duration::from_millis(50);
@@ -13,8 +14,8 @@ pub const POLL_GAP: Duration = Duration::from_millis(50);
 /// The looks of one module.
 #[derive(Debug, Clone)]
 pub(crate) struct Polls {
-    every: Option<Duration>,
-    seed: u64,
+    every_ms: Option<u64>,
+    origin: Millis,
     count: u64,
     phase: Phase,
     /// When it is to look at everything again.
@@ -32,10 +33,13 @@ enum Phase {
 }
 
 impl Polls {
-    /// The looks of a module that does not run yet; `every` of zero: only when something changed.
-    pub(crate) fn new(every: Duration, seed: u64) -> Self {
-        let every = (!every.is_zero()).then_some(every);
-        Self { every, seed, count: 0, phase: Phase::Off, whole_at: Millis::NEVER }
+    /// The polls of a module that does not run yet. With an `every` of zero, it is polled only when
+    /// something has changed. `seed` and `origin` are those of its node.
+    pub(crate) fn new(every: Duration, seed: u64, origin: Millis) -> Self {
+        // From 90 to 100 % of the interval. That is exact for whole seconds, so they stay in step.
+        let every_ms = whole_ms(every) - whole_ms(every).saturating_mul(seed % 101) / 1_000;
+        let every_ms = (every_ms > 0).then_some(every_ms);
+        Self { every_ms, origin, count: 0, phase: Phase::Off, whole_at: Millis::NEVER }
     }
 
     /// The module runs now: it looks at once.
@@ -76,8 +80,8 @@ impl Polls {
         self.count += 1;
         let is_complete = self.whole_at <= now;
         if is_complete {
-            self.whole_at = match self.every {
-                Some(every) => now.after(jittered(every, self.seed, self.count)),
+            self.whole_at = match self.every_ms {
+                Some(every) => now.after_ms(every - now.since_ms(self.origin) % every),
                 None => Millis::NEVER,
             };
         }
@@ -115,7 +119,7 @@ mod tests {
     const EVERY: Duration = Duration::from_secs(10);
 
     fn looked_once() -> Polls {
-        let mut polls = Polls::new(EVERY, 5);
+        let mut polls = Polls::new(EVERY, 5, T0);
         polls.started(T0);
         assert!(polls.is_due(T0));
         polls.begin(T0);
@@ -131,6 +135,28 @@ mod tests {
     }
 
     #[test]
+    fn the_modules_of_a_node_are_polled_together_and_never_late() {
+        let times = |seconds, seed, start_ms| {
+            let mut polls = Polls::new(Duration::from_secs(seconds), seed, T0);
+            polls.started(T0.after_ms(start_ms));
+            let mut next = || {
+                // A timer is never exactly on time.
+                let (due, now) = (polls.wake().unwrap(), polls.wake().unwrap().after_ms(3));
+                polls.begin(now);
+                polls.ended(now);
+                assert!(polls.wake().unwrap().since(due) <= Duration::from_secs(seconds));
+                polls.wake().unwrap()
+            };
+            std::iter::repeat_with(&mut next).take(100).collect::<Vec<_>>()
+        };
+        for seed in [0, 7, 100] {
+            let (often, seldom) = (times(2, seed, 10), times(10, seed, 700));
+            assert!(seldom[..15].iter().all(|it| often.contains(it)), "{seed}");
+        }
+        assert_ne!(times(10, 1, 0), times(10, 2, 0));
+    }
+
+    #[test]
     fn many_hints_make_one_look_soon() {
         let mut polls = looked_once();
         for ms in 0..10 {
@@ -141,7 +167,7 @@ mod tests {
 
     #[test]
     fn what_changed_is_looked_at_without_putting_off_the_look_at_everything() {
-        let mut polls = Polls::new(EVERY, 5);
+        let mut polls = Polls::new(EVERY, 5, T0);
         polls.started(T0);
         assert!(polls.begin(T0), "the first is at everything");
         polls.ended(T0);
@@ -177,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_module_without_interval_looks_only_when_something_changed() {
-        let mut polls = Polls::new(Duration::ZERO, 5);
+        let mut polls = Polls::new(Duration::ZERO, 5, T0);
         polls.started(T0);
         polls.begin(T0);
         polls.ended(T0);

@@ -50,6 +50,7 @@ impl Slot {
         let manifest = factory.manifest();
         let declared = options.factories.iter().map(Factory::manifest).chain(&options.base);
         let seed = seed_of(options.seed, name.as_str());
+        let every = Duration::from_millis(manifest.poll_ms);
         let authority = Arc::new(Authority::of(manifest));
         let mut reporter =
             Reporter::new(name.clone(), options.stamps.clone(), options.reports.clone());
@@ -66,7 +67,7 @@ impl Slot {
             config: options.configs.get(name.as_str()).cloned().unwrap_or_default(),
             looks: looks_of(manifest, declared),
             supervision: Supervision::new(seed),
-            polls: Polls::new(Duration::from_millis(manifest.poll_ms), seed),
+            polls: Polls::new(every, options.seed, options.clock.origin()),
             hinted: BTreeSet::new(),
             running: None,
             ends: Ends::default(),
