@@ -251,11 +251,11 @@ impl Actor for Service {
         self.keeper.adopt();
         ctx.run_interval(log::ROTATE_INTERVAL, |service, _| {
             let keeper = service.keeper.clone();
-            drop(task::spawn_blocking(move || keeper.rotate()));
+            drop(keeper.has_services().then(|| task::spawn_blocking(move || keeper.rotate())));
         });
         ctx.run_interval(POLL_INTERVAL, |service, _| {
             let keeper = service.keeper.clone();
-            drop(task::spawn_blocking(move || keeper.remember()));
+            drop(keeper.has_services().then(|| task::spawn_blocking(move || keeper.remember())));
         });
     }
 }

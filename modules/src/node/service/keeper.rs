@@ -122,6 +122,10 @@ impl Keeper {
         }
     }
 
+    pub(super) fn has_services(&self) -> bool {
+        !lock(&self.slots).is_empty()
+    }
+
     /// Keeps in mind what the services have started, for when nothing tells it from others any
     /// more. Blocks on the kernel.
     pub(super) fn remember(&self) {
