@@ -51,7 +51,8 @@ boot() {
 }
 
 boot_member() {
-  ip link add lan up type bridge
+  # Without an address of its own, a bridge takes another whenever a machine stops.
+  ip link add lan address 52:54:00:00:ff:00 up type bridge
   ip address add 10.77.0.100/24 dev lan
   boot m1 server '[http]\ninsecure = true\nlisten = "10.77.0.1:3141"\n[sync]\ninsecure = true\nlisten = "10.77.0.1:3144"' 1
   kraken cluster init

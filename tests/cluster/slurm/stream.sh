@@ -72,7 +72,8 @@ machine() {
 
 start_member() {
   ip link set lo up
-  ip link add lan up type bridge
+  # Without an address of its own, a bridge takes another whenever a machine stops.
+  ip link add lan address 52:54:00:00:ff:00 up type bridge
   ip address add 10.78.0.1/24 dev lan
   cat >switch <<END
 cd $PWD
@@ -201,9 +202,14 @@ wake_into_bad_image() {
   soon says 'Slurm rejects' kraken why c2
 
   # A correction is a new change, although it takes the same power cycle as the one that has failed.
+  # A node that a person has drained needs no place in the policy.
+  on ctl scontrol update NodeName=c1 State=DRAIN Reason=fan
   kraken set c1 image=compute-2
-  soon says Stopped kraken rollout status
+  soon says INVALID_REG node c1
   kraken set 'c[1-2]' image-
+  soon serves c2
+  soon not says INVALID_REG node c1
+  on ctl scontrol update NodeName=c1 State=RESUME
   rm paused
 }
 
