@@ -10,6 +10,7 @@ mod download;
 mod error;
 mod follow;
 mod images;
+mod lists;
 mod past;
 mod plans;
 mod quorum;
