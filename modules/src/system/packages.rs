@@ -382,12 +382,10 @@ impl Resource for Packages {
             let is_alone = installed.get(bare(name(package))).is_some_and(|it| it.len() == 1);
             let is_automatic =
                 package.is_present && is_alone && automatic.contains(bare(name(package)));
+            let marked = "it is marked as automatic, so autoremove may take it";
             Actual::present(values([("version", version.map(|it| it.as_str().into()))]))
                 .drift(versions.is_empty().then(|| "its installation is incomplete".to_owned()))
-                .drift(
-                    is_automatic
-                        .then(|| "it is marked as automatic, so autoremove may take it".to_owned()),
-                )
+                .drift(is_automatic.then(|| marked.to_owned()))
         };
         let mut seen = Vec::new();
         for package in all {
