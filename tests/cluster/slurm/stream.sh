@@ -196,16 +196,16 @@ wake_into_bad_image() {
   on ctl scontrol update NodeName=c2 State=POWER_DOWN
   soon says POWERED_DOWN node c2
   kraken set c2 image=compute-2
+  # A node that a person has drained becomes the canary of that image, and holds no place afterwards.
+  on ctl scontrol update NodeName=c1 State=DRAIN Reason=fan
+  kraken set c1 image=compute-2
+  soon says INVALID_REG node c1
   on ctl scontrol update NodeName=c2 State=POWER_UP
   soon says INVALID_REG node c2
   not kraken wait c2 --timeout 1s
   soon says 'Slurm rejects' kraken why c2
 
   # A correction is a new change, although it takes the same power cycle as the one that has failed.
-  # A node that a person has drained needs no place in the policy.
-  on ctl scontrol update NodeName=c1 State=DRAIN Reason=fan
-  kraken set c1 image=compute-2
-  soon says INVALID_REG node c1
   kraken set 'c[1-2]' image-
   soon serves c2
   soon not says INVALID_REG node c1
