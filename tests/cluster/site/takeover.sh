@@ -368,12 +368,20 @@ daemons() {
   on n1 sh -ec 'systemctl start java edge; systemctl enable --now quitter'
   have rivals 'units: {web: {dropIns: {a: "[Service]\nNice=2"}}}'
   on n1 sh -ec 'touch /run/quit; systemctl stop java; systemctl is-failed java; systemctl kill --signal KILL proxy'
-  soon says "edge.service, proxy.service failed after" kraken why n1
+  soon says "edge.service, proxy.service, quitter.service failed after" kraken why n1
   on n1 systemctl start proxy
   soon on n1 systemctl is-active edge
   undo_to "$before"
   not on n1 systemctl is-active java
-  on n1 sh -ec 'systemctl is-active quitter; systemctl disable --now quitter'
+  on n1 sh -ec 'systemctl is-active quitter; systemctl disable quitter'
+
+  # systemd forgets how a unit has ended that is not enabled.
+  have rivals 'units: {web: {dropIns: {a: "[Service]\nNice=3"}}}'
+  on n1 sh -ec 'systemctl stop edge; touch /run/quit'
+  soon says "quitter.service failed after" kraken why n1
+  undo_to "$before"
+  not on n1 systemctl is-active edge
+  on n1 sh -ec 'systemctl is-active quitter; systemctl stop quitter'
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan
   says 'its drop-ins are removed, without a restart' kraken set profile/one node- --plan

@@ -1,5 +1,5 @@
 //! The units that systemd stops because Kraken stops or starts another one. They are started again
-//! when Kraken does the opposite.
+//! when Kraken reverses that step.
 
 use std::collections::BTreeSet;
 

@@ -33,7 +33,7 @@ pub(super) async fn failed_check(desired: &Instance) -> Option<String> {
 /// Says so if a running unit has not been up for its declared time.
 pub(super) fn too_young(desired: &Instance, unit: &Unit) -> Option<String> {
     let needed = desired.value(MIN_UPTIME)?.as_int()? / 1_000;
-    (unit.is_active() && unit.seconds_up()? < needed)
+    (unit.is_active() && unit.seconds_up() < needed)
         .then(|| format!("it has been up for less than {needed} s"))
 }
 

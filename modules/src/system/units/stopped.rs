@@ -11,7 +11,7 @@ use kraken_actors::module::resource::{Instance, Result};
 use tokio::time::sleep;
 
 use super::{
-    is_declared,
+    is_declared, is_to_run,
     systemd::{STEADY_SECONDS, Unit, is_of_type, show_all, show_one, start},
 };
 use crate::system::config_file;
@@ -30,8 +30,13 @@ pub(in crate::system) struct StoppedUnits<'a> {
     pub(in crate::system) boot: &'a str,
 }
 
-fn is_down(unit: &Unit) -> bool {
-    unit.has_crashed() || unit.seconds_since_quitting().is_some_and(|it| it < WATCH_SECONDS)
+/// The units that have crashed or quit, and those that systemd has stopped with them.
+async fn down_among(units: &[(String, Unit)]) -> BTreeSet<String> {
+    let mut quit = BTreeSet::new();
+    for (_, unit) in units {
+        quit.extend(unit.has_quit().await.then(|| unit.get("Id")));
+    }
+    with_stopped(units, |it| it.has_crashed() || quit.contains(it.get("Id")))
 }
 
 /// The units for which `is_first` holds, and the stopped ones that need one of those.
@@ -92,12 +97,12 @@ impl StoppedUnits<'_> {
         self.watched().extend(services.map(|it| it.0))
     }
 
-    /// The watched units that have crashed, and those that systemd has stopped with them. One that
-    /// has run for long enough, or that somebody has stopped or reset, is forgotten.
-    async fn crashed(&self) -> Result<BTreeSet<String>> {
+    /// Forgets the watched units that have run for long enough, or that somebody has stopped, reset
+    /// or declared `STOP`. Returns those that are [down](Self::down).
+    async fn update_watched(&self, beside: &Instance) -> Result<BTreeSet<String>> {
         let (all, last) = (show_all(self.watched().read()).await?, self.sibling("crashed"));
-        let (crashed, before) = (with_stopped(&all, Unit::has_crashed), last.read());
-        let down = with_stopped(&all, is_down);
+        let (mut down, before) = (down_among(&all).await, last.read());
+        down.retain(|it| is_to_run(beside, it) != Some(false));
         let (recovered, rest): (Vec<_>, Vec<_>) = all
             .into_iter()
             .filter(|it| !down.contains(&it.0))
@@ -106,7 +111,7 @@ impl StoppedUnits<'_> {
         let due = with_stopped(&recovered, Unit::is_active);
         let is_settled = |unit: &Unit| {
             unit.is_stopped() && !unit.is_queued()
-                || unit.is_active() && unit.seconds_up() >= Some(WATCH_SECONDS)
+                || unit.is_active() && unit.seconds_up() >= WATCH_SECONDS
         };
         let settled = recovered.into_iter().chain(rest).filter(|it| is_settled(&it.1));
         // A step may have noted some since they were shown.
@@ -115,15 +120,15 @@ impl StoppedUnits<'_> {
             self.write(&(&self.read() - &settled) | &(&due & &settled))?;
             self.watched().write(&self.watched().read() - &settled)?;
         }
-        if crashed != before {
-            last.write(crashed.clone())?;
+        if down != before {
+            last.write(down.clone())?;
         }
-        Ok(crashed)
+        Ok(down)
     }
 
-    /// The watched units that have crashed or just quit, and those that have stopped with them.
+    /// The watched units that have crashed or quit, and those that have stopped with them.
     pub(in crate::system) async fn down(&self) -> Result<BTreeSet<String>> {
-        Ok(with_stopped(&show_all(self.watched().read()).await?, is_down))
+        Ok(down_among(&show_all(self.watched().read()).await?).await)
     }
 
     /// Adds the units that are [down](Self::down), because the next change may be their remedy.
@@ -135,14 +140,18 @@ impl StoppedUnits<'_> {
     /// instance declares are left out: they follow their declaration.
     pub(in crate::system) async fn drift(&self, beside: &Instance) -> Result<Option<String>> {
         let list = |units| Some(undeclared(units, beside).join(", ")).filter(|it| !it.is_empty());
-        let crashed = self.crashed().await?;
+        let down = if beside.is_enforced {
+            self.update_watched(beside).await?
+        } else {
+            self.down().await?
+        };
         if let Some(units) = list(self.read()) {
             return Ok(Some(format!("Kraken has yet to start {units} again")));
         }
-        Ok(list(crashed).map(|units| {
+        Ok(list(down).map(|units| {
             format!(
-                "{units} failed after Kraken's restart; undo the change, or repair that, or stop \
-                 it and run `systemctl reset-failed`"
+                "{units} failed after Kraken's restart; undo the change, or repair and start it, \
+                 or declare it STOP"
             )
         }))
     }

@@ -19,6 +19,11 @@ const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileS
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
     Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient,RemainAfterExit,Result,\
     ActiveExitTimestampMonotonic,InactiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic";
+/// The journal entries in which systemd says that it has started or stopped a unit, or that the
+/// unit has failed.
+const STARTED: &str = "MESSAGE_ID=39f53479d3a045ac8e11786248231fbf";
+const STOPPED: &str = "MESSAGE_ID=9d1aaa27d60140bd96365438aad20286";
+const FAILED: &str = "MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c";
 /// How long a unit must run to count as steady: after one automatic restart, and after several.
 pub(super) const STEADY_SECONDS: [i64; 2] = [10, 60];
 
@@ -61,17 +66,23 @@ impl Unit {
         self.get(&format!("{event}TimestampMonotonic")).parse().unwrap_or(0)
     }
 
-    /// How many seconds ago a daemon exited with status 0, if nobody had asked it to and nothing
-    /// starts it on demand. systemd remembers that only for a unit that is enabled or required.
-    pub(super) fn seconds_since_quitting(&self) -> Option<i64> {
-        let moments = ["ActiveEnter", "ExecMainExit", "ActiveExit"].map(|it| self.moment(it));
+    /// Whether a daemon has exited with status 0 although nobody has stopped it, and nothing starts
+    /// it on demand. systemd forgets how a unit ended unless it is enabled, so the journal is asked.
+    /// Without any sign of a stop, it has quit.
+    pub(super) async fn has_quit(&self) -> bool {
         let is_daemon = self.get("Type") != "oneshot"
             && ["TriggeredBy", "BusName"].iter().all(|it| self.get(it).is_empty());
-        (self.get("ActiveState") == "inactive"
-            && is_daemon
-            && moments[0] > 0
-            && moments.is_sorted())
-        .then(|| uptime() - moments[2] / 1_000_000)
+        let is_down = (self.get("LoadState"), self.get("ActiveState")) == ("loaded", "inactive");
+        if !is_daemon || !is_down || self.is_queued() {
+            return false;
+        }
+        let unit = format!("UNIT={}", self.get("Id"));
+        let query = ["journalctl", "--quiet", "--boot", "--lines=1", "--output=export", "_PID=1"];
+        let words = [&query[..], &[&unit, STARTED, STOPPED, FAILED]].concat();
+        match tool::query(&words).await {
+            Ok(last) if !last.trim().is_empty() => last.lines().any(|it| it == STARTED),
+            _ => self.moment("ExecMainExit") <= self.moment("ActiveExit"),
+        }
     }
 
     /// Whether it has failed, or is in a crash loop. Some daemons also fail when they are stopped,
@@ -102,8 +113,8 @@ impl Unit {
     }
 
     /// For how long it has been active.
-    pub(super) fn seconds_up(&self) -> Option<i64> {
-        Some(uptime() - self.get("ActiveEnterTimestampMonotonic").parse::<i64>().ok()? / 1_000_000)
+    pub(super) fn seconds_up(&self) -> i64 {
+        uptime() - self.moment("ActiveEnter") / 1_000_000
     }
 
     /// The service of a socket, if that is running. systemd starts no such socket.
@@ -119,7 +130,7 @@ impl Unit {
         let number = |property| self.get(property).parse::<i64>().ok();
         let restarts = Some(number("NRestarts").unwrap_or_default() + own)
             .filter(|it| *it > 0 && !self.is_stopped())?;
-        let seconds = self.seconds_up()?;
+        let seconds = self.seconds_up();
         let who = if own > 0 { "Kraken" } else { "systemd" };
         let needed = STEADY_SECONDS[usize::from(restarts > 1)];
         (seconds < needed)
