@@ -95,9 +95,14 @@ async fn a_machine_that_has_lost_its_tag_is_neither_forgotten_nor_destroyed() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_health_check_destroys_no_machine() -> Result<()> {
+    mistype_health_check("IN_PLACE").await?;
+    mistype_health_check("REPLACE").await
+}
+
+async fn mistype_health_check(update: &str) -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;
-        fleet.web(&format!("replace: OLD_FIRST, {ONE}")).await?;
+        fleet.web(&format!("update: {update}, replace: OLD_FIRST, {ONE}")).await?;
         let first = shell.run("ls east").await?;
         shell.run(&format!("{SET} graceMs=2000 'template/cfg/health/exec=[/bin/ture]'")).await?;
         shell.soon("kraken events", "creates a replacement").await?;

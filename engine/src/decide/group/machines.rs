@@ -8,10 +8,13 @@ use crate::{
     model::{
         id::Uid,
         value::Value,
-        workload::{Action, Cause, MACHINE, RETAINED, called},
+        workload::{Action, Cause, MACHINE, RETAINED, TEMPLATE_LABEL, called},
     },
     plan::planner::Planner,
-    store::workload::spec::Order,
+    store::workload::{
+        spec::Order,
+        template::{Template, digest},
+    },
 };
 
 /// Most machines that one group retains.
@@ -21,6 +24,17 @@ impl Group {
     /// With `OLD_FIRST`, policies pace a rollout by its deletions.
     pub(super) fn keeps_outdated(&self) -> bool {
         self.object.cfg.text("/replaced") == Some("KEEP") && self.spec.order == Order::NewFirst
+    }
+
+    /// Whether the template differs from that of a machine in its health checks alone. They run
+    /// outside the machine and may be mistyped, so they are no reason to destroy it.
+    pub(super) fn changes_only_checks_of(&self, member: &Member) -> bool {
+        self.template.as_ref().filter(|it| it.kind.as_str() == MACHINE).is_some_and(|template| {
+            let mut cfg = template.cfg.filtered(|it| !it.as_str().starts_with("/health/"));
+            cfg.put_all(&member.object.cfg.section("/health/"));
+            let earlier = digest(&Template { cfg, ..template.clone() });
+            member.object.label(TEMPLATE_LABEL) == Some(&earlier)
+        })
     }
 }
 

@@ -67,10 +67,9 @@ impl Group {
         member: &Member,
     ) -> bool {
         let (key, held) = (&member.object.key, &member.object.cfg);
-        let template = self
-            .template
-            .as_ref()
-            .filter(|it| it.kind == key.kind && self.object.cfg.text("/update") != Some("REPLACE"));
+        let may_update = self.object.cfg.text("/update") != Some("REPLACE")
+            || self.changes_only_checks_of(member);
+        let template = self.template.as_ref().filter(|it| it.kind == key.kind && may_update);
         let Some((template, kind)) = template.zip(store.catalog().kind(&key.kind)) else {
             return false;
         };
