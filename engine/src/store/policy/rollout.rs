@@ -59,6 +59,8 @@ pub(super) struct Facts {
     pub(super) mixed: u32,
     /// Those and the ones that belong to another change.
     pub(super) others: u32,
+    /// Whether one of its steps waits that none of its canaries has got.
+    pub(super) has_untried: bool,
     /// Whether it waits for one of the others, or for the place that such an object holds.
     pub(super) is_stuck: bool,
     /// The newest revision among the objects of the steps that wait.
@@ -96,6 +98,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
     // A write with `--now` takes no step of an earlier change past the stages.
     let is_urgent = has_urgent_steps(&earlier, facts)
         && facts.own + facts.mixed == 0
+        && !facts.has_untried
         && (facts.repeated == 0 || !is_correction);
     Position {
         base,

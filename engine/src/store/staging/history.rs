@@ -118,6 +118,12 @@ impl Record {
             || self.paths.iter().any(|it| other.paths.contains(it))
     }
 
+    /// Whether each resource and path that it has changed is that of one of these units.
+    pub(super) fn is_within(&self, units: &BTreeSet<Unit>) -> bool {
+        let paths: BTreeSet<&str> = units.iter().map(|it| reference_of(&it.0)).collect();
+        self.more_paths == 0 && self.paths.iter().all(|it| paths.contains(it.as_str()))
+    }
+
     /// Whether it may have changed the resource or the path of one of these units.
     pub(super) fn has_any(&self, units: &BTreeSet<Unit>) -> bool {
         let mut paths = units.iter().map(|it| reference_of(&it.0));

@@ -306,7 +306,7 @@ impl Store {
         let pending = rollout.pending.iter().map(|it| (&it.0, &it.1)).chain(correction);
         let may_have_steps = |it: &Record| it.revision <= through || at <= it.at.after_ms(BEGIN_MS);
         pending.filter(|it| may_have_steps(it.0)).all(|(record, edits)| {
-            record.has_any(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
+            record.is_within(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
         })
     }
 

@@ -115,6 +115,7 @@ impl Gate {
             parked: count(kins.iter().filter(|it| is_parked(it)).count()),
             mixed: of_kin(Kin::Mixed),
             others: count(kins.iter().filter(|it| it.1 >= Kin::Mixed).count()),
+            has_untried: self.has_untried(policy),
             is_stuck: of_kin(Kin::Interrupted) > 0
                 || lacks_place && under_way == 0 && of_kin(Kin::Stranded) > 0,
             newest: waiters.map(|it| it.1.revision).max().unwrap_or_default(),

@@ -92,6 +92,15 @@ impl Gate {
         shared
     }
 
+    /// Whether a step of a policy's rollout waits that none of its canaries has got.
+    pub(super) fn has_untried(&self, policy: &Policy) -> bool {
+        policy.position.as_ref().filter(|it| !it.tried.is_empty()).is_some_and(|position| {
+            let untried = &position.changes - &position.tried;
+            let mut waiting = self.waiters_of(policy.uid).flat_map(|it| &it.1.changes);
+            !untried.is_empty() && waiting.any(|it| untried.contains(&text(*it)))
+        })
+    }
+
     /// The steps that wait for a policy, unless its rollout does not know its change.
     pub(super) fn kins(&self, policy: &Policy, now: Millis) -> Vec<(Uid, Kin)> {
         let Some(position) = policy.position.as_ref().filter(|it| !it.changes.is_empty()) else {
