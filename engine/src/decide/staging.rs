@@ -303,7 +303,7 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
                 && changes().all(|it| it.change.removes == 0);
             let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
             let is_usable = is_exposed
-                || facts.scheduler_obstacle(node).is_none()
+                || !facts.seen.get(&node.uid).is_some_and(|it| batch::is_unusable(it))
                     && !facts.status(node).as_ref().is_some_and(trial::is_failing);
             // A machine that is off, broken or out of service proves little; one with more
             // changes, more.

@@ -291,7 +291,7 @@ fn foresee(scene: &Scene, objects: &[ObjectChange], at: Millis) -> Forecast {
             Some(step) => {
                 let module = step.instance.mutation.id.module.clone();
                 let mut job = Job::new(rules, &change.object, module, plan.cost_ms);
-                job.has_jobs = batch::has_jobs(scene.dsc(job.uid));
+                job.occupancy = batch::Occupancy::of(&change.object.cfg, scene.dsc(job.uid));
                 // A node that is labelled out of its policy is still held by it.
                 let is_held = change.object.cfg.get(inherit::HELD_BY).is_some();
                 if let Some(old) =

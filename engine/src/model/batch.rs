@@ -186,6 +186,31 @@ pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
     })
 }
 
+/// How its scheduler uses a node. It determines the node's place in a rollout.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Occupancy {
+    /// A busy node goes after the idle ones, because it has to wait for its jobs.
+    pub has_jobs: bool,
+    /// Whether it stays out of service after a disruption, as when a person has drained it. Such a
+    /// node cannot show that its scheduler accepts a change, so it is the last choice as a canary.
+    pub stays_out: bool,
+}
+
+impl Occupancy {
+    /// That of a node, by its last report.
+    pub fn of(cfg: &State, dsc: &Dsc) -> Self {
+        let is_unavailable =
+            is_unusable(dsc) && text(dsc, STATE) != Some(DRAINED) && up_link(dsc).is_some();
+        let stays_out = has_driver(cfg) && (is_parked(cfg) || is_unavailable);
+        Self { has_jobs: has_jobs(dsc), stays_out }
+    }
+
+    /// Its place in the order, from 0 to 3.
+    pub(crate) fn rank(self, has_canary: bool) -> u64 {
+        2 * u64::from(has_canary && self.stays_out) + u64::from(self.has_jobs)
+    }
+}
+
 /// Why a disruption could kill a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Risk {

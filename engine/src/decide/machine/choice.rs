@@ -32,8 +32,8 @@ use crate::{
 /// What the gate is asked about a disruptive step.
 fn ask<'a>(plan: &Plan, subject: Subject<'a>, module: &'a Name, now: Millis) -> Ask<'a> {
     let (differs, changes) = (differs(subject), digests(plan, subject));
-    let has_jobs = batch::has_jobs(subject.dsc);
-    Ask { object: subject.object, module, differs, has_jobs, changes, now }
+    let occupancy = batch::Occupancy::of(&subject.object.cfg, subject.dsc);
+    Ask { object: subject.object, module, differs, occupancy, changes, now }
 }
 
 fn has_level_4(subject: Subject<'_>) -> bool {

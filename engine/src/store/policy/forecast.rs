@@ -20,6 +20,7 @@ use super::{
     tally::Tally,
 };
 use crate::model::{
+    batch::Occupancy,
     id::{Name, Revision, Uid},
     object::Object,
     time::Millis,
@@ -41,15 +42,15 @@ pub struct Job {
     pub cost_ms: u64,
     /// The policies that cover it.
     pub under: Vec<Cover>,
-    /// Whether it runs batch jobs, and so goes after idle objects.
-    pub has_jobs: bool,
+    /// How its batch scheduler uses it.
+    pub occupancy: Occupancy,
 }
 
 impl Job {
     /// The job of an object.
     pub fn new(rules: &Rules, object: &Object, module: Name, cost_ms: u64) -> Self {
         let (uid, revision, under) = (object.uid, object.revision, rules.covering(object));
-        Self { uid, revision, module, cost_ms, under, has_jobs: false }
+        Self { uid, revision, module, cost_ms, under, occupancy: Occupancy::default() }
     }
 
     /// What policies are asked about it: nothing is known yet of how it would fare.
@@ -151,9 +152,9 @@ impl Run {
             let is_held =
                 policies.any(|it| it.limits.staged.is_some() && !it.limits.canary.is_empty());
             let place = if is_held {
-                (u64::from(job.has_jobs) << 63) | index
+                (job.occupancy.rank(true) << 62) | index
             } else {
-                self.rules.rank(job.uid, &job.under, job.has_jobs)
+                self.rules.rank(job.uid, &job.under, job.occupancy)
             };
             let queue = queues.entry((job.under.clone(), job.module.clone())).or_default();
             queue.push((place, job));

@@ -3,7 +3,7 @@
 //! and what is not committed yet; a new leader counts the same from the ledger.
 //!
 //! Those who ask wait until the next round ([`Gate::round`]), so that who is first in the order
-//! goes first, and not who asked first. Nodes without batch jobs come first. Otherwise the
+//! goes first, and not who asked first. Idle nodes in service come first. Otherwise the
 //! order is drawn from the seed of the policy, and stays the same for a rollout.
 
 mod decisions;
@@ -26,7 +26,7 @@ use super::{
     rules::{Candidate, Rules},
 };
 use crate::model::{
-    batch,
+    batch::{self, Occupancy},
     command::Command,
     dsc::Dsc,
     id::{Name, Revision, Term, Uid},
@@ -60,8 +60,8 @@ pub struct Ask<'a> {
     pub module: &'a Name,
     /// Whether something that is seen of it is not what is asked.
     pub differs: bool,
-    /// Whether it runs batch jobs. Idle objects go first.
-    pub has_jobs: bool,
+    /// How its batch scheduler uses it.
+    pub occupancy: Occupancy,
     /// The digests of its disruptive steps, by which a rollout knows its own change. From
     /// feature level 4.
     pub changes: BTreeSet<u64>,
@@ -137,7 +137,7 @@ struct Waiter {
     hold: Option<Hold>,
     /// Whether something other than a policy holds it back.
     is_parked: bool,
-    has_jobs: bool,
+    occupancy: Occupancy,
 }
 
 #[derive(Debug)]
@@ -225,7 +225,7 @@ impl Gate {
             std::mem::take(&mut self.waiters).into_iter().collect();
         self.ranks.clear();
         for ((_, uid), waiter) in ranks {
-            let rank = self.rules.rank(uid, &waiter.under, waiter.has_jobs);
+            let rank = self.rules.rank(uid, &waiter.under, waiter.occupancy);
             self.ranks.insert(uid, rank);
             self.waiters.insert((rank, uid), waiter);
         }
@@ -356,7 +356,7 @@ impl Gate {
 
     /// May this step go?
     pub fn ask(&mut self, ask: Ask<'_>) -> Verdict {
-        let Ask { object, module, differs, has_jobs, changes, now } = ask;
+        let Ask { object, module, differs, occupancy, changes, now } = ask;
         if let Some(hold) = self.lost.hold(&self.rules, object, differs, now) {
             if hold.on == On::MaxLost {
                 self.stranded.insert(object.uid);
@@ -378,7 +378,7 @@ impl Gate {
             Some(_) => drop(self.granted.remove(&object.uid)),
             None => {}
         }
-        let rank = self.rules.rank(object.uid, &under, has_jobs);
+        let rank = self.rules.rank(object.uid, &under, occupancy);
         if self.ranks.get(&object.uid) != Some(&rank) {
             self.withdraw(object.uid);
         }
@@ -393,8 +393,15 @@ impl Gate {
         if same.is_none() {
             self.dirty = true;
             let (module, revision) = (module.clone(), object.revision);
-            let waiter =
-                Waiter { module, under, revision, changes, hold: None, is_parked: false, has_jobs };
+            let waiter = Waiter {
+                module,
+                under,
+                revision,
+                changes,
+                hold: None,
+                is_parked: false,
+                occupancy,
+            };
             self.waiters.insert((rank, object.uid), waiter);
         }
         Verdict::Wait(hold.unwrap_or_else(turn))

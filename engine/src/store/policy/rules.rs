@@ -12,6 +12,7 @@ use super::{
     tally::Tally,
 };
 use crate::model::{
+    batch::Occupancy,
     command::Intent,
     id::{AttemptId, Name, Revision, Uid},
     object::Object,
@@ -90,16 +91,17 @@ impl Rules {
     }
 
     /// The place of an object in the order of the first policy that covers it. A correction begins
-    /// with an earlier canary, and idle nodes go before busy ones.
-    pub(super) fn rank(&self, uid: Uid, under: &[Cover], has_jobs: bool) -> u64 {
+    /// with an earlier canary, and then the order follows [`Occupancy`].
+    pub(super) fn rank(&self, uid: Uid, under: &[Cover], occupancy: Occupancy) -> u64 {
         let first = under.first().and_then(|cover| self.policy(cover.policy));
         let seed = first.map_or(0, Policy::seed);
         let was_canary = first.is_some_and(|policy| {
             let follows = policy.position.as_ref().and_then(|it| it.follows);
             follows.is_some_and(|base| self.ledger().has_begun(policy.uid, base, uid))
         });
-        let drawn = xxh3_64_with_seed(uid.to_string().as_bytes(), seed) >> 2;
-        (u64::from(!was_canary) << 63) | (u64::from(has_jobs) << 62) | drawn
+        let drawn = xxh3_64_with_seed(uid.to_string().as_bytes(), seed) >> 3;
+        let has_canary = first.is_some_and(|it| !it.limits.canary.is_empty());
+        (u64::from(!was_canary) << 63) | (occupancy.rank(has_canary) << 61) | drawn
     }
 
     /// Whether the same policies limit the same objects in the same way; how far their rollouts

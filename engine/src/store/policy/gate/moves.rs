@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{Decision, Gate, Grant, Standing, Waiter};
 use crate::{
     model::{
+        batch::Occupancy,
         command::Intent,
         id::{AttemptId, Name, Revision, Term, Uid},
         object::Object,
@@ -85,7 +86,7 @@ impl MoveGate {
                         changes: BTreeSet::new(),
                         hold: None,
                         is_parked: false,
-                        has_jobs: false,
+                        occupancy: Occupancy::default(),
                     },
                 ));
             }

@@ -7,7 +7,7 @@ use crate::model::id::Uid;
 
 impl Gate {
     /// Notes a step of the object that is being looked at. It is not let through.
-    pub(crate) fn park(&mut self, Ask { object, module, has_jobs, changes, .. }: Ask<'_>) {
+    pub(crate) fn park(&mut self, Ask { object, module, occupancy, changes, .. }: Ask<'_>) {
         let under = self.rules.covering(object);
         if self.parked.is_none() && !under.is_empty() && !changes.is_empty() {
             let (module, revision) = (module.clone(), object.revision);
@@ -18,7 +18,7 @@ impl Gate {
                 changes,
                 hold: None,
                 is_parked: true,
-                has_jobs,
+                occupancy,
             });
         }
     }
@@ -26,7 +26,7 @@ impl Gate {
     /// Replaces the waiting step of an object that has not asked by its parked one, if it has one.
     pub(super) fn wait_parked(&mut self, uid: Uid) {
         let Some(waiter) = self.parked.take() else { return self.withdraw(uid) };
-        let rank = self.rules.rank(uid, &waiter.under, waiter.has_jobs);
+        let rank = self.rules.rank(uid, &waiter.under, waiter.occupancy);
         if self.waiters.get(&(rank, uid)) != Some(&waiter) {
             self.withdraw(uid);
             self.ranks.insert(uid, rank);
