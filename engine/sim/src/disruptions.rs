@@ -80,7 +80,11 @@ pub fn check(seed: u64) -> Result<(), Broken> {
     let mut chance = Chance::new(seed);
     let pauses = chance.percent(40);
     let steps = (0..chance.between(3, 14)).map(|_| Step::draw(&mut chance)).collect();
-    shrink::check((seed, ("pauses", pauses)), steps, |steps| World::after(pauses, steps)?.settle())
+    let cycles_power = seed % 4 == 1;
+    let settings = [("pauses", pauses), ("cycles power", cycles_power)];
+    shrink::check((seed, settings), steps, |steps| {
+        World::run(pauses, cycles_power, steps)?.settle()
+    })
 }
 
 fn leader(now: u64) -> (Decider, u64) {
@@ -88,13 +92,18 @@ fn leader(now: u64) -> (Decider, u64) {
 }
 
 impl World {
+    #[cfg(test)]
     fn after(pauses: bool, steps: &[Step]) -> Result<Self, String> {
+        Self::run(pauses, false, steps)
+    }
+
+    fn run(pauses: bool, cycles_power: bool, steps: &[Step]) -> Result<Self, String> {
         let (log, machines, answers, checks, images) = <_>::default();
         let mut world =
             Self { pauses, log, now: 0, leader: leader(0), machines, answers, checks, images };
         world.log.fail_over()?;
         world.apply(Command::Raise { level: LEVEL })?;
-        world.apply(Command::Declare { manifests: modules::manifests() })?;
+        world.apply(Command::Declare { manifests: modules::manifests(cycles_power) })?;
         world.set_up()?;
         for step in steps {
             world.take(step)?;

@@ -92,7 +92,8 @@ fn observe(dsc: &mut Dsc, path: &'static str, value: Option<Value>, now: u64) {
 impl Cloud {
     fn new() -> Result<Self, String> {
         let mut world = World::after(false, &[])?;
-        let manifests = [modules::manifests(), vec![kinds::groups(), kinds::machines()]].concat();
+        let manifests =
+            [modules::manifests(false), vec![kinds::groups(), kinds::machines()]].concat();
         world.apply(Command::Declare { manifests })?;
         let mut provider = state(&[("/module", "command")]);
         provider.put("/command", Some(Value::from_iter(["cloud".into()])));

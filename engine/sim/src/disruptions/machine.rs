@@ -20,7 +20,7 @@ use kraken_engine::{
     plan::catalog::Catalog,
 };
 
-use super::modules::{FIRMWARE, IMAGE};
+use super::modules::{FIRMWARE, IMAGE, POWER};
 use crate::log::millis;
 
 /// How many seconds a switch takes, a job runs, and an image that dies works.
@@ -41,6 +41,9 @@ pub(super) struct Machine {
     /// Until when a job runs.
     busy_until: u64,
     pub(super) is_drained: bool,
+    /// Whether a person has drained it.
+    pub(super) is_held: bool,
+    is_off: bool,
     is_dead: bool,
     /// Whether the operator has declared it in its scheduler under another role.
     is_renamed: bool,
@@ -72,6 +75,8 @@ impl Machine {
             gets_jobs: true,
             busy_until: 0,
             is_drained: false,
+            is_held: false,
+            is_off: false,
             is_dead: false,
             is_renamed: false,
             has_console: false,
@@ -91,11 +96,11 @@ impl Machine {
 
     /// Whether its scheduler refuses to use it.
     fn is_rejected(&self) -> bool {
-        self.image.ends_with("misfits")
+        self.is_held || self.image.ends_with("misfits")
     }
 
     pub(super) fn is_up(&self) -> bool {
-        self.switch.is_none() && !self.is_dead
+        self.switch.is_none() && !self.is_dead && !self.is_off
     }
 
     /// Whether it has a job or may get one.
@@ -176,6 +181,7 @@ impl Machine {
         };
         let values = [
             (IMAGE, Some(if self.image.ends_with("fails") { "rescue" } else { &self.image })),
+            (POWER, Some("ON")),
             (FIRMWARE, Some(&self.firmware)),
             (CONTACT, asks("OK")),
             (STATE, asks(state)),
@@ -199,13 +205,19 @@ impl Machine {
         now: u64,
     ) -> Result<bool, String> {
         match dispatch.instance.mutation.id.name.as_str() {
-            "Switch" | "Flash" if self.is_up() && now < self.busy_until => {
+            "Switch" | "Flash" | "PowerOff" if self.is_up() && now < self.busy_until => {
                 return Err(format!(
                     "running work: a job on {} is killed at second {now}",
                     self.name
                 ));
             }
+            "PowerOff" => {
+                self.is_off = true;
+                let values = [(POWER, Some("OFF".into())), (IMAGE, None)];
+                self.report(values.map(|it| (Path::constant(it.0), it.1)).into(), now);
+            }
             "Switch" => {
+                self.is_off = false;
                 node.cfg.text(IMAGE).unwrap_or_default().clone_into(&mut self.image);
                 (self.switch, self.booted) = (Some(dispatch.attempt.clone()), now + SWITCH);
             }

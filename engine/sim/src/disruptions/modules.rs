@@ -15,27 +15,39 @@ use kraken_engine::{
 
 pub(super) const IMAGE: &str = "/image";
 pub(super) const FIRMWARE: &str = "/firmware";
+pub(super) const POWER: &str = "/powered";
 
 fn step(name: &str) -> MutationSpec {
     let retry = Retry { attempts_max: 3, ..Retry::default() };
     MutationSpec::new(name).context(Context::Parent).retry(retry).timeout(Duration::from_secs(15))
 }
 
-fn images() -> Manifest {
+/// With `cycles_power`, a machine gets another image only when it is powered on.
+fn images(cycles_power: bool) -> Manifest {
+    let image = PathSpec::new(IMAGE, Type::Text);
     let paths = Extension::new("image")
-        .path(PathSpec::new(IMAGE, Type::Text))
+        .path(image.known_while("/powered = ON"))
+        .path(PathSpec::fact(POWER, Type::enum_of(["ON", "OFF"])))
         .path(PathSpec::new(FIRMWARE, Type::Text))
         .path(PathSpec::input("/note", Type::Text))
         .path(PathSpec::fact(LINK_PATH, Type::enum_of(["UP", "DOWN"])));
-    let switch = step("Switch").changes(IMAGE, From::Any, To::Cfg).disruptive();
+    let switch = step("Switch").changes(IMAGE, From::Any, To::Cfg);
+    let steps = if cycles_power {
+        let off = step("PowerOff").changes(POWER, "ON", "OFF").disruptive();
+        vec![off, switch.changes(POWER, "OFF", "ON")]
+    } else {
+        vec![switch.disruptive()]
+    };
     let flash = step("Flash").changes(FIRMWARE, From::Any, To::Cfg).disruptive();
-    Manifest::new("image")
+    steps
+        .into_iter()
+        .fold(Manifest::new("image"), Manifest::mutation)
         .extension(paths)
         .discovers(FIRMWARE)
         .mutation(flash)
         .discovers(IMAGE)
         .discovers(LINK_PATH)
-        .mutation(switch)
+        .discovers(POWER)
 }
 
 fn scheduler() -> Manifest {
@@ -52,7 +64,13 @@ fn scheduler() -> Manifest {
         .mutation(step("Resume").changes(STATE, From::one_of([DRAINED, DOWN]), ACTIVE))
 }
 
-pub(super) fn manifests() -> Vec<Manifest> {
+pub(super) fn manifests(cycles_power: bool) -> Vec<Manifest> {
     let things = ResourceType::new("things").setting("version", Setting::text("What runs."));
-    vec![inherit::manifest(), policy::manifest(), images(), scheduler(), things.manifest()]
+    vec![
+        inherit::manifest(),
+        policy::manifest(),
+        images(cycles_power),
+        scheduler(),
+        things.manifest(),
+    ]
 }

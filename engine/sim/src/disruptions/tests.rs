@@ -238,3 +238,29 @@ fn a_held_node_whose_image_fails_does_not_block_the_canary_of_its_correction() {
     ];
     World::after(true, &steps).and_then(World::settle).unwrap();
 }
+
+#[test]
+fn an_urgent_write_takes_no_change_along_that_has_yet_to_get_its_canary() {
+    check(6_031).unwrap();
+}
+
+#[test]
+fn a_node_that_a_person_has_drained_is_not_the_canary() {
+    for held in ["c1", "c2", "c3", "c4"] {
+        let mut world = World::after(false, &[]).unwrap();
+        world.machines.values_mut().for_each(|it| it.is_held = it.name.as_str() == held);
+        for step in [Step::Wait(20), edit("misfits"), Step::Wait(200)] {
+            world.take(&step).unwrap();
+        }
+        let state = world.overviews()[0].state;
+        assert_eq!((running(&world, "misfits"), state), (1, RolloutState::Stopped), "{held}");
+    }
+}
+
+#[test]
+fn a_correction_follows_a_bad_image_that_takes_the_same_power_cycle() {
+    let mut world = World::run(false, true, &[edit("fails"), Step::Wait(90)]).unwrap();
+    assert_eq!(running(&world, "fails"), 1);
+    world.take(&edit("good")).and_then(|()| world.pass(200)).unwrap();
+    assert_eq!((running(&world, "good"), world.overviews()[0].state), (4, RolloutState::Done));
+}
