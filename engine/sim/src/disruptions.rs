@@ -83,7 +83,7 @@ pub fn check(seed: u64) -> Result<(), Broken> {
     let cycles_power = seed % 4 == 1;
     let settings = [("pauses", pauses), ("cycles power", cycles_power)];
     shrink::check((seed, settings), steps, |steps| {
-        World::run(pauses, cycles_power, steps)?.settle()
+        World::run((pauses, cycles_power), steps)?.settle()
     })
 }
 
@@ -94,10 +94,10 @@ fn leader(now: u64) -> (Decider, u64) {
 impl World {
     #[cfg(test)]
     fn after(pauses: bool, steps: &[Step]) -> Result<Self, String> {
-        Self::run(pauses, false, steps)
+        Self::run((pauses, false), steps)
     }
 
-    fn run(pauses: bool, cycles_power: bool, steps: &[Step]) -> Result<Self, String> {
+    fn run((pauses, cycles_power): (bool, bool), steps: &[Step]) -> Result<Self, String> {
         let (log, machines, answers, checks, images) = <_>::default();
         let mut world =
             Self { pauses, log, now: 0, leader: leader(0), machines, answers, checks, images };

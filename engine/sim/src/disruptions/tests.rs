@@ -259,7 +259,7 @@ fn a_node_that_a_person_has_drained_is_not_the_canary() {
 
 #[test]
 fn a_correction_follows_a_bad_image_that_takes_the_same_power_cycle() {
-    let mut world = World::run(false, true, &[edit("fails"), Step::Wait(90)]).unwrap();
+    let mut world = World::run((false, true), &[edit("fails"), Step::Wait(90)]).unwrap();
     assert_eq!(running(&world, "fails"), 1);
     world.take(&edit("good")).and_then(|()| world.pass(200)).unwrap();
     assert_eq!((running(&world, "good"), world.overviews()[0].state), (4, RolloutState::Done));
