@@ -179,6 +179,17 @@ undone_keys() {
   on n1 systemctl start kraken-agent
   converged n1
   not logs_in old 22 aa
+
+  # The node creates an account together with a group that a later write has added.
+  kraken freeze n1
+  want late 'users: {neo: {}}'
+  second=$(revision)
+  want late 'users: {neo: {groups: [sudo], comment: Neo}}'
+  kraken thaw n1
+  soon says sudo on n1 id neo
+  says 'comment stays, because it has no earlier value' kraken rollback "$second" --all --plan
+  undo_to "$second"
+  says '=neo=' on n1 sh -c 'echo "=$(id -Gn neo)="'
   undo_to "$first"
 }
 

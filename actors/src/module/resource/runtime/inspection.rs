@@ -101,6 +101,7 @@ impl Core {
     fn unset(&self, revert: &Revert, target: &Instance, actual: &Actual) -> Vec<String> {
         Self::surplus(revert, target, actual)
             .filter(|key| !self.ledger.is_untouched(&revert.identity, key))
+            .filter(|key| !self.is_initial(revert, key))
             .map(|key| format!("{key} is set, should be unset"))
             .collect()
     }

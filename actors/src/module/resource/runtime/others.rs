@@ -45,6 +45,41 @@ impl Core {
         Ok(merged)
     }
 
+    /// What a list of references goes back to if its thing was created with it.
+    pub(super) fn empty_list(&self, key: &str) -> Option<(String, Value)> {
+        let list = self.of.setting_at(key).filter(|it| it.value_type == Type::Texts)?;
+        (!list.refers_to.is_empty()).then(|| (key.to_owned(), Value::from_iter([])))
+    }
+
+    /// Whether a setting of a thing that stays has no earlier value, because the thing was created
+    /// with it.
+    pub(super) fn is_initial(&self, revert: &Revert, key: &str) -> bool {
+        let original = self.ledger.load(&revert.identity, revert.versions[key]);
+        !revert.ends
+            && !self.of.process
+            && !self.has_saved(revert, key)
+            && original.is_ok_and(|it| !it.exists)
+    }
+
+    /// Adds a remark for each setting that a revert leaves as it is.
+    pub(super) fn with_kept_settings(
+        &self,
+        actual: Actual,
+        target: &Instance,
+        revert: &Revert,
+        foreign: &Foreign,
+    ) -> Actual {
+        let changed = foreign.keys().filter(|it| revert.versions.contains_key(*it));
+        let changed =
+            changed.map(|key| format!("{key} stays, because somebody has changed it since"));
+        let initial =
+            Self::surplus(revert, target, &actual).filter(|it| self.is_initial(revert, it));
+        let initial =
+            initial.map(|key| format!("{key} stays, because it has no earlier value; declare one"));
+        let remarks: Vec<String> = changed.chain(initial).collect();
+        remarks.iter().fold(actual, |actual, it| actual.remark(it))
+    }
+
     /// Whether a rollback finds a thing that has left earlier. An operator who restores a version
     /// has chosen it.
     fn has_left_earlier(&self, target: &Instance) -> bool {

@@ -204,6 +204,7 @@ impl Core {
                 continue;
             }
             values.remove(key);
+            values.extend(self.empty_list(key).filter(|_| !version.exists && !revert.ends));
             values.extend(version.settings.remove_entry(key));
             instance.is_present = if key == STATE { version.exists } else { instance.is_present };
             is_secret |= version.is_secret;
@@ -222,9 +223,7 @@ impl Core {
         values.extend(declared);
         let instance = instance.with(values)?;
         let mut actual = self.observe_one(&instance).await?;
-        for key in foreign.keys().filter(|it| revert.versions.contains_key(*it)) {
-            actual = actual.remark(&format!("{key} stays, because somebody has changed it since"));
-        }
+        actual = self.with_kept_settings(actual, &instance, revert, &foreign);
         let refusal = self.refusal(&instance, &actual, revert, &foreign);
         let is_removed = refusal.is_none() && actual.exists && !instance.is_present;
         if let Some(why) = actual.kept_because.clone().filter(|_| is_removed) {
