@@ -387,11 +387,14 @@ daemons() {
   on n1 sh -ec 'systemctl is-active quitter; systemctl disable quitter'
 
   # systemd forgets how a unit has ended that is not enabled.
+  daemon worker Requires=quitter.service
+  on n1 systemctl start worker
   have rivals 'units: {web: {dropIns: {a: "[Service]\nNice=3"}}}'
   on n1 sh -ec 'systemctl stop edge; touch /run/quit'
   soon says "quitter.service failed after" kraken why n1
+  on n1 systemctl stop worker
   undo_to "$before"
-  not on n1 systemctl is-active edge
+  not on n1 systemctl is-active edge worker
   on n1 sh -ec 'systemctl is-active quitter; systemctl stop quitter'
   have one 'units: {old: {dropIns: {a: "[Service]\nNice=1"}}}'
   says 'dropIns/a is set, should be unset; it is restarted' kraken rollback "$before" --all --plan

@@ -42,8 +42,13 @@ async fn down_among(units: &[(String, Unit)]) -> BTreeSet<String> {
 /// The units for which `is_first` holds, and the stopped ones that need one of those.
 fn with_stopped(units: &[(String, Unit)], is_first: impl Fn(&Unit) -> bool) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
+    // Such an exit does not stop the units that only require it, so a person has stopped those.
+    let has_exited = |name: &str| {
+        units.iter().any(|it| it.0 == name && is_first(&it.1) && it.1.has_ended_once())
+    };
     let is_next = |(name, unit): &(String, Unit), found: &BTreeSet<String>| {
-        let mut needed = ["BindsTo", "Requires"].into_iter().flat_map(|it| unit.get(it).split(' '));
+        let required = unit.get("Requires").split(' ').filter(|it| !has_exited(it));
+        let mut needed = unit.get("BindsTo").split(' ').chain(required);
         !found.contains(name)
             && (is_first(unit) || unit.is_stopped() && needed.any(|it| found.contains(it)))
     };

@@ -92,10 +92,17 @@ impl Unit {
             ["InactiveExit", "ActiveEnter", "ActiveExit", "ExecMainExit"].map(|it| self.moment(it));
         let was_stopped = moments.is_sorted()
             && moments[2] < moments[3]
-            && matches!(self.get("Result"), "exit-code" | "timeout");
+            && matches!(self.get("Result"), "exit-code" | "signal" | "timeout");
         self.get("ActiveState") == "failed" && !was_stopped
             || self.get("SubState") == "auto-restart"
             || self.crash_loop(0).is_some()
+    }
+
+    /// Whether it has ended after its start, and systemd has not tried to restart it.
+    pub(super) fn has_ended_once(&self) -> bool {
+        self.is_stopped()
+            && self.get("NRestarts") == "0"
+            && self.moment("InactiveExit") <= self.moment("ActiveEnter")
     }
 
     /// Whether systemd is going to start it once the units before it are done, as during a boot.
