@@ -74,6 +74,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     profiles::suspended,
     profiles::only_observed,
     rollouts::held,
+    rollouts::staged_revocation,
     rollouts::released,
 ];
 

@@ -592,6 +592,12 @@ side_effects() {
   # A script is not asked, even at a terminal.
   says 'warning: node n1: this takes away files/conf*changed' typed n "exec sh -c 'kraken label n1 role=typo; true'"
   soon test ! -e "n1/$FILES/conf"
+
+  # A node without an agent, so that no account is made here.
+  kraken apply -f - <<<'{kind: node, name: away, labels: {role: login}}'
+  profile keys role=login 'users: {ops: {authorizedKeys: [ssh-rsa AAAAold]}}'
+  kraken apply -f - <<<'{kind: policy, name: login, cfg: {selector: role=login, scope: all, canary: 1 pause}}'
+  says 'revokes an SSH key in stages' profile keys role=login 'users: {ops: {authorizedKeys: []}}'
 }
 
 rollout_permissions() {

@@ -56,6 +56,29 @@ pub(super) fn held(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+/// Reports a staged write that revokes SSH keys.
+pub(super) fn staged_revocation(write: &Write<'_>, report: &mut Report) {
+    let revokes = |old: &Object, new: &Object| {
+        let mut lists = old.cfg.iter().filter(|it| it.0.as_str().ends_with("/authorizedKeys"));
+        lists.any(|(path, keys)| {
+            keys.texts().any(|key| new.cfg.texts(path.as_str()).all(|it| it != key))
+        })
+    };
+    let mut edits = write.edits.iter().filter_map(|it| it.before.zip(it.after));
+    if !write.scope.is_urgent
+        && !write.scope.is_undo
+        && edits.any(|(old, new)| revokes(old, new))
+        && write
+            .after
+            .of_kind(NODE_KIND)
+            .any(|it| it.revision == write.after.revision() && is_held(it))
+    {
+        let text = "this write revokes an SSH key in stages, and a revert before its rollout is \
+                    done brings the key back; with --now it would be revoked at once and for good";
+        report.general(text.to_owned());
+    }
+}
+
 /// Reports a write that ends the guard of nodes which wait for a failed or paused change.
 pub(super) fn released(write: &Write<'_>, report: &mut Report) {
     let governors = write.after.governors();
