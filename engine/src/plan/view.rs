@@ -64,6 +64,11 @@ pub trait Related {
     fn node(&self, _name: &Name) -> Option<(Arc<Object>, Arc<Dsc>)> {
         None
     }
+
+    /// The owner of an object.
+    fn owner(&self, _object: &Object) -> Option<&Object> {
+        None
+    }
 }
 
 /// No object is related to any.

@@ -44,7 +44,11 @@ says 'deletes machine*waits for node *has jobs' kraken set group/default/w size=
 kraken set group/default/w size=0
 stays "${nodes[2]}" 'jobs are still running'
 soon says 'is frozen' kraken why -k group default/w
+kraken label group/default/w protect=true
 echo idle >"${nodes[2]}.jobs"
+soon says 'busy: FREE' kraken get nodes "${nodes[2]}" -o yaml
+stays "${nodes[2]}" 'its group has the label protect=true'
+kraken label group/default/w protect-
 soon machines 2
 
 # A disconnected one may have jobs, unless its provider says that it is switched off.

@@ -12,7 +12,7 @@ use crate::{
         path::Path,
         resource,
         time::Millis,
-        workload::{CHECK, MACHINE, STOPPED},
+        workload::{CHECK, GROUP, MACHINE, STOPPED},
     },
     plan::{catalog::Catalog, planner::drain, view::Subject},
     store::{
@@ -65,13 +65,20 @@ impl Machine {
     }
 }
 
-/// Why the destruction of a machine must wait for the node that it has become, if it must.
+/// Why the destruction of a machine must wait for its group or its node, if it must.
 fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<String> {
     let (machine, id) = (subject.object, &instance.mutation.id);
     if (machine.key.kind.as_str(), id.module.as_str(), id.name.as_str())
         != (MACHINE, "machines", "Destroy")
     {
         return None;
+    }
+    // The label may have come while the machine waited for its jobs.
+    let group =
+        subject.related.owner(machine).filter(|it| it.key.kind.as_str() == GROUP && !it.deleting);
+    if machine.deleting && group.is_some_and(|it| it.label("protect") == Some("true")) {
+        let remedy = "remove that label, or keep the machine: delete it with --force and adopt it";
+        return Some(format!("its group has the label protect=true; {remedy}"));
     }
     let (node, dsc) = subject.related.node(&parts_of(machine)?.first()?.0.name)?;
     destruction_risk(subject.dsc, (&node, &dsc), subject.catalog)

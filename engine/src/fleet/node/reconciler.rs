@@ -476,4 +476,8 @@ impl Related for Known<'_> {
     fn node(&self, name: &Name) -> Option<(Arc<Object>, Arc<Dsc>)> {
         self.fleet.node(name).map(|node| (node.clone(), self.fleet.dsc(node.uid)))
     }
+
+    fn owner(&self, object: &Object) -> Option<&Object> {
+        self.fleet.related(object, &On::Owner).map(Arc::as_ref)
+    }
 }
