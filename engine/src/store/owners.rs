@@ -78,7 +78,9 @@ impl Staged<'_> {
             if !(force && member == uid) {
                 self.check_guests(&object)?;
             }
-            if member != uid && !force && self.outlasts_its_machine(&object)? {
+            // Force spares a machine itself, but the machines of a group are still destroyed.
+            let is_spared = force && object.owner == Some(uid);
+            if member != uid && !is_spared && self.outlasts_its_machine(&object)? {
                 object.cfg.put(batch::DRAIN_STATE, Some(batch::DRAINED.into()));
                 self.stage(object)?;
                 continue;

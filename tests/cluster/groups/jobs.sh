@@ -67,6 +67,10 @@ kraken delete -k group default/w
 stays "${nodes[0]}" 'it is frozen'
 kraken thaw "${nodes[0]}"
 stays "${nodes[0]}" 'jobs are still running'
+kraken delete -k group default/w --force
+# Time in which it would have been destroyed.
+sleep 3
+stays "${nodes[0]}" 'jobs are still running'
 kraken set "${nodes[0]}" scheduler/driver=none
 soon machines 0
 kraken wait -k group default/w --for deleted
