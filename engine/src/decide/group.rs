@@ -368,7 +368,9 @@ impl<'a> Round<'a> {
                 continue;
             }
             if self.is_taken_back(old) {
-                self.retain(new, &format!("{} is protected and healthy", old.object.key.name));
+                if self.may("retire") && new.object.frozen.is_none() {
+                    self.retain(new, &format!("{} is protected and healthy", old.object.key.name));
+                }
             } else if self.is_steady(new) {
                 self.dismiss(old, Cause::Upkeep, &format!("{name} has taken over"));
             } else if new.is_outdated
