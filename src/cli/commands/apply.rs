@@ -88,8 +88,8 @@ impl Args {
         }
         // The question about pruning has covered the side effects.
         if let Some(planner) = side_effects::planner(client, self.yes || how.prune, console) {
-            let plan = side_effects::whole(planner.plan_set(text, &how).await).await;
-            side_effects::confirm(plan, console)?;
+            let plan = async || side_effects::whole(planner.plan_set(text, &how).await).await;
+            side_effects::confirm(plan, console).await?;
         }
         let versions = manifests.versions(client).await;
         let written = client.apply_set(text, &how).await.map_err(named)?;

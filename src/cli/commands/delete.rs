@@ -109,9 +109,10 @@ impl Args {
         }
         if let Some(planner) = super::side_effects::planner(client, self.yes, console) {
             super::side_effects::confirm(
-                super::adopt::plan(&planner, &json!({ "ops": operations })).await.ok(),
+                async || super::adopt::plan(&planner, &json!({ "ops": operations })).await.ok(),
                 console,
-            )?;
+            )
+            .await?;
         }
         match client.txn(&json!({ "ops": operations })).await {
             Ok(written) => {

@@ -121,7 +121,8 @@ impl Args {
             .into();
         let txn = target.txn(client, (CLUSTER, &name), cfg, is_new).await?;
         if let Some(planner) = side_effects::planner(client, yes || target.plan, console) {
-            side_effects::confirm(super::adopt::plan(&planner, &txn).await.ok(), console)?;
+            let plan = async || super::adopt::plan(&planner, &txn).await.ok();
+            side_effects::confirm(plan, console).await?;
         }
         if target.commit(&txn, client, console).await? {
             console

@@ -72,7 +72,8 @@ impl Args {
             return console.print(super::plan::told(&super::adopt::plan(client, &body).await?));
         }
         if let Some(planner) = side_effects::planner(client, self.yes, console) {
-            side_effects::confirm(super::adopt::plan(&planner, &body).await.ok(), console)?;
+            let plan = async || super::adopt::plan(&planner, &body).await.ok();
+            side_effects::confirm(plan, console).await?;
         }
         let written = match &which {
             Which::Nodes(_) => client.txn(&body).await?,

@@ -46,10 +46,11 @@ impl Args {
             return plan::show(plans, Output::default(), command, console, Failure::from).await;
         }
         if let Some(planner) = super::side_effects::planner(client, self.yes, console) {
-            let plan =
+            let plan = async || {
                 super::side_effects::whole(planner.plan_rollback(self.to, &targets, &how).await)
-                    .await;
-            super::side_effects::confirm(plan, console)?;
+                    .await
+            };
+            super::side_effects::confirm(plan, console).await?;
         }
         let written = client.rollback(self.to, &targets, &how).await?;
         console.print(report(&written))

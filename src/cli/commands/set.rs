@@ -126,7 +126,8 @@ impl Args {
             return plan::show(plans, Output::default(), command, console, Failure::from).await;
         }
         if let Some(planner) = side_effects::planner(client, self.yes, console) {
-            side_effects::confirm(side_effects::whole(plans(&planner).await).await, console)?;
+            let plan = async || side_effects::whole(plans(&planner).await).await;
+            side_effects::confirm(plan, console).await?;
         }
         let written = match &which {
             Which::Nodes(nodes) => client.patch_nodes(&nodes.targets(), &patch, &how).await?,

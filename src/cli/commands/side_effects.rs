@@ -19,12 +19,23 @@ pub(super) async fn whole(plans: Result<Plans, Error>) -> Option<DryRun> {
     plans.ok()?.whole().await.ok()
 }
 
-/// Shows the side effects of a plan, and fails unless the person accepts them.
-pub(super) fn confirm(plan: Option<DryRun>, console: &Console) -> Result<(), Failure> {
-    let effects = plan.map(|it| it.outlook.side_effects).unwrap_or_default();
-    if effects.is_empty() {
-        return Ok(());
+/// Shows the side effects of a plan, and fails unless the person accepts them. Asks again if
+/// another write has changed them while the question was open.
+pub(super) async fn confirm(
+    plan: impl AsyncFn() -> Option<DryRun>,
+    console: &Console,
+) -> Result<(), Failure> {
+    let mut accepted = Vec::new();
+    loop {
+        let effects = plan().await.map(|it| it.outlook.side_effects).unwrap_or_default();
+        if effects.is_empty() || effects == accepted {
+            return Ok(());
+        }
+        if !accepted.is_empty() {
+            console.note("the effects have changed since the question:");
+        }
+        console.note(effects.join("\n"));
+        console.confirm_typed(Risk::Requested { question: "Continue?" })?;
+        accepted = effects;
     }
-    console.note(effects.join("\n"));
-    console.confirm_typed(Risk::Requested { question: "Continue?" }).map(drop)
 }
