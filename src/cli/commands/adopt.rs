@@ -49,9 +49,18 @@ impl Args {
             self.resource.replace(|it: char| !it.is_ascii_alphanumeric(), "-")
         );
         let size = cfg["size"].as_u64().max(cfg["sizeMin"].as_u64()).unwrap_or_default() + 1;
+        // A size that counts on an outdated one would make the group destroy a machine.
+        let unchanged = |key: &str| {
+            let (test, value) =
+                cfg.get(key).map_or(("is", json!("absent")), |it| ("value", it.clone()));
+            json!({ "kind": GROUP, "namespace": namespace, "name": group.name,
+                    "path": format!("/{key}"), test: value })
+        };
         let txn = json!({
             "preconditions": [
                 { "kind": MACHINE, "namespace": namespace, "name": name, "is": "absent" },
+                unchanged("size"),
+                unchanged("sizeMin"),
             ],
             "ops": [
                 { "op": "put", "kind": MACHINE, "namespace": namespace, "name": name,

@@ -243,3 +243,32 @@ async fn a_machine_stays_until_its_successor_passes_the_health_checks() -> Resul
     })
     .await
 }
+
+/// A script that types `first` at a terminal, runs `second` while that asks, and then answers yes
+/// to that question and no to the next.
+fn during_question(first: &str, second: &str) -> String {
+    let answers =
+        format!("until grep -q '?' asked; do sleep 0.1; done; {second} >&2; printf 'y\\nn\\n'");
+    format!(": >asked; ({answers}) | script -qfc 'exec {first}' /dev/null >>asked; cat asked")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_does_not_cover_what_another_operator_has_written_meanwhile() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        fleet.apply(&format!("{{kind: group, name: other, cfg: {{{ONE}}}}}")).await?;
+        shell
+            .run(r#"for id in a b; do echo "{\"id\": \"$id\"}" >new; mv new east/$id.json; done"#)
+            .await?;
+        let adopt = |group, id| format!("kraken adopt default/{group} --resource {id}");
+        let script = during_question(&adopt("web", "a"), &(adopt("web", "b") + " -y"));
+        shell.says(&script, "/size").await?;
+        let script = during_question(&adopt("other", "a"), &(adopt("web", "a") + " -y"));
+        shell.says(&script, "has already adopted this resource").await?;
+        let script = during_question(&format!("{SET} size=2"), &format!("({SET} size=4; {WAIT})"));
+        shell.says(&script, "destroys 2 of its 4 machines").await?;
+        shell.says(&format!("{WAIT}; {COUNT}"), "<5>").await
+    })
+    .await
+}

@@ -25,7 +25,7 @@ use crate::{
             TOSCA, called, key_of, kubeconfig_secret, mac_of, provider::Properties, site_of,
         },
     },
-    store::{access::forbidden, txn::Staged},
+    store::{ROLLOUT_LEVEL, access::forbidden, txn::Staged},
 };
 
 /// Kinds, each with the kind of the objects that depend on it.
@@ -106,6 +106,7 @@ impl Staged<'_> {
                 && object.cfg.get(ADOPTS).is_some()
             {
                 self.enlist(&mut object)?;
+                self.check_not_adopted(&object)?;
             }
             self.derive(&mut object)?;
             let differs = |it: &Object| (&it.cfg, &it.labels) != (&object.cfg, &object.labels);
@@ -116,6 +117,19 @@ impl Staged<'_> {
             self.settle(object)?;
         }
         self.check_quotas()
+    }
+
+    /// Refuses to adopt a resource twice: either group could destroy the other's machine.
+    fn check_not_adopted(&self, machine: &Object) -> Result<(), Refusal> {
+        let is_same = |other: &Object| {
+            [ADOPTS, "/provider"].iter().all(|it| other.cfg.get(it) == machine.cfg.get(it))
+        };
+        let mut others = self.store.of_kind(MACHINE).filter_map(|it| self.current(it.uid));
+        if self.store.level >= ROLLOUT_LEVEL && others.any(is_same) {
+            let why = "another machine has already adopted this resource; see `kraken get machine`";
+            return Err(refuse(machine)(fault(ADOPTS, why)));
+        }
+        Ok(())
     }
 
     /// What is written of these kinds, and what depends on that.
