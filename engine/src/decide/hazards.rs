@@ -8,11 +8,12 @@ use crate::{
     model::{
         batch::{self, slurm},
         command::{Op, Target, Txn},
+        id::Revision,
         manifest::NODE_KIND,
         object::{Object, ObjectRef},
         template::NodeQueries,
         workload::{
-            APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
+            ADOPTS, APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
         },
     },
     store::{Change, Store},
@@ -37,6 +38,11 @@ fn edits_retained(op: &Op) -> bool {
 /// Whether only the result of an operation shows its hazards.
 fn needs_dry_run(op: &Op) -> bool {
     sets_address(op) || edits_retained(op)
+}
+
+/// The revision to which a rollback returns.
+fn rollback_target(txn: &Txn) -> Option<Revision> {
+    txn.ops.iter().find_map(|op| if let Op::Undo { to, .. } = op { *to } else { None })
 }
 
 /// The templates with `nodes()` that a transaction writes: object, resource and source.
@@ -78,6 +84,7 @@ fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
 /// Whether it is worth asking [`find`] about a transaction.
 pub fn may_have(txn: &Txn) -> bool {
     txn.ops.iter().any(needs_dry_run)
+        || rollback_target(txn).is_some()
         || templates(txn).next().is_some()
         || deleted(txn)
             .any(|it| [NODE_KIND, MACHINE, GROUP, APPLICATION].contains(&it.kind.as_str()))
@@ -88,6 +95,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     let store = facts.store;
     let objects = deleted(txn).filter_map(|it| store.find(it));
     let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
+    let kept = kept.or_else(|| undone_adoption(facts, txn));
     let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
     if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
         return kept;
@@ -131,7 +139,7 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     Some(format!("{} has the label protect=true; remove that label first", protected.key))
 }
 
-/// A machine that is no longer retained is one too many for its group, which would destroy the
+/// A machine that is no longer retained exceeds the size of its group, which destroys the
 /// unhealthy and outdated ones first.
 fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
     let is_retained =
@@ -144,10 +152,36 @@ fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
     })?;
     let name = called(&machine.key);
     Some(format!(
-        "{} would destroy the retained machine {name} as one too many; to keep it, first run \
+        "{} could destroy the retained machine {name} as surplus; to keep it, first run \
          `kraken label machine/{name} protect=true`, and otherwise `kraken delete -k machine {name}`",
         new.key
     ))
+}
+
+/// A rollback restores the size of a group but does not release an adopted machine, so the group
+/// would destroy an older one.
+fn undone_adoption(facts: Facts<'_>, txn: &Txn) -> Option<String> {
+    let (store, to) = (facts.store, rollback_target(txn)?);
+    let is_adopted =
+        |it: &&Arc<Object>| it.uid.is_after(to) && !it.deleting && it.cfg.get(ADOPTS).is_some();
+    let mut adopted = store.of_kind(MACHINE).filter(is_adopted).peekable();
+    adopted.peek()?;
+    let (after, _) = dry_run(facts, txn);
+    adopted.find_map(|machine| {
+        let (old, new) = (store.object(machine.owner?)?, after.object(machine.owner?)?);
+        let size = new.cfg.count("/size").unwrap_or_default();
+        let is_exposed = |it: &Arc<Object>| {
+            !it.uid.is_after(to) && !it.deleting && it.label("protect") != Some("true")
+        };
+        let older = after.owned_by(new.uid).find(|it| is_exposed(it))?;
+        (store.shows(old) && size < old.cfg.count("/size")?).then(|| {
+            format!(
+                "{} would keep the adopted machine {} and could destroy {} instead; first label \
+                 the older machines with protect=true, or set the size yourself",
+                new.key, machine.key.name, older.key.name
+            )
+        })
+    })
 }
 
 /// The path of one of Slurm's files, and its queries before and after a write.

@@ -143,6 +143,11 @@ impl Uid {
         self.at() == Self::derive(ClusterId::default(), revision, 0).at()
     }
 
+    /// Whether an entry after this revision created the object.
+    pub(crate) fn is_after(self, revision: Revision) -> bool {
+        self.at() > Self::derive(ClusterId::default(), revision, 0).at()
+    }
+
     /// The bits of the revision.
     fn at(self) -> (u128, u128) {
         (self.0 >> 64 & 0xFFF, self.0 >> 32 & 0x3FFF_FFFF)

@@ -272,3 +272,18 @@ async fn an_answer_does_not_cover_what_another_operator_has_written_meanwhile() 
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rollback_of_an_adoption_destroys_no_older_machine() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell.run(r#"echo '{"id": "old"}' >new; mv new east/old.json"#).await?;
+        let adopt = r"kraken adopt default/web --resource old | grep -oP 'revision \K\d+'";
+        let revision: u64 = shell.run(adopt).await?.parse()?;
+        let rollback = format!("{WAIT}; kraken rollback {} --all 2>&1 || true", revision - 1);
+        shell.says(&rollback, "would keep the adopted machine web-old").await?;
+        shell.says(&format!("{WAIT}; {COUNT}"), "<2>").await
+    })
+    .await
+}

@@ -99,7 +99,7 @@ async fn a_retained_machine_returns_to_its_group_only_if_it_is_protected() -> Re
         let label =
             format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         shell.soon(WHY, "1 replaced and retained").await?;
-        shell.says(&format!("{SET} retained- 2>&1 || true"), "as one too many").await?;
+        shell.says(&format!("{SET} retained- 2>&1 || true"), "as surplus").await?;
         shell.run(&format!(": > unhealthy; {label} protect=true; {SET} retained-")).await?;
         shell.soon("kraken events", "is protected and healthy").await?;
         shell.says(&format!("{WAIT}; {label} protect-; {CALLS}"), "2 created, 0 destroyed").await?;
