@@ -168,3 +168,10 @@ async fn a_list_at_boot_args_is_applied_as_the_ordered_arguments() -> Result<()>
     }
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn draining_a_failed_canary_releases_no_other_node() -> Result<()> {
+    let cluster = with_scheduler().await?;
+    play(&cluster, "drained_canary").await?;
+    cluster.pass()
+}

@@ -261,7 +261,9 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
                 .status(node)
                 .is_some_and(|it| it.phase == PhaseName::InFlight || trial::is_failing(&it));
             advance.failing.extend(is_failing.then_some(node.uid));
-            advance.unusable.extend(facts.scheduler_obstacle(node).map(|_| node.uid));
+            let is_unusable = facts.scheduler_obstacle(node).is_some()
+                || batch::is_parked(&facts.store.effective(node).cfg);
+            advance.unusable.extend(is_unusable.then_some(node.uid));
         }
     }
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)

@@ -128,6 +128,9 @@ pub fn is_leaving_in_service(schema: &Schema, cfg: &State, dsc: &Dsc) -> bool {
     is_leaving(cfg) && is_enabled(schema, cfg) && !is_free && text(dsc, CONTACT) != Some("NEVER")
 }
 
+/// The paths by which the desired state can keep a node out of service.
+pub(crate) const PARKING: [&str; 2] = [DRAIN_STATE, "/physState"];
+
 /// Whether the desired state keeps the node out of service.
 pub fn is_parked(cfg: &State) -> bool {
     cfg.text(DRAIN_STATE) == Some(DRAINED) || cfg.text("/physState") == Some("POWER_OFF")

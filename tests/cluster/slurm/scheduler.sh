@@ -106,6 +106,23 @@ typos() {
   soon not grep n1 $conf
 }
 
+# The scheduler rejects a canary, which an operator then drains.
+drained_canary() {
+  join_scheduler
+  kraken set policy/one scope=all 'canary=1 10m' maxInFlight-
+  kraken set profile/batch 'node/files/conf/path='"$PWD"'/${node.name}.conf' node/files/conf/content=new
+  soon test -e n1.conf
+  put q1.jobs idle && put q1.state down
+  soon says Stopped kraken rollout status
+  kraken set n1 drainState=DRAINED
+  converged n1
+  kraken set policy/one 'canary=1 2s'
+  # Time in which it would have recovered and baked.
+  sleep 10
+  says Stopped kraken rollout status
+  [[ ! -e n2.conf ]]
+}
+
 scenario() {
   join_scheduler
   soon says 'busy: BUSY' kraken get nodes n1 -o yaml

@@ -188,7 +188,10 @@ impl Overview {
             }
             (Some(Outcome::Abandoned), _) if has_waiting => (
                 RolloutState::Stopped,
-                change("has failed on a canary that no longer has it; correct, undo or resume it"),
+                change(
+                    "has failed on a canary that no longer has it, or is out of service; correct, \
+                     undo or resume it",
+                ),
             ),
             _ if position.is_held => {
                 (RolloutState::Paused, Some("an operator has paused it; resume it".to_owned()))

@@ -11,8 +11,10 @@ use super::{
 };
 use crate::{
     model::{
+        batch,
         confirmation::notice_ms,
         id::{Name, Uid},
+        path::Path,
         staging::{RolloutProgress, Verdict},
         time::whole_ms,
     },
@@ -44,6 +46,17 @@ pub(super) struct Standing {
     needs_proof: bool,
     /// How many nodes have it, with those that the present decision releases.
     pub(super) begun: usize,
+}
+
+/// Whether another write has drained a canary or powered it off. It converges then, but that
+/// neither proves the change nor ends a failure.
+fn is_parked_since(facts: &Facts<'_>, change: &StagedChange, (uid, trial): (Uid, &Trial)) -> bool {
+    change.is_staged()
+        && !trial.was_unusable
+        && (trial.verdict.failure.is_some() || !change.waiting.is_empty())
+        && facts.is_parked(uid)
+        && !batch::PARKING.iter().any(|it| change.has_path(&Path::constant(it)))
+        && matches!(facts.health(uid, trial), Health::Converged(_))
 }
 
 impl Standing {
@@ -84,7 +97,14 @@ impl Standing {
             begun: change.trials.len(),
         };
         for (uid, trial) in &change.trials {
-            this.judge(facts, (*uid, trial), policy, (bake, is_due));
+            if !is_parked_since(facts, change, (*uid, trial)) {
+                this.judge(facts, (*uid, trial), policy, (bake, is_due));
+            } else if let Some(why) = &trial.verdict.failure {
+                this.failed.insert(trial.name.clone(), why.clone());
+            } else if this.has_waiting && stage.is_some() {
+                // Another canary takes its place.
+                this.begun -= 1;
+            }
         }
         this.count_returned(facts);
         this.count_leaving(facts);

@@ -130,6 +130,13 @@ impl<'a> Facts<'a> {
         batch::obstacle(&self.store.enforced(node).cfg, dsc)
     }
 
+    /// Whether a node is drained or powered off because its Cfg says so.
+    pub(super) fn is_parked(&self, uid: Uid) -> bool {
+        let is_out = |it: &Arc<Dsc>| batch::is_unusable(it) || up_link(it).is_none();
+        let node = self.store.object(uid).filter(|_| self.seen.get(&uid).is_some_and(is_out));
+        node.is_some_and(|it| batch::is_parked(&self.store.enforced(it).cfg))
+    }
+
     pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {
         let node = self.store.object(uid).filter(|it| it.frozen.is_none() && !it.deleting);
         let Some(node) = node.filter(|_| !trial.is_final) else { return Health::Unknown };

@@ -232,7 +232,7 @@ impl StagedChange {
         tried.chain(self.exposed.values()).flatten()
     }
 
-    pub(super) fn has_path(&self, path: &Path) -> bool {
+    pub(crate) fn has_path(&self, path: &Path) -> bool {
         self.units.range((path.clone(), None, false)..).next().is_some_and(|it| it.0 == *path)
     }
 
