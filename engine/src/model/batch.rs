@@ -197,6 +197,8 @@ pub struct Occupancy {
     /// Whether it stays out of service after a disruption, as when a person has drained it. Such a
     /// node cannot show that its scheduler accepts a change, so it is the last choice as a canary.
     pub stays_out: bool,
+    /// Whether that is its desired state. It then does not go first as a former canary either.
+    pub is_parked: bool,
 }
 
 impl Occupancy {
@@ -205,7 +207,7 @@ impl Occupancy {
         let is_unavailable =
             is_unusable(dsc) && text(dsc, STATE) != Some(DRAINED) && up_link(dsc).is_some();
         let stays_out = has_driver(cfg) && (is_parked(cfg) || is_unavailable);
-        Self { has_jobs: has_jobs(dsc), stays_out }
+        Self { has_jobs: has_jobs(dsc), stays_out, is_parked: stays_out && is_parked(cfg) }
     }
 
     /// Its place in the order, from 0 to 3.

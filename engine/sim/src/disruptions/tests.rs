@@ -264,3 +264,11 @@ fn a_correction_follows_a_bad_image_that_takes_the_same_power_cycle() {
     world.take(&edit("good")).and_then(|()| world.pass(200)).unwrap();
     assert_eq!((running(&world, "good"), world.overviews()[0].state), (4, RolloutState::Done));
 }
+
+#[test]
+fn corrections_stay_on_one_canary() {
+    let steps = vec![[Step::Flash, Step::Wait(15)]; 4].concat();
+    let world = World::after(true, &steps).unwrap();
+    let is_flashed = |it: &&Machine| it.dsc.value("/firmware") != Some(&"first".into());
+    assert_eq!(world.machines.values().filter(is_flashed).count(), 1);
+}

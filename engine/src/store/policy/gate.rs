@@ -289,7 +289,8 @@ impl Gate {
             it.is_out_of_service
                 || it.claim != Claim::Released && it.standing != Some(Standing::Settled)
         });
-        if self.asked && !is_halfway {
+        // If a change has taken it out of service, the correction has to bring it back.
+        if self.asked && !is_halfway && !(is_out && self.rules.is_exposed(object.uid)) {
             self.out_before.remove(&object.uid);
             self.out_before.extend(is_out.then_some(object.uid));
         }
@@ -424,6 +425,7 @@ impl Gate {
         let mut news: Vec<Uid> = std::mem::take(&mut self.stranded).into_iter().collect();
         news.extend(std::mem::take(&mut self.unjudged));
         let (mut granted, mut deferred) = (Vec::new(), self.deferred(now));
+        deferred.extend(self.behind_parked(now));
         for ((rank, uid), waiter) in self.waiters.iter_mut().filter(|it| !it.1.is_parked) {
             let candidate = Candidate {
                 uid: *uid,

@@ -90,15 +90,32 @@ impl Rules {
         covering.map(cover).collect()
     }
 
+    /// Whether an object has the change that the rollout of a policy corrects.
+    pub(super) fn was_canary(&self, policy: &Policy, uid: Uid) -> bool {
+        let follows = policy.position.as_ref().and_then(|it| it.follows);
+        follows.is_some_and(|base| self.ledger().has_begun(policy.uid, base, uid))
+    }
+
+    /// Whether a failed change, or one that is being corrected, has reached an object.
+    pub(super) fn is_exposed(&self, uid: Uid) -> bool {
+        self.policies().any(|policy| {
+            let stopped = policy.position.as_ref().filter(|it| it.is_stopped());
+            self.was_canary(policy, uid)
+                || stopped.is_some_and(|it| self.ledger().has_begun(policy.uid, it.base, uid))
+        })
+    }
+
+    /// How well the object of a rank suits as a canary, whatever its jobs. The lowest is best.
+    pub(super) fn suitability(rank: u64) -> u64 {
+        rank >> 62
+    }
+
     /// The place of an object in the order of the first policy that covers it. A correction begins
     /// with an earlier canary, and then the order follows [`Occupancy`].
     pub(super) fn rank(&self, uid: Uid, under: &[Cover], occupancy: Occupancy) -> u64 {
         let first = under.first().and_then(|cover| self.policy(cover.policy));
         let seed = first.map_or(0, Policy::seed);
-        let was_canary = first.is_some_and(|policy| {
-            let follows = policy.position.as_ref().and_then(|it| it.follows);
-            follows.is_some_and(|base| self.ledger().has_begun(policy.uid, base, uid))
-        });
+        let was_canary = first.is_some_and(|it| self.was_canary(it, uid)) && !occupancy.is_parked;
         let drawn = xxh3_64_with_seed(uid.to_string().as_bytes(), seed) >> 3;
         let has_canary = first.is_some_and(|it| !it.limits.canary.is_empty());
         (u64::from(!was_canary) << 63) | (occupancy.rank(has_canary) << 61) | drawn
