@@ -123,6 +123,9 @@ pub(crate) struct Rollout {
     /// With the default scope: the writes for which no rollout has begun, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pending: Vec<(Record, Edits)>,
+    /// With the default scope: the edits of the latest writes that no canary has got.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unreached: BTreeMap<Revision, Edits>,
 }
 
 impl Staging {
@@ -148,10 +151,9 @@ impl Staging {
 
     /// The versions of an object that an undo would restore.
     pub(super) fn restorable(&self, key: &ObjectRef) -> Vec<Arc<Object>> {
-        let edits = self
-            .rollouts
-            .values()
-            .flat_map(|it| it.edits.values().chain(it.pending.iter().map(|it| &it.1)));
+        let edits = self.rollouts.values().flat_map(|it| {
+            it.edits.values().chain(it.unreached.values()).chain(it.pending.iter().map(|it| &it.1))
+        });
         edits.filter_map(|it| it.get(key)?.before.clone()).collect()
     }
 

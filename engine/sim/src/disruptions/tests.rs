@@ -1,9 +1,18 @@
 //! Seeded runs, and what an operator sees of single ones.
 
-use kraken_engine::{decide::staging::RolloutState, model::command::Command};
+use kraken_engine::{
+    decide::staging::RolloutState,
+    model::{
+        command::{Command, Op, Targets},
+        id::Name,
+    },
+};
 
 use super::{Machine, Step, World, check};
-use crate::shrink::check_seeds;
+use crate::{
+    log::{key, merge},
+    shrink::check_seeds,
+};
 
 fn running(world: &World, behaviour: &str) -> usize {
     world
@@ -157,7 +166,7 @@ fn a_change_whose_steps_the_quorum_guard_holds_keeps_its_bake_and_its_pause() {
 #[test]
 fn a_node_that_has_lost_its_scheduler_is_drained_for_a_later_write() {
     let mut world = World::after(false, &[Step::Own("c3"), Step::Wait(60)]).unwrap();
-    let typo = crate::log::merge(crate::log::key("profile", "compute"), &[("/selector", "role=x")]);
+    let typo = merge(key("profile", "compute"), &[("/selector", "role=x")]);
     world.write(vec![typo]).and_then(|()| world.pass(200)).unwrap();
     world.take(&Step::Own("c3")).and_then(|()| world.pass(60)).unwrap();
     let c3 = world.machines.values().find(|it| it.name.as_str() == "c3").unwrap();
@@ -266,9 +275,60 @@ fn a_correction_follows_a_bad_image_that_takes_the_same_power_cycle() {
 }
 
 #[test]
+fn a_failure_stands_when_its_canary_is_drained_or_gets_another_bad_image() {
+    for drains in [true, false] {
+        let mut world = World::after(false, &[edit("misfits"), Step::Wait(50)]).unwrap();
+        let canary = world.machines.values().find(|it| it.image.ends_with("misfits")).unwrap();
+        let drain = merge(key("node", canary.name.as_str()), &[("/drainState", "DRAINED")]);
+        if drains { world.write(vec![drain]) } else { world.take(&edit("misfits")) }.unwrap();
+        world.pass(200).unwrap();
+        let state = world.overviews()[0].state;
+        assert_eq!((running(&world, "misfits"), state), (1, RolloutState::Stopped), "{drains}");
+        world.take(&edit("good")).and_then(|()| world.pass(300)).unwrap();
+        assert_eq!(running(&world, "good"), 4, "{drains}");
+    }
+}
+
+#[test]
+fn an_urgent_write_takes_nothing_along_that_frozen_nodes_have_missed() {
+    let targets = || Targets::Names(["c1", "c2", "c3", "c4"].map(Name::constant).into());
+    let mut world = World::after(false, &[]).unwrap();
+    world.apply(Command::Freeze { targets: targets() }).unwrap();
+    world.take(&edit("fails")).and_then(|()| world.pass(70)).unwrap();
+    let flash = merge(key("profile", "base"), &[("/node/firmware", "second")]);
+    world.write(vec![Op::Now, flash]).and_then(|()| world.pass(20)).unwrap();
+    world.apply(Command::Thaw { targets: targets() }).and_then(|()| world.pass(120)).unwrap();
+    assert_eq!(running(&world, "fails"), 1);
+}
+
+#[test]
+fn an_urgent_drain_skips_the_stages() {
+    let mut world = World::after(true, &[]).unwrap();
+    let drain = merge(key("profile", "compute"), &[("/node/drainState", "DRAINED")]);
+    world.write(vec![Op::Now, drain]).and_then(|()| world.pass(20)).unwrap();
+    assert_eq!(world.machines.values().filter(|it| it.is_drained).count(), 4);
+}
+
+#[test]
 fn corrections_stay_on_one_canary() {
     let steps = vec![[Step::Flash, Step::Wait(15)]; 4].concat();
     let world = World::after(true, &steps).unwrap();
     let is_flashed = |it: &&Machine| it.dsc.value("/firmware") != Some(&"first".into());
     assert_eq!(world.machines.values().filter(is_flashed).count(), 1);
+}
+
+#[test]
+fn an_undo_takes_the_write_that_has_failed_on_nodes_which_were_frozen() {
+    let targets = || Targets::Names(["c1", "c2"].map(Name::constant).into());
+    let set = |nodes: [&str; 2], value| nodes.map(|it| merge(key("node", it), &[value])).to_vec();
+    let mut world = World::after(false, &[]).unwrap();
+    world.apply(Command::Freeze { targets: targets() }).unwrap();
+    world.write(set(["c1", "c2"], ("/image", "9 fails"))).unwrap();
+    world.write(set(["c3", "c4"], ("/firmware", "second"))).and_then(|()| world.pass(200)).unwrap();
+    world.apply(Command::Thaw { targets: targets() }).and_then(|()| world.pass(60)).unwrap();
+    assert_eq!(running(&world, "fails"), 1);
+    world.take(&Step::Undo).and_then(|()| world.pass(200)).unwrap();
+    let is_flashed = |it: &&Machine| it.dsc.value("/firmware") == Some(&"second".into());
+    let flashed = world.machines.values().filter(is_flashed).count();
+    assert_eq!((running(&world, "fails"), flashed), (0, 2));
 }

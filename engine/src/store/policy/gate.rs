@@ -86,6 +86,8 @@ pub struct Gate {
     relapsed: BTreeSet<Uid>,
     /// The nodes that their batch scheduler could not use before they were disrupted.
     out_before: BTreeSet<Uid>,
+    /// The objects that differ at one of the [unproven paths](super::Position::unproven).
+    unproven: BTreeSet<Uid>,
     /// The nodes with intents that have a batch scheduler.
     scheduled: BTreeSet<Uid>,
     /// The last intent of each object in the ledger.
@@ -160,6 +162,7 @@ impl Default for Gate {
             troubled: BTreeSet::new(),
             relapsed: BTreeSet::new(),
             out_before: BTreeSet::new(),
+            unproven: BTreeSet::new(),
             scheduled: BTreeSet::new(),
             recent: BTreeMap::new(),
             lost: Lost::default(),
@@ -267,6 +270,7 @@ impl Gate {
     /// An object is about to be looked at.
     pub fn enter(&mut self, object: &Object, dsc: &Dsc) {
         (self.asked, self.parked) = (false, None);
+        self.note_unproven(object, dsc);
         let was = self.lost.is_down(object.uid);
         self.down = self.lost.note(object, dsc, &self.rules.covering(object));
         self.dirty |= was && !self.down && !self.stranded.is_empty();
@@ -344,6 +348,7 @@ impl Gate {
         self.troubled.remove(&uid);
         self.relapsed.remove(&uid);
         self.out_before.remove(&uid);
+        self.unproven.remove(&uid);
         self.scheduled.remove(&uid);
         self.tried.remove(&uid);
     }

@@ -81,6 +81,11 @@ impl Ledger {
         self.rollout(policy, base).is_some_and(|begun| begun.uids.contains(&uid))
     }
 
+    /// The objects that the rollout of a policy has begun with.
+    pub(crate) fn begun_objects(&self, policy: Uid, base: Revision) -> impl Iterator<Item = Uid> {
+        self.rollout(policy, base).into_iter().flat_map(|begun| &begun.uids).copied()
+    }
+
     fn rollout(&self, policy: Uid, base: Revision) -> Option<&Begun> {
         self.begun.get(&policy).map(Arc::as_ref).filter(|begun| begun.base == base)
     }

@@ -63,6 +63,7 @@ fn newer_position() -> Extension {
         ("/rollout/follows", Type::count(), "The base of a rollout whose canaries go first."),
         ("/rollout/held", Type::Bool, "Whether an operator has paused it."),
         ("/rollout/urgent", Type::count(), "A write that is to skip the stages."),
+        ("/rollout/unproven", Type::Texts, "The paths of earlier writes, which keep their stages."),
         ("/rollout/outcome", outcomes, "What has happened to its canaries."),
     ];
     let paths = paths.into_iter().map(|(path, of, doc)| decision(path, of).doc(doc));

@@ -38,6 +38,9 @@ pub struct Position {
     pub is_held: bool,
     /// A write with `--now`. It waits for its rollout if it is after `base`.
     pub urgent: Option<Revision>,
+    /// The paths of earlier writes that may have stages left. Their objects may be frozen or
+    /// disconnected, and must not pass the stages together with the write with `--now`.
+    pub unproven: BTreeSet<String>,
     /// What has happened to its canaries.
     pub outcome: Option<Outcome>,
 }
@@ -106,12 +109,13 @@ impl Position {
             follows: cfg.count("/rollout/follows").map(Revision::new),
             is_held: cfg.is_true("/rollout/held"),
             urgent: cfg.count("/rollout/urgent").map(Revision::new),
+            unproven: cfg.texts("/rollout/unproven").map(str::to_owned).collect(),
             outcome: outcome.map(|it| it.0),
         })
     }
 
     /// Its paths with their values. Those of feature level 4 have none unless that is in use.
-    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 14] {
+    pub(crate) fn values(&self) -> [(&'static str, Option<Value>); 15] {
         let list = |all: &BTreeSet<String>| {
             all.first().map(|_| all.iter().map(|it| Value::from(it.as_str())).collect())
         };
@@ -130,6 +134,7 @@ impl Position {
             ("/rollout/follows", self.follows.map(|it| number(it.get()))),
             ("/rollout/held", self.is_held.then(|| true.into())),
             ("/rollout/urgent", self.urgent.map(|it| number(it.get()))),
+            ("/rollout/unproven", list(&self.unproven)),
             ("/rollout/outcome", outcome.map(|it| it.1.into())),
         ]
     }
@@ -208,11 +213,12 @@ mod tests {
             follows: Some(Revision::new(3)),
             is_held: true,
             urgent: Some(Revision::new(10)),
+            unproven: ["/image".to_owned()].into(),
             outcome: Some(Outcome::Abandoned),
             ..plain.at(Stand::Baking, Millis::new(77))
         };
         for (position, stored, unset) in
-            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 8)]
+            [(&plain, None, 0), (&full, Some(&plain), 0), (&plain, Some(&full), 9)]
         {
             let written = position.write(stored);
             assert_eq!(

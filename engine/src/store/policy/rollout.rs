@@ -109,6 +109,7 @@ fn begin(policy: &Policy, facts: &Facts) -> Position {
         since: facts.now,
         is_held: earlier.is_held,
         urgent: earlier.urgent.filter(|_| is_urgent),
+        unproven: if is_urgent { earlier.unproven } else { <_>::default() },
         ..Position::default()
     }
 }

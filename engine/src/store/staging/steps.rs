@@ -10,6 +10,9 @@
 //!   then a correction, and is undone with what it corrects.
 //! * Any other is recorded once the gate begins a rollout for it.
 
+mod blame;
+mod urgency;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
@@ -25,6 +28,7 @@ use super::{
 };
 use crate::{
     model::{
+        batch,
         command::Command,
         id::{Revision, Uid},
         inherit,
@@ -39,8 +43,6 @@ use crate::{
 
 /// Most writes that are kept while no rollout has begun for them.
 const PENDING_MAX: usize = 8;
-/// The most time that the gate takes to begin the rollout of a write, in milliseconds.
-const BEGIN_MS: u64 = 60_000;
 
 /// The part of a write that may disrupt objects of one policy.
 #[derive(Default)]
@@ -132,7 +134,7 @@ impl Store {
                 continue;
             }
             let before = own.and_then(Change::before).or(self.objects.get(&policy.uid)).cloned();
-            let disruption = self.disruption(policy, changes);
+            let disruption = self.disruption(policy, changes, write.is_urgent);
             let needs_guard =
                 disruption.has_leavers || is_loosened && !disruption.objects.is_empty();
             if before.filter(|_| needs_guard).is_some_and(|it| self.guard_steps(&it)) {
@@ -176,7 +178,8 @@ impl Store {
         }
     }
 
-    fn disruption(&self, policy: &Policy, changes: &[Change]) -> Disruption {
+    /// A mere drain counts only with `--now`, so that it can skip the stages.
+    fn disruption(&self, policy: &Policy, changes: &[Change], is_urgent: bool) -> Disruption {
         let moved = changes.iter().filter_map(|change| {
             let (before, after) = (change.before()?.clone(), change.object().clone());
             let is_meant =
@@ -194,10 +197,10 @@ impl Store {
         for (Moved { after, .. }, difference) in moved.iter().zip(&differences) {
             let kind = self.catalog.kind(&after.key.kind);
             let add = || {
-                let units = difference
-                    .touched
-                    .iter()
-                    .filter(|it| kind.is_some_and(|kind| kind.may_disrupt(&it.0)));
+                let units = difference.touched.iter().filter(|it| {
+                    kind.is_some_and(|kind| kind.may_disrupt(&it.0))
+                        || is_urgent && it.0.as_str() == batch::DRAIN_STATE
+                });
                 units.map(|it| found.units.insert(it.clone())).count() > 0
             };
             if *known.entry(Rc::as_ptr(difference)).or_insert_with(add) {
@@ -230,6 +233,12 @@ impl Store {
         let is_recorded =
             self.staging.rollouts.get(&after.uid).is_some_and(|it| it.guard.is_none());
         let Some(new) = after.position.as_ref().filter(|_| is_recorded) else { return };
+        self.keep_unreached(after.uid, before.position.as_ref().unwrap_or(new).base);
+        if new.outcome == Some(Outcome::Failed)
+            || new.outcome.is_none() && new.stand == Stand::Paused
+        {
+            self.blame_reached(after.uid, new.base);
+        }
         let Some(rollout) = self.staging.rollouts.get_mut(&after.uid) else { return };
         if before.position.as_ref().is_none_or(|it| it.base != new.base) {
             let old = before.position.clone().unwrap_or_default();
@@ -291,23 +300,10 @@ impl Store {
         Position { through, stand, since: at, is_held: false, urgent: None, outcome, ..old }
     }
 
-    /// Whether a write replaces all those that may have steps, and no rollout yet.
-    fn is_only_change(
-        &self,
-        policy: &Policy,
-        disruption: &Disruption,
-        (changes, at): (&[Change], Millis),
-    ) -> bool {
-        let own = self.step_edits(disruption, changes);
-        let Some(rollout) = self.staging.rollouts.get(&policy.uid) else { return true };
-        let Position { base, through, .. } = Position::of(policy, at);
-        let correction = rollout.history.open_record().filter(|it| it.revision > base);
-        let correction = correction.and_then(|it| Some((it, rollout.edits.get(&it.write)?)));
-        let pending = rollout.pending.iter().map(|it| (&it.0, &it.1)).chain(correction);
-        let may_have_steps = |it: &Record| it.revision <= through || at <= it.at.after_ms(BEGIN_MS);
-        pending.filter(|it| may_have_steps(it.0)).all(|(record, edits)| {
-            record.is_within(&disruption.units) && edits.keys().all(|it| own.contains_key(it))
-        })
+    /// Whether a write drains a node or powers it off.
+    fn parks(&self, change: &Change) -> bool {
+        let is_parked = |it| batch::is_parked(&self.effective(it).cfg);
+        change.before().is_some_and(|old| is_parked(change.object()) && !is_parked(old))
     }
 
     /// Whether a write replaces what the canaries of a position have. If they bake several writes
@@ -361,15 +357,21 @@ impl Store {
             |it: &Change| self.rules.ledger().has_begun(policy.uid, old.base, it.object().uid);
         let takes_canary =
             old.is_staging(policy) && changes.iter().filter(is_withdrawn).any(has_begun);
+        // Such a canary converges, but that neither proves the change nor ends a failure.
+        let parks_canary = old.is_staging(policy)
+            && (old.is_stopped() || old.stage == 1)
+            && changes.iter().any(|it| has_begun(it) && self.parks(it));
         let (has_failed, mut new) = (old.is_stopped(), old.clone());
         if !disruption.objects.is_empty() {
             new.urgent = is_urgent.then_some(revision).or(old.skipped_for());
+            new.unproven =
+                if is_urgent { self.unproven_paths(policy, disruption) } else { new.unproven };
         }
         if !disruption.objects.is_empty() && undone.is_none() {
             let corrects = takes_canary && (has_failed || old.stand != Stand::Open);
             self.record_steps(policy.uid, (disruption, corrects), changes, write);
         }
-        if takes_canary {
+        if takes_canary || parks_canary {
             new = new.without_canary(revision, at);
         }
         if new != old {
@@ -391,7 +393,8 @@ impl Store {
         let corrected = rollout.history.open_write().filter(|_| corrects);
         let (revisions, count) =
             ((revision, corrected.unwrap_or(revision)), disruption.objects.len());
-        let record = Record::new(revisions, write.proposal, disruption.units.iter(), count);
+        let record = Record::new(revisions, write.proposal, disruption.units.iter(), count)
+            .on(disruption.objects.iter());
         if let Some(earlier) = corrected {
             undo::append(rollout.edits.entry(earlier).or_default(), edits);
             rollout.history.end(earlier, Ending::Replaced);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Gate, Waiter};
 use crate::{
-    model::{id::Uid, time::Millis},
+    model::{dsc::Dsc, id::Uid, object::Object, time::Millis},
     store::policy::{Hold, On, Outcome, Policy, Position, rollout::advance},
 };
 
@@ -92,6 +92,19 @@ impl Gate {
         shared
     }
 
+    /// Notes whether an object has yet to get a value at one of the unproven paths.
+    pub(super) fn note_unproven(&mut self, object: &Object, dsc: &Dsc) {
+        let differs = |path: &String| {
+            object.cfg.get(path).zip(dsc.value(path)).is_some_and(|it| it.0 != it.1)
+        };
+        let is_unproven = self.rules.policies().any(|policy| {
+            policy.position.iter().flat_map(|it| &it.unproven).any(differs) && policy.covers(object)
+        });
+        let uid = object.uid;
+        self.dirty |=
+            if is_unproven { self.unproven.insert(uid) } else { self.unproven.remove(&uid) };
+    }
+
     /// Whether a step of a policy's rollout waits that none of its canaries has got.
     pub(super) fn has_untried(&self, policy: &Policy) -> bool {
         policy.position.as_ref().filter(|it| !it.tried.is_empty()).is_some_and(|position| {
@@ -127,6 +140,12 @@ impl Gate {
                     }
                 }
                 () if position.skipped_for().is_some_and(|it| waiter.revision < it) => other,
+                () if position.skipped_for().is_some()
+                    && !has_begun
+                    && self.unproven.contains(&uid) =>
+                {
+                    other
+                }
                 () if has_begun
                     && (is_old || holds && (is_same && is_tried || position.stage == 1)) =>
                 {
