@@ -67,8 +67,8 @@ impl Unit {
     }
 
     /// Whether a daemon has exited with status 0 although nobody has stopped it, and nothing starts
-    /// it on demand. systemd forgets how a unit ended unless it is enabled, so the journal is asked.
-    /// Without any sign of a stop, it has quit.
+    /// it on demand. systemd forgets how a unit ended unless it is enabled, so the journal is
+    /// asked. Without any sign of a stop, it has quit.
     pub(super) async fn has_quit(&self) -> bool {
         let is_daemon = self.get("Type") != "oneshot"
             && ["TriggeredBy", "BusName"].iter().all(|it| self.get(it).is_empty());
