@@ -279,7 +279,7 @@ async fn the_rollback_of_an_adoption_destroys_no_older_machine() -> Result<()> {
         fleet.provider("east").await?;
         fleet.web(ONE).await?;
         shell.run(r#"echo '{"id": "old"}' >new; mv new east/old.json"#).await?;
-        let adopt = r"kraken adopt default/web --resource old | grep -oP 'revision \K\d+'";
+        let adopt = r"kraken adopt default/web --resource old 2>&1 | grep -oP 'revision \K\d+'";
         let revision: u64 = shell.run(adopt).await?.parse()?;
         let rollback = format!("{WAIT}; kraken rollback {} --all 2>&1 || true", revision - 1);
         shell.says(&rollback, "would keep the adopted machine web-old").await?;
