@@ -133,13 +133,17 @@ impl Daemon {
     }
 }
 
-/// Runs a future within an actor system on many threads.
-pub(crate) fn run<T>(serve: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .thread_name("kraken")
-        .enable_all()
-        .build()
-        .context("cannot start threads")?;
+/// Runs a future within an actor system. By default it has a worker thread for each core.
+pub(crate) fn run<T>(
+    workers: Option<usize>,
+    serve: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if let Some(count) = workers {
+        builder.worker_threads(count);
+    }
+    let runtime =
+        builder.thread_name("kraken").enable_all().build().context("cannot start threads")?;
     let runtime = Arc::new(runtime);
     let served = actix_rt::System::with_tokio_rt(|| runtime.clone()).block_on(serve.boxed_local());
     if served.is_err()
@@ -339,7 +343,7 @@ mod tests {
     #[test]
     fn a_process_that_has_failed_ends_though_a_thread_hangs() {
         let (release, hang) = std::sync::mpsc::sync_channel(1);
-        let ended = run::<()>(async {
+        let ended = run::<()>(None, async {
             let (begins, begun) = oneshot::channel();
             let hangs = move || (begins.send(()), hang.recv_timeout(Duration::from_mins(1)));
             drop(tokio::task::spawn_blocking(hangs));

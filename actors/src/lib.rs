@@ -26,6 +26,7 @@ pub mod spans;
 pub mod state;
 mod subject;
 pub mod task;
+pub mod throttle;
 pub mod uplink;
 pub mod upstream;
 mod wire;

@@ -44,7 +44,9 @@ impl Args {
             return Err(Failure::usage("agent.parents is empty: a leaf attaches to a member")
                 .hint("name sync addresses of members: agent.parents = [\"m1:3144\"]"));
         }
-        daemon::run(serve(&daemon, plugins))
+        // A leaf has one connection, however many cores its machine has.
+        let workers = (!daemon.config.agent.relay).then_some(2);
+        daemon::run(workers, serve(&daemon, plugins))
     }
 }
 

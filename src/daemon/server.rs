@@ -55,7 +55,7 @@ impl Args {
     /// Serves until told to end.
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
-        daemon::run(serve(&daemon, plugins))
+        daemon::run(None, serve(&daemon, plugins))
     }
 }
 

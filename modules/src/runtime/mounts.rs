@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kraken_actors::throttle::Throttle;
 use tokio::{sync::oneshot, time::timeout};
 
 use self::table::{Mount, mount_of, mounts};
@@ -57,7 +58,10 @@ pub(crate) enum Touched<'a> {
 
 /// What is done on file systems, and what hangs there.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Mounts(Arc<Mutex<Work>>);
+pub(crate) struct Mounts {
+    work: Arc<Mutex<Work>>,
+    throttle: Arc<Throttle>,
+}
 
 #[derive(Debug, Default)]
 struct Work {
@@ -98,8 +102,17 @@ impl Mounts {
     }
 
     /// Does `work`, which touches these paths and what lies beside the last one, unless a file
-    /// system of theirs is known to hang. Past `limit` it is not waited for any more.
+    /// system of theirs is known to hang. It waits for its turn, and then has `limit` to finish.
     pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        touched: &[Touched<'_>],
+        limit: Duration,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Unanswered> {
+        self.throttle.run(limit / 8, Box::pin(self.run_now(touched, limit, work))).await
+    }
+
+    async fn run_now<T: Send + 'static>(
         &self,
         touched: &[Touched<'_>],
         limit: Duration,
@@ -154,7 +167,7 @@ impl Mounts {
     }
 
     fn lock(&self) -> MutexGuard<'_, Work> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.work.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -345,6 +358,19 @@ mod tests {
         assert_eq!(mounts.run(&here, LATE, || 7).await, Ok(7));
         assert_eq!(ask_names(|| 7), Ok(7));
         release.send(()).unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_a_few_pieces_of_work_run_at_once() {
+        let mounts = Mounts::default();
+        let all = std::iter::repeat_n(mounts.clone(), 100).map(|own| {
+            mounts.run(&[], LATE, move || {
+                thread::sleep(Duration::from_millis(5));
+                own.lock().running.len()
+            })
+        });
+        let counts = futures_util::future::try_join_all(all).await.unwrap();
+        assert!(counts.iter().all(|it| *it <= kraken_actors::throttle::SLOTS), "{counts:?}");
     }
 
     #[tokio::test]

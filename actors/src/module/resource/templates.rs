@@ -4,7 +4,6 @@ use std::{cell::RefCell, collections::BTreeMap, ops::Bound, sync::Arc, time::Dur
 
 use kraken_engine::model::{template::has_markup, value::Value};
 use kraken_template::Job;
-use tokio::task;
 
 use crate::module::{ObjectView, secrets::Secrets};
 
@@ -52,7 +51,8 @@ impl Templates {
             }
             own.render(&Arc::default())
         };
-        let result = Value::from(task::spawn_blocking(render).await.map_err(|it| it.to_string())??);
+        let result =
+            Value::from(crate::throttle::compute(render).await.map_err(|it| it.to_string())??);
         self.0.borrow_mut().insert(path, (job, result.clone()));
         Ok(Some(result))
     }

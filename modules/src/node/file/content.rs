@@ -7,7 +7,10 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kraken_actors::module::{ObjectView, resource::roster::Roster};
+use kraken_actors::{
+    module::{ObjectView, resource::roster::Roster},
+    throttle,
+};
 use kraken_engine::model::{
     id::Name,
     inherit,
@@ -17,7 +20,7 @@ use kraken_engine::model::{
     value::Value,
 };
 use kraken_template::Job;
-use tokio::{task, time::timeout};
+use tokio::time::timeout;
 
 use super::{Keeper, OPENED, TOP, Target, observation::Observation, wanted::place};
 
@@ -133,7 +136,7 @@ impl Keeper {
             nodes.is_some()
         } else {
             let job = job.clone();
-            task::spawn_blocking(move || job.uses_nodes()).await.map_err(|it| it.to_string())??
+            throttle::compute(move || job.uses_nodes()).await.map_err(|it| it.to_string())??
         };
         let nodes =
             if uses_nodes { Some(self.nodes(name, &job, known.flatten()).await?) } else { None };
@@ -150,7 +153,7 @@ impl Keeper {
             let base64 = text.map(|text| STANDARD.encode(text).into());
             Rendering { job, nodes, list, base64, at: Instant::now() }
         };
-        let rendering = task::spawn_blocking(render).await.map_err(|error| error.to_string())?;
+        let rendering = throttle::compute(render).await.map_err(|error| error.to_string())?;
         lock(&self.renderings).insert(name.clone(), rendering.clone());
         rendering.base64
     }
