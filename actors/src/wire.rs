@@ -1,7 +1,13 @@
 //! Sync frames over TCP: length-delimited, bounded, one writer task a connection.
 
+mod compression;
 mod keepalive;
 mod writer;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use bytes::BytesMut;
 use futures_util::StreamExt;
@@ -18,7 +24,11 @@ const BUFFER_BYTES: usize = 256;
 const ROOM_BYTES_MIN: usize = 64;
 
 /// The reading half of a connection.
-pub(crate) struct FrameReader(FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>);
+pub(crate) struct FrameReader {
+    frames: FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>,
+    /// Whether the peer has shown that it reads compressed frames. The writer shares it.
+    takes_zstd: Arc<AtomicBool>,
+}
 
 /// A frame could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -29,13 +39,19 @@ pub(crate) enum ReadError {
     /// What came is not a frame.
     #[error("the received data is not a frame")]
     Frame(#[source] FrameError),
+    /// A compressed frame is damaged or too large.
+    #[error("cannot decompress a frame")]
+    Compression(#[source] std::io::Error),
 }
 
 /// Splits a connection and starts its writer on a worker thread, where no actor holds it up.
 pub(crate) fn split(stream: Stream) -> (FrameReader, FrameWriter) {
     let (read, write) = tokio::io::split(stream);
     let codec = LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_codec();
-    (FrameReader(FramedRead::with_capacity(read, codec, BUFFER_BYTES)), FrameWriter::start(write))
+    let (frames, takes_zstd) =
+        (FramedRead::with_capacity(read, codec, BUFFER_BYTES), Arc::default());
+    let writer = FrameWriter::start(write, Arc::clone(&takes_zstd));
+    (FrameReader { frames, takes_zstd }, writer)
 }
 
 impl FrameReader {
@@ -44,17 +60,24 @@ impl FrameReader {
     pub(crate) async fn next(&mut self) -> Result<Option<(Frame, u64)>, ReadError> {
         // Frames use the buffer up, and the codec would go on with room for a length only: three
         // reads for each frame. To reserve more would keep the buffer of a large frame for ever.
-        let buffer = self.0.read_buffer_mut();
+        let buffer = self.frames.read_buffer_mut();
         if buffer.is_empty() && buffer.capacity() < ROOM_BYTES_MIN {
             *buffer = BytesMut::with_capacity(BUFFER_BYTES);
         }
-        match self.0.next().await {
+        match self.frames.next().await {
             None => Ok(None),
             Some(Err(error)) => Err(ReadError::Connection(error)),
-            Some(Ok(bytes)) => {
-                let frame = sync::decode(&bytes).map_err(ReadError::Frame)?;
-                Ok(Some((frame, bytes.len() as u64 + 4)))
-            }
+            Some(Ok(bytes)) => Ok(Some((self.decode(&bytes)?, bytes.len() as u64 + 4))),
         }
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Result<Frame, ReadError> {
+        let plain = compression::is_compressed(bytes).then(|| compression::decompress(bytes));
+        let plain = plain.transpose().map_err(ReadError::Compression)?;
+        let frame = sync::decode(plain.as_deref().unwrap_or(bytes)).map_err(ReadError::Frame)?;
+        if plain.is_some() || matches!(&frame, Frame::Hello(hello) if hello.takes_zstd) {
+            self.takes_zstd.store(true, Ordering::Relaxed);
+        }
+        Ok(frame)
     }
 }

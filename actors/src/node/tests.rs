@@ -1,5 +1,6 @@
 //! A member and a leaf in one process, over real sockets, with a lamp as the only module.
 
+mod compression;
 mod crowded;
 mod fake_parent;
 mod hosted;

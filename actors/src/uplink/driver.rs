@@ -149,6 +149,10 @@ impl Owner for Driver {
         Ok(more)
     }
 
+    fn ticks_every_ms(&self) -> u64 {
+        self.own.uplink().ticks_every_ms()
+    }
+
     async fn cut_off(&mut self, is_awaited: bool) {
         let by = self.uplink();
         let cut = self.options.state.change(move |node, clock| {

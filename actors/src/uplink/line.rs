@@ -221,6 +221,7 @@ impl<O: Owner> Line<O> {
         let mut hello = self.owner.input(Input::Connected(parent.clone())).await?;
         for effect in &mut hello {
             if let Effect::Send(Frame::Hello(hello)) = effect {
+                hello.takes_zstd = true;
                 hello.anchors = self.tls.options().map(|_| self.tls.anchors().version);
             }
         }

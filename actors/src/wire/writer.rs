@@ -5,7 +5,10 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
@@ -19,7 +22,7 @@ use tokio::{
 };
 use tokio_util::io::poll_write_buf;
 
-use super::keepalive::Keepalive;
+use super::{compression, keepalive::Keepalive};
 use crate::task;
 
 /// Bytes that wait to be written to one connection, the length before each frame included. The
@@ -52,6 +55,7 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Told when there may be room again, or never will be.
     room: Notify,
+    takes_zstd: Arc<AtomicBool>,
 }
 
 struct Queue {
@@ -138,7 +142,7 @@ impl Drop for Sender {
 }
 
 impl FrameWriter {
-    pub(super) fn start(half: WriteHalf<Stream>) -> Self {
+    pub(super) fn start(half: WriteHalf<Stream>, takes_zstd: Arc<AtomicBool>) -> Self {
         let queue = Mutex::new(Queue {
             half: Some(half),
             writing: Bytes::new(),
@@ -147,7 +151,7 @@ impl FrameWriter {
             task: Waker::noop().clone(),
             has_sender: true,
         });
-        let shared = Arc::new(Shared { queue, room: Notify::new() });
+        let shared = Arc::new(Shared { queue, room: Notify::new(), takes_zstd });
         let sender = Sender(shared.clone());
         task::spawn(poll_fn(move |context| shared.poll_task(context)));
         Self(Arc::new(sender))
@@ -155,6 +159,14 @@ impl FrameWriter {
 
     fn shared(&self) -> &Shared {
         &self.0.0
+    }
+
+    fn encode(&self, frame: &Frame) -> Result<Vec<u8>, WriteError> {
+        let bytes = sync::encode(frame).map_err(WriteError::Frame)?;
+        if !self.shared().takes_zstd.load(Ordering::Relaxed) {
+            return Ok(bytes);
+        }
+        Ok(compression::compress(frame, &bytes).unwrap_or(bytes))
     }
 
     fn push(&self, frame: &Frame, bytes: &[u8]) -> Result<(), WriteError> {
@@ -174,13 +186,13 @@ impl FrameWriter {
 
     /// Queues a frame; never waits.
     pub(crate) fn send(&self, frame: &Frame) -> Result<(), WriteError> {
-        self.push(frame, &sync::encode(frame).map_err(WriteError::Frame)?)
+        self.push(frame, &self.encode(frame)?)
     }
 
     /// Queues a frame once there is room for it. Returns its size in bytes, the length before it
     /// included.
     pub(crate) async fn send_in_turn(&self, frame: &Frame) -> Result<u64, WriteError> {
-        let bytes = sync::encode(frame).map_err(WriteError::Frame)?;
+        let bytes = self.encode(frame)?;
         loop {
             let room = self.shared().room.notified();
             match self.push(frame, &bytes) {
@@ -258,7 +270,7 @@ mod tests {
         let (writer, mut reader) = unread().await;
         for seq in 0..200 {
             assert!(reader.next().now_or_never().is_none());
-            let room = reader.0.read_buffer().capacity();
+            let room = reader.frames.read_buffer().capacity();
             assert!((ROOM_BYTES_MIN..=BUFFER_BYTES).contains(&room), "{room} before {seq}");
             writer.send(&frame(seq)).unwrap();
             assert_eq!(reader.next().await.unwrap().map(|(frame, _)| frame), Some(frame(seq)));

@@ -321,6 +321,7 @@ impl Child {
             pace: self.pace,
             installation: self.installation,
             anchors: None,
+            takes_zstd: false,
             key: None,
             level: Some(LEVEL),
         }))]

@@ -191,6 +191,9 @@ pub struct Hello {
     /// The feature level of its release; absent before level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
+    /// Whether its connection reads frames that are compressed with zstd.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub takes_zstd: bool,
 }
 
 /// What a child is.
