@@ -179,6 +179,10 @@ impl Inspector {
         let others = self.compare_with_modules(&unasked, false).await;
         due.retain(|it, _| !all.get(it).or(others.get(it)).is_some_and(|it| it.skips_refresh));
         for (follower, how) in due {
+            let seen = all.get(&follower).or(others.get(&follower));
+            let remark = seen.and_then(|it| it.restart_remark.clone());
+            let restarts = seen.is_some_and(|it| it.cannot_reload);
+            let how = if restarts { resource::Refresh::Restart } else { how };
             if resource::is_observed(&self.node.cfg, &follower) {
                 let why = format!("it is only observed, so its {} waits", how.as_str());
                 if is_plan && of_enforced.contains(&follower) {
@@ -190,8 +194,6 @@ impl Inspector {
                 self.node.dsc.get(format!("{follower}state").as_str()).map(ToString::to_string);
             let (is_service, runs) =
                 (follower.starts_with("/services/"), state.as_deref() == Some("RUN"));
-            let remark = all.get(&follower).or(others.get(&follower));
-            let remark = remark.and_then(|it| it.restart_remark.clone());
             let comparison = all
                 .entry(follower)
                 .or_insert_with(|| Comparison { state, ..Comparison::default() });

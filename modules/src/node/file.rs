@@ -57,7 +57,7 @@ use kraken_engine::model::{
 };
 use serde::Deserialize;
 
-pub(crate) use self::disk::{digest_in_place, was_written};
+pub(crate) use self::disk::{digest_in_place, has_changed_since};
 use self::{
     changes::Change, content::Rendering, disk::Folder, observation::State as FileState,
     polling::Index,

@@ -153,6 +153,28 @@ pub(crate) fn referenced_files<'a>(
         .collect()
 }
 
+/// The files whose change restarts a resource, and those whose change only reloads it, whichever
+/// side declares that. A tombstone says itself whether its file has changed.
+pub(crate) fn followed_files(cfg: &State, follower: &str) -> [Vec<String>; 2] {
+    let mut lists = resource::WATCH_KEYS.map(|(key, _)| {
+        BTreeSet::from_iter(referenced_files(cfg, cfg.texts(&[follower, key].concat())))
+    });
+    for (path, value) in cfg.below("/files/").filter(|it| it.1.as_list().is_some()) {
+        let Some((name, key)) = path.split_once('/') else { continue };
+        if let Some(index) = resource::NOTIFY_KEYS.iter().position(|it| it.0 == key)
+            && value.texts().flat_map(|it| resource::resolve(cfg, it)).any(|it| it == follower)
+        {
+            lists[index].insert(name.to_owned());
+        }
+    }
+    lists[1] = &lists[1] - &lists[0];
+    let is_followed = |name: &String| {
+        let marks = [resource::LEAVING, resource::OBSERVED];
+        marks.iter().all(|key| !cfg.is_true(&format!("/files/{name}/{key}")))
+    };
+    lists.map(|it| it.into_iter().filter(is_followed).collect())
+}
+
 /// The files that a service watches: those that it names, and the files of their trees.
 pub(crate) fn watched_files<'a>(cfg: &State, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let with_tree = |name: &str| {

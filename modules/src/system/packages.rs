@@ -340,8 +340,18 @@ impl Packages {
     /// All of `packages` are to be installed, or all removed.
     async fn change(&self, packages: &[&Instance]) -> Result {
         if packages.iter().all(|it| it.is_present) {
+            let mut restarted = Vec::new();
+            for package in packages {
+                restarted.extend(self.restarted(package).await?.map(|units| (package, units)));
+            }
             let installed = self.install(packages).await;
             self.listing.take();
+            for (package, units) in restarted {
+                let note = self.stopped(package);
+                note.add_down().await?;
+                note.add_stopped(units.clone()).await?;
+                note.watch(units).await?;
+            }
             installed?;
             for package in packages {
                 self.stopped(package).start(package).await?;
@@ -433,6 +443,14 @@ impl Resource for Packages {
                 Vec::from_iter(dependents::of(package).await.unwrap_or_default()).join(", ");
             if !units.is_empty() {
                 remarks.entry(package.name.clone()).or_insert(format!("it also stops {units}"));
+            }
+        }
+        for package in differing.iter().filter(|it| it.is_present) {
+            let units = self.restarted(package).await.ok().flatten().filter(|it| !it.is_empty());
+            if let Some(units) = units.map(|it| Vec::from_iter(it).join(", ")) {
+                let text = format!("its scripts may restart {units}");
+                let other = remarks.remove(&package.name).map(|it| format!("{it}; {text}"));
+                remarks.insert(package.name.clone(), other.unwrap_or(text));
             }
         }
         remarks

@@ -26,14 +26,16 @@ use kraken_engine::model::{
 };
 
 pub(super) use self::{
-    bystanders::{BoundUnit, bound_to, requiring, stopped_with, with_restarted},
+    bystanders::{BoundUnit, bound_to, requiring, running_among, with_restarted},
     stopped::{StoppedUnits, boot_id},
     systemd::runs_systemd,
 };
 use self::{
     bystanders::{declared_victim, note_leaving, restarted_with, stopped_by},
     directives::Directives,
-    health::{CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, too_young},
+    health::{
+        CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, lost_daemon, too_young,
+    },
     links::Links,
     record::{Inputs, Record, Records},
     systemd::{Unit, drop_ins, load, reread, show, show_one, start, systemctl},
@@ -115,6 +117,34 @@ fn remark(desired: &Instance, unit: &Unit, has_drop_ins: bool) -> Option<&'stati
         (!desired.is_present && unit.get("LoadState") == "not-found")
             .then_some("no such unit is installed; check its name")
     }
+}
+
+/// Why a unit that is to run is not healthy, or does not run on its present files.
+async fn running_drift(
+    desired: &Instance,
+    unit: &Unit,
+    record: &Record,
+    lag: Option<Refresh>,
+) -> Result<Option<String>> {
+    let fault = unit.crash_loop(record.crashes()).or(lost_daemon(record, unit).await);
+    let Some(lag) = lag.filter(|_| fault.is_none()) else { return Ok(fault) };
+    if lag == Refresh::Reload && unit.get("CanReload") != "no" {
+        return Ok(Some("it was started with older files, and needs a reload".to_owned()));
+    }
+    let others = if desired.is_enforced { None } else { restarted_with(unit).await? };
+    let others = others.map(|it| format!("; {it}")).unwrap_or_default();
+    Ok(Some(format!("it was started with older files, and needs a restart{others}")))
+}
+
+/// Adds what a plan says of a restart or a reload of a unit.
+async fn note_refresh(desired: &Instance, unit: &Unit, mut actual: Actual) -> Result<Actual> {
+    actual.skips_refresh = unit.is_group();
+    actual.cannot_reload = unit.is_active() && unit.get("CanReload") == "no";
+    // This takes several queries, so polls leave it out.
+    if !desired.is_enforced && resource::is_enforced(&desired.node.cfg, desired.prefix()) {
+        actual.restart_remark = restarted_with(unit).await?;
+    }
+    Ok(actual)
 }
 
 /// Whether a unit differs from `STOP`. A timer's job may run to its end.
@@ -207,9 +237,8 @@ impl Units {
             let socket = unit.open_socket(|it| is_declared(desired, it)).await?;
             socket.map(|it| format!("{it} starts it for each connection; declare that unit too"))
         } else {
-            let lags = exists && found == declared && record.lag(&inputs).is_some();
-            unit.crash_loop(record.crashes())
-                .or_else(|| lags.then(|| "it was started with older files".to_owned()))
+            let lag = record.lag(&inputs).filter(|_| exists && found == declared);
+            running_drift(desired, unit, &record, lag).await?
         };
         let has_drop_ins = !found.is_empty();
         settings.extend(found.into_iter().map(|(name, it)| (format!("dropIns/{name}"), it.into())));
@@ -233,9 +262,8 @@ impl Units {
         }
         let is_gone = unit.get("LoadState") == "not-found";
         actual = actual.keep(is_gone.then(|| "it is no longer installed".to_owned()));
-        (actual.was_created, actual.skips_refresh) = (!record.ran_before, unit.is_group());
-        actual.restart_remark = restarted_with(unit);
-        Ok(actual)
+        actual.was_created = !record.ran_before;
+        note_refresh(desired, unit, actual).await
     }
 
     /// Restarts a unit that has left, unless an interrupted attempt has done so. The unit may be
@@ -289,7 +317,8 @@ impl Units {
             .into_iter()
             .filter(|it| !it.1.is_empty());
         let all = all.map(|(verb, units)| format!("it also {verb} {}", units.join(", ")));
-        let restart = ["it is restarted".to_owned()].into_iter().chain(restarted_with(&unit));
+        let others = restarted_with(&unit).await.ok()?;
+        let restart = ["it is restarted".to_owned()].into_iter().chain(others);
         let all = restart.filter(|_| restarts).chain(all);
         Some(all.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
     }
@@ -317,7 +346,8 @@ impl Units {
         mut record: Record,
         inputs: Inputs,
     ) -> Result {
-        let command = match (record.lag(&inputs), unit.crash_loop(record.crashes())) {
+        let is_dead = lost_daemon(&record, unit).await.map(|_| Refresh::Restart);
+        let command = match (record.lag(&inputs).max(is_dead), unit.crash_loop(record.crashes())) {
             _ if unit.is_stopped() => match unit.blocking_service().await? {
                 None => "start",
                 Some(service) if is_declared(desired, service) => "restart",
@@ -352,6 +382,9 @@ impl Units {
         });
         let result = result.await;
         self.records.write(desired, Some(&record)).and(result)?;
+        if let Some(why) = lost_daemon(&record, &show_one(name(desired)).await?).await {
+            return with_hint(&why, desired);
+        }
         desired.unless_outdated(await_check(desired)).await
     }
 }

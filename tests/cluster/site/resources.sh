@@ -238,6 +238,16 @@ service_refresh() {
   logged start start
   echo drift >"n1/$FILES/hard"
   logged start start
+  kraken set profile/app node/files/late/content=a 'node/files/late/notify=[services/ap]'
+  logged '' ''
+  kraken set profile/app 'node/files/late/notify=[services/side]'
+  logged '' start
+  kraken set profile/app node/services/lone/{command=sh,args="[$PWD/daemon, $PWD/lone.log]"}
+  converged n1
+  kraken set profile/app node/files/later/content=a
+  converged n1
+  kraken set profile/app 'node/files/later/notify=[services/lone]'
+  soon says 'start?start' cat lone.log
   says 'services/app: *cannot start yet' kraken set profile/app node/services/app/command=/typo --plan
 
   profile app role=app 'services: {loop: {command: sh, args: [-c, "sleep 3; exit 1"]}}'

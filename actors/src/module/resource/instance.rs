@@ -177,6 +177,8 @@ pub struct Actual<S = Values> {
     pub skips_refresh: bool,
     /// What a plan adds if the thing is restarted, such as what else that restarts.
     pub restart_remark: Option<String>,
+    /// Whether it is restarted in place of a reload, so that plans announce a restart.
+    pub cannot_reload: bool,
 }
 
 impl<S> Actual<S> {
@@ -193,6 +195,7 @@ impl<S> Actual<S> {
             was_created: false,
             skips_refresh: false,
             restart_remark: None,
+            cannot_reload: false,
         }
     }
 
@@ -248,6 +251,7 @@ impl<S: Serialize> Actual<S> {
             was_created,
             skips_refresh,
             restart_remark,
+            cannot_reload,
             ..
         } = self;
         let read = serde_json::to_value(self.settings).and_then(serde_json::from_value);
@@ -265,6 +269,7 @@ impl<S: Serialize> Actual<S> {
             was_created,
             skips_refresh,
             restart_remark,
+            cannot_reload,
         })
     }
 }

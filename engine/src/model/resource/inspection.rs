@@ -61,6 +61,9 @@ pub struct Comparison {
     /// What a plan adds if it is restarted. Only its node reads this.
     #[serde(skip)]
     pub restart_remark: Option<String>,
+    /// Whether it is restarted in place of a reload. Only its node reads this.
+    #[serde(skip)]
+    pub cannot_reload: bool,
 }
 
 impl Comparison {

@@ -244,7 +244,7 @@ impl Keeper {
             .and_then(|it| unsynced.get(&it))
         {
             Some(error) => Err(error.clone()),
-            None if !it.roster.followers(&it.prefix()).is_empty() && staged.changes_content() => {
+            None if !it.roster.followers(&it.prefix()).is_empty() && staged.changes_content => {
                 Ok(keeper.folder.announced(&it, at, || keeper.folder.commit(staged, syncs))?)
             }
             None => Ok(keeper.folder.commit(staged, syncs)?),

@@ -11,6 +11,7 @@ use std::{
     io::{self, Read},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use kraken_actors::module::{
@@ -20,7 +21,6 @@ use kraken_actors::module::{
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, resource, state::State};
 use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
-use xxhash_rust::xxh3::xxh3_128;
 
 use self::record::Origin;
 pub(super) use self::{
@@ -205,7 +205,7 @@ impl Folder {
         if records && observation.state == Some(Seen::Present) {
             let held = record.as_ref().map(|record| record.written.clone());
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
-            let mut now = Record::after(record.as_ref(), written, Origin::Adopted);
+            let mut now = Record::after(record.as_ref(), written, Origin::Adopted, false);
             now.had = Some(file.access);
             if record.as_ref() != Some(&now) {
                 // If a crash loses this, the next observation records it again.
@@ -303,10 +303,14 @@ pub(crate) fn digest_in_place(data: &Path, name: &str) -> Option<String> {
     digest_of_record(&data.join(RECORDS).join(format!("{name}.json")))
 }
 
-/// Whether this module has written a file, and not only found it as desired.
-pub(crate) fn was_written(data: &Path, name: &str) -> bool {
+/// Whether this module has changed the bytes of a file after a moment. `None` if an earlier release
+/// has written it, which did not record when.
+pub(crate) fn has_changed_since(data: &Path, name: &str, moment: SystemTime) -> Option<bool> {
     let bytes = fs::read(data.join(RECORDS).join(format!("{name}.json"))).unwrap_or_default();
-    serde_json::from_slice::<Record>(&bytes).is_ok_and(|it| it.origin != Origin::Adopted)
+    let Ok(record) = serde_json::from_slice::<Record>(&bytes) else { return Some(false) };
+    // A time in the future is from before the clock was set back.
+    let is_later = record.changed_at().map(|it| moment < it && it <= SystemTime::now());
+    is_later.or((record.origin == Origin::Adopted).then_some(false))
 }
 
 fn digest_of_record(path: &Path) -> Option<String> {
@@ -316,7 +320,7 @@ fn digest_of_record(path: &Path) -> Option<String> {
         Err(_) => return None,
     };
     let record: Record = serde_json::from_slice(&bytes).ok()?;
-    (!record.unfinished).then(|| format!("{:032x}", xxh3_128(record.written.content.as_bytes())))
+    (!record.unfinished).then(|| record.digest())
 }
 
 /// What a new file is to have beside its bytes: what is asked, else what the file has in whose

@@ -8,6 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use kraken_engine::model::{
@@ -17,9 +18,10 @@ use kraken_engine::model::{
 use kraken_os::atomic_file;
 use serde::{Deserialize, Serialize};
 
+use super::record::Folder;
 use crate::{
     node::file,
-    runtime::spec_reader::{SpecReader, watched_files},
+    runtime::spec_reader::{SpecReader, followed_files, watched_files},
 };
 
 /// Files by name, each with the digest of its content.
@@ -34,6 +36,8 @@ pub(super) struct Follows {
     restarting: Vec<String>,
     /// Managed files whose change reloads it.
     reloading: Vec<String>,
+    /// The files that restart it and that reload it through `restartOn`, `notify` and the like.
+    sources: [Vec<String>; 2],
 }
 
 /// What a run has taken up.
@@ -45,6 +49,9 @@ pub(super) struct Taken {
     /// The digest of the restart that it came of, or later than which it is.
     pub(super) restart: Option<String>,
     files: Files,
+    /// When it was started or reloaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<SystemTime>,
 }
 
 /// What a run lags behind.
@@ -73,6 +80,7 @@ impl Follows {
             restart: restart.and_then(|digest| digest.as_str().map(str::to_owned)),
             restarting: names("watch/restart"),
             reloading: names("watch/reload"),
+            sources: followed_files(cfg, &format!("/services/{service}/")),
         }
     }
 
@@ -88,7 +96,21 @@ impl Follows {
             let digest = file::digest_in_place(&modules.join("file"), name)?;
             Some((name.clone(), digest))
         });
-        Taken { nonce: String::new(), restart: self.restart.clone(), files: files.collect() }
+        let (restart, at) = (self.restart.clone(), Some(SystemTime::now()));
+        Taken { nonce: String::new(), restart, files: files.collect(), at }
+    }
+
+    /// What a run lags behind because a file changed before it became one of its sources.
+    fn missed(&self, taken: &Taken, modules: &Path) -> Lag {
+        let has_changed = |name: &String| {
+            taken.at.and_then(|at| file::has_changed_since(&modules.join("file"), name, at))
+                == Some(true)
+        };
+        match self.sources.each_ref().map(|names| names.iter().any(has_changed)) {
+            [true, _] => Lag::Restart,
+            [_, true] => Lag::Reload,
+            _ => Lag::None,
+        }
     }
 }
 
@@ -118,12 +140,18 @@ impl Standing {
             return Self { restart: last.and_then(|taken| taken.restart), lag: Lag::None };
         };
         let now = follows.now(modules);
-        let unknown = || Taken { nonce: nonce.to_owned(), ..Taken::default() };
+        // A run that followed nothing when it began has no such record.
+        let unknown = || {
+            let run = Folder::at(folder.to_owned()).read().ok().flatten();
+            let at = run.map(|it| UNIX_EPOCH + Duration::from_millis(it.started_ms));
+            Taken { nonce: nonce.to_owned(), at, ..Taken::default() }
+        };
         let mut taken = last.filter(|taken| taken.nonce == nonce).unwrap_or_else(unknown);
         if taken.follow(&now) {
             taken.write(folder);
         }
-        Self { lag: taken.lag(follows, &now), restart: taken.restart }
+        let lag = taken.lag(follows, &now).max(follows.missed(&taken, modules));
+        Self { lag, restart: taken.restart }
     }
 }
 
@@ -199,12 +227,12 @@ mod tests {
 
     fn follows(restarting: &[&str], reloading: &[&str]) -> Follows {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        Follows { restart: None, restarting: names(restarting), reloading: names(reloading) }
+        Follows { restarting: names(restarting), reloading: names(reloading), ..<_>::default() }
     }
 
     fn taken(files: &[(&str, &str)]) -> Taken {
         let files = files.iter().map(|(name, digest)| ((*name).to_owned(), (*digest).to_owned()));
-        Taken { nonce: "1".to_owned(), restart: None, files: files.collect() }
+        Taken { nonce: "1".to_owned(), files: files.collect(), ..<_>::default() }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The units that depend on a file system which is unmounted.
 
+use std::collections::BTreeSet;
+
 use kraken_actors::module::resource::Result;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -16,6 +18,8 @@ pub(super) struct BoundUnits {
     bound: Vec<BoundUnit>,
     /// The services that require it, and keep running.
     requiring: Vec<String>,
+    /// Those, and the services that are restarted with them.
+    restarted: BTreeSet<String>,
 }
 
 impl BoundUnits {
@@ -27,7 +31,8 @@ impl BoundUnits {
         let bound = bound_to(mount_point).await.map_err(explain)?;
         let mut requiring = requiring(mount_point).await.map_err(explain)?;
         requiring.retain(|name| bound.iter().all(|it| it.name != *name));
-        Ok(Self { bound, requiring })
+        let restarted = with_restarted(&requiring).await.map_err(explain)?;
+        Ok(Self { bound, requiring, restarted })
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
@@ -45,7 +50,12 @@ impl BoundUnits {
         let lasting = list(false).map(|it| format!("{effect} {it}"));
         let transient =
             list(true).map(|it| format!("it stops {it} (transient, so not started again)"));
-        let names = Some(self.requiring.join(", ")).filter(|it| !it.is_empty());
+        let names = if is_replaced {
+            Vec::from_iter(self.restarted.clone())
+        } else {
+            self.requiring.clone()
+        };
+        let names = Some(names.join(", ")).filter(|it| !it.is_empty());
         let requiring = names.map(|it| {
             if is_replaced {
                 format!("{effect} {it}")
@@ -121,8 +131,7 @@ impl MountPoints {
         if mounted.is_err() {
             mount(path, old).await?;
         }
-        let restarted = with_restarted(&units.requiring).await;
         units.restart().await;
-        mounted.and(restarted.and_then(|it| self.stopped(path).add(it)))
+        mounted.and(self.stopped(path).add(units.restarted))
     }
 }

@@ -15,8 +15,11 @@ use super::{
 use crate::system::config_file;
 
 /// The properties with the units that stop together with a unit, and when it starts.
-const DEPENDENTS: [&str; 4] = ["RequiredBy", "BoundBy", "RequisiteOf", "ConsistsOf"];
+const DEPENDENTS: [&str; 5] =
+    ["RequiredBy", "BoundBy", "RequisiteOf", "ConsistsOf", "PropagatesStopTo"];
 const RIVALS: [&str; 2] = ["Conflicts", "ConflictedBy"];
+/// The properties with the units that start together with a unit.
+const NEEDS: [&str; 3] = ["Requires", "BindsTo", "Wants"];
 
 /// The units that are bound to one, and ran with it at its last poll.
 #[derive(Serialize, Deserialize)]
@@ -32,16 +35,18 @@ pub(super) async fn stopped_by(unit: &Unit, starts: bool) -> Result<BTreeSet<Str
     follow(unit, starts, &DEPENDENTS).await
 }
 
-/// The other running services that stop with the services among some unit files.
-pub(in crate::system) async fn stopped_with(files: &[&str]) -> Result<BTreeSet<String>> {
+/// The running services among some unit files, and the other services that stop with those.
+pub(in crate::system) async fn running_among(files: &[&str]) -> Result<[BTreeSet<String>; 2]> {
     let is_service =
         |it: &str| is_of_type(it, "service") && !it.contains('/') && !it.contains("@.");
-    let mut all = BTreeSet::new();
-    for name in files.iter().filter(|it| is_service(it)) {
-        all.extend(stopped_by(&show_one(name).await?, false).await?);
+    let services = files.iter().filter(|it| is_service(it)).map(|it| (*it).to_owned());
+    let (mut own, mut others) = (BTreeSet::new(), BTreeSet::new());
+    for (name, unit) in show_all(services).await? {
+        own.extend((unit.get("SubState") == "running").then_some(name));
+        others.extend(stopped_by(&unit, false).await?);
     }
-    all.retain(|it| is_service(it) && !files.contains(&it.as_str()));
-    Ok(all)
+    others.retain(|it| is_service(it) && !files.contains(&it.as_str()));
+    Ok([own, others])
 }
 
 /// A unit that is declared RUN, and cannot run once another is started, or stopped.
@@ -61,9 +66,11 @@ fn services<'a>(unit: &'a Unit, properties: &[&str]) -> BTreeSet<&'a str> {
 }
 
 /// Names the services that systemd restarts together with a unit.
-pub(super) fn restarted_with(unit: &Unit) -> Option<String> {
-    let names = Vec::from_iter(services(unit, &DEPENDENTS)).join(", ");
-    (!names.is_empty()).then(|| format!("that also restarts {names}, if running"))
+pub(super) async fn restarted_with(unit: &Unit) -> Result<Option<String>> {
+    let (running, mut all) = (stopped_by(unit, false).await?, services(unit, &DEPENDENTS));
+    all.extend(running.iter().map(String::as_str).filter(|it| is_of_type(it, "service")));
+    let names = Vec::from_iter(all).join(", ");
+    Ok((!names.is_empty()).then(|| format!("that also restarts {names}, if running")))
 }
 
 /// Adds what becomes of a unit which Kraken has started, when that leaves its node. A restore has a
@@ -90,7 +97,7 @@ pub(super) async fn note_leaving(
 
 async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeSet<String>> {
     let first = match (starts, unit.is_active()) {
-        (true, false) => running(listed(unit, &RIVALS).await?),
+        (true, false) => running(rivals(unit).await?),
         (false, _) if !unit.is_stopped() => listed(unit, dependents).await?,
         _ => Vec::new(),
     };
@@ -100,8 +107,29 @@ async fn follow(unit: &Unit, starts: bool, dependents: &[&str]) -> Result<BTreeS
 
 /// The units that these properties of a unit list.
 async fn listed(unit: &Unit, properties: &[&str]) -> Result<Vec<Unit>> {
-    let names: Vec<_> = properties.iter().flat_map(|it| unit.get(it).split_whitespace()).collect();
-    if names.is_empty() { Ok(Vec::new()) } else { show(&names).await }
+    let names: BTreeSet<String> = properties.iter().flat_map(|it| unit.names(it)).collect();
+    Ok(show_all(names).await?.into_iter().map(|it| it.1).collect())
+}
+
+/// The units that conflict with a stopped one, or with another that its start would start.
+async fn rivals(unit: &Unit) -> Result<Vec<Unit>> {
+    let (mut all, mut open) = (listed(unit, &RIVALS).await?, listed(unit, &NEEDS).await?);
+    let mut visited = BTreeSet::from([unit.get("Id").to_owned()]);
+    while let Some(next) = open.pop() {
+        let starts = next.is_stopped() && next.get("LoadState") == "loaded";
+        if starts && visited.insert(next.get("Id").to_owned()) {
+            all.extend(listed(&next, &RIVALS).await?);
+            open.extend(listed(&next, &NEEDS).await?);
+        }
+    }
+    Ok(all)
+}
+
+/// The units that start and stop with one, as the instances of PostgreSQL do with its wrapper.
+fn parts(unit: &Unit) -> BTreeSet<String> {
+    let [started, stopped] = [&NEEDS[..], &DEPENDENTS]
+        .map(|properties| properties.iter().flat_map(|it| unit.names(it)).collect::<BTreeSet<_>>());
+    &started & &stopped
 }
 
 /// Leaves out the units that are stopped, or that wait for a restart after a crash.
@@ -216,18 +244,32 @@ impl Records {
         work: impl Future<Output = Result>,
     ) -> Result {
         let unit = show_one(name).await?;
+        if starts && unit.is_stopped() {
+            // No poll may have seen its exit. A full disk must not keep it from being started.
+            drop(self.note_exit(desired, &unit).await);
+        }
         let (stopped, restarted) = (self.stopped(&unit, starts), self.stopped(&unit, !starts));
         stopped.add(stopped_by(&unit, starts).await?)?;
         stopped.add_down().await?;
         let dependents = if starts { stopped_by(&unit, false).await? } else { BTreeSet::new() };
+        let reloaded = running(listed(&unit, &["PropagatesReloadTo"]).await?);
         if let Err(error) = Box::pin(work).await {
             // A restart has stopped them, and a failed one does not start them again.
             return self.stopped(&unit, false).add_stopped(dependents).await.and(Err(error));
         }
-        if starts && !show_one(name).await?.has_stayed_up(&unit) {
+        let now = show_one(name).await?;
+        if starts && !now.has_stayed_up(&unit) {
             restarted.add_down().await?;
-            restarted.watch(dependents).await?;
+            restarted.watch(&dependents | &parts(&now)).await?;
+        } else if starts && now.has_reloaded(&unit) {
+            restarted.add_down().await?;
+            restarted.watch(reloaded.iter().map(|it| it.get("Id").to_owned()).collect()).await?;
         }
-        restarted.start(desired).await
+        let result = restarted.start(desired).await;
+        if starts && desired.is_enforced {
+            // It may exit again before its next poll.
+            drop(self.note_exit(desired, &show_one(name).await?).await);
+        }
+        result
     }
 }

@@ -6,6 +6,7 @@ use kraken_actors::module::resource::{Instance, Result};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    record::Record,
     systemd::{Unit, show_one},
     with_hint,
 };
@@ -28,6 +29,15 @@ const CHECK_GRACE: Duration = Duration::from_secs(20);
 pub(super) async fn failed_check(desired: &Instance) -> Option<String> {
     let command = desired.list(CHECK).filter(|it| !it.is_empty())?;
     Some(format!("its check fails: {}", tool::run_within(&command, CHECK_TIMEOUT).await.err()?))
+}
+
+/// Says so if the daemon of a SysV script has exited. systemd calls its unit active all the same.
+pub(super) async fn lost_daemon(record: &Record, unit: &Unit) -> Option<String> {
+    let script = unit.script().filter(|_| record.has_daemon && unit.get("SubState") == "exited")?;
+    // Without this, Debian's and Red Hat's scripts would ask systemd.
+    let status = ["env", "SYSTEMCTL_SKIP_REDIRECT=1", script, "status"];
+    tool::run_within(&status, CHECK_TIMEOUT).await.err()?;
+    Some(format!("its daemon has exited, and `{script} status` fails"))
 }
 
 /// Says so if a running unit has not been up for its declared time.

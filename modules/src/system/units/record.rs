@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use kraken_actors::module::resource::{Instance, Refresh, Result};
-use kraken_engine::model::resource::{self, WATCH_KEYS};
+use kraken_engine::model::resource;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     node::file,
-    runtime::spec_reader::referenced_files,
+    runtime::spec_reader::followed_files,
     system::{config_file, name},
 };
 
@@ -35,6 +35,7 @@ pub(super) struct Inputs {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Record {
     pub(super) name: String,
     /// Whether the unit was running or about to when it was first observed.
@@ -42,6 +43,8 @@ pub(super) struct Record {
     pub(super) was_enabled_here: bool,
     /// Whether it exited right after its last start.
     pub(super) has_crashed: bool,
+    /// Whether it has a SysV script, and that has ever left a daemon running.
+    pub(super) has_daemon: bool,
     /// The files with which it runs.
     pub(super) taken: Digests,
     /// A restart that has begun: the invocation before it, and the files.
@@ -124,12 +127,17 @@ impl Records {
 
     /// Counts a start that is about to be made. New files begin the count anew.
     pub(super) fn count_start(&self, record: &mut Record, unit: &Unit, has_new_files: bool) {
-        if has_new_files || !unit.is_stopped() || !self.has_run(record) {
+        let has_lost_daemon = record.has_daemon && unit.get("SubState") == "exited";
+        if has_new_files || !(unit.is_stopped() || has_lost_daemon) || !self.has_run(record) {
             record.stops = 0;
             return;
         }
         let is_recent = uptime() - record.stopped_at < 2 * STEADY_SECONDS[1];
-        let least = if unit.get("ActiveState") == "failed" { CLEAN_STOPS_MAX } else { 0 };
+        let least = if has_lost_daemon || unit.get("ActiveState") == "failed" {
+            CLEAN_STOPS_MAX
+        } else {
+            0
+        };
         record.stops = if is_recent { record.stops } else { 0 }.max(least) + 1;
         record.stopped_at = uptime();
     }
@@ -173,16 +181,8 @@ impl Records {
 
     pub(super) fn inputs(&self, desired: &Instance) -> Inputs {
         let (cfg, data) = (&desired.node.cfg, self.directory.with_file_name("file"));
-        let [restarting, mut reloadable] = WATCH_KEYS
-            .map(|(key, _)| referenced_files(cfg, cfg.texts(&[desired.prefix(), key].concat())));
-        reloadable.retain(|name| !restarting.contains(name));
-        // A tombstone of feature level 4 says itself whether its file has changed.
-        let is_followed = |it: &&String| {
-            [resource::LEAVING, resource::OBSERVED]
-                .iter()
-                .all(|key| !cfg.is_true(&format!("/files/{it}/{key}")))
-        };
-        let files = restarting.iter().chain(&reloadable).filter(is_followed);
+        let [restarting, mut reloadable] = followed_files(cfg, desired.prefix());
+        let files = restarting.iter().chain(&reloadable);
         let mut digests: Digests =
             files.filter_map(|it| Some((it.clone(), file::digest_in_place(&data, it)?))).collect();
         digests.insert(DROP_INS.to_owned(), digest_of_drop_ins(desired));
@@ -212,18 +212,20 @@ impl Records {
         {
             record.taken = digests;
         }
-        // A file that was already as desired, or that has only got another key, needs no restart.
+        // A file that it has started with, or that has only got another key, needs no restart.
+        let data = self.directory.with_file_name("file");
         for (name, digest) in now.digests.iter().filter(|it| !it.0.starts_with('/')) {
             let is_renamed = || {
                 record.taken.iter().any(|(old, it)| it == digest && !now.digests.contains_key(old))
             };
             if record.taken.get(name).is_none_or(String::is_empty)
-                && (!file::was_written(&self.directory.with_file_name("file"), name)
+                && (file::has_changed_since(&data, name, unit.started_at()) == Some(false)
                     || is_renamed())
             {
                 record.taken.insert(name.clone(), digest.clone());
             }
         }
+        record.has_daemon |= unit.script().is_some() && unit.get("SubState") == "running";
         if !desired.is_present {
             record.ran_in_boot.clear();
         } else if unit.is_active() {

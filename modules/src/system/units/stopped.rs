@@ -96,7 +96,7 @@ impl StoppedUnits<'_> {
     }
 
     /// Watches units that have just been restarted. A job is not expected to keep running.
-    pub(super) async fn watch(&self, units: BTreeSet<String>) -> Result {
+    pub(in crate::system) async fn watch(&self, units: BTreeSet<String>) -> Result {
         let all = show_all(units).await?.into_iter();
         let services = all.filter(|(name, it)| is_of_type(name, "service") && !it.is_job());
         self.watched().extend(services.map(|it| it.0))

@@ -1,6 +1,11 @@
 //! Asks and commands systemd.
 
-use std::{collections::BTreeMap, fs, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
@@ -18,6 +23,7 @@ const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileS
     NeedDaemonReload,InvocationID,NRestarts,ActiveEnterTimestampMonotonic,TriggeredBy,Triggers,\
     Type,WantedBy,RequiredBy,BoundBy,UpheldBy,BusName,ConsistsOf,Conflicts,ConflictedBy,\
     Requires,BindsTo,DropInPaths,CanStart,Job,RequisiteOf,Transient,RemainAfterExit,Result,\
+    CanReload,Wants,PropagatesStopTo,PropagatesReloadTo,SourcePath,StateChangeTimestampMonotonic,\
     ActiveExitTimestampMonotonic,InactiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic";
 /// The journal entries in which systemd says that it has started or stopped a unit, or that the
 /// unit has failed.
@@ -36,6 +42,11 @@ impl Unit {
             .lines()
             .find_map(|it| it.strip_prefix(property)?.strip_prefix('='))
             .unwrap_or_default()
+    }
+
+    /// The units that a property lists. systemd quotes a name that has a backslash.
+    pub(super) fn names(&self, property: &str) -> impl Iterator<Item = String> {
+        self.get(property).split_whitespace().map(|it| it.trim_matches('"').replace(r"\\", r"\"))
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -64,6 +75,23 @@ impl Unit {
     /// When something last happened to it, in microseconds since the boot; 0 for never.
     fn moment(&self, event: &str) -> i64 {
         self.get(&format!("{event}TimestampMonotonic")).parse().unwrap_or(0)
+    }
+
+    /// When its last start began.
+    pub(super) fn started_at(&self) -> SystemTime {
+        let now = clock_gettime(ClockId::Monotonic);
+        let age = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000 - self.moment("InactiveExit");
+        SystemTime::now() - Duration::from_micros(age.try_into().unwrap_or_default())
+    }
+
+    /// Whether it has been reloaded since an earlier poll.
+    pub(super) fn has_reloaded(&self, earlier: &Self) -> bool {
+        self.has_stayed_up(earlier) && self.moment("StateChange") != earlier.moment("StateChange")
+    }
+
+    /// The SysV script from which systemd has generated it.
+    pub(super) fn script(&self) -> Option<&str> {
+        Some(self.get("SourcePath")).filter(|it| it.contains("/init.d/"))
     }
 
     /// Whether a daemon has exited with status 0 although nobody has stopped it, and nothing starts

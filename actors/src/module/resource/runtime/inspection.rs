@@ -82,8 +82,8 @@ impl Core {
                 result = Comparison::failed(why);
             }
             if let Ok(seen) = seen {
-                (result.skips_refresh, result.restart_remark) =
-                    (seen.skips_refresh, seen.restart_remark);
+                (result.skips_refresh, result.cannot_reload, result.restart_remark) =
+                    (seen.skips_refresh, seen.cannot_reload, seen.restart_remark);
             }
             result.missing_original = self.missing_original(instance);
             results.insert(instance.prefix.clone(), result);

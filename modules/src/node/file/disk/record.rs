@@ -1,8 +1,13 @@
 //! What was last written of a file, and whether this module created it. Everything here blocks.
 
-use std::{fs, path::Path, time::SystemTime};
+use std::{
+    fs,
+    path::Path,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::is_unchanged;
 use crate::{
@@ -40,9 +45,26 @@ pub(in crate::node::file) struct Record {
     /// When this module created the file. An older file at its path has been moved there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     born: Option<SystemTime>,
+    /// What it holds. `None` in the record of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    content: Option<Content>,
     /// The records of the files that the same path has led to before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     elsewhere: Vec<Self>,
+}
+
+/// What decides whether the followers of a file are outdated.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Content {
+    /// It changes with the declared bytes, and not with the way in which they are declared.
+    digest: String,
+    /// When this module last changed the bytes, if that is known.
+    changed_at: Option<SystemTime>,
+}
+
+fn digest_of(written: &Wanted) -> String {
+    format!("{:032x}", xxh3_128(written.content.as_bytes()))
 }
 
 /// How a file came to be managed.
@@ -58,10 +80,24 @@ pub(super) enum Origin {
 
 impl Record {
     /// The record that follows `before`. It keeps the origin only if the path leads to the same
-    /// file, and otherwise has `origin`.
-    pub(super) fn after(before: Option<&Self>, written: Wanted, origin: Origin) -> Self {
-        let location = Location::of(&written.at);
+    /// file, and otherwise has `origin`. `changes_bytes` says whether this module is changing them.
+    pub(super) fn after(
+        before: Option<&Self>,
+        wanted: Wanted,
+        origin: Origin,
+        changes_bytes: bool,
+    ) -> Self {
+        let (location, written) = (Location::of(&wanted.at), wanted.clone().for_record());
         let before = before.filter(|it| it.written.at == written.at);
+        let has_same_bytes = |old: &&Self| match (&old.written, wanted.keeps_content) {
+            (_, true) => true,
+            (old, _) if old.keeps_content => !changes_bytes,
+            (old, _) => old.content == written.content || old.is_content(&wanted.bytes()),
+        };
+        let digest =
+            before.filter(has_same_bytes).map_or_else(|| digest_of(&written), Self::digest);
+        let changed_at = before.map_or(Some(UNIX_EPOCH), Self::changed_at);
+        let changed_at = changes_bytes.then(SystemTime::now).or(changed_at);
         let same = before.and_then(|it| it.of_file(&written.at, &location));
         let origin = match same {
             Some(it) if it.is_unmanaged => origin.max(it.origin.min(Origin::Replaced)),
@@ -81,8 +117,17 @@ impl Record {
             born: same.and_then(|it| it.born),
             elsewhere: elsewhere.take(ELSEWHERE).collect(),
             location: Some(location),
-            written: written.for_record(),
+            content: Some(Content { digest, changed_at }),
+            written,
         }
+    }
+
+    pub(super) fn digest(&self) -> String {
+        self.content.as_ref().map_or_else(|| digest_of(&self.written), |it| it.digest.clone())
+    }
+
+    pub(super) fn changed_at(&self) -> Option<SystemTime> {
+        self.content.as_ref()?.changed_at
     }
 
     /// The same with the metadata of the file that is written.

@@ -33,6 +33,8 @@ pub(in crate::node::file) struct Staged {
     /// write.
     file: io::Result<Option<Temporary>>,
     record: Option<Temporary>,
+    /// Whether it changes more than the owner and the mode.
+    pub(in crate::node::file) changes_content: bool,
     /// The file system of the temporary file.
     pub(in crate::node::file) device: Option<u64>,
 }
@@ -41,11 +43,6 @@ impl Staged {
     /// Whether the content is left as it is.
     pub(in crate::node::file) fn keeps_content(&self) -> bool {
         self.wanted.keeps_content
-    }
-
-    /// Whether it changes more than the owner and the mode.
-    pub(in crate::node::file) fn changes_content(&self) -> bool {
-        !is_unchanged(&Wanted { mode_asked: false, uid: None, gid: None, ..self.wanted.clone() })
     }
 
     /// The new file.
@@ -124,7 +121,9 @@ impl Folder {
     ) -> Result<Staged, Error> {
         let (before, record_path) = (self.record(name), self.record_path(name));
         let exists = origin != Origin::Created;
-        let mut next = Record::after(before.as_ref(), wanted.clone(), origin);
+        let changes_content = !exists
+            || !is_unchanged(&Wanted { mode_asked: false, uid: None, gid: None, ..wanted.clone() });
+        let mut next = Record::after(before.as_ref(), wanted.clone(), origin, changes_content);
         if !wanted.keeps_content {
             next.origin = next.origin.max(Origin::Replaced);
         }
@@ -152,7 +151,17 @@ impl Folder {
         let record = Fresh::tagged(&record_path, &tag, &bytes).and_then(|it| it.close(syncs)).ok();
         let moved = before.filter(|it| it.written.at != wanted.at && !it.is_unmanaged);
         let (name, device) = (name.clone(), metadata.map(|it| it.dev()));
-        Ok(Staged { name, wanted, moved, next, replaces: None, file, record, device })
+        Ok(Staged {
+            name,
+            wanted,
+            moved,
+            next,
+            replaces: None,
+            file,
+            record,
+            changes_content,
+            device,
+        })
     }
 
     /// The second step. Returns the record of the previous path, if the file has moved.
