@@ -17,6 +17,7 @@ key() { echo "'$(<"n1/root/$1.pub")'"; }
 revision() { curl -fsS "$KRAKEN_SERVER/v1/nodes" | jq .revision; }
 undo_to() { kraken rollback "$1" --all && converged n1; }
 invocation() { on n1 systemctl show --value --property InvocationID "$1"; }
+daemon() { printf '[Unit]\n%s\n[Service]\nExecStart=sleep infinity\n' "${2:-}" >"n1/etc/systemd/system/$1.service"; }
 
 # Each file with its owner, mode and checksum, but for the backups of the shadow tools.
 inventory() {
@@ -303,7 +304,6 @@ daemons() {
   grep Nice n1/etc/systemd/system/late.service.d/kraken-nice.conf
   have daemons ''
   local before ended
-  daemon() { printf '[Unit]\n%s\n[Service]\nExecStart=sleep infinity\n' "${2:-}" >"n1/etc/systemd/system/$1.service"; }
   daemon db && daemon web Requires=db.service && daemon old && daemon new Conflicts=old.service
   on n1 systemctl start web old
   before=$(revision)
@@ -416,6 +416,101 @@ daemons() {
   [[ $(grep -a Commandline n1/var/log/apt/history.log | tail -1) = *nginx*=*nginx*=* ]]
   have daemons 'units: {sysv: {enabled: true}}'
   ls n1/etc/rc2.d/S*sysv
+}
+
+# Undeclared units that a step reaches through others.
+indirect_effects() {
+  local before
+  before=$(revision)
+  daemon store && daemon api Requires=store.service && daemon 'job\x2done' Requires=api.service
+  daemon head PropagatesStopTo=tail.service && daemon tail
+  daemon wrapper Wants=modern.service && daemon modern Conflicts=legacy.service && daemon legacy
+  on n1 systemctl start 'job\x2done' head tail legacy
+  have chain 'files: {store: {path: /etc/store.conf, content: a, notifyReload: [units/store]}}, units: {store: {}}'
+  says 'units/store: it is restarted*also restarts api.service, job?x2done.service' \
+    kraken set profile/chain node/files/store/content=b --plan
+  says 'also stops tail.service*also stops legacy.service' kraken set n1 units/{head/state=STOP,wrapper/state=RUN} --plan
+  have others 'units: {head: {state: STOP}, wrapper: {}}'
+  not on n1 systemctl is-active tail legacy
+  undo_to "$before"
+  on n1 sh -ec 'systemctl is-active tail; systemctl is-active legacy'
+}
+
+# The undo comes before a poll has seen that a unit has taken another with it.
+unseen_exit() {
+  local before
+  daemon queue && daemon reader $'BindsTo=queue.service\nAfter=queue.service'
+  on n1 sh -ec 'echo one >/etc/queue; systemctl start reader; useradd -md /srv/site webmaster'
+  says 'its home /srv/site is deleted' kraken set n1 users/webmaster/{state=ABSENT,removeHome=true} --plan
+  before=$(revision)
+  have queue 'files: {queue: {path: /etc/queue, content: two, notify: [units/queue]}}, units: {queue: {}}'
+  on n1 systemctl kill --signal KILL queue
+  undo_to "$before"
+  on n1 systemctl is-active reader
+}
+
+# Daemons whose exit the declared unit does not show.
+hidden_daemons() {
+  local before units=n1/etc/systemd/system
+  before=$(revision)
+  install /dev/stdin n1/usr/local/bin/picky <<<$'#!/bin/bash\ntrap "grep -q bad /etc/$1 && exit 1" HUP\nkill -HUP $$\nwhile sleep 0.3; do :; done'
+  printf '[Unit]\nWants=pg-main.service\n[Service]\nType=oneshot\nExecStart=true\nExecReload=true\nRemainAfterExit=yes\n' >$units/pg.service
+  printf '[Unit]\nPartOf=pg.service\nReloadPropagatedFrom=pg.service\n[Service]\nExecStart=picky pg\nExecReload=kill -HUP $MAINPID\n' >$units/pg-main.service
+  printf '%s\n' '#!/bin/sh' 'case $1 in start) set -- -Sbm -a /usr/local/bin/picky -- old;; stop) set -- -Ko;; *) set -- -T;; esac' \
+    'exec start-stop-daemon -p /run/old.pid "$@"' | install /dev/stdin n1/etc/init.d/olden
+  on n1 sh -ec 'touch /etc/pg /etc/old; systemctl daemon-reload; systemctl start pg olden'
+  have hidden 'units: {pg: {}, olden: {}}'
+  want hidden 'files: {pg: {path: /etc/pg, content: bad, notifyReload: [units/pg]}}, units: {pg: {}, olden: {}}'
+  soon says "pg-main.service failed after" kraken why n1
+  want hidden 'files: {pg: {path: /etc/pg, content: good, notifyReload: [units/pg]}, old: {path: /etc/old, content: bad, notify: [units/olden]}}, units: {pg: {}, olden: {}}'
+  soon says 'its daemon has exited' kraken why n1
+  soon on n1 systemctl is-active pg-main
+  undo_to "$before"
+  on n1 /etc/init.d/olden status
+}
+
+# A unit is restarted if, and only if, it has not read the bytes that its file has now.
+same_bytes() {
+  local before started
+  before=$(revision)
+  daemon steady
+  on n1 sh -ec 'echo one >/etc/steady; systemctl start steady'
+  started=$(invocation steady)
+  steady() { have steady "files: {steady: {path: /etc/steady, $1}}, units: {steady: {${2-restartOn: [files/steady]}}}"; }
+  steady 'content: "one\n", mode: "0600"'
+  steady 'template: "{{ \"one\" }}\n"'
+  steady 'mode: "0644"'
+  steady 'content: "one\n"'
+  kraken drift --exit-code
+  [[ $(invocation steady) = "$started" ]]
+  undo_to "$before"
+  steady 'content: two, notify: [units/staedy]' ''
+  started=$(invocation steady)
+  says 'needs a restart' kraken set profile/steady 'node/files/steady/notify=[units/steady]' --plan
+  steady 'content: two, notify: [units/steady]' ''
+  soon not says "$started" invocation steady
+  undo_to "$before"
+}
+
+# The new version of a package has a daemon that crashes.
+bad_upgrade() {
+  local version
+  for version in 1 2; do
+    install -D /dev/stdin n1/tmp/db/DEBIAN/postinst <<<$'#!/bin/sh\nsystemctl daemon-reload; systemctl restart probe-db'
+    printf 'Package: probe-db\nVersion: %s\nArchitecture: all\nMaintainer: Kraken\nDescription: test\n' $version >n1/tmp/db/DEBIAN/control
+    printf '[Service]\nExecStart=sh -c "test %s = 1 && exec sleep infinity; sleep 2; false"\n' $version |
+      install -Dm 644 /dev/stdin n1/tmp/db/lib/systemd/system/probe-db.service
+    dpkg-deb --build n1/tmp/db n1/srv/apt
+  done
+  (cd n1/srv/apt && dpkg-scanpackages --multiversion . >Packages)
+  daemon client $'BindsTo=probe-db.service\nAfter=probe-db.service'
+  on n1 sh -ec 'apt-get -qq update; apt-get -qqy install probe-db=1; systemctl start client'
+  have db 'packages: {probe-db: {version: "1"}}'
+  says 'may restart client.service, probe-db.service' kraken set profile/db 'node/packages/probe-db/version="2"' --plan
+  want db 'packages: {probe-db: {version: "2"}}'
+  soon says 'probe-db.service failed after' kraken why n1
+  have db 'packages: {probe-db: {version: "1"}}'
+  on n1 systemctl is-active client
 }
 
 # The units bound and needs run on /vol.
@@ -1333,6 +1428,15 @@ returning_things() {
   second_lives
   unit_files
   interrupted_package
+}
+
+side_effects() {
+  set_up_by_hand
+  indirect_effects
+  unseen_exit
+  hidden_daemons
+  same_bytes
+  bad_upgrade
 }
 
 unusual_server() {

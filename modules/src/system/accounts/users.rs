@@ -114,7 +114,10 @@ impl Users {
     ) -> Result<Actual> {
         let found = settings(user, row, groups).await;
         if !user.is_present {
-            let actual = Actual::present(found.0).urgent(!has_expired && row[2] != "0");
+            let mut actual = Actual::present(found.0).urgent(!has_expired && row[2] != "0");
+            if user.flag("removeHome") == Some(true) {
+                actual = actual.remark(&format!("its home {} is deleted", row[5]));
+            }
             return Ok(if user.is_enforced {
                 actual
             } else {
@@ -405,6 +408,9 @@ impl Resource for Users {
                 }
                 None => remote(user, look_up(&user.name, User::from_name).await?.is_some())?,
             };
+            if !user.is_present && !actual.exists && user.flag("removeHome") == Some(true) {
+                actual = actual.remark("the account is already gone, so no home is deleted");
+            }
             // The groups that it does not get back count as restored.
             if let Some(has) = actual.settings.as_mut().and_then(|it| it.get_mut("groups"))
                 && let Some(wanted) = user.value("groups")
