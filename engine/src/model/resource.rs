@@ -18,7 +18,7 @@ pub(crate) use self::identity::{conflicts, removed};
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
-    identity::{describe_conflict, disagreement},
+    identity::{describe_conflict, disagreement, dropped_revocations},
     order::{Followers, Order, Wait, followers, order},
 };
 use crate::model::{

@@ -84,6 +84,7 @@ pub(crate) async fn answer(
     let (members, now) = (members(call), call.shared.api.clock.moment());
     let (scope, asker) = (Scope::of(call, &txn), Asker::of(call));
     let work = move || {
+        let seen = dsc.clone();
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let mut plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let mut moves = moves::of(&store, &plan, &members, now);
@@ -91,7 +92,10 @@ pub(crate) async fn answer(
         resources::describe(&store, &plan, &answered, &mut moves);
         let unrenderable = resources::unrenderable(&plan);
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
-        let side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
+        let mut side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
+        let unapplied = warnings::unapplied::revocations((&store, &plan.scene.store), || seen);
+        warnings.extend(unapplied.iter().cloned());
+        side_effects.extend(unapplied);
         Ok(Foreseen {
             moves,
             plan,

@@ -20,6 +20,7 @@ mod scope;
 mod selectors;
 mod settings;
 mod side_effects;
+pub(crate) mod unapplied;
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,11 @@
 //! Finds resources that control the same thing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use super::{FILE_CONTENTS, ResourceType, is_enforced, is_leaving, prefixes};
+use super::{FILE_CONTENTS, ResourceType, exists, is_enforced, is_leaving, is_restored, prefixes};
 use crate::model::{schema::Schema, state::State};
 
 /// The prefixes of resources, by the name of their type and their identity.
@@ -31,6 +34,28 @@ pub(crate) fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSe
             && schema.resource_type(it).is_some_and(|of| !of.is_absent(before, it))
     };
     gone.flat_map(|it| it.1).filter(is_there).map(str::to_owned).collect()
+}
+
+/// The prefixes of the enforced resources that are to be absent or can revoke access, and of which
+/// nothing but a tombstone is left after a write. An undo restores them instead.
+pub fn dropped_revocations<'a>(
+    schema: &'a Schema,
+    before: &'a State,
+    after: &State,
+) -> Vec<&'a str> {
+    let kept = LazyCell::new(|| identities(schema, after));
+    let mut all = prefixes(before);
+    all.retain(|prefix| {
+        schema.resource_type(prefix).is_some_and(|of| {
+            !of.process
+                && (!exists(after, prefix)
+                    || is_leaving(after, prefix) && !is_restored(after, prefix))
+                && is_enforced(before, prefix)
+                && (of.recover || of.is_absent(before, prefix))
+                && !kept.contains_key(&(of.name.as_str(), of.identity(before, prefix)))
+        })
+    });
+    all
 }
 
 /// The first setting that two instances give different values.

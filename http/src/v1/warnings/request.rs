@@ -12,15 +12,16 @@ use kraken_engine::{
         command::{Command, Op, Target},
         id::{Revision, Uid},
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
+        resource::dropped_revocations,
         shared_values::PackedTxn,
         state::State,
         time::Millis,
     },
     store::{SITE_LEVEL, Store, concerns_others},
 };
-use tokio::time::timeout;
+use tokio::{runtime::Handle, time::timeout};
 
-use super::{Edit, Scope, Write, of_write, originals};
+use super::{Edit, Scope, Write, of_write, originals, unapplied};
 use crate::{
     problem::Problem,
     request::call::{Call, Done},
@@ -80,13 +81,13 @@ async fn propose_and_compare(
         Some(store) if store.revision() >= done.revision => Some(store),
         _ => read(Consistency::Linearizable).await,
     };
-    let seen =
-        if scope.is_undo { call.shared.api.state.read(Fleet::all_dsc).await.ok() } else { None };
-    let asker = Asker::of(call);
+    let (asker, state) = (Asker::of(call), call.shared.api.state.clone());
     let collect = move || {
         let (before, after) = (before?, after?);
-        let lost = seen.map(|seen| originals::missing(asker, (&before, &after), &seen));
-        Some([of_write(&scope, &before, &after), lost.unwrap_or_default()].concat())
+        let seen = || Handle::current().block_on(state.read(Fleet::all_dsc)).unwrap_or_default();
+        let lost = scope.is_undo.then(|| originals::missing(asker, (&before, &after), &seen()));
+        let unapplied = unapplied::revocations((&before, &after), seen);
+        Some([of_write(&scope, &before, &after), unapplied, lost.unwrap_or_default()].concat())
     };
     let warnings = offload(collect).await;
     let unchecked = "the write succeeded, but this member could not check it for warnings; see \
@@ -124,6 +125,13 @@ fn preview(store: &Store, command: &Command, scope: &Scope) -> Option<Vec<String
         }
     } else {
         after.cfg.clone_from(set);
+    }
+    let schema = store.catalog().node_schema().filter(|_| key.is_node());
+    let drops =
+        |(schema, old): (_, &Object)| !dropped_revocations(schema, &old.cfg, &after.cfg).is_empty();
+    // That warning needs the actual state.
+    if schema.zip(before).is_some_and(drops) {
+        return None;
     }
     let edits = &[Edit { before, after: Some(&after), replaces: unset.is_none() }];
     Some(Write { scope, before: store, after: store, edits }.warnings())
