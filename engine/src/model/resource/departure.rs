@@ -3,6 +3,7 @@
 //! | after the write, a resource that was enforced is | the write is | the result has |
 //! |---|---|---|
 //! | still enforced | an undo | `kraken.undone`, with the settings and items that it has lost |
+//! | still enforced | an undo that takes its followers | `notify`, with those followers |
 //! | enforced under another key | an undo | the same, on that key |
 //! | enforced under another key | another | nothing |
 //! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
@@ -61,6 +62,7 @@ impl Transition<'_> {
                 && (!is_observed(before, prefix) || self.undoes_observed(prefix))
         };
         let followers = LazyCell::new(|| followers(before, can_refresh));
+        let links = LazyCell::new(|| [before, after].map(|it| super::followers(it, can_refresh)));
         let heirs = LazyCell::new(|| identities(schema, after));
         let (mut values, mut handed_over) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
         for prefix in prefixes(before) {
@@ -76,6 +78,7 @@ impl Transition<'_> {
             }
             if stays && !is_observed(after, prefix) {
                 values.extend(self.undone(of, prefix).map(|it| (format!("{prefix}{UNDONE}"), it)));
+                values.extend(self.former_links(of, prefix, &links));
                 continue;
             }
             let is_undone = self.is_undone(of, prefix);
@@ -167,6 +170,35 @@ impl Transition<'_> {
                 }
             }
         }
+    }
+
+    /// The `notify` lists of a resource that an undo changes, if it also takes followers from it.
+    /// Those may run on what is undone. `links` has the followers before and after the write.
+    fn former_links(
+        &self,
+        of: &ResourceType,
+        prefix: &str,
+        links: &LazyCell<[Followers; 2], impl FnOnce() -> [Followers; 2]>,
+    ) -> Vec<(String, Value)> {
+        let Self { before, after, .. } = *self;
+        let is_pending = || {
+            !is_leaving(self.pending, prefix)
+                && NOTIFY_KEYS.iter().any(|it| self.pending.get(&[prefix, it.0].concat()).is_some())
+        };
+        let changes = || self.is_undo && !before.below(prefix).eq(after.below(prefix));
+        if !of.is_declared() || !(changes() || is_pending()) {
+            return Vec::new();
+        }
+        let [old, new] = links.each_ref().map(|it| it.get(prefix).map_or(&[][..], Vec::as_slice));
+        let list = |(key, refresh): (&str, Refresh)| {
+            let lost = old.iter().filter(|it| it.1 == refresh && !new.contains(it));
+            let lost = lost.filter(|it| is_enforced(after, &it.0));
+            let (path, lost) =
+                ([prefix, key].concat(), joined(lost.map(|it| it.0.trim_matches('/')))?);
+            let all = joined(lost.texts().chain(after.texts(&path)))?;
+            Some((path, all))
+        };
+        NOTIFY_KEYS.into_iter().filter_map(list).collect()
     }
 
     /// Whether the resource is still declared. A node's override of one setting does not keep it.
