@@ -242,6 +242,52 @@ async fn a_node_that_fails_already_is_not_the_canary() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_does_not_run_a_change_is_not_its_canary() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "poor_canaries").await?;
+    on_a_fleet(Shape::of(1, 3), "only_poor_canaries").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fix_for_the_canary_alone_does_not_end_its_failure() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "local_fix").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revert_keeps_a_later_write_that_is_done() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "late_revert").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_variant_of_a_change_has_a_canary() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "variants").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_pause_releases_no_mass_removal() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "paused_removal").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_warns_if_it_drops_a_removal_that_a_node_has_yet_to_make() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "lost_removal").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_undo_of_a_hotfix_releases_no_stopped_change() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "ways_back").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_waits_for_a_change_whose_profile_is_renamed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "renamed_profile").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_restarts_a_service_although_it_takes_the_link_away() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "reverted_link").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_revert_ends_a_start_that_hangs() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "hung_start").await
 }
@@ -392,4 +438,9 @@ async fn things_that_were_removed_or_interrupted_are_restored() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_works_after_a_full_disk_and_changes_by_others() -> Result<()> {
     on_machines("difficult_undos").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn units_restart_only_as_planned_and_their_hidden_daemons_are_watched() -> Result<()> {
+    on_machines("side_effects").await
 }

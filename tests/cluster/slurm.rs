@@ -123,6 +123,20 @@ async fn a_scheduler_of_commands_is_drained_and_resumed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_are_powered_off_prove_no_change() -> Result<()> {
+    let mut cluster = with_scheduler().await?;
+    play(&cluster, "fall_asleep").await?;
+    cluster.kill9("n1")?;
+    cluster.kill9("n2")?;
+    cluster.linked(&["n1", "n2"], "DOWN", PATIENCE).await?;
+    play(&cluster, "change_while_asleep").await?;
+    cluster.start_node("n1")?;
+    cluster.start_node("n2")?;
+    play(&cluster, "wake_up").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn neither_a_late_resume_nor_a_deletion_nor_a_copied_address_ends_a_job() -> Result<()> {
     let cluster = with_scheduler().await?;
     play(&cluster, "mistakes").await?;

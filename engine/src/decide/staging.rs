@@ -4,6 +4,7 @@
 //! |---|---|
 //! | that no policy selects any more | at once |
 //! | that is frozen, or disconnected without a desired power state | later |
+//! | that is powered off | once its changes are proven, or it is to be on |
 //! | that waits for a reverted change | after `retry` or a new version |
 //! | that is failing on a change under way or its earlier version | at once, within `maxRemoved` |
 //! | whose failing disruptive step has stopped the steps of other nodes | the same |
@@ -12,12 +13,14 @@
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
 mod check;
+mod coverage;
 mod guard;
 mod overview;
 mod results;
 mod standing;
 mod survey;
 mod trial;
+mod variants;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -97,7 +100,7 @@ impl<'a> Budget<'a> {
         let changes = || self.survey.changes_of(node.uid);
         changes().all(|it| it.change.is_urgent())
             || (self.is_running || self.is_undoing && changes().all(|it| it.change.is_exempt()))
-                && changes().all(|it| it.admits(&self.survey.facts))
+                && changes().all(|it| it.admits(&self.survey.facts, node.uid))
                 && self.has_room(node)
     }
 
@@ -151,6 +154,7 @@ impl<'a> Budget<'a> {
                     reverts: false,
                     returns,
                     left: Vec::new(),
+                    leaves_variant: false,
                 }),
             }
         }
@@ -165,7 +169,7 @@ impl<'a> Budget<'a> {
 
     fn spend(&mut self, node: &Object) {
         for standing in &mut self.survey.changes {
-            standing.begun += usize::from(standing.change.waiting.contains(&node.uid));
+            standing.note_release(node.uid);
         }
         self.take_place(node);
     }
@@ -292,7 +296,7 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
         if changes().next().is_none() {
             released.push(node.uid);
         } else if let Some(is_connected) = facts.reach(node)
-            && changes().all(|it| it.change.reverted.is_empty())
+            && changes().all(|it| it.change.reverted.is_empty() && !it.skips(node.uid))
         {
             let is_exposed = policies.iter().any(|it| budgets[*it].has_exposed(node.uid))
                 || stops_steps(facts, node);
@@ -307,9 +311,11 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
             let is_usable = is_exposed
                 || !facts.seen.get(&node.uid).is_some_and(|it| batch::is_unusable(it))
                     && !facts.status(node).as_ref().is_some_and(trial::is_failing);
+            let runs_all = is_exposed || changes().all(|it| !it.poor_canaries.contains(&node.uid));
             // A machine that is off, broken or out of service proves little; one with more
             // changes, more.
-            let worth = (is_connected, is_usable, is_troubled, is_exposed, changes().count());
+            let worth =
+                (is_connected, is_usable, runs_all, is_troubled, is_exposed, changes().count());
             let is_idle = !facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it));
             let rank = (is_urgent, worth, is_idle);
             held.push((Reverse(rank), node, policies));

@@ -53,6 +53,9 @@ pub struct Step {
     /// The former canaries that have given it up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<Uid>,
+    /// Whether it is done, but its skipped nodes have a variant that no node has proven.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_variant: bool,
 }
 
 impl Step {
@@ -81,6 +84,10 @@ pub struct Verdict {
     /// Whether it was failing before the change, and has converged since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_recovered: bool,
+    /// Whether it has been healthy for the time of the first stage. It is set only for a change
+    /// that differs between nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_passed: bool,
     /// The resource whose step has failed, as `TYPE/NAME`.
     pub culprit: Option<String>,
     /// The resources whose changes restart or reload that one.

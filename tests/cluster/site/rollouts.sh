@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2016
 # Scenarios of fleet.sh: changes that stop, and go back.
 
 # staged LIMITS
@@ -691,4 +691,156 @@ broken_canary() {
   soon says Paused kraken rollout status
   holds n2 conf good
   [[ ! -e n1/$FILES/conf ]]
+}
+
+# The service of n1 is stopped and n2 only observes, so n3 alone can prove a change.
+poor_canaries() {
+  staged 'canary: 1 2s'
+  kraken set n1 services/app/state=STOP
+  kraken set n2 mode=observe
+  kraken rollout status --wait
+  app bad 'exit 1'
+  soon says 'Stopped*n3: ' kraken rollout status
+  holds n1 conf good
+}
+
+# The only node that runs the service is frozen.
+only_poor_canaries() {
+  staged 'canary: 1 pause'
+  kraken set 'n[1-3]' services/app/state=STOP --now
+  kraken label m1 role=app --now
+  kraken rollout status --wait
+  kraken freeze m1
+  kraken set profile/app node/files/conf/content=new node/services/app/env/NEW=1
+  soon says Paused kraken rollout status
+  holds n3 conf good
+}
+
+local_fix() {
+  staged 'canary: 1 2s'
+  app bad 'test -n "$FIXED" && exec sleep 300'
+  soon says Stopped kraken rollout status
+  kraken set n1 services/app/env/FIXED=yes
+  soon says 'Stopped*n1: *after a write that other nodes do not get' kraken rollout status
+  sleep 5
+  others_hold good
+  kraken rollout retry
+  soon says 'Stopped*n2: ' kraken rollout status
+  holds n3 conf good
+}
+
+late_revert() {
+  staged 'canary: 1 pause, onFailure: revert'
+  app bad "until test -e $PWD/crash; do sleep 0.2; done; exit 1"
+  soon says Paused kraken rollout status
+  kraken set n1 files/key/{state=PRESENT,content=later}
+  soon eval "kraken rollout history | grep 'Done.*files/key'"
+  touch crash
+  soon holds n1 conf good
+  soon says 'reverted' kraken rollout status
+  sleep 2
+  holds n1 key later
+}
+
+# The mistake is in a branch of a template that the first canary does not take.
+variants() {
+  kraken label 'n[1-3]' role=app
+  kraken label 'n[2-3]' gpu=a100
+  local service="services: {app: {command: sh, args: [-c, 'grep -q bad $PWD/\${node.name}.conf || exec sleep 300'], restartOn: [files/conf]}}"
+  conf() { profile app role=app "files: {conf: {path: '$PWD/\${node.name}.conf', template: 'good{% if node.labels.gpu is defined %} $1{% endif %}'}}, $service"; }
+  conf gpu
+  converged 'n[1-3]'
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 3s}}'
+  conf bad
+  soon says 'Stopped*n2: ' kraken rollout status
+  grep 'good gpu' n3.conf
+  conf better
+  kraken rollout status --wait
+  grep better n3.conf
+
+  # The nodes of the branch are away while the other passes all stages.
+  kraken freeze 'n[2-3]'
+  conf bad
+  kraken rollout status --wait
+  kraken thaw 'n[2-3]'
+  soon says 'Stopped*n2: ' kraken rollout status
+  grep better n3.conf
+  conf best
+  kraken rollout status --wait
+
+  kraken apply -f - <<END
+{kind: node, name: n1, labels: {role: app}, cfg: {services: {own: {state: RUN, command: sleep, args: ['300']}}}}
+---
+{kind: node, name: n2, labels: {role: app, gpu: a100}, cfg: {services: {own: {state: RUN, command: /no/such, args: ['300']}}}}
+---
+{kind: node, name: n3, labels: {role: app, gpu: a100}, cfg: {services: {own: {state: RUN, command: /no/such, args: ['300']}}}}
+END
+  soon says 'Stopped*waiting:   n3' kraken rollout status
+}
+
+paused_removal() {
+  staged 'canary: 1 1s, maxRemoved: 1'
+  kraken rollout pause
+  kraken set profile/app selector=role=typo
+  kraken rollout resume
+  fails 'more than maxRemoved' kraken rollout status --wait
+  holds n1 conf good
+  kraken rollout resume
+  soon test ! -e "n3/$FILES/conf"
+}
+
+lost_removal() {
+  kraken label n1 role=app
+  profile app role=app 'files: {old: {content: a}}'
+  converged n1
+  kraken freeze n1
+  profile app role=app 'files: {old: {state: ABSENT}}'
+  says 'n1: files/old is not yet as declared' kraken set profile/app node- --plan
+  says 'n1: files/old is not yet as declared' kraken set profile/app node-
+  profile app role=app 'files: {old: {state: ABSENT}}'
+  kraken thaw n1
+  converged n1
+  not says 'not yet as declared' kraken set profile/app node-
+}
+
+# A stopped change is hidden for a while, and then gets another profile.
+ways_back() {
+  local hotfix
+  staged 'canary: 1 2s'
+  kraken set profile/app node/files/conf/{content=bad,check='["grep", "-qv", "bad", "${file}"]'}
+  soon says Stopped kraken rollout status
+  hotfix=$(kraken apply --now -f - <<<'{kind: profile, name: hot, cfg: {selector: role=app, priority: 9,
+    node: {files: {conf: {content: hot, check: [cat, "${file}"]}}}}}' | grep -oP '^revision \K\d+')
+  converged 'n[1-3]'
+  kraken rollout undo --revision "$hotfix"
+  soon says 'Stopped*waiting:   n?*3' kraken rollout status
+  sleep 3
+  not says BackingOff kraken get nodes 'n[2-3]'
+}
+
+renamed_profile() {
+  staged 'canary: 1 pause'
+  kraken label profile/app kraken.set=site
+  kraken set profile/app node/files/conf/content=bad
+  soon says Paused kraken rollout status
+  kraken get profile app -o json | jq '(.items[0] // .) | {kind, name: "web", cfg}' >site.json
+  kraken apply -f site.json --set-name site --prune --yes
+  kraken apply -f - <<<'{kind: node, name: new, labels: {role: app}}'
+  says 'skipped: *new' kraken rollout status
+  others_hold good
+}
+
+# One write changes a file and has it restart the service for the first time.
+reverted_link() {
+  local conf="path: '$PWD/\${node.name}.conf'"
+  local app="services: {app: {command: sh, args: [-c, 'cp $PWD/\${node.name}.conf $PWD/\${node.name}.read; exec sleep 300'], after: [files/conf]}}"
+  kraken label n1 role=app
+  profile app role=app "files: {conf: {$conf, content: good}}, $app"
+  converged n1
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 1s}}'
+  profile app role=app "files: {conf: {$conf, content: bad, notify: [services/app]}}, $app"
+  soon grep bad n1.read
+  kraken rollout undo
+  soon grep good n1.read
+  converged n1
 }

@@ -123,6 +123,24 @@ drained_canary() {
   [[ ! -e n2.conf ]]
 }
 
+fall_asleep() {
+  put n1.power on && put n2.power on
+  kraken label 'n[1-2]' role=compute
+  kraken set 'n[1-2]' power/driver=command power/address="$PWD" physState=POWER_OFF
+  soon says 'off?off' cat n{1,2}.power
+}
+
+# The agents of both nodes are gone.
+change_while_asleep() {
+  kraken apply -f - <<<'{kind: policy, name: one, cfg: {selector: role=compute, scope: all, canary: 1 1s}}'
+  profile app role=compute 'services: {app: {command: /no/such}}'
+  soon says 'skipped: *n?1-2?' kraken rollout status
+  kraken set 'n[1-2]' physState=POWER_ON --now
+  soon says 'on?on' cat n{1,2}.power
+}
+
+wake_up() { soon says 'Stopped*waiting:   n2' kraken rollout status; }
+
 scenario() {
   join_scheduler
   soon says 'busy: BUSY' kraken get nodes n1 -o yaml

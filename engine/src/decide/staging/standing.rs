@@ -7,7 +7,9 @@ use std::{
 
 use super::{
     check::{self, DueCheck},
+    coverage::poor_canaries,
     trial::{CutOff, Facts, Health, is_failing},
+    variants::{Proof, Variants},
 };
 use crate::{
     model::{
@@ -15,7 +17,7 @@ use crate::{
         confirmation::notice_ms,
         id::{Name, Uid},
         path::Path,
-        staging::{RolloutProgress, Verdict},
+        staging::{RolloutProgress, Steady, Verdict},
         time::whole_ms,
     },
     store::{
@@ -46,17 +48,29 @@ pub(super) struct Standing {
     needs_proof: bool,
     /// How many nodes have it, with those that the present decision releases.
     pub(super) begun: usize,
+    /// While it needs canaries: the nodes that run less of it than a waiting node would.
+    pub(super) poor_canaries: BTreeSet<Uid>,
+    variants: Variants,
+    /// While it needs canaries: its nodes that are powered off.
+    asleep: BTreeSet<Uid>,
+    /// How long the canary of a variant must be healthy.
+    first_bake: Duration,
 }
 
-/// Whether another write has drained a canary or powered it off. It converges then, but that
-/// neither proves the change nor ends a failure.
+/// Whether another write has drained a canary or powered it off.
 fn is_parked_since(facts: &Facts<'_>, change: &StagedChange, (uid, trial): (Uid, &Trial)) -> bool {
     change.is_staged()
         && !trial.was_unusable
         && (trial.verdict.failure.is_some() || !change.waiting.is_empty())
         && facts.is_parked(uid)
         && !batch::PARKING.iter().any(|it| change.has_path(&Path::constant(it)))
-        && matches!(facts.health(uid, trial), Health::Converged(_))
+}
+
+/// The nodes of a change that are powered off, unless that is what it changes.
+fn asleep(facts: &Facts<'_>, change: &StagedChange) -> BTreeSet<Uid> {
+    let switches = change.has_path(&Path::constant("/physState"));
+    let nodes = change.waiting.iter().chain(change.trials.keys()).copied();
+    nodes.filter(|it| !switches && facts.is_asleep(*it)).collect()
 }
 
 impl Standing {
@@ -70,17 +84,25 @@ impl Standing {
     ) -> Self {
         let stages = if change.is_staged() { policy.stages(total) } else { Vec::new() };
         let stage = stages.get(change.progress.stage);
+        // Level 3 commits no verdicts.
+        let has_variants = !stages.is_empty() && facts.store.staging().is_migrated;
+        let variants = if has_variants { Variants::of(facts, change) } else { <_>::default() };
+        let needs_canaries = stage.is_some() || !variants.is_empty();
         let bake = |it: &Stage| if let Then::Bake(time) = it.then { Some(time) } else { None };
+        let first_bake = stages.iter().find_map(bake).unwrap_or_default();
         let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
         let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
         // It lasts until a node would have reported a cut in its last moment.
         let within = policy.confirm_within().filter(|_| !bake.is_zero());
         let bake = bake + Duration::from_millis(within.map_or(0, |it| notice_ms(whole_ms(it))));
-        let waiting = || change.waiting.iter().filter_map(|it| reachable.get(it));
+        let asleep = if needs_canaries { asleep(facts, change) } else { BTreeSet::new() };
+        let stage = stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize));
+        let poor =
+            needs_canaries.then(|| poor_canaries(facts.store, change, stage.map_or(1, |it| it.1)));
         let (verdicts, left, checks, healthy, in_flight) = <_>::default();
         let mut this = Self {
             change: change.clone(),
-            stage: stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize)),
+            stage,
             verdicts,
             left,
             checks,
@@ -92,25 +114,68 @@ impl Standing {
                 .map(|(node, why)| (node.clone(), format!("reverted: {why}")))
                 .collect(),
             is_baking: facts.now < change.progress.bakes_until,
-            has_waiting: waiting().any(|it| *it),
-            needs_proof: waiting().any(|it| !*it) || policy.always_bakes(),
+            has_waiting: false,
+            needs_proof: false,
             begun: change.trials.len(),
+            poor_canaries: poor.unwrap_or_default(),
+            variants,
+            first_bake,
+            asleep,
         };
+        this.count_waiting(policy, reachable);
         for (uid, trial) in &change.trials {
-            if !is_parked_since(facts, change, (*uid, trial)) {
+            if this.is_inconclusive(facts, (*uid, trial)) {
+                this.set_aside(trial);
+            } else {
                 this.judge(facts, (*uid, trial), policy, (bake, is_due));
-            } else if let Some(why) = &trial.verdict.failure {
-                this.failed.insert(trial.name.clone(), why.clone());
-            } else if this.has_waiting && stage.is_some() {
-                // Another canary takes its place.
-                this.begun -= 1;
             }
         }
+        // The canaries of variants may have cleared the way for nodes that are off.
+        this.count_waiting(policy, reachable);
         this.count_returned(facts);
         this.count_leaving(facts);
         this.count_cut_off(facts, cut_off);
+        this.is_baking |= this.awaits_variant(Proof::Pending);
         this.is_baking &= this.has_waiting || this.needs_proof;
         this
+    }
+
+    /// Whether a node that is off must not get it yet. It would wake on an unproven change.
+    pub(super) fn skips(&self, node: Uid) -> bool {
+        self.asleep.contains(&node)
+            && (self.stage.is_some() || self.variants.proof(node) != Proof::Passed)
+    }
+
+    fn count_waiting(&mut self, policy: &Governor, reachable: &BTreeMap<Uid, bool>) {
+        let can_start = |uid: &Uid| Some(*reachable.get(uid)? && !self.skips(*uid));
+        let all: BTreeSet<bool> = self.change.waiting.iter().filter_map(can_start).collect();
+        self.has_waiting = all.contains(&true);
+        self.needs_proof = all.contains(&false) || policy.always_bakes();
+    }
+
+    /// Whether a node has converged under conditions that the others do not have. That neither
+    /// proves the change nor ends a failure.
+    fn is_inconclusive(&self, facts: &Facts<'_>, (uid, trial): (Uid, &Trial)) -> bool {
+        let has_local_fix = trial.has_local_fix
+            && !self.change.waiting.is_empty()
+            && (self.stage.is_some() || trial.verdict.failure.is_some());
+        let differs = has_local_fix
+            || self.stage.is_some()
+                && (self.poor_canaries.contains(&uid)
+                    || self.asleep.contains(&uid) && !self.change.waiting.is_empty())
+            || is_parked_since(facts, &self.change, (uid, trial));
+        differs && matches!(facts.health(uid, trial), Health::Converged(_))
+    }
+
+    /// Counts such a node as failed if it has failed. Otherwise another canary takes its place.
+    fn set_aside(&mut self, trial: &Trial) {
+        if let Some(why) = &trial.verdict.failure {
+            let since = "; it has converged since, but after a write that other nodes do not get";
+            let since = if trial.has_local_fix { since } else { "" };
+            self.failed.insert(trial.name.clone(), format!("{why}{since}"));
+        } else if self.has_waiting && self.stage.is_some() {
+            self.begun -= 1;
+        }
     }
 
     /// Judges a node that has the change. `is_due` says whether its stage bakes.
@@ -164,6 +229,7 @@ impl Standing {
                 comparison,
             }));
         }
+        verdict.has_passed = self.judge_variant(facts, (uid, trial), &verdict, &health);
         match (&verdict.failure, health) {
             (Some(why), _) => drop(self.failed.insert(trial.name.clone(), why.clone())),
             (None, Health::Converged(now)) => {
@@ -177,6 +243,47 @@ impl Standing {
             (None, _) => self.in_flight.push(uid),
         }
         self.verdicts.extend((verdict != trial.verdict).then_some((uid, verdict)));
+    }
+
+    /// Notes what a node shows of its variant. Returns whether it has proven that.
+    fn judge_variant(
+        &mut self,
+        facts: &Facts<'_>,
+        (uid, trial): (Uid, &Trial),
+        verdict: &Verdict,
+        health: &Health,
+    ) -> bool {
+        let proves_nothing = [&self.poor_canaries, &self.asleep].iter().any(|it| it.contains(&uid));
+        let proves_nothing = (proves_nothing || trial.has_local_fix) && !trial.verdict.has_passed;
+        if self.variants.is_empty() || proves_nothing {
+            return trial.verdict.has_passed;
+        }
+        let has_baked =
+            |it: &Steady| facts.watched_ms(it.converged_at) >= whole_ms(self.first_bake);
+        let proof = match health {
+            _ if verdict.failure.is_some() => Proof::Failed,
+            _ if trial.verdict.has_passed => Proof::Passed,
+            Health::Converged(it) if has_baked(it) => Proof::Passed,
+            Health::Unknown => Proof::Untried,
+            _ => Proof::Pending,
+        };
+        self.variants.note(uid, proof);
+        proof == Proof::Passed
+    }
+
+    /// Whether, after the first stage, a node waits for a variant that is this far.
+    fn awaits_variant(&self, proof: Proof) -> bool {
+        self.change.progress.stage > 0
+            && !self.variants.is_empty()
+            && self.change.waiting.iter().any(|it| self.variants.proof(*it) == proof)
+    }
+
+    /// Counts a node that the present decision releases.
+    pub(super) fn note_release(&mut self, node: Uid) {
+        if self.change.waiting.contains(&node) {
+            self.begun += 1;
+            self.variants.note(node, Proof::Pending);
+        }
     }
 
     /// Counts the nodes that a revert has taken it from, while they may still have it.
@@ -252,19 +359,27 @@ impl Standing {
     /// Whether it has failed, however many failures the policy tolerates.
     pub(super) fn has_failed(&self) -> bool {
         !self.change.reverted.is_empty()
+            || self.awaits_variant(Proof::Failed)
             || self.is_full()
                 && self.healthy.is_empty()
                 && self.in_flight.is_empty()
                 && !self.failed.is_empty()
     }
 
-    /// Whether one more node may get it.
-    pub(super) fn admits(&self, facts: &Facts<'_>) -> bool {
+    /// Whether a node may get it. After the first stage, an unproven variant goes to one node.
+    pub(super) fn admits(&self, facts: &Facts<'_>, node: Uid) -> bool {
         let progress = self.change.progress;
         !self.is_full()
+            && (progress.stage == 0
+                || matches!(self.variants.proof(node), Proof::Untried | Proof::Passed))
             && !progress.awaits_resume
             && facts.now >= progress.bakes_until
             && self.change.reverted.is_empty()
+    }
+
+    /// Whether the nodes that it has skipped have to prove a variant among themselves.
+    pub(super) fn leaves_variant(&self) -> bool {
+        self.stage.is_none() && self.variants.lacks_canary(&self.change.waiting)
     }
 
     /// Its progress, if the rollout is neither stopped nor paused.

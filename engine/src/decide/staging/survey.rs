@@ -57,7 +57,7 @@ pub struct Survey<'a> {
     pub failed: BTreeMap<Name, String>,
     /// Held.
     pub waiting: BTreeSet<Uid>,
-    /// Held, and frozen or disconnected.
+    /// Held, and frozen or disconnected, or off while a change is not proven.
     pub skipped: BTreeSet<Uid>,
 }
 
@@ -88,8 +88,9 @@ impl<'a> Survey<'a> {
         let updated = changes.iter().flat_map(|it| &it.healthy).chain(done).copied();
         let updated = updated
             .filter(|it| !has_failed(it) && !in_flight.contains(it) && !reachable.contains_key(it));
-        let [waiting, skipped] = [true, false].map(|can_start| {
-            reachable.iter().filter(|it| *it.1 == can_start).map(|it| *it.0).collect()
+        let (waiting, skipped) = reachable.keys().partition(|uid| {
+            let skips = |it: &Standing| it.change.waiting.contains(*uid) && it.skips(**uid);
+            reachable[*uid] && !changes.iter().any(skips)
         });
         Self {
             facts,
@@ -170,7 +171,8 @@ impl<'a> Survey<'a> {
     /// Why the rollout does not release nodes, if it does not. It is done only once that is
     /// committed.
     pub fn state(&self) -> RolloutState {
-        let is_admitted = |node: &Uid| self.changes_of(*node).all(|it| it.admits(&self.facts));
+        let is_admitted =
+            |node: &Uid| self.changes_of(*node).all(|it| it.admits(&self.facts, *node));
         let is_moving = |it: &Standing| it.next_progress() != it.change.progress;
         let is_undone = |node: &Uid| self.changes_of(*node).all(|it| it.change.is_exempt());
         // After an election, no node may be known to be connected for a moment.
@@ -269,6 +271,7 @@ impl<'a> Survey<'a> {
                 reverts,
                 returns: Vec::new(),
                 left: it.left.clone(),
+                leaves_variant: progress.is_done && it.leaves_variant(),
             })
         };
         self.changes.iter().enumerate().filter_map(step).collect()

@@ -137,6 +137,12 @@ impl<'a> Facts<'a> {
         node.is_some_and(|it| batch::is_parked(&self.store.enforced(it).cfg))
     }
 
+    /// Whether a node is off, and is to stay so.
+    pub(super) fn is_asleep(&self, uid: Uid) -> bool {
+        let node = self.store.object(uid).filter(|it| !self.is_connected(it));
+        node.is_some_and(|it| self.store.effective(it).cfg.text("/physState") == Some("POWER_OFF"))
+    }
+
     pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {
         let node = self.store.object(uid).filter(|it| it.frozen.is_none() && !it.deleting);
         let Some(node) = node.filter(|_| !trial.is_final) else { return Health::Unknown };

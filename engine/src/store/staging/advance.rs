@@ -208,7 +208,16 @@ impl Store {
             }
         }
         if step.progress.is_done {
+            let done = change.clone();
+            if step.leaves_variant {
+                let rest = change.split_off_waiting();
+                rollout.changes.push(rest);
+            }
             rollout.finish(step.change);
+            // A write with `--now` is in those states already.
+            if !done.is_urgent() && !done.undoes_urgent {
+                self.keep_through_reverts(&done);
+            }
         }
     }
 

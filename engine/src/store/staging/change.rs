@@ -9,7 +9,10 @@ use std::{
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::{RECORDS_MAX, difference::reference_of};
+use super::{
+    RECORDS_MAX,
+    difference::{reference_of, resource_of},
+};
 use crate::model::{
     id::{Name, Revision, Uid},
     object::Object,
@@ -100,6 +103,9 @@ pub(crate) struct Trial {
     /// Whether it was failing on its proven state, and so needs time to recover on the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_failing: bool,
+    /// Whether it has failed, and has then got a write that the waiting nodes do not get.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_local_fix: bool,
     /// Whether it loses the change when it is next released.
     pub(super) loss: Option<Loss>,
     /// With `onFailure: revert`: what it enforced before.
@@ -146,6 +152,7 @@ impl Trial {
             had_failed,
             was_unusable,
             was_failing,
+            has_local_fix: false,
             loss,
             previous,
             overtaken: BTreeMap::new(),
@@ -221,6 +228,16 @@ impl StagedChange {
         self.units.iter().any(|it| reference_of(&it.0) == key)
     }
 
+    /// The prefixes of the resources that it changes, and its other paths.
+    pub(crate) fn resources(&self) -> BTreeSet<&str> {
+        self.units.iter().map(|it| resource_of(&it.0)).collect()
+    }
+
+    /// The paths at which it gives nodes values of their own.
+    pub(crate) fn own_paths(&self) -> BTreeSet<&str> {
+        self.units.iter().filter(|it| it.1.is_none() && it.2).map(|it| it.0.as_str()).collect()
+    }
+
     /// The nodes that have it or a version that it replaces, each with the state to return to.
     pub(crate) fn revertible(&self) -> impl Iterator<Item = (Uid, &Arc<Object>)> {
         let tried = self.trials.iter().filter(|it| !it.1.is_final).map(|it| (it.0, &it.1.previous));
@@ -252,6 +269,14 @@ impl StagedChange {
             self.progress.stage = 0;
         }
         self.waiting.extend(nodes.iter().copied());
+    }
+
+    /// Moves its waiting nodes to a change of their own, which begins at the first stage.
+    pub(super) fn split_off_waiting(&mut self) -> Self {
+        let (trials, progress) = <_>::default();
+        let rest = Self { trials, progress, ..self.clone() };
+        (self.waiting, self.exposed) = <_>::default();
+        rest
     }
 
     /// Has it pass all stages again.

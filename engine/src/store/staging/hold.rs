@@ -92,6 +92,7 @@ impl Store {
         if is_current {
             let list = self.proven_lists().min();
             Recorder::new(self, changes, write).record(&moved, &joined, &governors);
+            self.follow_sources(changes);
             list.inspect(|it| self.keep_proven_list(*it));
             if write.is_urgent {
                 self.record_urgent_lists(changes, write);

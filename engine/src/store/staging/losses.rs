@@ -82,6 +82,30 @@ pub(super) fn drop_hidden(changes: &mut Vec<StagedChange>, nodes: &Nodes<'_>) {
     }
 }
 
+/// Marks the failed nodes on which a write changes something that a waiting node does not get.
+/// If they recover, that says nothing about the waiting ones.
+pub(super) fn mark_local_fixes(changes: &mut [StagedChange], nodes: &Nodes<'_>) {
+    for change in changes.iter_mut().filter(|it| it.is_staged()) {
+        let is_local = |uid: &&Uid| {
+            let Some((_, own)) = nodes.get(*uid) else { return false };
+            // The inputs of a template count only if nothing else has changed.
+            let (inputs, values): (Vec<_>, Vec<_>) =
+                own.touched.iter().partition(|it| is_context(&it.0));
+            let written = if values.is_empty() { inputs } else { values };
+            let gets_all = |other: &Rc<Difference>| {
+                Rc::ptr_eq(own, other) || written.iter().all(|it| other.touched.contains(*it))
+            };
+            !change.waiting.iter().all(|it| nodes.get(it).is_some_and(|it| gets_all(it.1)))
+        };
+        let failed = change.trials.iter().filter(|it| it.1.verdict.failure.is_some());
+        for uid in failed.map(|it| it.0).filter(is_local).copied().collect::<Vec<_>>() {
+            if let Some(trial) = change.trials.get_mut(&uid) {
+                trial.has_local_fix = true;
+            }
+        }
+    }
+}
+
 /// Counts the nodes that still enforce what a correction brings back as its canaries. They may have
 /// got it in a rollout that never passed its stages.
 pub(super) fn adopt_canaries(new: &mut Vec<StagedChange>, nodes: &Nodes<'_>, revision: Revision) {

@@ -7,6 +7,7 @@
 //! | takes it from a waiting node | no longer waits for that node |
 //! | takes it from a node that has it | loses that proof, but keeps a failure |
 //! | gives it to one more node | waits for that node too |
+//! | changes a failed node, and not the waiting ones | keeps that failure |
 //! | does anything else | stays as it is |
 
 use std::{
@@ -20,7 +21,9 @@ use super::{
     change::{Kind, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
-    losses::{adopt_canaries, drop_hidden, groups, keep_revertible, revert_states},
+    losses::{
+        adopt_canaries, drop_hidden, groups, keep_revertible, mark_local_fixes, revert_states,
+    },
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     readers::is_input,
     undo::{self, Edit, Edits},
@@ -145,6 +148,9 @@ impl<'a> Recorder<'a> {
         });
         drop_hidden(&mut rollout.changes, nodes);
         self.store.mark_losses(&mut rollout.changes, nodes);
+        if writes.is_empty() {
+            mark_local_fixes(&mut rollout.changes, nodes);
+        }
         for old in &ended {
             rollout.changes.iter_mut().for_each(|it| it.outlive(old));
             for change in &mut new {
@@ -293,7 +299,8 @@ impl<'a> Recorder<'a> {
                     change.units.intersection(&difference.pending).cloned().collect();
                 let gained: Vec<&Unit> = shared.iter().filter(is_gained).collect();
                 // One that has the change already is losing it.
-                let is_tried = uids.iter().any(|it| change.trials.contains_key(it));
+                let is_tried =
+                    uids.iter().filter_map(|it| change.trials.get(it)).any(|it| !it.is_final);
                 if change.is_staged() && !gained.is_empty() && !is_tried {
                     change.add_waiting(self.store.revision, &uids);
                     new.retain(|it| change.kind == Kind::Whole || !gained.contains(&it));

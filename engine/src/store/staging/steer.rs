@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use super::StagedChange;
 use crate::{
     model::{
         command::{Refusal, Targets},
@@ -47,6 +48,7 @@ impl Store {
     }
 
     /// Resuming a rollout that is not paused ends its failures, except those that lead to a revert.
+    /// The end of an operator's pause releases no mass removal, which may be somebody else's.
     pub(super) fn set_paused(&mut self, policy: Uid, is_paused: bool) {
         self.staging.sequence += 1;
         let rollout = self.staging.rollouts.entry(policy).or_default();
@@ -56,7 +58,8 @@ impl Store {
         if !(is_paused || was_paused || awaits) {
             rollout.resumed_at = Some(self.revision);
         }
-        for change in rollout.changes.iter_mut().filter(|_| !is_paused) {
+        let is_resumed = |it: &&mut StagedChange| !(is_paused || was_paused && it.removes > 0);
+        for change in rollout.changes.iter_mut().filter(is_resumed) {
             (change.progress.awaits_resume, change.removes) = (false, 0);
             let is_reverting = change.blame().is_some() && change.revertible().next().is_some();
             if !was_paused && !awaits && change.reverted.is_empty() && !is_reverting {

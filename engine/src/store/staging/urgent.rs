@@ -209,7 +209,7 @@ impl Store {
 
     /// An earlier version of a node with what a write has changed, also in its earlier versions of
     /// profiles.
-    fn rebased(
+    pub(super) fn rebased(
         &mut self,
         earlier: &Arc<Object>,
         before: &Arc<Object>,

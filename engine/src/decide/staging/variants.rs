@@ -1,0 +1,139 @@
+//! Gives each variant of a change a canary of its own. Nodes have different variants if the write
+//! gives them different values, or if a template of the change may take different branches on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::trial::Facts;
+use crate::{
+    model::{id::Uid, inherit, object::Object, path::Path, value::Value},
+    store::staging::StagedChange,
+};
+
+/// How far a variant is, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Proof {
+    /// No node is trying it.
+    Untried,
+    /// All nodes that have it have failed.
+    Failed,
+    /// A node is trying it.
+    Pending,
+    /// A node has been healthy on it for the time of the first stage.
+    Passed,
+}
+
+/// The variants of one change. It is empty if all nodes have the same.
+#[derive(Debug, Default)]
+pub(super) struct Variants {
+    of_node: BTreeMap<Uid, usize>,
+    proofs: Vec<Proof>,
+}
+
+/// The words of those tags of a template that contain a condition or a loop.
+fn condition_words(template: &str) -> BTreeSet<&str> {
+    let mut all = BTreeSet::new();
+    for (open, close) in [("{%", "%}"), ("{{", "}}")] {
+        for tag in template.split(open).skip(1).filter_map(|it| it.split(close).next()) {
+            let words = || tag.split(|it: char| !it.is_alphanumeric() && it != '_');
+            if words().any(|it| matches!(it, "if" | "elif" | "for" | "set")) {
+                all.extend(words());
+            }
+        }
+    }
+    all
+}
+
+/// What makes up the variant of a node: labels, and values of its Cfg and Dsc.
+type Key<'a> = (Vec<(&'a str, &'a str)>, Vec<(&'a Path, &'a Value)>);
+
+fn key<'a>(
+    facts: &Facts<'a>,
+    node: &'a Object,
+    (written, words): (&BTreeSet<&str>, &BTreeSet<&str>),
+) -> Key<'a> {
+    let is_named = |name: &str| name.split(['-', '.']).all(|it| words.contains(it));
+    let labels = node.labels.iter().map(|it| (it.0.as_str(), it.1.as_str()));
+    let labels = labels.filter(|it| words.contains("labels") && is_named(it.0));
+    let own = node.cfg.iter().filter(|(path, _)| {
+        written.contains(path.as_str())
+            || path.as_str() == inherit::PROFILES && words.contains("vars")
+            || path.as_str().starts_with("/vars/") && path.segments().take(2).all(is_named)
+    });
+    let dsc = facts.seen.get(&node.uid).filter(|_| words.contains("facts"));
+    let host = dsc.into_iter().flat_map(|it| it.section("/host/"));
+    let host = host.filter(|it| it.0.segments().skip(1).all(is_named));
+    let host = host.filter_map(|(path, it)| Some((path, it.value.as_ref()?)));
+    (labels.collect(), own.chain(host).collect())
+}
+
+impl Variants {
+    /// Sorts the nodes that have a change or wait for it. No variant has been tried.
+    pub(super) fn of(facts: &Facts<'_>, change: &StagedChange) -> Self {
+        let store = facts.store;
+        let Some(first) = change.waiting.iter().find_map(|it| store.object(*it)) else {
+            return Self::default();
+        };
+        let (cfg, schema) = (&store.effective(first).cfg, store.catalog().node_schema());
+        let mut words = BTreeSet::new();
+        for prefix in change.resources() {
+            let settings = schema.and_then(|it| it.resource_type(prefix)).map(|it| &it.settings);
+            let keys =
+                settings.into_iter().flatten().filter(|it| it.1.template || it.0 == "template");
+            let sources = keys.filter_map(|it| cfg.text(&[prefix, it.0].concat()));
+            words.extend(sources.flat_map(condition_words));
+        }
+        let written = change.own_paths();
+        if written.is_empty() && words.is_empty() {
+            return Self::default();
+        }
+        let (mut indexes, mut of_node) = (BTreeMap::new(), BTreeMap::new());
+        for node in
+            change.waiting.iter().chain(change.trials.keys()).filter_map(|it| store.object(*it))
+        {
+            let next = indexes.len();
+            let index = indexes.entry(key(facts, node, (&written, &words))).or_insert(next);
+            of_node.insert(node.uid, *index);
+        }
+        if indexes.len() < 2 {
+            return Self::default();
+        }
+        Self { of_node, proofs: vec![Proof::Untried; indexes.len()] }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.proofs.is_empty()
+    }
+
+    /// Notes how far a node is with its variant.
+    pub(super) fn note(&mut self, node: Uid, proof: Proof) {
+        if let Some(index) = self.of_node.get(&node) {
+            self.proofs[*index] = proof.max(self.proofs[*index]);
+        }
+    }
+
+    /// Whether several of these nodes have a variant that no node is trying.
+    pub(super) fn lacks_canary<'a>(&self, nodes: impl IntoIterator<Item = &'a Uid>) -> bool {
+        let variants = nodes.into_iter().filter_map(|it| self.of_node.get(it));
+        let mut met = BTreeSet::new();
+        variants.filter(|it| self.proofs[**it] == Proof::Untried).any(|it| !met.insert(it))
+    }
+
+    /// How far the variant of a node is.
+    pub(super) fn proof(&self, node: Uid) -> Proof {
+        self.of_node.get(&node).map_or(Proof::Passed, |it| self.proofs[*it])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_names_in_conditions_count() {
+        let template = "{{ node.labels.rack }} {% if node.labels['gpu'] is defined %}if x{% endif %} \
+                        {{ 'a' if vars.big else 'b' }} {% if";
+        let words = condition_words(template);
+        assert!(["gpu", "labels", "vars", "big"].iter().all(|it| words.contains(it)), "{words:?}");
+        assert!(!words.contains("rack") && !words.contains("x"), "{words:?}");
+    }
+}
