@@ -269,9 +269,13 @@ impl Inner {
 
     /// Asks the controller, and reports its answer.
     async fn observe(&self, node: &ObjectView) -> Result<Status, String> {
-        let (look, status) = (self.reporter.look(), Client(node).status().await);
+        let (look, mut status) = (self.reporter.look(), Client(node).status().await);
         // Before the report, which may let a reboot begin.
-        if let Ok(status) = &status {
+        if let Ok(status) = &mut status {
+            // No person has drained a node that was in service until its rejection.
+            if status.is_rejected && self.active.borrow().is_some() {
+                status.state = DRAINED;
+            }
             Client(node).mark(status).await;
         }
         let boot = host::boot_id();

@@ -56,6 +56,8 @@ pub(super) struct Status {
     /// Whether it is in a wake-up or a reboot after which it is meant to serve. It has the mark
     /// meanwhile, so that it is resumed after a rejection or a timeout.
     pub(super) is_expected: bool,
+    /// Whether the controller rejects its registration, and shows no other reason for its drain.
+    pub(super) is_rejected: bool,
     /// What must replace the reason of a node in service, lest it be taken for that of a drain.
     pub(super) new_reason: Option<String>,
 }
@@ -102,6 +104,8 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
             (true, _) if is_ours(text, unmarked.is_some()) => DRAINED,
             (true, _) if is_outdated(text) && unmarked.is_some() && !is_rebooting => DRAINED,
             (false, true) if text.split(" : ").all(is_outage) => DOWN,
+            // As after `scontrol reboot` into a bad image. A resume fails while this lasts.
+            (false, true) if has(&["INVALID_REG"]) && is_rejection(text) => DOWN,
             (false, false) => ACTIVE,
             _ => HELD,
         },
@@ -124,6 +128,10 @@ pub(super) fn parse(output: &str) -> Result<Status, String> {
         is_expected: has(&["POWERING_UP"]) && !is_drained
             || is_rebooting && field("NextState=").is_some_and(|it| it.trim() == "RESUME")
             || is_late && unmarked.is_some(),
+        is_rejected: has(&["INVALID_REG"])
+            && is_drained
+            && !is_rebooting
+            && (is_ours(text, true) || is_outdated(text)),
         new_reason: (!is_drained && !has(&["DOWN"]) && !is_rebooting && !text.is_empty())
             .then(|| format!("{OUTDATED}{}", text.replace(" : ", ", ")))
             .filter(|_| !text.split(" : ").all(is_outage)),
@@ -149,6 +157,10 @@ fn is_outage(part: &str) -> bool {
     OUTAGES.contains(&part) || part.starts_with(OUTDATED)
 }
 
+fn is_rejection(reason: &str) -> bool {
+    REJECTIONS.iter().any(|it| reason.starts_with(it))
+}
+
 /// Whether the controller has drained a node without giving its reason.
 fn is_outdated(reason: &str) -> bool {
     reason.starts_with(OUTDATED) && reason.split(" : ").all(is_outage)
@@ -158,7 +170,6 @@ fn is_outdated(reason: &str) -> bool {
 /// controller appends its own to an earlier one, and replaces that when it rejects the node.
 fn is_ours(reason: &str, is_marked: bool) -> bool {
     let mut parts = reason.split(" : ");
-    let is_rejection = |text: &str| REJECTIONS.iter().any(|it| text.starts_with(it));
     parts.next().is_some_and(|it| it == OUR_REASON || is_marked && is_rejection(it))
         && parts.all(|it| it == OUR_REASON || OUTAGES.contains(&it) || REBOOTS.contains(&it))
 }

@@ -83,6 +83,22 @@ slurmd_with File=/dev/zero
 is_back
 says 'Comment=rack 4' node
 
+# Slurm rejects a node that is in service.
+slurmd_with ''
+soon says "Slurm rejects the node's registration" kraken why n1
+not kraken wait n1 --timeout 3s
+slurmd_with File=/dev/zero
+is_back
+
+# It does so after a reboot that Kraken has no part in.
+scontrol reboot n1
+soon test -e reboots
+rm reboots
+slurmd_with '' -b
+soon says "Slurm rejects the node's registration" kraken why n1
+slurmd_with File=/dev/zero
+is_back
+
 # A resume does not cancel a reboot, and follows it.
 drain
 scontrol reboot n1
