@@ -158,6 +158,23 @@ async fn a_machine_that_is_not_listed_is_looked_up_and_destroyed_by_its_id() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_argument_of_a_script_makes_no_machine_count_as_destroyed() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let point_to =
+            |it| format!(r#"kraken set provider/east "command=[{PROVIDER}, $PWD/{it}]""#);
+        shell.run(&point_to("eats")).await?;
+        shell.soon("kraken get machine -o yaml", "since the secret").await?;
+        shell.run("kraken delete -k group default/web").await?;
+        shell.soon("kraken events", "leads to another account").await?;
+        shell.run(&point_to("east")).await?;
+        shell.soon(COUNT, "<0>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_secret_of_another_account_makes_no_machine_count_as_destroyed() -> Result<()> {
     with(3, 0, async |fleet, shell| {
         let script = r#"cd "${0%/*}"; "$1" "$KRAKEN_SECRET" "$2""#;

@@ -47,7 +47,7 @@ pub(super) fn awaited(machine: &Machine) -> Option<String> {
 
 /// The check of a machine that may belong to another account than its provider has now.
 pub(super) const HIDDEN: &str =
-    "it is not listed since the secret or endpoint of its provider has changed";
+    "it is not listed since the secret, endpoint or command of its provider has changed";
 
 /// Refuses to go on with a machine that was created and never listed, or was only listed with
 /// other credentials, as it may cost money.

@@ -164,7 +164,10 @@ impl Session {
 
     pub(super) async fn credentials(&self) -> Option<u16> {
         let endpoints = ["endpoint", "url"].iter().filter_map(|it| self.access.options.get(*it));
-        let mut bytes: Vec<u8> = endpoints.flat_map(|it| it.bytes()).collect();
+        // A site's own program may take its account from any argument or option.
+        let own = self.access.command.iter().chain(self.access.options.values());
+        let own = own.filter(|_| self.access.module == "command");
+        let mut bytes: Vec<u8> = endpoints.chain(own).flat_map(|it| it.bytes()).collect();
         if let Some(name) = &self.access.secret {
             let secrets = self.account.kit.reporter.secrets();
             bytes.extend(Box::pin(secrets.open(name, AGE_FOR_LOOKS)).await.ok()?.bytes());
