@@ -31,7 +31,7 @@ use std::{
 };
 
 pub(super) use self::{
-    health::{Health, Member},
+    health::{Health, Member, has_unknown_jobs},
     pause::is_mass_failure,
     report::Report,
 };
@@ -311,6 +311,7 @@ impl<'a> Round<'a> {
         self.may("retire")
             && (!is_protected || self.wait("the group has the label protect=true".to_owned()))
             && self.may_touch(member)
+            && self.has_finished_work(member)
             && self.make(
                 (Action::Retire(uid, revision), cause),
                 &member.object,

@@ -3,14 +3,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::staging::{Facts, dry_run};
+use super::{
+    group::has_unknown_jobs,
+    staging::{Facts, dry_run},
+};
 use crate::{
     model::{
         batch::{self, slurm},
         command::{Op, Target, Txn},
         id::Revision,
         manifest::NODE_KIND,
-        object::{Object, ObjectRef},
+        object::{Object, ObjectRef, OnDelete},
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
@@ -86,6 +89,10 @@ pub fn may_have(txn: &Txn) -> bool {
     txn.ops.iter().any(needs_dry_run)
         || rollback_target(txn).is_some()
         || templates(txn).next().is_some()
+        || txn
+            .ops
+            .iter()
+            .any(|op| matches!(op, Op::Delete { object, .. } if object.kind.as_str() == MACHINE))
         || deleted(txn)
             .any(|it| [NODE_KIND, MACHINE, GROUP, APPLICATION].contains(&it.kind.as_str()))
 }
@@ -96,6 +103,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     let objects = deleted(txn).filter_map(|it| store.find(it));
     let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
     let kept = kept.or_else(|| undone_adoption(facts, txn));
+    let kept = kept.or_else(|| txn.ops.iter().find_map(|op| abandoned_jobs(facts, op)));
     let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
     if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
         return kept;
@@ -135,8 +143,34 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
         return thaw(owner);
     }
     let protected =
-        [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"))?;
-    Some(format!("{} has the label protect=true; remove that label first", protected.key))
+        [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"));
+    if let Some(protected) = protected {
+        return Some(format!(
+            "{} has the label protect=true; remove that label first",
+            protected.key
+        ));
+    }
+    let is_lost = |it: &&Arc<Object>| {
+        !it.deleting
+            && it.on_delete == OnDelete::Cascade
+            && facts.seen.get(&it.uid).is_some_and(|dsc| has_unknown_jobs(it, dsc))
+    };
+    let adopted = &facts.store.owned_by(object.uid).find(is_lost)?.key;
+    Some(format!("{adopted} was adopted, so Kraken cannot drain it; delete that machine first"))
+}
+
+/// A machine that is deleted by force becomes an orphan, which its group may destroy undrained.
+fn abandoned_jobs(facts: Facts<'_>, op: &Op) -> Option<String> {
+    let (store, Op::Delete { object: key, force: true }) = (facts.store, op) else { return None };
+    let machine =
+        store.find(key).filter(|it| it.key.kind.as_str() == MACHINE && store.shows(it))?;
+    let group =
+        store.object(machine.owner?).filter(|it| it.cfg.text("/orphans") == Some("DELETE"))?;
+    let jobs = store.owned_by(machine.uid).find_map(|it| jobs(facts, it))?;
+    Some(format!(
+        "{key} {jobs}, and {} would destroy it as an orphan; unset orphans first",
+        group.key
+    ))
 }
 
 /// A machine that is no longer retained exceeds the size of its group, which destroys the

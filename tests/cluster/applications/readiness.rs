@@ -13,6 +13,7 @@ pub(super) async fn check(shell: &Shell) -> Result<()> {
         conditions_and_load_balancers_count(shell),
         a_running_job_is_left_to_finish(shell),
         the_job_of_a_schedule_is_left_to_finish(shell),
+        an_application_that_was_never_ready_keeps_its_work(shell),
         two_applications_share_a_namespace(shell),
         a_finished_helm_hook_runs_again_with_a_new_image(shell),
         an_adopted_object_loses_the_fields_that_leave_its_manifest(shell)
@@ -71,6 +72,12 @@ pub(super) async fn a_running_job_stays_on_a_lost_cluster(shell: &Shell) -> Resu
 async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
     let app = App::new(shell, "train").await?;
     app.apply_until(&[JOB], "", "Job train: not Complete").await?;
+    // It starts while an update is refused.
+    app.apply_until(&[&JOB.replace("image: i", "image: j")], "", "immutable").await?;
+    set_status(shell, "job train", r#"{"active": 1, "ready": 1}"#).await?;
+    shell.soon("kraken delete application train --plan", "it has work running").await?;
+    set_status(shell, "job train", r#"{"ready": 0}"#).await?;
+    app.apply_until(&[JOB], "", "Job train: not Complete").await?;
     set_status(shell, "job train", r#"{"active": 1, "ready": 1}"#).await?;
     app.reports("Job train: the Job is running").await?;
     shell.run("kraken set metric/default/train values/west=1").await?;
@@ -79,6 +86,26 @@ async fn a_running_job_is_left_to_finish(shell: &Shell) -> Result<()> {
     app.reports("it moves when its Job has ended").await?;
     shell.fails("./west get job train", "not found").await?;
     shell.says("./east get job train -o yaml", "ready: 1").await?;
+    // Its next pod waits for a node.
+    set_status(shell, "job train", r#"{"ready": 0, "succeeded": 90}"#).await?;
+    shell.run("sleep 5").await?;
+    app.reports("it moves when its Job has ended").await?;
+    shell.fails("./west get job train", "not found").await?;
+    app.delete().await
+}
+
+async fn an_application_that_was_never_ready_keeps_its_work(shell: &Shell) -> Result<()> {
+    let app = App::new(shell, "unready").await?;
+    let all: [&str; 2] = [
+        &core("Service", "unready", "spec: {type: LoadBalancer, ports: [{port: 80}]}"),
+        &core("Pod", "unready", "spec: {restartPolicy: Never, containers: [{name: c, image: i}]}"),
+    ];
+    app.apply_until(&all, "", "unready: ").await?;
+    set_status(shell, "pod unready", r#"{"phase": "Running"}"#).await?;
+    shell.soon("kraken delete application unready --plan", "it has work running").await?;
+    app.apply_until(&all, "graceMs: 0", "it moves when Pod unready has finished").await?;
+    shell.fails("./west get pod unready", "not found").await?;
+    set_status(shell, "pod unready", r#"{"phase": "Succeeded"}"#).await?;
     app.delete().await
 }
 

@@ -48,7 +48,10 @@ kraken label group/default/w protect=true
 echo idle >"${nodes[2]}.jobs"
 soon says 'busy: FREE' kraken get nodes "${nodes[2]}" -o yaml
 stays "${nodes[2]}" 'its group has the label protect=true'
+kraken label "${nodes[2]}" protect=true
 kraken label group/default/w protect-
+stays "${nodes[2]}" 'node *it has the label protect=true'
+kraken label "${nodes[2]}" protect-
 soon machines 2
 
 # A disconnected one may have jobs, unless its provider says that it is switched off.
@@ -61,6 +64,19 @@ soon says 'it is migrating' kraken get machine -o yaml
 stays "${nodes[3]}" 'the agent is disconnected'
 unwell "$(<"${nodes[3]}.machine")" 'it is stopped'
 soon machines 1
+
+# Kraken does not know which node an adopted machine is, so only an operator destroys it.
+echo '{"id": "old"}' >new && mv new cloud/old.json
+soon says old kraken get provider p -o yaml
+kraken adopt default/w --resource old
+kraken set group/default/w size=0
+soon says 'w-old was adopted' kraken why -k group default/w
+exits 4 'w-old was adopted' kraken delete -k group default/w
+kraken label machine/default/w-old protect=false
+soon machines 1
+
+kraken set group/default/w orphans=DELETE
+exits 4 'would destroy it as an orphan' kraken delete -k machine "default/${nodes[0]%-*}" --force
 
 # Deleting the group ends no job either, unless the scheduler is taken away.
 kraken delete -k group default/w

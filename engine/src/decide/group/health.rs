@@ -6,15 +6,16 @@ use super::{Group, claims::has_claims};
 use crate::{
     decide::steward::{Missing, ResourceState, Sites, World},
     model::{
+        dsc::Dsc,
         id::Uid,
         object::{Object, ObjectRef, OnDelete},
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
         workload::{
-            APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
-            REPLACES_LABEL, RETAINED, SOLO, TASK, TEMPLATE_LABEL,
-            resource::{JOB_RUNS, ON_REMOVAL, OWNS_CLAIM},
+            ADOPTS, APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT,
+            PRESENCE, REPLACES_LABEL, RETAINED, SOLO, STOPPED, TASK, TEMPLATE_LABEL,
+            resource::{AT_WORK, JOB_RUNS, ON_REMOVAL, OWNS_CLAIM, title_in},
             site_of,
         },
     },
@@ -199,10 +200,24 @@ fn spared(
         Some("is frozen")
     } else if object.label("protect") == Some("true") {
         Some("is protected")
+    } else if node.is_some_and(|it| it.label("protect") == Some("true")) {
+        Some("has a node with the label protect=true")
+    } else if has_unknown_jobs(object, world.dsc(object.uid)) {
+        Some("was adopted, so Kraken cannot drain it; delete it, or label it protect=false")
     } else {
         let is_via = node.is_some_and(|it| object.cfg.text("/via") == Some(it.key.name.as_str()));
         is_via.then_some("is the node through which its provider is reached")
     }
+}
+
+/// Whether a running machine may be a node with jobs, which Kraken does not know as its node.
+pub(in crate::decide) fn has_unknown_jobs(machine: &Object, dsc: &Dsc) -> bool {
+    let text = |path| dsc.value(path).and_then(Value::as_str);
+    machine.cfg.get(ADOPTS).is_some()
+        && joins(&machine.cfg)
+        && machine.label("protect") != Some("false")
+        && matches!(text(PRESENCE), None | Some("PRESENT"))
+        && text(CHECK) != Some(STOPPED)
 }
 
 /// The node that a machine has become.
@@ -216,10 +231,14 @@ fn lacks_parts(world: &World<'_>, object: &Object) -> bool {
             .is_some_and(|all| all.iter().any(|(key, ..)| world.store.find(key).is_none()))
 }
 
-/// Whether a placement was last seen with a Kubernetes Job at work.
+/// Whether a placement was last seen with a Kubernetes Job at work. Its check may name the drift of
+/// another object instead.
 pub(super) fn runs_job(world: &World<'_>, object: &Object) -> bool {
-    let check = world.dsc(object.uid).value(CHECK).and_then(Value::as_str);
-    check.is_some_and(|it| it.ends_with(JOB_RUNS)) && object.key.kind.as_str() == PLACEMENT
+    let dsc = world.dsc(object.uid);
+    let is_busy_job = |line: &str| line.ends_with(AT_WORK) && title_in(line).starts_with("Job ");
+    object.key.kind.as_str() == PLACEMENT
+        && (dsc.texts(ON_REMOVAL).any(is_busy_job)
+            || dsc.value(CHECK).and_then(Value::as_str).is_some_and(|it| it.ends_with(JOB_RUNS)))
 }
 
 fn is_refused(world: &World<'_>, object: &Object) -> bool {

@@ -84,7 +84,7 @@ impl Round<'_> {
     pub(super) fn dismiss(&mut self, member: &Member, cause: Cause, why: &str) -> bool {
         let key = &member.object.key;
         if key.kind.as_str() != MACHINE {
-            return self.has_finished_work(member) && self.retire(member, cause, why);
+            return self.retire(member, cause, why);
         }
         let is_requested = self.is_rolled_out(member) && !self.group.keeps_outdated();
         if is_requested || member.resource.is_absent && !member.is_missing() {

@@ -161,14 +161,18 @@ impl<'a> Round<'a> {
         is_made
     }
 
-    /// Whether a copy of an application runs no Job of a schedule and no Pod that ends. They may
-    /// never rest, so an explicit `migration` does not wait for them.
+    /// Whether a copy of an application runs no Job, and no Pod that ends. Schedules and Pods may
+    /// never rest, so an explicit `migration` does not wait for those.
     pub(super) fn has_finished_work(&mut self, member: &Member) -> bool {
         let mut lines = self.scope.world.dsc(member.object.uid).texts(ON_REMOVAL);
         let Some(line) = lines.find(|it| it.ends_with(AT_WORK)) else { return true };
         member.health == Health::Lost
             || self.group.object.cfg.get("/migration").is_some()
-            || self.wait(format!("it moves when {} has finished its work", title_in(line)))
+                && !runs_job(self.scope.world, &member.object)
+            || self.wait(format!(
+                "it moves when {} has finished its work, or is deleted",
+                title_in(line)
+            ))
     }
 
     /// Replaces members, each for a reason, for as long as that can be done.

@@ -93,6 +93,7 @@ pub(in crate::decide) fn destruction_risk(
     let is_stopped = machine.value(CHECK).is_some_and(|it| it.as_str() == Some(STOPPED));
     let why = match Risk::of(dsc) {
         _ if node.frozen.is_some() => "it is frozen".to_owned(),
+        _ if node.label("protect") == Some("true") => "it has the label protect=true".to_owned(),
         _ if !batch::is_enabled(catalog.node_schema()?, &node.cfg) => return None,
         // Its provider agrees that it does not run.
         Some(Risk::Disconnected) if is_stopped => return None,

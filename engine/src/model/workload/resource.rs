@@ -130,9 +130,21 @@ pub(crate) const AT_WORK: &str = ": it has work running";
 pub fn is_at_work(object: &Json) -> bool {
     let (spec, status) = (&object["spec"], &object["status"]);
     match (text(&object["apiVersion"]), text(&object["kind"])) {
-        ("batch/v1", "Job") => status["ready"].as_u64() > Some(0),
+        // Its next pod may wait for a node, and another run would repeat the completed ones.
+        ("batch/v1", "Job") => {
+            let is_end = |it: &Json| {
+                matches!(text(&it["type"]), "Complete" | "Failed") && it["status"] == "True"
+            };
+            ["ready", "succeeded"].iter().any(|it| status[it].as_u64() > Some(0))
+                && spec["suspend"] != true
+                && !items(&status["conditions"]).any(is_end)
+        }
         ("batch/v1", "CronJob") => items(&status["active"]).next().is_some(),
         ("v1", "Pod") => status["phase"] == "Running" && spec["restartPolicy"] != "Always",
+        // Those of operators, such as PyTorchJob.
+        (_, kind) if kind.ends_with("Job") => {
+            items(&status["conditions"]).any(|it| it["type"] == "Running" && it["status"] == "True")
+        }
         _ => false,
     }
 }
@@ -173,7 +185,7 @@ pub fn holds(container: &Json, object: &Json) -> bool {
 }
 
 /// The title in a [`removal_line`].
-pub(crate) fn title_in(line: &str) -> &str {
+pub fn title_in(line: &str) -> &str {
     let (_, rest) = line.split_once(' ').unwrap_or_default();
     rest.split_once(": ").map_or(rest, |(title, _)| title)
 }

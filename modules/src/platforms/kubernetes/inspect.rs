@@ -14,8 +14,8 @@ use kraken_engine::model::{
     workload::{
         ADDRESSES, CHECK, DIGEST, PASS, PRESENCE,
         resource::{
-            JOB_RUNS, ON_REMOVAL, UNOBSERVED_JOBS, custom_group, difference, items, removal_line,
-            requests_deletion, text, title,
+            JOB_RUNS, ON_REMOVAL, UNOBSERVED_JOBS, custom_group, difference, is_at_work, items,
+            removal_line, requests_deletion, text, title, title_in,
         },
     },
 };
@@ -31,7 +31,7 @@ use super::{
     object::{self, called, essence},
     watch::Interest,
 };
-use crate::runtime::{tracker::list, web::escaped};
+use crate::runtime::tracker::list;
 
 /// How long the watch may take to deliver the result of a Job that is already gone.
 const RESULT_WITHIN: Duration = Duration::from_secs(3);
@@ -171,7 +171,8 @@ impl Inspections {
             return Ok(seen(if is_begun { "PARTIAL" } else { "ABSENT" }, None, None));
         }
         if !deployment.is_repair(&inventory) {
-            return Ok(seen("PRESENT", Some(&inventory.digest), None));
+            let lines = with_present_work(deployment, &inventory).await?;
+            return Ok([seen("PRESENT", Some(&inventory.digest), None), lines].concat());
         }
         let ([mut drift, mut unready, mut job], jobs) =
             ([const { None::<String> }; 3], inventory.jobs.clone());
@@ -277,7 +278,7 @@ impl Inspection {
             }
         }
         let is_adopted = inventory.is_adopted(path, &live);
-        job::add_manual_runs(api, &mut live).await?;
+        job::add_hidden_work(api, &mut live).await?;
         self.finding = Finding {
             expires: job::is_cron_job(&live).then(|| Instant::now() + JOBS_EVERY),
             drift,
@@ -316,6 +317,35 @@ impl Inspection {
     }
 }
 
+/// The removal lines of a placement whose update is pending or refused. Its Jobs, CronJobs and Pods
+/// may have begun or finished their work since the last manifest was observed.
+async fn with_present_work(
+    deployment: &Deployment<'_>,
+    inventory: &Inventory,
+) -> Result<Seen, Error> {
+    let known = deployment.view.dsc.get(ON_REMOVAL).into_iter().flat_map(Value::texts);
+    let (api, mut lines) = (deployment.api, known.map(str::to_owned).collect::<Vec<_>>());
+    let may_work = |path: &&String| {
+        path.rsplit('/').nth(1).is_some_and(|it| it == "pods" || it.ends_with("jobs"))
+    };
+    for path in inventory.paths.iter().filter(may_work) {
+        let Some(mut live) = api.get(path).await? else { continue };
+        job::add_hidden_work(api, &mut live).await?;
+        // A manifest may leave out the namespace, and so do its lines.
+        let (full, mut short) = (title(&live), live.clone());
+        short["metadata"]["namespace"] = Json::Null;
+        let titles = [full, title(&short)];
+        let place = titles.iter().find_map(|name| lines.iter().position(|it| title_in(it) == name));
+        let name = place.map_or_else(|| titles[0].clone(), |it| title_in(&lines[it]).to_owned());
+        let line = removal_line(&name, &live, inventory.adopted.contains(&key(path)));
+        match place {
+            Some(place) => lines[place] = line,
+            None => lines.push(line),
+        }
+    }
+    Ok(lines.first().map(|_| (ON_REMOVAL, list(lines.clone()))).into_iter().collect())
+}
+
 async fn has_any(deployment: &Deployment<'_>, objects: &[Json]) -> Result<bool, Error> {
     for object in objects {
         if deployment.api.find(object).await?.is_some_and(|it| deployment.is_ours(&it)) {
@@ -328,24 +358,10 @@ async fn has_any(deployment: &Deployment<'_>, objects: &[Json]) -> Result<bool, 
 /// Why an object is not ready, with what one of its pods says.
 async fn why_unready(api: &Api, live: &Json) -> Option<String> {
     let why = object::unready(live)?;
-    let pods = pods_of(api, live).await.unwrap_or_default();
-    if job::is_running(live, items(&pods["items"])) {
+    if job::is_job(live) && is_at_work(live) {
         return Some(JOB_RUNS.to_owned());
     }
+    let pods = job::pods_of(api, live).await.unwrap_or_default();
     let cause = items(&pods["items"]).find_map(object::waiting);
     Some(cause.into_iter().fold(why, |why, cause| format!("{why}: {cause:.64}")))
-}
-
-/// The first pods of a workload that have not ended.
-async fn pods_of(api: &Api, live: &Json) -> Option<Json> {
-    let labels = live["spec"]["selector"]["matchLabels"].as_object()?;
-    let selector: Vec<String> =
-        labels.iter().map(|(label, value)| format!("{label}={}", text(value))).collect();
-    let path = format!(
-        "/api/v1/namespaces/{}/pods?limit=20&labelSelector={}&fieldSelector={}",
-        escaped(text(&live["metadata"]["namespace"])),
-        escaped(&selector.join(",")),
-        escaped("status.phase!=Succeeded,status.phase!=Failed")
-    );
-    api.get(&path).await.ok()?
 }

@@ -1,6 +1,6 @@
 //! Jobs. Kubernetes removes those with `ttlSecondsAfterFinished`, so their results are recorded.
 
-use kraken_engine::model::workload::resource::{items, text};
+use kraken_engine::model::workload::resource::{is_at_work, items, text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -47,14 +47,36 @@ pub(super) fn check_ended(live: &Json) -> Result<(), Error> {
     Outcome::of(live).map(drop).ok_or_else(|| why.to_owned().into())
 }
 
-/// Whether an object is a Job with a pod at work, if only in an init container.
-pub(super) fn is_running<'a>(live: &Json, pods: impl Iterator<Item = &'a Json>) -> bool {
-    let lists = ["initContainerStatuses", "containerStatuses"];
-    let mut containers = pods.flat_map(|pod| lists.map(|it| items(&pod["status"][it]))).flatten();
+pub(super) fn is_job(live: &Json) -> bool {
     (text(&live["apiVersion"]), text(&live["kind"])) == ("batch/v1", "Job")
-        && Outcome::of(live).is_none()
-        && (live["status"]["ready"].as_u64() > Some(0)
-            || containers.any(|it| it["state"]["running"].is_object()))
+}
+
+/// Adds to the status of a Job or a CronJob the work that Kubernetes does not show there. A pod
+/// counts as ready if one of its containers runs, if only an init container.
+pub(super) async fn add_hidden_work(api: &Api, live: &mut Json) -> Result<(), Error> {
+    if is_job(live) && Outcome::of(live).is_none() && !is_at_work(live) {
+        let pods = pods_of(api, live).await.unwrap_or_default();
+        let lists = ["initContainerStatuses", "containerStatuses"];
+        let lists = items(&pods["items"]).flat_map(|pod| lists.map(|it| &pod["status"][it]));
+        if lists.flat_map(items).any(|it| it["state"]["running"].is_object()) {
+            live["status"]["ready"] = 1.into();
+        }
+    }
+    add_manual_runs(api, live).await.map(drop)
+}
+
+/// The first pods of a workload that have not ended.
+pub(super) async fn pods_of(api: &Api, live: &Json) -> Option<Json> {
+    let labels = live["spec"]["selector"]["matchLabels"].as_object()?;
+    let selector: Vec<String> =
+        labels.iter().map(|(label, value)| format!("{label}={}", text(value))).collect();
+    let path = format!(
+        "/api/v1/namespaces/{}/pods?limit=20&labelSelector={}&fieldSelector={}",
+        escaped(text(&live["metadata"]["namespace"])),
+        escaped(&selector.join(",")),
+        escaped("status.phase!=Succeeded,status.phase!=Failed")
+    );
+    api.get(&path).await.ok()?
 }
 
 pub(super) fn is_cron_job(live: &Json) -> bool {

@@ -63,7 +63,7 @@ impl<'a> Removal<'a> {
         for path in paths.iter().rev() {
             let Some(mut live) = api.get(path).await? else { continue };
             if self.spares_work {
-                job::add_manual_runs(api, &mut live).await?;
+                job::add_hidden_work(api, &mut live).await?;
             }
             order.push((LAST.iter().position(|kind| live["kind"] == *kind), path));
             if self.own_reason(path, &live).is_some() {
