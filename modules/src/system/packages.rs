@@ -2,6 +2,7 @@
 
 mod declared;
 mod dependents;
+mod listing;
 mod preview;
 
 use std::{
@@ -19,7 +20,10 @@ use kraken_actors::module::{
 };
 use tokio::time::{Instant, sleep};
 
-use self::declared::{Declared, bare};
+use self::{
+    declared::{Declared, bare},
+    listing::parse,
+};
 use super::{config_file, name, observe_alone, units::boot_id, validate, values};
 use crate::runtime::tool;
 
@@ -88,29 +92,6 @@ fn uses_apt() -> bool {
 /// Whether dpkg has been interrupted, or is at work. A simulation does not read its journal.
 fn has_journal() -> bool {
     fs::read_dir(DPKG_DATABASE[1]).is_ok_and(|mut it| it.next().is_some())
-}
-
-fn parse(listing: &str) -> Installed {
-    let mut installed = Installed::new();
-    for line in listing.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        let (names, versions) = match words.as_slice() {
-            ["installed" | "triggers-pending" | "triggers-awaited", name, full, versions @ ..] => {
-                ([name, full], versions)
-            }
-            ["half-installed" | "unpacked" | "half-configured", name, full, ..] => {
-                ([name, full], &[][..])
-            }
-            _ => continue,
-        };
-        for name in names {
-            installed
-                .entry((*name).to_owned())
-                .or_default()
-                .extend(versions.iter().map(|it| (*it).to_owned()));
-        }
-    }
-    installed
 }
 
 async fn transaction(parts: &[&[&str]]) -> Result {

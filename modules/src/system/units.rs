@@ -2,6 +2,7 @@
 
 mod boot;
 mod bystanders;
+mod declared;
 mod directives;
 mod drop_in;
 mod health;
@@ -32,6 +33,7 @@ pub(super) use self::{
 };
 use self::{
     bystanders::{declared_victim, note_leaving, restarted_with, stopped_by},
+    declared::{contradiction, is_declared, is_to_run},
     directives::Directives,
     health::{
         CHECK, MIN_UPTIME, await_check, check_stays_up, failed_check, lost_daemon, too_young,
@@ -56,51 +58,6 @@ fn command(how: Refresh) -> &'static str {
 
 fn with_hint(why: &str, desired: &Instance) -> Result {
     Err(format!("{why}; see `kraken logs {} {}`", desired.node.key.name, name(desired)).into())
-}
-
-/// The prefix of the resource with which the node of an instance enforces a unit.
-fn prefix_of(beside: &Instance, unit: &str) -> Option<String> {
-    let cfg = &beside.node.cfg;
-    names(&beside.node, "units").into_iter().find_map(|key| {
-        let prefix = format!("/units/{key}/");
-        let name = cfg.text(&format!("{prefix}name")).unwrap_or(key);
-        let is_meant = name == unit || unit.strip_suffix(".service") == Some(name);
-        (is_meant && resource::is_enforced(cfg, &prefix)).then_some(prefix)
-    })
-}
-
-/// Whether the node of an instance is to run a unit; `None` unless it enforces that.
-fn is_to_run(beside: &Instance, unit: &str) -> Option<bool> {
-    Some(beside.node.cfg.text(&(prefix_of(beside, unit)? + "state")) != Some("STOP"))
-}
-
-fn is_declared(beside: &Instance, unit: &str) -> bool {
-    is_to_run(beside, unit).is_some()
-}
-
-/// Says so if systemd cannot give a unit its state together with that of another declared one.
-fn contradiction(desired: &Instance, unit: &Unit) -> Option<String> {
-    let find = |properties: &[&str], runs| {
-        let mut all = properties.iter().flat_map(|it| unit.get(it).split_whitespace());
-        all.find(|it| is_to_run(desired, it) == Some(runs))
-    };
-    if !resource::is_enforced(&desired.node.cfg, desired.prefix()) {
-        None
-    } else if desired.is_present {
-        let needed = find(&["Requires", "BindsTo"], false)
-            .map(|it| format!("it requires {it}, which is declared STOP"));
-        needed.or_else(|| {
-            Some(format!(
-                "it conflicts with {}, which is declared RUN",
-                find(&["Conflicts"], true)?
-            ))
-        })
-    } else {
-        Some(format!(
-            "{}, which is declared RUN, requires it",
-            find(&["RequiredBy", "BoundBy"], true)?
-        ))
-    }
 }
 
 /// What a plan says of a unit besides its differences.

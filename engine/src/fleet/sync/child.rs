@@ -488,14 +488,4 @@ impl Child {
             | Frame::Holds(_) => self.close("an unexpected frame".to_owned()),
         }
     }
-
-    fn flush(&mut self, now: Millis) -> Vec<Effect> {
-        let mut effects = Vec::new();
-        if self.is_attached() {
-            while let Some(delta) = self.outbox.next(now) {
-                effects.push(Effect::Send(Frame::DscDelta(delta)));
-            }
-        }
-        effects
-    }
 }

@@ -6,8 +6,8 @@ use kraken_actors::module::resource::{Instance, Result};
 use kraken_engine::model::resource;
 
 use super::{
+    declared::prefix_of,
     links::Links,
-    prefix_of,
     systemd::{Unit, is_of_type, show},
 };
 

@@ -117,6 +117,16 @@ impl Child {
         let sent = self.beats.as_mut().and_then(|beats| beats.take(number));
         sent.map_or_else(Vec::new, |sent| self.echoed(sent, assurance, now))
     }
+
+    pub(super) fn flush(&mut self, now: Millis) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if self.is_attached() {
+            while let Some(delta) = self.outbox.next(now) {
+                effects.push(Effect::Send(Frame::DscDelta(delta)));
+            }
+        }
+        effects
+    }
 }
 
 /// The Beats of one session that are not echoed yet.
