@@ -102,6 +102,7 @@ impl Inspector {
         proposed: Option<State>,
         is_plan: bool,
     ) -> BTreeMap<String, Comparison> {
+        let present = self.node.clone();
         // A module finds the proposed Cfg in its node.
         if let Some(proposed) = proposed {
             let replaced: BTreeSet<&str> = prefixes.iter().map(String::as_str).collect();
@@ -117,6 +118,9 @@ impl Inspector {
         }
         let mut all = self.compare_with_modules(prefixes, is_plan).await;
         self.add_refreshes(&mut all, is_plan).await;
+        if is_plan {
+            self.add_new_links(&present, &mut all);
+        }
         let mut bytes = 0;
         for Comparison { differences, diff, warnings, error, .. } in all.values_mut() {
             bytes += diff.iter().map(String::len).sum::<usize>();
@@ -158,6 +162,39 @@ impl Inspector {
             answers.push(of_type(top));
         }
         join_all(answers).await.into_iter().flatten().flatten().collect()
+    }
+
+    /// Warns of the resources that begin to follow an unchanged file, and may have missed an
+    /// earlier change of it. `present` is the node without the proposed Cfg.
+    fn add_new_links(&self, present: &ObjectView, all: &mut BTreeMap<String, Comparison>) {
+        let (known, mut warnings) = (followers(present), Vec::new());
+        let is_managed = |prefix: &str| {
+            [&present.cfg, &self.node.cfg].iter().all(|it| resource::is_enforced(it, prefix))
+        };
+        for (source, followers) in followers(&self.node) {
+            let is_unchanged = all.get(&source).is_none_or(|it| !it.refreshes);
+            if resource::type_name(&source) != "files" || !is_unchanged || !is_managed(&source) {
+                continue;
+            }
+            for (follower, how) in followers.into_iter().filter(|it| is_managed(&it.0)) {
+                if known.get(&source).into_iter().flatten().all(|it| it.0 != follower) {
+                    warnings.push((follower, how, source.trim_matches('/').to_owned()));
+                }
+            }
+        }
+        let mut named = BTreeSet::new();
+        for (follower, how, file) in warnings.into_iter().filter(|it| named.insert(it.0.clone())) {
+            let state = self.node.dsc.get(format!("{follower}state").as_str());
+            let state = state.map(ToString::to_string);
+            let comparison =
+                all.entry(follower).or_insert_with(|| Comparison { state, ..<_>::default() });
+            if comparison.differences.is_empty() {
+                let how = how.as_str();
+                comparison
+                    .warnings
+                    .push(format!("it is {how}ed if Kraken has changed {file} since its start"));
+            }
+        }
     }
 
     /// Adds the restarts and reloads that the differences would cause.

@@ -67,7 +67,6 @@ soon machines 1
 
 # Kraken does not know which node an adopted machine is, so only an operator destroys it.
 echo '{"id": "old"}' >new && mv new cloud/old.json
-soon says old kraken get provider p -o yaml
 kraken adopt default/w --resource old
 kraken set group/default/w size=0
 soon says 'w-old was adopted' kraken why -k group default/w

@@ -246,6 +246,7 @@ service_refresh() {
   converged n1
   kraken set profile/app node/files/later/content=a
   converged n1
+  says 'services/lone: *restarted if' kraken set profile/app 'node/files/later/notify=[services/lone]' --plan
   kraken set profile/app 'node/files/later/notify=[services/lone]'
   soon says 'start?start' cat lone.log
   says 'services/app: *cannot start yet' kraken set profile/app node/services/app/command=/typo --plan

@@ -486,7 +486,7 @@ same_bytes() {
   undo_to "$before"
   steady 'content: two, notify: [units/staedy]' ''
   started=$(invocation steady)
-  says 'needs a restart' kraken set profile/steady 'node/files/steady/notify=[units/steady]' --plan
+  says 'units/steady: *restarted if Kraken has changed files/steady' kraken set profile/steady 'node/files/steady/notify=[units/steady]' --plan
   steady 'content: two, notify: [units/steady]' ''
   soon not says "$started" invocation steady
   undo_to "$before"
