@@ -31,7 +31,7 @@ use std::{
 };
 
 pub(super) use self::{
-    health::{Health, Member, has_unknown_jobs},
+    health::{Health, Member},
     pause::is_mass_failure,
     report::Report,
 };

@@ -3,17 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    group::has_unknown_jobs,
-    staging::{Facts, dry_run},
-};
+use super::staging::{Facts, dry_run};
 use crate::{
     model::{
         batch::{self, slurm},
         command::{Op, Target, Txn},
         id::Revision,
         manifest::NODE_KIND,
-        object::{Object, ObjectRef, OnDelete},
+        object::{Object, ObjectRef},
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
@@ -144,19 +141,7 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     }
     let protected =
         [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"));
-    if let Some(protected) = protected {
-        return Some(format!(
-            "{} has the label protect=true; remove that label first",
-            protected.key
-        ));
-    }
-    let is_lost = |it: &&Arc<Object>| {
-        !it.deleting
-            && it.on_delete == OnDelete::Cascade
-            && facts.seen.get(&it.uid).is_some_and(|dsc| has_unknown_jobs(it, dsc))
-    };
-    let adopted = &facts.store.owned_by(object.uid).find(is_lost)?.key;
-    Some(format!("{adopted} was adopted, so Kraken cannot drain it; delete that machine first"))
+    Some(format!("{} has the label protect=true; remove that label first", protected?.key))
 }
 
 /// A machine that is deleted by force becomes an orphan, which its group may destroy undrained.

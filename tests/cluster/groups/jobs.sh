@@ -69,8 +69,10 @@ soon machines 1
 echo '{"id": "old"}' >new && mv new cloud/old.json
 kraken adopt default/w --resource old
 kraken set group/default/w size=0
-soon says 'w-old was adopted' kraken why -k group default/w
-exits 4 'w-old was adopted' kraken delete -k group default/w
+soon says 'is frozen' kraken why -k group default/w
+# Time in which it would have been destroyed.
+sleep 3
+machines 2
 kraken label machine/default/w-old protect=false
 soon machines 1
 

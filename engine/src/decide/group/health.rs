@@ -211,12 +211,12 @@ fn spared(
 }
 
 /// Whether a running machine may be a node with jobs, which Kraken does not know as its node.
-pub(in crate::decide) fn has_unknown_jobs(machine: &Object, dsc: &Dsc) -> bool {
+fn has_unknown_jobs(machine: &Object, dsc: &Dsc) -> bool {
     let text = |path| dsc.value(path).and_then(Value::as_str);
     machine.cfg.get(ADOPTS).is_some()
         && joins(&machine.cfg)
         && machine.label("protect") != Some("false")
-        && matches!(text(PRESENCE), None | Some("PRESENT"))
+        && text(PRESENCE) != Some("ABSENT")
         && text(CHECK) != Some(STOPPED)
 }
 
