@@ -305,7 +305,7 @@ impl<'a> Round<'a> {
 
     fn retire(&mut self, member: &Member, cause: Cause, why: &str) -> bool {
         let (uid, revision) = member.at();
-        let is_protected = self.group.object.label("protect") == Some("true")
+        let is_protected = self.group.object.is_protected()
             && member.object.key.kind.as_str() == MACHINE
             && !member.resource.is_absent;
         self.may("retire")

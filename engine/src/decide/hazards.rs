@@ -139,8 +139,7 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     if let Some(owner) = owner.filter(|it| it.frozen.is_some() && object.frozen.is_none()) {
         return thaw(owner);
     }
-    let protected =
-        [object].into_iter().chain(owner).find(|it| it.label("protect") == Some("true"));
+    let protected = [object].into_iter().chain(owner).find(|it| it.is_protected());
     Some(format!("{} has the label protect=true; remove that label first", protected?.key))
 }
 
@@ -164,10 +163,7 @@ fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
     let is_retained =
         |by: &Object, it: &Object| by.cfg.texts(RETAINED).any(|name| name == it.key.name.as_str());
     let machine = after.owned_by(new.uid).find(|it| {
-        is_retained(old, it)
-            && !is_retained(new, it)
-            && !it.deleting
-            && it.label("protect") != Some("true")
+        is_retained(old, it) && !is_retained(new, it) && !it.deleting && !it.is_protected()
     })?;
     let name = called(&machine.key);
     Some(format!(
@@ -189,9 +185,8 @@ fn undone_adoption(facts: Facts<'_>, txn: &Txn) -> Option<String> {
     adopted.find_map(|machine| {
         let (old, new) = (store.object(machine.owner?)?, after.object(machine.owner?)?);
         let size = new.cfg.count("/size").unwrap_or_default();
-        let is_exposed = |it: &Arc<Object>| {
-            !it.uid.is_after(to) && !it.deleting && it.label("protect") != Some("true")
-        };
+        let is_exposed =
+            |it: &Arc<Object>| !it.uid.is_after(to) && !it.deleting && !it.is_protected();
         let older = after.owned_by(new.uid).find(|it| is_exposed(it))?;
         (store.shows(old) && size < old.cfg.count("/size")?).then(|| {
             format!(

@@ -168,6 +168,11 @@ impl Object {
             .map(|(_, value)| value.as_str())
     }
 
+    /// Whether it has the label `protect=true`, which keeps machines from being destroyed.
+    pub fn is_protected(&self) -> bool {
+        self.label("protect") == Some("true")
+    }
+
     /// The node that hosts the object and decides its own lane: a node itself, any other the one
     /// that its Cfg names at [`HOST_PATH`], or, where it must not run twice, the one that had it
     /// before and is not sure to have stopped it.

@@ -101,7 +101,7 @@ impl Staged<'_> {
         let machine = self.current(uid).filter(|it| {
             self.store.level >= ROLLOUT_LEVEL
                 && !it.deleting
-                && it.label("protect") == Some("true")
+                && it.is_protected()
                 && self.store.workload_kind(&it.key) == Some(MACHINE)
         });
         machine.map_or(Ok(()), |it| {

@@ -198,9 +198,9 @@ fn spared(
     let is_frozen = object.frozen.is_some() || node.is_some_and(|it| it.frozen.is_some());
     if is_frozen || site.is_some_and(|it| sites.is_frozen(it)) {
         Some("is frozen")
-    } else if object.label("protect") == Some("true") {
+    } else if object.is_protected() {
         Some("is protected")
-    } else if node.is_some_and(|it| it.label("protect") == Some("true")) {
+    } else if node.is_some_and(|it| it.is_protected()) {
         Some("has a node with the label protect=true")
     } else if has_unknown_jobs(object, world.dsc(object.uid)) {
         Some("was adopted, so Kraken cannot drain it; delete it, or label it protect=false")

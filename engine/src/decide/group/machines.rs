@@ -67,7 +67,7 @@ impl Round<'_> {
     /// Whether an operator wants a replaced machine, which has recovered, to be the replica again.
     pub(super) fn is_taken_back(&self, member: &Member) -> bool {
         member.object.key.kind.as_str() == MACHINE
-            && member.object.label("protect") == Some("true")
+            && member.object.is_protected()
             && member.health == Health::Well
             && !self.is_rolled_out(member)
     }

@@ -76,7 +76,7 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<String>
     // The label may have come while the machine waited for its jobs.
     let group =
         subject.related.owner(machine).filter(|it| it.key.kind.as_str() == GROUP && !it.deleting);
-    if machine.deleting && group.is_some_and(|it| it.label("protect") == Some("true")) {
+    if machine.deleting && group.is_some_and(|it| it.is_protected()) {
         let remedy = "remove that label, or keep the machine: delete it with --force and adopt it";
         return Some(format!("its group has the label protect=true; {remedy}"));
     }
@@ -93,7 +93,7 @@ pub(in crate::decide) fn destruction_risk(
     let is_stopped = machine.value(CHECK).is_some_and(|it| it.as_str() == Some(STOPPED));
     let why = match Risk::of(dsc) {
         _ if node.frozen.is_some() => "it is frozen".to_owned(),
-        _ if node.label("protect") == Some("true") => "it has the label protect=true".to_owned(),
+        _ if node.is_protected() => "it has the label protect=true".to_owned(),
         _ if !batch::is_enabled(catalog.node_schema()?, &node.cfg) => return None,
         // Its provider agrees that it does not run.
         Some(Risk::Disconnected) if is_stopped => return None,

@@ -86,10 +86,6 @@ pub(super) fn unscheduled(write: &Write<'_>, report: &mut Report) {
     }
 }
 
-fn is_protected(object: &Object) -> bool {
-    object.label("protect") == Some("true")
-}
-
 /// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
 pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
     let size = |group: &Object| {
@@ -107,7 +103,8 @@ pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
             let had =
                 size(old).min(write.after.owned_by(new.uid).filter(is_machine).count() as u64);
             let machines = write.after.owned_by(new.uid).filter(is_machine);
-            let free = machines.filter(|it| !is_protected(it) && !is_protected(new)).count() as u64;
+            let free =
+                machines.filter(|it| !it.is_protected() && !new.is_protected()).count() as u64;
             let surplus = had.saturating_sub(size(new));
             if surplus.min(free) > 0 {
                 let text = format!("this destroys {} of its {had} machines", surplus.min(free));
