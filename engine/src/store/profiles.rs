@@ -155,8 +155,16 @@ impl Store {
 
     /// An object as its node gets it: the previous effective Cfg while a rollout holds it.
     pub fn enforced(&self, object: &Arc<Object>) -> Arc<Object> {
-        let cfg = self.enforced_cfg(object);
-        cfg.map_or_else(|| object.clone(), |cfg| Arc::new(object.with_cfg(cfg)))
+        self.enforced_copy(object).unwrap_or_else(|| object.clone())
+    }
+
+    /// `None` if it is the object itself. A held node also keeps its generation, as a new one
+    /// would end its back-off and its quarantine.
+    fn enforced_copy(&self, object: &Object) -> Option<Arc<Object>> {
+        let held = self.staging.held.get(&object.uid);
+        let held = held.filter(|_| self.staging.is_migrated && !object.deleting);
+        let generation = held.map_or(object.generation, |it| it.generation);
+        Some(Arc::new(Object { generation, ..object.with_cfg(self.enforced_cfg(object)?) }))
     }
 
     pub(super) fn enforced_cfg(&self, object: &Object) -> Option<State> {
@@ -177,7 +185,7 @@ impl Store {
     /// The [enforced](Self::enforced) form of those changed objects for which it differs.
     pub fn enforced_changes(&self, changes: &[Change]) -> Vec<Arc<Object>> {
         let put = changes.iter().filter(|it| matches!(it, Change::Put { .. })).map(Change::object);
-        put.filter_map(|it| Some(Arc::new(it.with_cfg(self.enforced_cfg(it)?)))).collect()
+        put.filter_map(|it| self.enforced_copy(it)).collect()
     }
 
     /// Where each value of an effective Cfg comes from: `node`, `profile/NAME` or `default`.

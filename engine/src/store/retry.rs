@@ -34,6 +34,11 @@ impl Store {
                 changes.push(Change::Put { object: Arc::new(retried), before });
             }
         }
+        for object in changes.iter().map(Change::object) {
+            if self.staging.is_migrated && self.staging.held.contains_key(&object.uid) {
+                Arc::make_mut(&mut self.staging.held[&object.uid]).generation = object.generation;
+            }
+        }
         self.take_over(&changes);
         Ok(changes)
     }

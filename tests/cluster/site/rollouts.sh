@@ -691,6 +691,8 @@ broken_canary() {
   soon says Paused kraken rollout status
   holds n2 conf good
   [[ ! -e n1/$FILES/conf ]]
+  # The write that waits has not ended its back-off.
+  not says 'failures:  [12][!0-9]' kraken why n1
 }
 
 # The service of n1 is stopped and n2 only observes, so n3 alone can prove a change.

@@ -299,8 +299,9 @@ impl Store {
             cfg.put(inherit::HELD_BY, Some(policy.name.as_str().into()));
             Mark::renew(&mut cfg, index, None);
             held.cfg.put(inherit::CONFIRM, cfg.get(inherit::CONFIRM).cloned());
-            self.staging.held.insert(uid, Arc::new(held));
-            touched.insert(uid, Some(rewritten(&node, index, cfg)));
+            let node = rewritten(&node, index, cfg);
+            self.staging.held.insert(uid, Arc::new(Object { generation: node.generation, ..held }));
+            touched.insert(uid, Some(node));
         }
     }
 }

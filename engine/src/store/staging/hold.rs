@@ -211,7 +211,10 @@ impl Store {
         {
             return None;
         }
-        let previous = self.with_decisions(held.unwrap_or(before), node);
+        let mut previous = self.with_decisions(held.unwrap_or(before), node);
+        if self.staging.is_migrated && !Arc::ptr_eq(&previous, held.unwrap_or(before)) {
+            Arc::make_mut(&mut previous).generation = node.generation;
+        }
         let before =
             if held.is_some() { self.with_decisions(before, node) } else { previous.clone() };
         let wanted = self.effective(node);

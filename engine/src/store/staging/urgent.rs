@@ -195,7 +195,8 @@ impl Store {
             let next = self.rebased(&held, before, after);
             let cfg = self.with_departures(self.revision, &held, &next.cfg, is_undo);
             self.share_profiles(&cfg);
-            self.staging.held.insert(uid, Arc::new(next.with_cfg(cfg)));
+            let generation = if cfg == held.cfg { held.generation } else { after.generation };
+            self.staging.held.insert(uid, Arc::new(Object { generation, ..next.with_cfg(cfg) }));
         }
         let mut rollouts = std::mem::take(&mut self.staging.rollouts);
         for change in rollouts.values_mut().flat_map(|it| &mut it.changes) {

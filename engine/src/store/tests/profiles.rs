@@ -203,6 +203,21 @@ fn a_correction_reaches_the_failed_node_alone_and_at_once() {
 }
 
 #[test]
+fn a_held_node_forgets_its_failures_only_if_it_is_retried() {
+    let mut fleet = staged(&[("/canary", "1")]);
+    let generation =
+        |fleet: &Fleet| fleet.store.enforced(fleet.store.find(&node("n4")).unwrap()).generation;
+    let before = generation(&fleet);
+    fleet.apply_txn(vec![profile("2")]);
+    assert_eq!(generation(&fleet), before);
+    let targets = crate::model::command::Targets::Names(vec![name("n4")]);
+    fleet.try_command(Command::Retry { targets }).unwrap();
+    let retried = generation(&fleet);
+    assert_eq!(roll(&mut fleet, "cccc", 0), "2222");
+    assert!(before < retried && retried < generation(&fleet));
+}
+
+#[test]
 fn a_decision_from_before_a_write_releases_nothing() {
     let mut fleet = staged(&[]);
     let release = fleet.store.of_kind("node").map(|it| it.uid).collect();
