@@ -12,8 +12,10 @@ use super::{
     inherit,
     link::{LINK_PATH, Link, up_link},
     object::{Labels, Object},
+    program,
     schema::Schema,
     state::State,
+    status::{PhaseName, Status},
     value::Value,
 };
 
@@ -194,8 +196,9 @@ pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
 pub struct Occupancy {
     /// A busy node goes after the idle ones, because it has to wait for its jobs.
     pub has_jobs: bool,
-    /// Whether it stays out of service after a disruption, as when a person has drained it. Such a
-    /// node cannot show that its scheduler accepts a change, so it is the last choice as a canary.
+    /// Whether it stays out of service after a disruption, as when a person has drained it, or
+    /// keeps the module stopped whose release changes. Such a node cannot show that the change
+    /// works, so it is the last choice as a canary.
     pub stays_out: bool,
     /// Whether that is its desired state. It then does not go first as a former canary either.
     pub is_parked: bool,
@@ -206,8 +209,10 @@ impl Occupancy {
     pub fn of(cfg: &State, dsc: &Dsc) -> Self {
         let is_unavailable =
             is_unusable(dsc) && text(dsc, STATE) != Some(DRAINED) && up_link(dsc).is_some();
-        let stays_out = has_driver(cfg) && (is_parked(cfg) || is_unavailable);
-        Self { has_jobs: has_jobs(dsc), stays_out, is_parked: stays_out && is_parked(cfg) }
+        let is_parked =
+            has_driver(cfg) && is_parked(cfg) || program::awaits_unused_release(cfg, dsc);
+        let stays_out = is_parked || has_driver(cfg) && is_unavailable;
+        Self { has_jobs: has_jobs(dsc), stays_out, is_parked }
     }
 
     /// Its place in the order, from 0 to 3.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
+    dsc::Dsc,
     id::Name,
     manifest::{Extension, Manifest, PathSpec, Type},
     path::Path,
@@ -147,6 +148,19 @@ pub fn module_at<'a>(path: &'a Path, key: &str) -> Option<&'a str> {
 /// The release of a program that the Cfg of a node asks for.
 pub fn release_in<'a>(cfg: &'a State, module: &Name) -> Option<&'a str> {
     cfg.get(path_of(module, "program").as_str())?.as_str()
+}
+
+/// Whether the Cfg of a node keeps a module stopped. `prefix` is `/modules/MODULE/`.
+pub(crate) fn is_stopped(cfg: &State, prefix: &str) -> bool {
+    prefix.starts_with("/modules/") && cfg.text(&format!("{prefix}state")) == Some("STOP")
+}
+
+/// Whether a node has yet to install a release that it would not run.
+pub(crate) fn awaits_unused_release(cfg: &State, dsc: &Dsc) -> bool {
+    cfg.starting_with("/modules/").any(|(path, release)| {
+        let prefix = path.as_str().strip_suffix("program");
+        prefix.is_some_and(|it| is_stopped(cfg, it)) && dsc.value(path.as_str()) != Some(release)
+    })
 }
 
 /// The version of a release.

@@ -846,3 +846,24 @@ reverted_link() {
   soon grep good n1.read
   converged n1
 }
+
+# Only n3 runs the module, so only it can prove a release.
+stopped_modules() {
+  local version
+  kraken label 'n[1-3]' role=app
+  kraken module new door --lang python
+  kraken module add door
+  kraken set 'n[1-2]' modules/door/state=STOP
+  converged 'n[1-3]'
+  has() { kraken get nodes "$1" -o json | jq -r '.. | .dsc?.modules.door.program // empty' | grep "^$2@"; }
+  for version in 2.0.0:disruptive 3.0.0:disruptive 4.0.0:all; do
+    kraken apply -f - <<<"{kind: policy, name: app, cfg: {selector: role=app, scope: ${version#*:}, canary: 1 pause}}"
+    sed -i "s/^version: .*/version: ${version%:*}/" door/module.yaml
+    kraken module add door
+    soon says Paused kraken rollout status
+    has n3 "${version%:*}"
+    not has n1 "${version%:*}"
+    kraken rollout resume
+    converged 'n[1-3]'
+  done
+}

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    model::{id::Uid, inherit, object::Object, path::Path, resource, value::Value},
+    model::{id::Uid, inherit, object::Object, path::Path, program, resource, value::Value},
     store::{Store, staging::StagedChange},
 };
 
@@ -22,8 +22,8 @@ fn determinants(node: &Object) -> Vec<(&Path, &Value)> {
     node.cfg.iter().filter(matters).collect()
 }
 
-/// How many resources of a change, and of those that it restarts or reloads, a node only observes
-/// or keeps stopped.
+/// How many resources and modules of a change, and of those that it restarts or reloads, a node
+/// only observes or keeps stopped.
 fn gaps(store: &Store, change: &StagedChange, node: &Arc<Object>) -> usize {
     let Some(schema) = store.catalog().node_schema() else { return 0 };
     let cfg = &store.effective(node).cfg;
@@ -32,6 +32,7 @@ fn gaps(store: &Store, change: &StagedChange, node: &Arc<Object>) -> usize {
     }
     let is_idle = |prefix: &str| {
         resource::is_observed(cfg, prefix)
+            || program::is_stopped(cfg, prefix)
             || schema
                 .resource_type(prefix)
                 .is_some_and(|it| it.process && it.is_absent(cfg, prefix))
