@@ -51,6 +51,9 @@ pub const DOWN: &str = "DOWN";
 /// The reason of a node that is held for power saving.
 pub const POWERING_DOWN: &str = "Slurm is powering it down";
 
+/// Begins the [`ERROR`] of a node that the controller does not know.
+pub const UNKNOWN_NODE: &str = "the controller has no node";
+
 /// Whether a Cfg names a scheduler.
 pub fn has_driver(cfg: &State) -> bool {
     matches!(cfg.text(DRIVER), Some("slurm" | "command"))
@@ -189,6 +192,22 @@ pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
         Some(state) => format!("its scheduler reports it as {state}{}", detail(REASON)),
         None => format!("its scheduler does not answer{}", detail(ERROR)),
     })
+}
+
+/// The status of a converged node, with regard to its scheduler. One that the controller does not
+/// know cannot serve. An outage of the controller is only named, as it is no fault of the node.
+pub(super) fn qualify(converged: Status, cfg: &State, dsc: &Dsc) -> Status {
+    let Some(error) = text(dsc, ERROR) else { return converged };
+    match obstacle(cfg, dsc) {
+        Some(_) if error.starts_with(UNKNOWN_NODE) => Status {
+            phase: PhaseName::Waiting,
+            reason: Some(error.to_owned()),
+            waits_for: Some("its scheduler".to_owned()),
+            ..converged
+        },
+        Some(why) => Status { reason: Some(why), ..converged },
+        None => converged,
+    }
 }
 
 /// How its scheduler uses a node. It determines the node's place in a rollout.

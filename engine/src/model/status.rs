@@ -6,6 +6,7 @@ use std::{fmt, sync::LazyLock};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
+    batch,
     dsc::Dsc,
     id::Revision,
     inherit,
@@ -274,7 +275,7 @@ impl Status {
         if status.phase != PhaseName::Converged {
             return Some(status);
         }
-        Some(inherit::qualify(status, &object.cfg))
+        Some(inherit::qualify(batch::qualify(status, &object.cfg, dsc), &object.cfg))
     }
 
     /// The status with regard to the desired state that the object's node has been given.

@@ -59,7 +59,13 @@ impl Client<'_> {
         if !self.is_slurm() {
             return parse(&self.command("status").await?);
         }
-        let output = run(&["scontrol", "--all", "show", "node", self.name()?]).await?;
+        let (name, unknown) = (self.name()?, format!("Node {} not found", self.name()?));
+        let show = ["scontrol", "--all", "show", "node", name];
+        let output = tool::query_for(&show, &unknown, TIMEOUT).await?;
+        if output.trim() == unknown {
+            let remedy = format!("add it to slurm.conf, or correct {NODE_NAME}");
+            return Err(format!("{} {name}; {remedy}", batch::UNKNOWN_NODE));
+        }
         let mut status = slurm::parse(&output)?;
         // A node with only suspended jobs is shown as idle.
         if status.is_drained() {

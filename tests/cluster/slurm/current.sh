@@ -64,6 +64,12 @@ scontrol update NodeName=n1 Comment='rack 4'
 kraken set n1 scheduler/driver=slurm power/driver=command physState=POWER_ON
 is_back
 
+kraken set n1 scheduler/nodeName=nl
+soon says 'Waiting*the controller has no node nl' kraken get nodes n1
+not kraken wait n1 --timeout 1s
+kraken set n1 scheduler/nodeName-
+is_back
+
 drain() {
   kraken set n1 drainState=DRAINED
   soon says 'DRAIN*Comment=rack 4 ?drained by kraken' node
