@@ -1,7 +1,7 @@
 //! Finds the writes that would end work or lose machines in a way that no step's guard can hold.
 //! The store cannot refuse them, because that takes the actual state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use super::staging::{Facts, dry_run};
 use crate::{
@@ -13,7 +13,8 @@ use crate::{
         object::{Object, ObjectRef},
         template::NodeQueries,
         workload::{
-            ADOPTS, APPLICATION, CHECK, GROUP, MACHINE, PASS, PRESENCE, PROVIDER, RETAINED, called,
+            ADOPTS, APPLICATION, CHECK, CLUSTER, GROUP, MACHINE, PASS, PRESENCE, PROVIDER,
+            RETAINED, called,
         },
     },
     store::{Change, Store},
@@ -38,6 +39,16 @@ fn edits_retained(op: &Op) -> bool {
 /// Whether only the result of an operation shows its hazards.
 fn needs_dry_run(op: &Op) -> bool {
     sets_address(op) || edits_retained(op)
+}
+
+/// The object whose labels an operation replaces or removes, if they can protect machines.
+fn relabelled(op: &Op) -> Option<&ObjectRef> {
+    let key = match op {
+        Op::Put { object, labels: Some(_), .. } => object,
+        Op::Label { target: Target::One(object), unset, .. } if !unset.is_empty() => object,
+        _ => return None,
+    };
+    [GROUP, MACHINE, CLUSTER].contains(&key.kind.as_str()).then_some(key)
 }
 
 /// The revision to which a rollback returns.
@@ -83,15 +94,13 @@ fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
 
 /// Whether it is worth asking [`find`] about a transaction.
 pub fn may_have(txn: &Txn) -> bool {
-    txn.ops.iter().any(needs_dry_run)
+    let deletes = |op: &Op| {
+        let kinds = [NODE_KIND, MACHINE, GROUP, APPLICATION];
+        matches!(op, Op::Delete { object, .. } if kinds.contains(&object.kind.as_str()))
+    };
+    txn.ops.iter().any(|op| needs_dry_run(op) || deletes(op) || relabelled(op).is_some())
         || rollback_target(txn).is_some()
         || templates(txn).next().is_some()
-        || txn
-            .ops
-            .iter()
-            .any(|op| matches!(op, Op::Delete { object, .. } if object.kind.as_str() == MACHINE))
-        || deleted(txn)
-            .any(|it| [NODE_KIND, MACHINE, GROUP, APPLICATION].contains(&it.kind.as_str()))
 }
 
 /// Why a transaction must not be written, with the remedy. `is_urgent` stands for `--now`.
@@ -99,34 +108,30 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     let store = facts.store;
     let objects = deleted(txn).filter_map(|it| store.find(it));
     let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
-    let kept = kept.or_else(|| undone_adoption(facts, txn));
+    let result = LazyCell::new(|| dry_run(facts, txn));
+    let kept = kept.or_else(|| undone_adoption(store, txn, || &result.0));
+    let kept = kept.or_else(|| lost_protection(store, txn, || &result.0).filter(|_| !is_urgent));
     let kept = kept.or_else(|| txn.ops.iter().find_map(|op| abandoned_jobs(facts, op)));
     let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
     if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
         return kept;
     }
-    let (after, mut changes) = dry_run(facts, txn);
+    let (after, mut changes) = (&result.0, result.1.clone());
     changes.retain(|it| matches!(it, Change::Put { .. }) && store.shows(it.object()));
     let moved = changes.iter().find_map(|it| moved_provider(facts, it.before()?, it.object()));
-    let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, &after, it)));
-    let surplus = || changes.iter().find_map(|it| returned(&after, it.before()?, it.object()));
+    let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, after, it)));
+    let surplus = || changes.iter().find_map(|it| returned(after, it.before()?, it.object()));
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
-        .or_else(|| shared_outlet([store, &after], &changes))
+        .or_else(|| shared_outlet([store, after], &changes))
 }
 
 /// Why an object must not be deleted. A node leaves the results of `nodes()` at once.
 fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     let key = &object.key;
     if key.is_node() {
-        return jobs(facts, object).map(|jobs| {
-            format!(
-                "{key} {jobs}; run `kraken set {} drainState=DRAINED` and wait for it, or \
-                 delete it with --force",
-                key.name
-            )
-        });
+        return keeps_node(facts, object);
     }
     let thaw = |it: &Object| Some(format!("{} is frozen; run `kraken thaw` first", it.key));
     // The replicas of a frozen group would go at once.
@@ -143,9 +148,50 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     Some(format!("{} has the label protect=true; remove that label first", protected?.key))
 }
 
+/// Whether a node belongs to a machine that stays, which then gets a blank node in its place.
+fn has_machine(store: &Store, node: &Object) -> bool {
+    let owner = node.owner.and_then(|it| store.object(it));
+    owner.is_some_and(|it| !it.deleting && store.workload_kind(&it.key) == Some(MACHINE))
+}
+
+fn keeps_node(facts: Facts<'_>, node: &Arc<Object>) -> Option<String> {
+    let (key, jobs) = (&node.key, jobs(facts, node)?);
+    let otherwise = if has_machine(facts.store, node) {
+        "set scheduler/driver=none on it, so that its machine can be destroyed without a drain"
+    } else {
+        "delete it with --force"
+    };
+    let drain = format!("kraken set {} drainState=DRAINED", key.name);
+    Some(format!("{key} {jobs}; run `{drain}` and wait for it, or {otherwise}"))
+}
+
+/// A write cannot remove its own guard: it may not take the label `protect=true` from an object
+/// and also change that object or its group, as a rollback or an outdated manifest would.
+fn lost_protection<'a>(store: &Store, txn: &Txn, after: impl Fn() -> &'a Store) -> Option<String> {
+    let written = txn.ops.iter().filter_map(relabelled).filter_map(|it| store.find(it));
+    let is_changed = |old: &Object| after().object(old.uid).is_some_and(|it| it.cfg != old.cfg);
+    let lost = written.filter(|it| it.is_protected() && store.shows(it)).find(|old| {
+        let owner = old.owner.and_then(|it| store.object(it));
+        after().object(old.uid).is_some_and(|it| !it.is_protected())
+            && [*old].into_iter().chain(owner).any(|it| is_changed(it))
+    })?;
+    Some(format!(
+        "{} would lose the label protect=true in a write that could also destroy machines; keep \
+         that label, or first run `kraken label {}/{} protect-`",
+        lost.key,
+        lost.key.kind,
+        called(&lost.key)
+    ))
+}
+
 /// A machine that is deleted by force becomes an orphan, which its group may destroy undrained.
+/// So may a machine whose node is deleted by force.
 fn abandoned_jobs(facts: Facts<'_>, op: &Op) -> Option<String> {
     let (store, Op::Delete { object: key, force: true }) = (facts.store, op) else { return None };
+    if key.is_node() {
+        let node = store.find(key).filter(|it| store.shows(it) && has_machine(store, it))?;
+        return keeps_node(facts, node);
+    }
     let machine =
         store.find(key).filter(|it| it.key.kind.as_str() == MACHINE && store.shows(it))?;
     let group =
@@ -175,13 +221,13 @@ fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
 
 /// A rollback restores the size of a group but does not release an adopted machine, so the group
 /// would destroy an older one.
-fn undone_adoption(facts: Facts<'_>, txn: &Txn) -> Option<String> {
-    let (store, to) = (facts.store, rollback_target(txn)?);
+fn undone_adoption<'a>(store: &Store, txn: &Txn, after: impl Fn() -> &'a Store) -> Option<String> {
+    let to = rollback_target(txn)?;
     let is_adopted =
         |it: &&Arc<Object>| it.uid.is_after(to) && !it.deleting && it.cfg.get(ADOPTS).is_some();
     let mut adopted = store.of_kind(MACHINE).filter(is_adopted).peekable();
     adopted.peek()?;
-    let (after, _) = dry_run(facts, txn);
+    let after = after();
     adopted.find_map(|machine| {
         let (old, new) = (store.object(machine.owner?)?, after.object(machine.owner?)?);
         let size = new.cfg.count("/size").unwrap_or_default();

@@ -291,6 +291,23 @@ async fn an_answer_does_not_cover_what_another_operator_has_written_meanwhile() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_does_not_take_a_protection_and_machines_at_once() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let grow = format!(r"{SET} size=2 | grep -oP 'revision \K\d+'");
+        let revision: u64 = shell.run(&grow).await?.parse()?;
+        let rollback = format!("kraken rollback {} --all 2>&1", revision - 1);
+        let label = "kraken label group/default/web";
+        shell.run(&format!("{WAIT}; {label} protect=true")).await?;
+        shell.says(&format!("! {rollback}"), &format!("{label} protect-")).await?;
+        shell.says(COUNT, "<2>").await?;
+        shell.says(&format!("{label} protect-; {rollback}; {WAIT}; {COUNT}"), "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_rollback_of_an_adoption_destroys_no_older_machine() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;

@@ -32,6 +32,8 @@ done
 for node in "${nodes[@]}"; do soon says 'contact: OK' kraken get nodes "$node" -o yaml; done
 soon says '4 of 4 healthy' kraken get group
 
+exits 4 'runs batch jobs*its machine can be destroyed' kraken delete "${nodes[0]}" --force
+
 # The idle one goes first, after its drain.
 kraken set group/default/w size=3
 soon machines 3
