@@ -43,6 +43,7 @@ soon not kraken get nodes "${nodes[1]}"
 # A busy one is drained and waits. A frozen one is left alone.
 kraken freeze "${nodes[0]}"
 says 'deletes machine*waits for node *has jobs' kraken set group/default/w size=0 --plan
+says 'destroys 2 of its 3 machines' kraken set group/default/w size=0 --plan
 kraken set group/default/w size=0
 stays "${nodes[2]}" 'jobs are still running'
 soon says 'is frozen' kraken why -k group default/w

@@ -13,15 +13,19 @@ use crate::{
         time::Millis,
         value::Value,
         workload::{
-            ADOPTS, APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT,
-            PRESENCE, REPLACES_LABEL, RETAINED, SOLO, STOPPED, TASK, TEMPLATE_LABEL,
+            APPLICATION, CHECK, DIGEST, GROUP, MACHINE, PART_LABEL, PASS, PLACEMENT, PRESENCE,
+            REPLACES_LABEL, RETAINED, SOLO, STOPPED, TASK, TEMPLATE_LABEL,
             resource::{AT_WORK, JOB_RUNS, ON_REMOVAL, OWNS_CLAIM, title_in},
             site_of,
         },
     },
     store::{
         policy::Standing,
-        workload::{parts_of, spec::Spec, template::joins},
+        workload::{
+            parts_of,
+            spec::Spec,
+            template::{is_undrainable, joins},
+        },
     },
 };
 
@@ -213,11 +217,7 @@ fn spared(
 /// Whether a running machine may be a node with jobs, which Kraken does not know as its node.
 fn has_unknown_jobs(machine: &Object, dsc: &Dsc) -> bool {
     let text = |path| dsc.value(path).and_then(Value::as_str);
-    machine.cfg.get(ADOPTS).is_some()
-        && joins(&machine.cfg)
-        && machine.label("protect") != Some("false")
-        && text(PRESENCE) != Some("ABSENT")
-        && text(CHECK) != Some(STOPPED)
+    is_undrainable(machine) && text(PRESENCE) != Some("ABSENT") && text(CHECK) != Some(STOPPED)
 }
 
 /// The node that a machine has become.

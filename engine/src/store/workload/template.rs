@@ -120,6 +120,14 @@ impl Template {
     }
 }
 
+/// Whether a machine may be a node with jobs that Kraken does not know as its node, and no operator
+/// has said that it may go regardless.
+pub fn is_undrainable(machine: &Object) -> bool {
+    machine.cfg.get(crate::model::workload::ADOPTS).is_some()
+        && joins(&machine.cfg)
+        && machine.label("protect") != Some("false")
+}
+
 /// Whether a machine joins as a node. That is settled when it is created, too.
 pub(crate) fn joins(machine: &State) -> bool {
     machine.get(crate::model::workload::JOIN_PARENTS).is_some()

@@ -9,7 +9,7 @@ use kraken_engine::model::{
     resource,
     workload::{CLUSTER, GROUP, MACHINE, TEMPLATE_LABEL, TOSCA},
 };
-use kraken_engine::store::Store;
+use kraken_engine::store::{Store, workload::template::is_undrainable};
 use kraken_manifest::kubernetes::tosca::pool_sizes;
 
 use super::{Report, Write, report::list};
@@ -86,6 +86,13 @@ pub(super) fn unscheduled(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+/// Whether the group of a machine leaves it alone while it runs.
+fn is_spared(store: &Store, machine: &Arc<Object>) -> bool {
+    let nodes = store.owned_by(machine.uid).filter(|it| it.key.is_node());
+    nodes.chain([machine]).any(|it| it.is_protected() || it.frozen.is_some())
+        || is_undrainable(machine)
+}
+
 /// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
 pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
     let size = |group: &Object| {
@@ -103,15 +110,16 @@ pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
             let had =
                 size(old).min(write.after.owned_by(new.uid).filter(is_machine).count() as u64);
             let machines = write.after.owned_by(new.uid).filter(is_machine);
-            let free =
-                machines.filter(|it| !it.is_protected() && !new.is_protected()).count() as u64;
+            let free = machines.filter(|it| !new.is_protected() && !is_spared(write.after, it));
+            let free = free.count() as u64;
             let surplus = had.saturating_sub(size(new));
             if surplus.min(free) > 0 {
                 let text = format!("this destroys {} of its {had} machines", surplus.min(free));
                 report.object(&new.key, text);
             }
             if surplus > free {
-                let text = "it keeps more machines than its size, because of protect=true";
+                let text = "it keeps more machines than its size, because they are protected, \
+                            frozen, or adopted and cannot be drained";
                 report.object(&new.key, text.to_owned());
             }
         }
