@@ -14,11 +14,11 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub(crate) use self::identity::{conflicts, removed};
+pub(crate) use self::identity::conflicts;
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
-    identity::{describe_conflict, disagreement, dropped_revocations},
+    identity::{describe_conflict, disagreement, dropped_revocations, removed},
     order::{Followers, Order, Wait, followers, order},
 };
 use crate::model::{

@@ -601,7 +601,12 @@ side_effects() {
 
   # A node without an agent, so that no account is made here.
   kraken apply -f - <<<'{kind: node, name: away, labels: {role: login}}'
-  profile keys role=login 'users: {ops: {authorizedKeys: [ssh-rsa AAAAold]}}'
+  kraken apply -f - <<<'{kind: profile, name: keys, cfg: {selector: role=login, mode: observe,
+    node: {users: {ops: {authorizedKeys: [ssh-rsa AAAAold, ssh-rsa AAAAhand]}}}}}'
+  says 'users/ops was only observed*exclusiveKeys' \
+    profile keys role=login 'users: {ops: {groups: [sudo], authorizedKeys: [ssh-rsa AAAAold]}}, mounts: {m: {path: /a, device: tmpfs}}'
+  says 'mounts/m no longer manages /a: it stays as it is' kraken set profile/keys node/mounts/m/path=/b --plan
+  says 'users/ops stays in sudo' profile keys role=login 'users: {ops: {authorizedKeys: [ssh-rsa AAAAold]}}'
   kraken apply -f - <<<'{kind: policy, name: login, cfg: {selector: role=login, scope: all, canary: 1 pause}}'
   says 'revokes an SSH key in stages' profile keys role=login 'users: {ops: {authorizedKeys: []}}'
 }

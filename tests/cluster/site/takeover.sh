@@ -105,6 +105,8 @@ END
 }
 
 access() {
+  says 'undeclared keys stay unless exclusiveKeys is true: "old"' \
+    kraken set n1 "users/ops/authorizedKeys=[\"$(<n1/root/new.pub)\"]" --plan
   have access "users: {ops: {authorizedKeys: [$(key old)]}, robot: {system: true, authorizedKeys: [$(key new)]},
     aa: {}, zz: {uid: 1001, groups: ['4']}}"
   logs_in new 22 robot

@@ -26,7 +26,7 @@ pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'
 }
 
 /// The prefixes of the enforced resources whose thing no resource manages any more.
-pub(crate) fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSet<String> {
+pub fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSet<String> {
     let kept = identities(schema, after);
     let gone = identities(schema, before).into_iter().filter(|it| !kept.contains_key(&it.0));
     let is_there = |it: &&str| {

@@ -34,6 +34,9 @@ const DIFFS_MAX: usize = 200;
 /// Most templates that one plan renders in order to find errors.
 const TRIED_TEMPLATES_MAX: usize = 2_000;
 
+/// What becomes of a file that is no longer managed.
+const FILE_FATE: &str = "it is removed if Kraken created it and it is unchanged";
+
 /// Whether a path of a node's effective Cfg is of no interest in a plan. That includes the
 /// tombstone of a resource that is restored, which would read as a removal.
 pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
@@ -176,7 +179,7 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
             _ if resource::is_restored(&object.cfg, prefix) => {
                 "it is restored from what the node has saved"
             }
-            "files" if leaves => "it is removed if Kraken created it and it is unchanged",
+            "files" if leaves => FILE_FATE,
             _ if leaves && of.process => "it is stopped unless it ran before Kraken managed it",
             _ if leaves => "it is removed if Kraken created it",
             _ if resource::exists(&object.cfg, prefix)
@@ -188,9 +191,21 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
         };
         Some(format!("{} is no longer managed: {fate}", prefix.trim_matches('/')))
     };
+    let left = LazyCell::new(|| resource::removed(schema, &before.cfg, &object.cfg));
+    let former = |prefix: &str| {
+        let of = schema.resource_type(prefix)?;
+        let old = of.identity(&before.cfg, prefix);
+        let has_moved = resource::is_enforced(&object.cfg, prefix)
+            && resource::undo_mark(&object.cfg, prefix).is_none()
+            && old != of.identity(&object.cfg, prefix);
+        let fate = if of.name == "files" { FILE_FATE } else { "it stays as it is" };
+        (has_moved && resource::exists(&object.cfg, prefix) && left.contains(prefix))
+            .then(|| format!("{} no longer manages {old}: {fate}", prefix.trim_matches('/')))
+    };
     let lasting = resource::irreversible(schema, &object.cfg, &before.cfg);
     let lasting = lasting.iter().map(|it| format!("{it} cannot be undone"));
-    resource::prefixes(&before.cfg).into_iter().filter_map(fate).chain(lasting).collect()
+    let all = resource::prefixes(&before.cfg).into_iter();
+    all.filter_map(|it| fate(it).or_else(|| former(it))).chain(lasting).collect()
 }
 
 /// The changed templates that fail, each for the first node. One that lacks only the facts of a

@@ -32,6 +32,17 @@ pub(super) fn public_key(line: &[u8]) -> Option<&[u8]> {
     words(line).find(|word| word.starts_with(b"AAAA"))
 }
 
+/// What people call the key of a line: its comment, or else its last characters. It is quoted,
+/// because its user has chosen it.
+pub(super) fn name(line: &str) -> String {
+    let mut rest = words(line.as_bytes()).skip_while(|it| !it.starts_with(b"AAAA"));
+    let key = rest.next().unwrap_or_default();
+    let comment = rest.collect::<Vec<_>>().join(&b' ');
+    let end = || [b"..", &key[key.len().saturating_sub(12)..]].concat();
+    let name = if comment.is_empty() { end() } else { comment };
+    format!("{:?}", format!("{:.60}", String::from_utf8_lossy(&name)))
+}
+
 /// Whether a line has a forced command, or trusts certificates, which may have one.
 pub(super) fn may_force_command(line: &str) -> bool {
     let before = words(line.as_bytes()).take_while(|it| !it.starts_with(b"AAAA"));

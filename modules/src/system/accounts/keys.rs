@@ -23,6 +23,8 @@ use crate::system::config_file;
 
 pub(super) const KEYS: &str = "authorizedKeys";
 pub(super) const EXCLUSIVE: &str = "exclusiveKeys";
+/// Most undeclared keys of a user that a plan names.
+const NAMED_KEYS_MAX: usize = 10;
 
 pub(super) struct Keys {
     data: PathBuf,
@@ -100,6 +102,16 @@ fn versions(saved: &Saved) -> Vec<&String> {
 
 fn revokes(keys: &KeyList, replaced: &[String]) -> bool {
     replaced.iter().any(|line| !keys.lines.iter().any(|it| it.trim() == line))
+}
+
+/// Names the keys outside the block, which log in beside the declared ones.
+fn undeclared(files: &KeyFiles, keys: &KeyList) -> Option<String> {
+    let lines = key_lines(&files.contents()).1.into_iter().map(String::from_utf8_lossy);
+    let others = lines.filter(|it| keys.given_back.iter().all(|back| back != it.trim()));
+    let names: Vec<String> = others.map(|it| key_line::name(&it)).collect();
+    let (count, more) = (names.len(), if names.len() > NAMED_KEYS_MAX { ", .." } else { "" });
+    let names = names[..count.min(NAMED_KEYS_MAX)].join(", ");
+    (count > 0).then(|| format!("undeclared keys stay unless exclusiveKeys is true: {names}{more}"))
 }
 
 /// Why `exclusiveKeys` is not applied, if it would remove all working keys by mistake.
@@ -192,6 +204,7 @@ impl Keys {
         }
         let stays = |it| format!("this key stays, because it was added by hand: {it}");
         actual.remarks.extend(keys.given_back.iter().map(stays));
+        actual.remarks.extend((new != old).then(|| undeclared(&new, &keys)).flatten());
         actual.is_urgent |= revokes(&keys, &replaced);
         let is_same = replaced.iter().eq(keys.lines.iter().map(|it| it.trim()));
         actual.drift.extend(
