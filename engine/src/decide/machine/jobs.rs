@@ -76,7 +76,7 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<String>
     // The label may have come while the machine waited for its jobs.
     let group =
         subject.related.owner(machine).filter(|it| it.key.kind.as_str() == GROUP && !it.deleting);
-    if machine.deleting && group.is_some_and(|it| it.is_protected()) {
+    if machine.deleting && group.is_some_and(Object::is_protected) {
         let remedy = "remove that label, or keep the machine: delete it with --force and adopt it";
         return Some(format!("its group has the label protect=true; {remedy}"));
     }

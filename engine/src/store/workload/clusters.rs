@@ -110,7 +110,7 @@ impl Staged<'_> {
             && object.cfg.get(TOSCA).is_some();
         let is_protected = || {
             let parts = self.store.owned_by(object.uid).map(AsRef::as_ref);
-            parts.chain([object]).any(|it| it.is_protected())
+            parts.chain([object]).any(Object::is_protected)
         };
         let why = "its servers would be destroyed; remove that label from the cluster and its \
                    machine first";
