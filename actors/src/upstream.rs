@@ -69,7 +69,7 @@ impl Upstream {
     }
 
     /// Of a leaf or a relay.
-    pub(crate) fn below(node: Name) -> (Self, Calls) {
+    pub fn below(node: Name) -> (Self, Calls) {
         let (queue, calls) = mpsc::channel(CALLS_MAX);
         let send = move |call| {
             let (queue, (answer, answered)) = (queue.clone(), oneshot::channel());

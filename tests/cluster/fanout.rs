@@ -122,3 +122,13 @@ async fn a_small_fleet_stays_attached_beside_a_busy_thread() -> Result<()> {
     ensure!(figures[2..].iter().all(|figure| figure["value"] == 0.0), "{figures:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_configured_fleet_is_measured() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let load = Load { leaves: 4, ..small(folder.path(), 0) };
+    let outcome = load.site(false, |what| println!("{what}")).await?;
+    let steps = ["apply", "plan", "change", "staged", "join", "failure", "leader", "restart"];
+    let rows = steps.map(|it| format!("site.{it}.cpu.4"));
+    found(&outcome, &rows.each_ref().map(String::as_str)).map(drop)
+}

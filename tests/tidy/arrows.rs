@@ -32,7 +32,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("provision", "engine identity types client"),
     ("modules", "engine os template module outbound actors needs"),
     ("http", "engine os template identity tls actors types manifest outbound client provision"),
-    ("testkit", "engine figure sim identity tls actors http needs"),
+    ("testkit", "engine figure sim identity tls template actors http needs"),
     ("contract", "engine actors http modules kraken"),
     (
         "kraken",

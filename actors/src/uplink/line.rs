@@ -147,7 +147,8 @@ impl<O: Owner> Line<O> {
         Self { tls, ..self }
     }
 
-    pub(super) fn with_calls(mut self, calls: Option<Calls>) -> Self {
+    /// Has it send the calls of its node.
+    pub fn with_calls(mut self, calls: Option<Calls>) -> Self {
         self.caller.queue = calls;
         self
     }

@@ -11,6 +11,7 @@ mod crew;
 mod echo;
 mod enrol;
 mod figure;
+mod files;
 mod idle;
 mod leaf;
 mod loss;
@@ -18,6 +19,7 @@ mod orders;
 mod peer;
 mod plot;
 mod sight;
+mod site;
 mod system;
 mod worker;
 

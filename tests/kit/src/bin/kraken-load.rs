@@ -19,6 +19,7 @@ use kraken_testkit::load::{
 /// Measures members with many leaves attached
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 struct Args {
     #[command(subcommand)]
     part: Option<Part>,
@@ -37,6 +38,12 @@ struct Args {
     /// Instead, have so many leaves enrol with a token and attach with TLS
     #[arg(long, conflicts_with_all = ["leaves", "agents", "ones", "alls", "plots", "alone"])]
     enrol: Option<usize>,
+    /// Instead, give each leaf 300 files, and measure changes, a plan and failures
+    #[arg(long, conflicts_with_all = ["agents", "enrol", "busy", "relays", "bulk", "ones", "alls"])]
+    site: bool,
+    /// With --site: real agents in place of light leaves
+    #[arg(long, requires = "site")]
+    real: bool,
     /// Instead, have the leaves attach and stay for --seconds, beside so many threads that spin
     #[arg(long, conflicts_with_all = ["agents", "enrol", "ones", "alls", "plots", "alone"])]
     busy: Option<usize>,
@@ -121,6 +128,8 @@ async fn measure(args: Args) -> Result<()> {
         };
         let outcome = if args.enrol.is_some() {
             load.enrol().await?
+        } else if args.site {
+            load.site(args.real, |what| note(what)).await?
         } else if let Some(hogs) = args.busy {
             load.calm(hogs).await?
         } else {

@@ -115,6 +115,24 @@ impl Crew {
             share,
             labels: labels.clone(),
             token: token.map(str::to_owned),
+            has_files: false,
+        };
+        self.part(leaves, parents, attach).await
+    }
+
+    /// The same for leaves that report on the files of their Cfg. The word of each is the number
+    /// of lines of its hosts file.
+    pub(super) async fn attach_configured(
+        &mut self,
+        leaves: usize,
+        parents: &[SocketAddr],
+        token: &str,
+    ) -> Result<()> {
+        let attach = |share| Order::Attach {
+            share,
+            labels: Labels::new(),
+            token: Some(token.to_owned()),
+            has_files: true,
         };
         self.part(leaves, parents, attach).await
     }

@@ -1,5 +1,5 @@
 //! A light leaf: the very child and line of an agent, without its actors. Its module is simulated:
-//! it notes which word its Cfg holds, and sees what it is told to see.
+//! it notes which word its Cfg holds, and sees what it is told to see. It may have [`Files`] too.
 
 use std::{
     cell::{Cell, RefCell},
@@ -20,6 +20,7 @@ use kraken_actors::{
         input::Input,
         line::{Destination, Line, Owner, Traffic},
     },
+    upstream::Upstream,
 };
 use kraken_engine::{
     fleet::sync::{
@@ -40,6 +41,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 
 use super::{
     SEEN_PATH, WORD_PATH,
+    files::{Files, Polled},
     orders::{WorkerReport, now},
 };
 
@@ -157,6 +159,13 @@ pub(super) struct Leaf {
     nudge: Rc<Notify>,
     /// Held until it is first attached.
     gate: Option<OwnedSemaphorePermit>,
+    files: Option<Box<Files>>,
+}
+
+/// Why a leaf has something to send.
+pub(super) enum Due {
+    Nudge,
+    Poll(Polled),
 }
 
 /// What a leaf knows.
@@ -200,9 +209,26 @@ impl Leaf {
         let stamps = Stamps::new(node.clone(), clock);
         let traffic = uplink.traffic().clone();
         let own = Own::default();
-        let leaf = Self { uplink, stamps, number, own, hub, nudge, gate: None };
+        let leaf = Self { uplink, stamps, number, own, hub, nudge, gate: None, files: None };
         let way = Destination { node, parents, from: Some(address(number)) };
         Ok((Line::new(leaf, way, traffic.clone()), traffic))
+    }
+
+    /// Has the leaf of a line report on the files of its Cfg.
+    pub(super) fn with_files(mut line: Line<Self>, number: usize) -> Result<Line<Self>> {
+        let ((upstream, calls), leaf) =
+            (Upstream::below(Name::new(name(number))?), line.owner_mut());
+        leaf.files = Some(Box::new(Files::new(upstream, leaf.stamps.clone())));
+        Ok(line.with_calls(Some(calls)))
+    }
+
+    /// Sends what its files have to report.
+    fn send_reports(&mut self) -> Vec<Effect> {
+        let Some((uid, files)) = self.own.uid.zip(self.files.as_mut()) else { return Vec::new() };
+        let (reports, events) = files.take();
+        let mut effects = self.uplink.take(Input::Seen(vec![(uid, reports)]));
+        effects.extend(self.uplink.take(Input::Happened(events)));
+        effects
     }
 
     /// Keeps others from dialling until this one is attached.
@@ -223,9 +249,12 @@ impl Leaf {
     }
 
     /// Its own object is now so.
-    fn set(&mut self, object: &Object) {
+    fn set(&mut self, object: &Arc<Object>) {
         if Some(object.uid) != self.own.uid {
             return;
+        }
+        if let Some(files) = &mut self.files {
+            files.set(object);
         }
         let word = match object.cfg.get(WORD_PATH) {
             Some(Value::Int(word)) => *word,
@@ -238,13 +267,14 @@ impl Leaf {
 
     /// All that it has seen.
     fn all_seen(&self) -> Vec<(Uid, Vec<Sighting>)> {
-        let seen = self.own.uid.zip(self.own.seen.clone());
-        seen.map(|(uid, sighting)| (uid, vec![sighting])).into_iter().collect()
+        let mut all = self.files.as_ref().map(|it| it.all_seen()).unwrap_or_default();
+        all.extend(self.own.seen.clone());
+        self.own.uid.filter(|_| !all.is_empty()).map(|uid| (uid, all)).into_iter().collect()
     }
 }
 
 impl Owner for Leaf {
-    type Outgoing = ();
+    type Outgoing = Due;
 
     async fn input(&mut self, input: Input) -> Result<Vec<Effect>, Stopped> {
         if let Input::Connected(parent) = &input {
@@ -253,13 +283,23 @@ impl Owner for Leaf {
         Ok(self.uplink.take(input))
     }
 
-    async fn outgoing(&mut self) -> Result<(), Stopped> {
+    async fn outgoing(&mut self) -> Result<Due, Stopped> {
+        if let Some(files) = &mut self.files {
+            return Ok(Due::Poll(files.polled().await));
+        }
         self.nudge.notified().await;
-        Ok(())
+        Ok(Due::Nudge)
     }
 
-    /// It sees what time it is.
-    async fn say(&mut self, (): ()) -> Result<Vec<Effect>, Stopped> {
+    /// It reports its files after a poll, and the time of day after a nudge.
+    async fn say(&mut self, due: Due) -> Result<Vec<Effect>, Stopped> {
+        if let (Due::Poll(polled), Some(files)) = (due, &mut self.files) {
+            files.write(polled);
+            if let Some(lines) = polled.and_then(|it| i64::try_from(it.1).ok()) {
+                self.hub.applied(self.number, lines);
+            }
+            return Ok(self.send_reports());
+        }
         let value = Some(Value::Int(i64::try_from(now()).unwrap_or(i64::MAX)));
         let stamp = self.stamps.next();
         let observed = Observed { value, seen_at: Millis::ZERO, stamp };
@@ -280,7 +320,12 @@ impl Owner for Leaf {
                     let all = self.all_seen();
                     more.extend(self.uplink.take(Input::Seen(all)));
                 }
-                Effect::SetCfg(objects) => objects.iter().for_each(|object| self.set(object)),
+                Effect::SetCfg(objects) => {
+                    for object in &objects {
+                        self.set(object);
+                    }
+                    more.extend(self.send_reports());
+                }
                 Effect::Advance(ms) => self.stamps.advance_to(ms),
                 // Nothing that it sees is older than its session.
                 Effect::Reborn | Effect::QuorumContact(..) | Effect::SetViews(_) => {}

@@ -16,8 +16,8 @@ use tokio::{
 /// From the desk to a worker.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// Attach leaves with these labels.
-    Attach { share: Share, labels: Labels, token: Option<String> },
+    /// Attach leaves with these labels. With `has_files`, they report on the files of their Cfg.
+    Attach { share: Share, labels: Labels, token: Option<String>, has_files: bool },
     /// Say when so many leaves have this word in their Cfg.
     Expect { word: i64, leaves: usize },
     /// Have so many leaves see something new in a second; 0 ends that.

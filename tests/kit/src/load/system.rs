@@ -20,7 +20,7 @@ use crate::{
 /// How many members.
 pub(super) const MEMBERS: usize = 3;
 /// Objects of one POST.
-const BATCH_OBJECTS: usize = 1_000;
+pub(super) const BATCH_OBJECTS: usize = 1_000;
 /// How long all members may take to know of all objects.
 const KNOWN_MAX: Duration = Duration::from_mins(2);
 

@@ -86,8 +86,8 @@ async fn due(churn: &mut Option<(Interval, usize)>) {
 impl Worker {
     async fn obey(&mut self, order: Order) -> Result<Option<WorkerReport>> {
         match order {
-            Order::Attach { share, labels, token } => {
-                self.attach(&share, &labels, token.as_deref())?;
+            Order::Attach { share, labels, token, has_files } => {
+                self.attach(&share, &labels, token.as_deref(), has_files)?;
             }
             Order::Expect { word, leaves } => self.hub.expect(word, leaves),
             Order::Churn { per_second } => self.churn = churn(per_second),
@@ -106,7 +106,13 @@ impl Worker {
         Ok(None)
     }
 
-    fn attach(&mut self, share: &Share, labels: &Labels, token: Option<&str>) -> Result<()> {
+    fn attach(
+        &mut self,
+        share: &Share,
+        labels: &Labels,
+        token: Option<&str>,
+        has_files: bool,
+    ) -> Result<()> {
         let parents: Vec<Parent> = share.parents.iter().map(Parent::at).collect();
         let gate = Arc::new(Semaphore::new(DIALS_MAX));
         let mut lines = Vec::with_capacity(share.count);
@@ -119,6 +125,7 @@ impl Worker {
                 self.hub.clone(),
                 nudge.clone(),
             )?;
+            let line = if has_files { Leaf::with_files(line, number)? } else { line };
             self.traffic.push(traffic);
             self.nudges.push(nudge);
             lines.push(match token {
