@@ -8,7 +8,7 @@
 //! | that waits for a reverted change | after `retry` or a new version |
 //! | that is failing on a change under way or its earlier version | at once, within `maxRemoved` |
 //! | whose failing disruptive step has stopped the steps of other nodes | the same |
-//! | that waits only for a write with `--now` | at once, unless it would be cut off again |
+//! | that waits only for a write with `--now` | at once |
 //! | that waits only for an undo | when `maxInFlight` allows |
 //! | any other | when the stages of its changes, `maxInFlight`, `maxFailed` and `windows` allow |
 
@@ -98,12 +98,10 @@ impl<'a> Budget<'a> {
 
     fn admits(&self, node: &Object) -> bool {
         let changes = || self.survey.changes_of(node.uid);
-        if changes().all(|it| it.change.is_urgent()) {
-            return changes().next().is_none() || !self.survey.facts.would_cut_off_again(node);
-        }
-        (self.is_running || self.is_undoing && changes().all(|it| it.change.is_exempt()))
-            && changes().all(|it| it.admits(&self.survey.facts, node.uid))
-            && self.has_room(node)
+        changes().all(|it| it.change.is_urgent())
+            || (self.is_running || self.is_undoing && changes().all(|it| it.change.is_exempt()))
+                && changes().all(|it| it.admits(&self.survey.facts, node.uid))
+                && self.has_room(node)
     }
 
     /// Whether a node has a change under way, or an earlier version of one. A write with `--now`

@@ -9,9 +9,17 @@ use super::{
 };
 use crate::model::{
     command::{Refusal, Targets},
+    confirmation::Mark,
     id::Revision,
     object::Object,
 };
+
+/// Has a node that has returned by itself take its change again.
+fn renew_mark(object: &mut Object, index: Revision) {
+    if object.key.is_node() && Mark::of(&object.cfg).is_some() {
+        Mark::renew(&mut object.cfg, index, None);
+    }
+}
 
 impl Store {
     pub(super) fn retry(
@@ -29,14 +37,17 @@ impl Store {
         for object in self.objects.values() {
             if scopes.iter().any(|scope| scope.covers(object)) {
                 let generation = object.generation + 1;
-                let retried = Object { generation, revision: index, ..(**object).clone() };
+                let mut retried = Object { generation, revision: index, ..(**object).clone() };
+                renew_mark(&mut retried, index);
                 let before = Some(object.clone());
                 changes.push(Change::Put { object: Arc::new(retried), before });
             }
         }
         for object in changes.iter().map(Change::object) {
             if self.staging.is_migrated && self.staging.held.contains_key(&object.uid) {
-                Arc::make_mut(&mut self.staging.held[&object.uid]).generation = object.generation;
+                let held = Arc::make_mut(&mut self.staging.held[&object.uid]);
+                held.generation = object.generation;
+                renew_mark(held, index);
             }
         }
         self.take_over(&changes);

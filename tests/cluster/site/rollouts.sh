@@ -530,9 +530,7 @@ self_return() {
   soon says 'Stopped*returned to its previous state' kraken rollout status
   others_hold good
   kraken set profile/app node/files/key/content=new --now
-  soon holds n3 key new
-  # Time in which it would have got the change again.
-  sleep 4
+  soon holds n1 key new
   holds n1 conf good
   kraken rollout undo
   kraken rollout status --wait

@@ -18,8 +18,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use super::Checked;
 use crate::{
     model::{
-        batch,
-        confirmation::{self, Confirmation},
+        batch, confirmation,
         dsc::Dsc,
         id::{Name, Revision, Uid},
         link::{LINK_PATH, up_link},
@@ -41,8 +40,6 @@ use crate::{
 /// How long a node may be disconnected before it has failed, in milliseconds. An agent restarts, or
 /// finds another member, in less.
 const LOST_MS: u64 = 30_000;
-/// How long a node may take to report its actual state once it has connected, in milliseconds.
-const FIRST_REPORT_MS: u64 = 3_000;
 /// How often a bake may begin again because its node has left the converged state.
 const INTERRUPTIONS_MAX: u8 = 1;
 
@@ -115,17 +112,6 @@ impl<'a> Facts<'a> {
         let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));
         (node.frozen.is_none() && !self.is_connected(node))
             .then(|| self.watched_ms(since) >= mark.within_ms + LOST_MS)
-    }
-
-    /// Whether a release would give a node the change again that has cut it off. One that has just
-    /// connected may have yet to report that it has returned.
-    pub(super) fn would_cut_off_again(&self, node: &Object) -> bool {
-        let dsc = confirmation::Mark::of(&node.cfg).and(self.seen.get(&node.uid));
-        let Some(dsc) = dsc else { return false };
-        let is_new = |ms| self.now.since_ms(Millis::new(ms)) < FIRST_REPORT_MS;
-        let may_have_returned = up_link(dsc).is_some_and(|it| is_new(it.stamp.ms))
-            || Confirmation::of(&node.cfg, dsc) == Some(Confirmation::Returned);
-        may_have_returned && self.store.staging().changes().any(|it| it.stays_on(node.uid))
     }
 
     pub(super) fn status(&self, node: &Arc<Object>) -> Option<Status> {

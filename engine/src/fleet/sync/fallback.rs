@@ -7,8 +7,10 @@
 //! | is on trial | a new connection after it has converged | is confirmed, and restarts its timer |
 //! | is on trial | no new connection in its mark's time | returns, unless frozen or only observed |
 //! | has returned | the same mark again, also after a restart | stays on its proven Cfg |
+//! | has returned | a new mark that changes only other resources | adds those to its proven Cfg |
+//! | has returned | a new mark alone, or with a change of what it has returned from | tries again |
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +18,7 @@ use crate::model::{
     confirmation::{Confirmation, Mark, probe_pause_ms},
     inherit,
     object::Object,
+    path::Path,
     resource::{self, Transition},
     schema::Schema,
     state::State,
@@ -35,6 +38,9 @@ pub struct Fallback {
     /// The version with that mark.
     #[serde(skip)]
     candidate: Option<Arc<Object>>,
+    /// The same from the cache of an earlier process.
+    #[serde(skip)]
+    cached: Option<Arc<Object>>,
     /// When it got the mark, was started, or last connected.
     #[serde(skip)]
     connected_at: Millis,
@@ -44,7 +50,32 @@ pub struct Fallback {
     is_confirmed: bool,
 }
 
+/// The prefixes of the resources that differ between two states, and their other paths that do.
+fn differences<'a>(one: &'a State, other: &'a State) -> BTreeSet<&'a str> {
+    let all = one.iter().chain(other.iter()).map(|it| it.0).filter(|it| !inherit::is_recorded(it));
+    let differing = all.map(Path::as_str).filter(|it| one.get(it) != other.get(it));
+    differing.map(|path| resource::split(path).map_or(path, |it| it.0)).collect()
+}
+
 impl Fallback {
+    /// The proven version with the changes of a new Cfg. `None` unless the node has returned, and
+    /// those leave in place all that it has returned from, which would cut it off again.
+    fn proven_with(&self, node: &Object) -> Option<Arc<Object>> {
+        let failed = self.candidate.as_ref().or(self.cached.as_ref());
+        let (failed, proven) = failed.zip(self.proven.as_ref()).filter(|_| self.has_returned)?;
+        let (suspect, written) =
+            (differences(&proven.cfg, &failed.cfg), differences(&failed.cfg, &node.cfg));
+        if written.is_empty() || suspect.is_empty() || !written.is_disjoint(&suspect) {
+            return None;
+        }
+        let is_written = |path: &Path| {
+            written.contains(resource::split(path.as_str()).map_or(path.as_str(), |it| it.0))
+        };
+        let mut cfg = proven.cfg.filtered(|it| !is_written(it));
+        cfg.put_all(&node.cfg.filtered(is_written));
+        Some(Arc::new(proven.with_cfg(cfg)))
+    }
+
     /// Takes the node's own object. Returns whether what is stored has to be replaced.
     pub fn receive(&mut self, node: &Arc<Object>, now: Millis) -> bool {
         let mark = Mark::of(&node.cfg);
@@ -55,7 +86,12 @@ impl Fallback {
             });
             (self.connected_at, self.is_confirmed) = (Millis::new(now.get() - spent), false);
         }
-        self.has_returned &= !is_new;
+        if is_new {
+            let proven = mark.and_then(|_| self.proven_with(node));
+            self.has_returned = proven.is_some();
+            self.proven = proven.or(self.proven.take());
+        }
+        self.cached = None;
         self.candidate = mark.map(|_| node.clone());
         if mark.is_none() {
             self.proven = Some(node.clone());
@@ -67,6 +103,8 @@ impl Fallback {
     pub fn remember(&mut self, node: &Arc<Object>) {
         if self.mark.is_none() && Mark::of(&node.cfg).is_none() {
             self.proven = Some(node.clone());
+        } else if self.mark == Mark::of(&node.cfg) {
+            self.cached = Some(node.clone());
         }
     }
 

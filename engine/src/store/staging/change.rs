@@ -233,12 +233,6 @@ impl StagedChange {
         self.units.iter().map(|it| resource_of(&it.0)).collect()
     }
 
-    /// Whether a node is trying it, and keeps it when it is next released.
-    pub(crate) fn stays_on(&self, node: Uid) -> bool {
-        self.is_staged()
-            && self.trials.get(&node).is_some_and(|it| !it.is_final && it.loss.is_none())
-    }
-
     /// The paths at which it gives nodes values of their own.
     pub(crate) fn own_paths(&self) -> BTreeSet<&str> {
         self.units.iter().filter(|it| it.1.is_none() && it.2).map(|it| it.0.as_str()).collect()

@@ -1,18 +1,17 @@
 //! What an operator does to a rollout without a write: pause, resume and retry.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use super::StagedChange;
 use crate::{
     model::{
         command::{Refusal, Targets},
-        confirmation::Mark,
         id::{Name, Revision, Uid},
         object::Object,
         security::{Verb, View},
         time::Millis,
     },
-    store::{Applied, Change, Store, access::forbidden},
+    store::{Applied, Store, access::forbidden},
 };
 
 /// Refuses a caller who may not resume the rollout of a policy.
@@ -85,18 +84,8 @@ impl Store {
         let names =
             failed.iter().filter_map(|it| self.objects.get(it)).map(|it| it.key.name.clone());
         let names = names.collect::<Vec<_>>();
-        let mut changes =
+        let changes =
             if names.is_empty() { Vec::new() } else { self.retry(index, &Targets::Names(names))? };
-        for change in &mut changes {
-            // One that has returned by itself takes the change again.
-            if let Change::Put { object, .. } = change {
-                Mark::renew(&mut Arc::make_mut(object).cfg, index, None);
-                if let Some(held) = self.staging.held.get_mut(&object.uid) {
-                    Mark::renew(&mut Arc::make_mut(held).cfg, index, None);
-                }
-            }
-        }
-        self.take_over(&changes);
         Ok(self.applied_if_changed(index, changes))
     }
 }
