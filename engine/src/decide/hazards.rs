@@ -155,7 +155,11 @@ fn has_machine(store: &Store, node: &Object) -> bool {
 }
 
 fn keeps_node(facts: Facts<'_>, node: &Arc<Object>) -> Option<String> {
-    let (key, jobs) = (&node.key, jobs(facts, node)?);
+    let key = &node.key;
+    if node.is_protected() && has_machine(facts.store, node) {
+        return Some(format!("{key} has the label protect=true; remove that label first"));
+    }
+    let jobs = jobs(facts, node)?;
     let otherwise = if has_machine(facts.store, node) {
         "set scheduler/driver=none on it, so that its machine can be destroyed without a drain"
     } else {

@@ -33,6 +33,9 @@ for node in "${nodes[@]}"; do soon says 'contact: OK' kraken get nodes "$node" -
 soon says '4 of 4 healthy' kraken get group
 
 exits 4 'runs batch jobs*its machine can be destroyed' kraken delete "${nodes[0]}" --force
+kraken label "${nodes[1]}" protect=true
+exits 4 'remove that label' kraken delete "${nodes[1]}" --force
+kraken label "${nodes[1]}" protect-
 
 # The idle one goes first, after its drain.
 kraken set group/default/w size=3
