@@ -27,7 +27,8 @@ fn determinants(node: &Object) -> Vec<(&Path, &Value)> {
 fn gaps(store: &Store, change: &StagedChange, node: &Arc<Object>) -> usize {
     let Some(schema) = store.catalog().node_schema() else { return 0 };
     let cfg = &store.effective(node).cfg;
-    if schema.is_observing(cfg) {
+    if schema.is_observing(cfg) || change.resources().iter().all(|it| program::is_stopped(cfg, it))
+    {
         return ALL;
     }
     let is_idle = |prefix: &str| {
