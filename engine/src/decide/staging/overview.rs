@@ -19,6 +19,10 @@ use crate::{
     store::policy::{Outcome, Policy, Position, Stand},
 };
 
+/// How long after a correction its canary may still fail on the earlier version, in milliseconds.
+/// The gate holds all steps meanwhile, but the correction is not shown as failed.
+const CORRECTION_MS: u64 = 10_000;
+
 /// How far the rollout of one policy is.
 #[derive(Debug, Clone)]
 pub struct Overview {
@@ -178,11 +182,18 @@ impl Overview {
         let is_closed = !policy.limits.windows.is_empty()
             && !policy.limits.windows.iter().any(|it| it.is_open(facts.now));
         let change = |what: &str| Some(format!("the change of revision {} {what}", self.revision));
+        let is_corrected = facts.now < position.since.after_ms(CORRECTION_MS)
+            && match position.outcome {
+                Some(Outcome::Failed) => position.follows.is_some() && position.stage == 1,
+                Some(Outcome::Abandoned) => self.revision == position.through,
+                _ => false,
+            };
         (self.state, self.reason) = match (position.outcome, position.stand) {
             _ if position.failed > 0 && !self.skipped.is_empty() && !has_waiting => (
                 RolloutState::Stopped,
                 change("has failed more often than maxFailed; correct it, and run `kraken thaw`"),
             ),
+            _ if is_corrected && !position.is_held => (RolloutState::Running, None),
             (Some(Outcome::Failed), _) => {
                 (RolloutState::Stopped, change("has failed; correct, undo or retry it"))
             }
