@@ -184,6 +184,13 @@ existing_files() {
   holds n1 log written
   holds n1 passed ours
 
+  echo mine >"$files/lent"
+  kraken set profile/old node/files/{lent,given}/content=ours node/files/{lent/onLeave=RESTORE,given/onLeave=KEEP}
+  converged n1
+  kraken set profile/old node/files/{lent/path=lent2,given/path=given2}
+  converged n1
+  says 'mine?oursoursours' cat "$files"/{lent,lent2,given,given2}
+
   ln -s shadow "$files/link"
   kraken set profile/old node/files/link/mode=0600
   soon says 'target of the link' kraken why n1

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | still enforced | an undo | `kraken.undone`, with the settings and items that it has lost |
 //! | still enforced | an undo that takes its followers | `notify`, with those followers |
+//! | still enforced, with another identity and `onLeave: RESTORE` | any | the same |
 //! | enforced under another key | an undo | the same, on that key |
 //! | enforced under another key | another | nothing |
 //! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
@@ -70,7 +71,10 @@ impl Transition<'_> {
                 continue;
             };
             let stays = self.stays(prefix);
-            if stays && !self.is_undo && self.pending.is_empty()
+            if stays
+                && !self.is_undo
+                && self.pending.is_empty()
+                && !self.restores_former(of, prefix)
                 || is_observed(before, prefix) && !self.undoes_observed(prefix)
                 || before.get(&format!("{prefix}state")).is_none()
             {
@@ -212,6 +216,15 @@ impl Transition<'_> {
                 && written.all(|it| has(it.0))
     }
 
+    /// Whether a resource moves on to another thing, and the former one is to be restored.
+    fn restores_former(&self, of: &ResourceType, prefix: &str) -> bool {
+        let Self { before, after, .. } = *self;
+        after.text(&format!("{prefix}onLeave")) == Some("RESTORE")
+            && of.is_declared()
+            && is_enforced(before, prefix)
+            && of.identity(before, prefix) != of.identity(after, prefix)
+    }
+
     fn undoes_observed(&self, prefix: &str) -> bool {
         (self.is_undo || self.pending_mark(prefix).is_some())
             && !is_observed(self.after, prefix)
@@ -290,6 +303,7 @@ impl Transition<'_> {
                 keys.extend(identity_keys(of));
             }
         }
+        keys.extend(identity_keys(of).filter(|_| self.restores_former(of, prefix)));
         // The key is used again before its tombstone has been restored.
         if is_restored(self.pending, prefix) {
             if of.identity(self.pending, prefix) == of.identity(after, prefix) {

@@ -90,7 +90,9 @@ impl Folder {
         let replaces =
             (existing.is_some() && !is_in_place).then(|| cfg.section(&format!("/files/{name}/")));
         let origin = if existing.is_some() { Origin::Adopted } else { Origin::Created };
-        Ok(Some(Staged { replaces, ..self.prepare(name, wanted, origin, syncs)? }))
+        let mut staged = Staged { replaces, ..self.prepare(name, wanted, origin, syncs)? };
+        staged.moved.take_if(|_| cfg.text(&format!("/files/{name}/onLeave")) == Some("KEEP"));
+        Ok(Some(staged))
     }
 
     /// Whether this module's own file must make way for a folder, or its folder for a file. Fails
