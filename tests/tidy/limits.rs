@@ -129,6 +129,10 @@ const ROWS: &[(&str, &str)] = &[
     ("writes in the history", "HISTORY_REVISIONS"),
     ("size of the history", "HISTORY_BYTES"),
     ("events that a member keeps", "event::EVENTS_MAX"),
+    (
+        "successful steps of a mutation that have events, per node and minute; more are counted",
+        "LISTED_STEPS_MAX",
+    ),
     ("time in which a repeated request id is recognised", "REQUESTS_AGE_MS"),
 ];
 

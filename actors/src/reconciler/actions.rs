@@ -76,9 +76,14 @@ impl Driver {
                     words.push((uid, status.to_values(lane)));
                 }
                 Action::Presume(uid, values) => words.push((uid, values)),
-                Action::Happened(_, happening) => {
+                Action::Happened(lane, happening) => {
                     log(&happening);
-                    happened.push(happening);
+                    match lane {
+                        Lane::Itself => {
+                            self.summary.take(happening, self.clock.steady(), &mut happened);
+                        }
+                        Lane::Quorum => happened.push(happening),
+                    }
                 }
                 Action::Propose(command) => self.propose(*command),
                 Action::OpenIntents(term, opened) => intents = Some((term, opened)),

@@ -20,6 +20,7 @@ use kraken_engine::{
     model::{
         attempt::Attempted,
         dsc::Dsc,
+        event::summary::StepSummary,
         id::{AttemptId, Name, Revision, Term, Uid},
         object::Object,
         time::Millis,
@@ -80,6 +81,7 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         shown: BTreeMap::new(),
         has_led: false,
         settled: None,
+        summary: StepSummary::default(),
     };
     let heard = Heard { ends: options.ends, answered, updates: options.updates };
     task::spawn_local(driver.run(heard, options.stop));
@@ -107,6 +109,7 @@ pub(super) struct Driver {
     has_led: bool,
     /// The hosted object whose status was published last, if it has no step of its own left.
     pub(super) settled: Option<Uid>,
+    pub(super) summary: StepSummary,
 }
 
 /// What the driver hears of attempts.

@@ -1,6 +1,8 @@
 //! Events: what happened, for people. They flow up like Dsc, are merged by id, and are at most as
 //! durable as it; no decision reads them.
 
+pub mod summary;
+
 use std::{
     collections::{BTreeSet, VecDeque},
     fmt,

@@ -7,7 +7,7 @@ use futures_util::{FutureExt as _, future::LocalBoxFuture};
 use kraken_actors::{module::reporter::Stamps, upstream::Upstream};
 use kraken_engine::model::{
     dsc::{Dsc, Observed, Sighting},
-    event::{Event, EventId, EventKind},
+    event::{Event, EventId, EventKind, Happening, summary::StepSummary},
     id::{AttemptId, Name, Revision},
     mutation::Lane,
     object::Object,
@@ -48,7 +48,10 @@ pub(super) struct Files {
     failures: u32,
     poll: LocalBoxFuture<'static, Polled>,
     boot: u64,
+    /// Count its attempts and its events.
+    attempts: u64,
     sequence: u64,
+    summary: StepSummary,
     reports: Vec<Sighting>,
     events: Vec<Event>,
 }
@@ -77,9 +80,9 @@ fn facts(node: &Name) -> Vec<(String, Value)> {
 
 impl Files {
     pub(super) fn new(upstream: Upstream, stamps: Stamps) -> Self {
-        let (node, dsc, pending, hosts, reports, events) = <_>::default();
+        let (node, dsc, pending, hosts, summary, reports, events) = <_>::default();
         let (boot, poll) = (stamps.next().ms, std::future::pending().boxed_local());
-        let (failures, sequence) = (0, 0);
+        let (failures, attempts, sequence) = (0, 0, 0);
         Self {
             upstream,
             stamps,
@@ -90,7 +93,9 @@ impl Files {
             failures,
             poll,
             boot,
+            attempts,
             sequence,
+            summary,
             reports,
             events,
         }
@@ -224,6 +229,7 @@ impl Files {
     }
 
     fn step(&mut self, step: &str, error: Option<&str>) {
+        self.attempts += 1;
         self.record(EventKind::AttemptStarted, format!("file/{step} started"));
         match error {
             None => self.record(EventKind::StepDone, format!("file/{step} done in 20 ms")),
@@ -233,18 +239,16 @@ impl Files {
 
     fn record(&mut self, kind: EventKind, text: String) {
         let Some(node) = &self.node else { return };
-        self.sequence += 1;
-        let (name, boot, sequence) = (node.key.name.clone(), self.boot, self.sequence);
-        self.events.push(Event {
-            attempt: (kind != EventKind::Converged)
-                .then(|| AttemptId::derive(&name, boot, sequence)),
-            id: EventId { node: name, boot, sequence },
-            time: Millis::new(self.stamps.next().ms),
-            kind,
-            uid: Some(node.uid),
-            object: Some(node.key.clone()),
-            revision: Some(node.revision),
-            text,
-        });
+        let (name, boot, time) = (&node.key.name, self.boot, Millis::new(self.stamps.next().ms));
+        let attempt =
+            (kind != EventKind::Converged).then(|| AttemptId::derive(name, boot, self.attempts));
+        let (uid, revision, mut all) = (Some(node.uid), Some(node.revision), Vec::new());
+        self.summary.take(Happening { kind, uid, revision, attempt, text }, time, &mut all);
+        for Happening { kind, uid, revision, attempt, text } in all {
+            self.sequence += 1;
+            let id = EventId { node: name.clone(), boot, sequence: self.sequence };
+            let object = Some(node.key.clone());
+            self.events.push(Event { id, time, kind, uid, object, revision, attempt, text });
+        }
     }
 }
