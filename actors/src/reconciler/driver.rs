@@ -56,6 +56,8 @@ const LOOK_OBJECTS_MAX: usize = 256;
 /// Longest sleep between timers; a bound on what a missed wake-up could cost, and on how late it is
 /// noticed that the machine was suspended, while the timers stood still and leases did not.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// The same for an agent that has no timer, and so no lease.
+const IDLE_SLEEP_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the driver on the present arbiter, once it is sure to miss no change.
 pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
@@ -156,7 +158,9 @@ impl Driver {
     }
 
     fn next_timer(&self) -> Instant {
-        Instant::now() + self.wake_at.since(self.clock.steady()).min(SLEEP_MAX)
+        let is_idle = self.quorum.is_none() && self.wake_at == Millis::NEVER;
+        let most = if is_idle { IDLE_SLEEP_MAX } else { SLEEP_MAX };
+        Instant::now() + self.wake_at.since(self.clock.steady()).min(most)
     }
 
     /// Waits until there is something to look at.
