@@ -23,7 +23,7 @@ use kraken_engine::model::{
     boot::ENDED,
     manifest::{Context as Lane, Extension, From, Manifest, MutationSpec, PathSpec, Type},
     path::Path,
-    resource::SITE_EXTENSION,
+    resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     state::State,
     value::Value,
 };
@@ -98,6 +98,8 @@ impl Module for Scheduler {
             ),
             fact(ERROR, Type::Text, "Why it does not answer."),
         ];
+        let quiet = PathSpec::input(batch::QUIET, Type::Bool)
+            .doc("Whether the agent polls seldom while the node has jobs.");
         let step = |name| MutationSpec::new(name).context(Lane::Node);
         let drain = step("Drain").changes(STATE, From::Any, DRAINED).timeout(STEP_TIMEOUT);
         let resume =
@@ -107,6 +109,7 @@ impl Module for Scheduler {
             .fold(Manifest::new(batch::MODULE), Manifest::discovers)
             .doc("Drains a node in its batch scheduler, and resumes it.")
             .extension(Extension { paths, ..Extension::new(SITE_EXTENSION) })
+            .extension(Extension::new(RESOURCE_EXTENSION).path(quiet))
             .mutation(drain.disruptive())
             .mutation(resume.timeout(STEP_TIMEOUT + HEALTH_CHECK_TIMEOUT).cancellable())
             .poll(POLL_INTERVAL)

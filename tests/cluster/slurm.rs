@@ -184,6 +184,13 @@ async fn a_list_at_boot_args_is_applied_as_the_ordered_arguments() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_quiet_node_takes_writes_and_repairs_drift_after_its_jobs() -> Result<()> {
+    let cluster = with_scheduler().await?;
+    play(&cluster, "quiet").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn draining_a_failed_canary_releases_no_other_node() -> Result<()> {
     let cluster = with_scheduler().await?;
     play(&cluster, "drained_canary").await?;

@@ -4,7 +4,7 @@
 use std::{future::Future, time::Duration};
 
 use actix::Context;
-use kraken_engine::model::id::Name;
+use kraken_engine::model::{id::Name, manifest::NODE_KIND};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -15,7 +15,7 @@ use super::{
     supervision::{Demand, ModuleState, Then},
 };
 use crate::module::{
-    Configure, ConfigureError, Ended, Poll, Running, Stopping,
+    Configure, ConfigureError, Ended, Looker, Poll, Running, Stopping,
     attempt::{Conduct, look},
     factory::{CONFIGURE_TIMEOUT, SHUTDOWN_GRACE},
 };
@@ -126,6 +126,11 @@ impl ModuleHost {
         let Some(slot) = self.slots.get_mut(name) else { return };
         let Some(running) = &slot.running else { return slot.polls.stopped() };
         let hinted = std::mem::take(&mut slot.hinted);
+        let node = self.shared.objects().view_of_node(&self.options.node);
+        // What it observes for other objects, as their parent or their host, must not wait.
+        let is_for_node = self.shared.objects().len() == 1
+            || slot.looks.iter().all(|it| (it.0.as_str(), it.1) == (NODE_KIND, Looker::Host));
+        slot.polls.set_seldom(is_for_node && node.is_some_and(|it| slot.is_seldom(&it)));
         let objects = if slot.polls.begin(now) {
             self.shared.objects().looked_at(&slot.looks)
         } else {

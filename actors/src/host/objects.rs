@@ -8,6 +8,7 @@ use std::{
 };
 
 use kraken_engine::model::{
+    batch,
     boot::{ENDED, FETCHED, IMAGE, PROBLEM, STAGE},
     id::{Name, Uid},
     link::LINK_PATH,
@@ -18,7 +19,8 @@ use kraken_engine::model::{
 use crate::module::{Looker, ObjectView};
 
 /// Paths of a node whose changes trigger a poll. Modules see other changes at their next poll.
-const NEWS: [&str; 14] = [
+const NEWS: [&str; 15] = [
+    batch::CONTACT,
     ENDED,
     LINK_PATH,
     "/host/bootId",

@@ -11,10 +11,14 @@ use kraken_engine::model::time::{Millis, whole_ms};
 /// What happens within this time is looked at once; also the least pause between two looks.
 pub const POLL_GAP: Duration = Duration::from_millis(50);
 
+/// How many times longer the interval is of a module that is to be polled seldom.
+const SELDOM_TIMES: u64 = 60;
+
 /// The looks of one module.
 #[derive(Debug, Clone)]
 pub(crate) struct Polls {
     every_ms: Option<u64>,
+    is_seldom: bool,
     origin: Millis,
     count: u64,
     phase: Phase,
@@ -39,7 +43,14 @@ impl Polls {
         // From 90 to 100 % of the interval. That is exact for whole seconds, so they stay in step.
         let every_ms = whole_ms(every) - whole_ms(every).saturating_mul(seed % 101) / 1_000;
         let every_ms = (every_ms > 0).then_some(every_ms);
-        Self { every_ms, origin, count: 0, phase: Phase::Off, whole_at: Millis::NEVER }
+        Self {
+            every_ms,
+            is_seldom: false,
+            origin,
+            count: 0,
+            phase: Phase::Off,
+            whole_at: Millis::NEVER,
+        }
     }
 
     /// The module runs now: it looks at once.
@@ -75,16 +86,19 @@ impl Polls {
         }
     }
 
-    /// A look begins; tells whether it is one at everything.
+    /// Sets whether the interval is longer, from the next poll on.
+    pub(crate) fn set_seldom(&mut self, is_seldom: bool) {
+        self.is_seldom = is_seldom;
+    }
+
+    /// A poll begins. Returns whether it is one of all objects.
     pub(crate) fn begin(&mut self, now: Millis) -> bool {
         self.count += 1;
         let is_complete = self.whole_at <= now;
-        if is_complete {
-            self.whole_at = match self.every_ms {
-                Some(every) => now.after_ms(every - now.since_ms(self.origin) % every),
-                None => Millis::NEVER,
-            };
-        }
+        let every = self.every_ms.map(|it| it * if self.is_seldom { SELDOM_TIMES } else { 1 });
+        let next = every.map(|it| now.after_ms(it - now.since_ms(self.origin) % it));
+        let next = next.unwrap_or(Millis::NEVER);
+        self.whole_at = if is_complete { next } else { next.min(self.whole_at) };
         self.phase = Phase::Looking { next: self.whole_at };
         is_complete
     }
@@ -154,6 +168,19 @@ mod tests {
             assert!(seldom[..15].iter().all(|it| often.contains(it)), "{seed}");
         }
         assert_ne!(times(10, 1, 0), times(10, 2, 0));
+    }
+
+    #[test]
+    fn a_seldom_module_returns_to_its_interval_with_its_next_poll() {
+        let mut polls = looked_once();
+        let mut poll = |is_seldom, now: Millis| {
+            polls.set_seldom(is_seldom);
+            polls.begin(now);
+            polls.ended(now);
+            polls.wake().unwrap().since(now)
+        };
+        assert!(poll(true, T0.after(EVERY)) > EVERY * 50);
+        assert!(poll(false, T0.after(EVERY * 2)) <= EVERY);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kraken_engine::model::{
+    batch,
     id::{Name, Uid},
+    resource::ResourceType,
     time::Millis,
 };
 use serde_json::Value as Json;
@@ -18,7 +20,8 @@ use super::{
     supervision::Supervision,
 };
 use crate::module::{
-    Authority, ConfigureError, Factory, Home, Kit, Reporter, Running, attempt::Ends, panel::Panel,
+    Authority, ConfigureError, Factory, Home, Kit, ObjectView, Reporter, Running, attempt::Ends,
+    panel::Panel,
 };
 
 /// A module with all that outlives its actor.
@@ -35,9 +38,15 @@ pub(crate) struct Slot {
     pub(crate) ends: Ends,
     /// It is about to be replaced: it takes no attempts, and is not started again.
     pub(crate) is_draining: bool,
+    /// The prefix of its resources, such as `/users/`, if it observes nothing else.
+    resources: Option<String>,
     authority: Arc<Authority>,
     kit: Kit,
 }
+
+/// The modules that keep their interval on a quiet node: one protects the machine, and the other
+/// notices the end of its jobs.
+const NEVER_QUIET: [&str; 2] = ["thermal", batch::MODULE];
 
 impl Slot {
     /// The slot of a module that is to be started.
@@ -63,7 +72,10 @@ impl Slot {
                 options.upstream.within(factory.reach().clone()),
             ),
         };
+        let resources = ResourceType::of_manifest(manifest).map(|it| format!("/{}/", it.name));
         Self {
+            resources: resources
+                .filter(|top| manifest.discovers.iter().all(|it| it.starts_with(top))),
             config: options.configs.get(name.as_str()).cloned().unwrap_or_default(),
             looks: looks_of(manifest, declared),
             supervision: Supervision::new(seed),
@@ -109,6 +121,18 @@ impl Slot {
             self.hinted.extend(uids);
             self.polls.hint(now);
         }
+    }
+
+    /// Whether the module is to be polled seldom on its node: it has no resources there, or the
+    /// node has jobs and is to be quiet meanwhile. A change of either is followed by a poll.
+    pub(crate) fn is_seldom(&self, node: &ObjectView) -> bool {
+        let is_unused = |top: &String| node.cfg.starting_with(top).next().is_none();
+        let reports = |path, value: &str| node.dsc.get(path) == Some(&value.into());
+        let is_quiet = node.cfg.is_true(batch::QUIET)
+            && reports(batch::CONTACT, "OK")
+            && reports(batch::BUSY, "BUSY");
+        self.resources.as_ref().is_some_and(is_unused)
+            || is_quiet && !NEVER_QUIET.contains(&self.factory.manifest().module.as_str())
     }
 
     /// Whether the module declares a mutation.

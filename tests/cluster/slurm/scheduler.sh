@@ -123,6 +123,26 @@ drained_canary() {
   [[ ! -e n2.conf ]]
 }
 
+quiet() {
+  join_scheduler
+  kraken set profile/batch node/scheduler/quiet=true 'node/files/conf/path='"$PWD"'/${node.name}.conf' node/files/conf/content=one
+  converged 'n[1-2]'
+  # A write arrives at once.
+  kraken set profile/batch node/files/conf/content=two
+  converged 'n[1-2]'
+  put q2.jobs idle
+  soon says 'busy: FREE' kraken get nodes n2 -o yaml
+  # The polls that follow a step are then over.
+  sleep 3
+  put n1.conf drift && put n2.conf drift
+  soon grep two n2.conf
+  # One of the seldom polls may have come, but not two.
+  sleep 6
+  grep drift n1.conf || { sleep 3 && put n1.conf drift && sleep 6 && grep drift n1.conf; }
+  put q1.jobs idle
+  soon grep two n1.conf
+}
+
 fall_asleep() {
   put n1.power on && put n2.power on
   kraken label 'n[1-2]' role=compute
