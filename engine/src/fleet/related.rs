@@ -105,20 +105,19 @@ impl Fleet {
     fn seen_by_others(&self, object: &Object, child: &Name) -> Vec<Sighting> {
         let Some(kind) = self.catalog.kind(&object.key.kind) else { return Vec::new() };
         let Some(dsc) = self.dsc.get(&object.uid) else { return Vec::new() };
-        let by_others = |path: &Path| {
-            path.as_str() != LINK_PATH
-                && kind.schema.rule_at(path).is_some_and(|rule| {
-                    rule.discovered
-                        && rule.concerns_host
-                        && matches!(rule.seen_by, SeenBy::Parent | SeenBy::Control)
-                })
-        };
+        let mut by_others = kind.schema.filter(|rule| {
+            rule.discovered
+                && rule.concerns_host
+                && matches!(rule.seen_by, SeenBy::Parent | SeenBy::Control)
+        });
         let is_guest = object.key.kind.as_str() != NODE_KIND && object.is_hosted_by(child);
         let by_earlier_host = |path: &Path, observed: &Observed| {
             is_guest && observed.stamp.writer != *child && self.is_said_by_host(object, path)
         };
         let heard = dsc.iter().filter(|(_, seen)| !seen.is_remembered());
-        let seen = heard.filter(|(path, seen)| by_others(path) || by_earlier_host(path, seen));
+        let seen = heard.filter(|(path, seen)| {
+            by_others(path) && path.as_str() != LINK_PATH || by_earlier_host(path, seen)
+        });
         seen.map(|(path, observed)| (path.clone(), observed.clone())).collect()
     }
 

@@ -439,7 +439,7 @@ pub fn opened(outcome: &Outcome, attempt: &AttemptId) -> Attempted {
 /// Whether the quorum's lane has, or had, something to decide for an object.
 pub fn concerns_quorum(fleet: &Fleet, object: &Object) -> bool {
     let Some(kind) = fleet.catalog().kind(&object.key.kind) else { return false };
-    let concerns = |path: &Path| kind.schema.rule_at(path).is_some_and(|rule| rule.concerns_quorum);
+    let mut concerns = kind.schema.filter(|rule| rule.concerns_quorum);
     let is_of_steward = kind.schema.is_workload() && object.key.kind.as_str() != METRIC;
     let had = || fleet.seen(object.uid).and_then(|dsc| dsc.value("/engine/quorum/phase")).is_some();
     object.cfg.iter().any(|(path, _)| concerns(path)) || !is_of_steward && had()
