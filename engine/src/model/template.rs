@@ -185,7 +185,9 @@ fn is_word(c: char) -> bool {
 
 /// The text after each occurrence of a whole word.
 fn after_word<'a>(source: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
-    let starts = source.match_indices(word).filter(|(at, _)| !source[..*at].ends_with(is_word));
+    // `contains` is many times faster, and most words are absent.
+    let all = source.contains(word).then(|| source.match_indices(word)).into_iter().flatten();
+    let starts = all.filter(|(at, _)| !source[..*at].ends_with(is_word));
     starts.map(|(at, _)| &source[at + word.len()..]).filter(|rest| !rest.starts_with(is_word))
 }
 
@@ -202,13 +204,14 @@ pub fn secrets(source: &str) -> impl Iterator<Item = Name> {
     })
 }
 
-fn may_read_label(source: &str, label: &Name) -> bool {
-    after_word(source, "node").any(|rest| match rest.strip_prefix(".labels.") {
+/// Whether the use of `node` that is followed by `rest` may read a label.
+fn may_read_label(rest: &str, label: &Name) -> bool {
+    match rest.strip_prefix(".labels.") {
         Some(key) => {
             key.starts_with(label.as_str()) || key.trim_start_matches(is_word).starts_with('(')
         }
         None => !rest.starts_with(".name") && !rest.starts_with(".cfg"),
-    })
+    }
 }
 
 /// The names and sources of the templates in a state.
@@ -255,8 +258,9 @@ pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
             || "".into(),
             |(_, top)| digests.entry(top).or_insert_with(|| digest_below(cfg, top)).clone(),
         );
+        let uses: Vec<&str> = sources().flat_map(|it| after_word(it, "node")).collect();
         let labels =
-            labels.iter().filter(|(label, _)| sources().any(|it| may_read_label(it, label)));
+            labels.iter().filter(|(label, _)| uses.iter().any(|it| may_read_label(it, label)));
         let labels = labels.map(|(label, value)| format!("{label}={value}").into());
         let list =
             cfg.texts(inherit::NODES).last().filter(|_| sources().any(|it| mentions(it, "nodes")));
