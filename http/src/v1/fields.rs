@@ -106,10 +106,13 @@ impl Fields {
         self.0.contains_key(field)
     }
 
-    /// Whether a path of a field may be wanted, judging by its first segment.
-    pub(crate) fn may_want(&self, field: &str, path: &Path) -> bool {
-        let matches = |wanted: &Vec<String>| path.as_str()[1..].starts_with(&wanted[0]);
-        self.0.get(field).is_some_and(|paths| paths.is_empty() || paths.iter().any(matches))
+    /// Tests whether a path of a field may be wanted, judging by its first segment.
+    pub(crate) fn filter(&self, field: &str) -> impl Fn(&Path) -> bool {
+        let paths = self.0.get(field);
+        move |path| {
+            let matches = |wanted: &Vec<String>| path.as_str()[1..].starts_with(&wanted[0]);
+            paths.is_some_and(|it| it.is_empty() || it.iter().any(matches))
+        }
     }
 
     /// As much of an object as is wanted.
