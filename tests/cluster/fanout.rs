@@ -126,9 +126,12 @@ async fn a_small_fleet_stays_attached_beside_a_busy_thread() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_configured_fleet_is_measured() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let load = Load { leaves: 4, ..small(folder.path(), 0) };
-    let outcome = load.site(false, |what| println!("{what}")).await?;
+    let load = Load { leaves: 2, ..small(folder.path(), 0) };
     let steps = ["apply", "plan", "change", "staged", "join", "failure", "leader", "restart"];
-    let rows = steps.map(|it| format!("site.{it}.cpu.4"));
-    found(&outcome, &rows.each_ref().map(String::as_str)).map(drop)
+    for (fleet, is_real) in [("site", false), ("real", true)] {
+        let outcome = load.site(is_real, |what| println!("{what}")).await?;
+        let rows = steps.map(|it| format!("{fleet}.{it}.cpu.2"));
+        found(&outcome, &rows.each_ref().map(String::as_str))?;
+    }
+    Ok(())
 }

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_http::view::security::TokenView;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use tokio::time::sleep;
 
 use self::manifests::{CHANGED, RESOURCES, SELECTOR};
@@ -108,11 +108,12 @@ impl Site<'_> {
         let node = |number: usize| {
             let mut node = manifests::node(&self.name(number), number);
             node["labels"]["site"] = if number < leaves { "on" } else { "later" }.into();
-            node
+            node.to_string()
         };
-        let nodes: Vec<Json> = (0..=leaves).map(node).collect();
+        let nodes: Vec<String> = (0..=leaves).map(node).collect();
         for batch in nodes.chunks(BATCH_OBJECTS) {
-            client.raw_post("/v1/nodes", &batch.into()).await.context("nodes")?;
+            fs::write(self.cluster.folder().join("nodes.yaml"), batch.join("\n---\n"))?;
+            self.shell.run("kraken apply -f nodes.yaml").await?;
         }
         if let Some(crew) = &mut self.crew {
             let token = json!({ "for": "leaf", "nodes": format!("load-[000000-{leaves:06}]") });

@@ -17,6 +17,7 @@ pub(super) const CHANGED: &str = "profile/p1 node/files/p1f1";
 pub(super) fn node(name: &str, number: usize) -> Json {
     let address = format!("10.{}.{}.{}", number >> 16, (number >> 8) & 255, number & 255);
     json!({
+        "kind": "node",
         "name": name,
         "labels": { "rack": format!("r{}", number / 40) },
         "cfg": { "vars/serial": format!("S{number:08}"), "ipv4/ifaces/eth0/ip/ip": address },
