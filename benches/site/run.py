@@ -17,7 +17,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from systems import Ansible, Cfengine, Files, Kraken, Salt, System
+import noise
+from systems import Ansible, Cfengine, Files, Kraken, QuietKraken, Salt, System
 
 S = TypeVar("S", bound=System)
 
@@ -100,6 +101,23 @@ class Bench(argparse.Namespace):
             ansible = self.changes(Ansible, "ansible-playbook", sample(1))
             self.report("change", "s", ours, ansible=ansible)
 
+    def noise(self) -> None:
+        files, seconds, runs = sample(self.size(300)), self.size(60), range(self.runs)
+        results = {"none": [noise.measure([], seconds) for _ in runs]}
+        kinds: list[tuple[str, type[System], str]] = [
+            ("agent", Kraken, self.kraken),
+            ("quiet", QuietKraken, self.kraken),
+        ]
+        for name, kind, program in kinds + ([("salt", Salt, "salt")] if self.has("salt") else []):
+            with started(kind, 1, program) as system:
+                system.measure(files)
+                time.sleep(seconds / 4)
+                results[name] = [noise.measure(system.agents(), seconds) for _ in runs]
+        for name, all_runs in results.items():
+            self.report(f"noise.{name}.lost", "%", [it.percent for it in all_runs])
+            self.report(f"noise.{name}.rate", "1/s", [it.per_second for it in all_runs])
+            self.report(f"noise.{name}.longest", "ms", [it.longest_ms for it in all_runs])
+
     def profile(self) -> None:
         with started(Kraken, 1, self.kraken) as kraken:
             nodes = {"kind": "node", "name": f"c[1-{self.size(10_000)}]", "labels": {"role": "a"}}
@@ -122,7 +140,8 @@ class Bench(argparse.Namespace):
 
 
 def main() -> None:
-    rows = {it.__name__: it for it in (Bench.files, Bench.idle, Bench.change, Bench.profile)}
+    methods = Bench.files, Bench.idle, Bench.change, Bench.noise, Bench.profile
+    rows = {it.__name__: it for it in methods}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kraken", default="kraken", help="the program to measure")
     parser.add_argument("--runs", type=int, default=3)

@@ -62,6 +62,10 @@ class System:
     def start(self) -> None:
         """Starts the daemons, if it has any."""
 
+    def agents(self) -> list[int]:
+        """The ids of the processes that run on its nodes."""
+        return []
+
     def declare(self, files: Files) -> None:
         """Writes the tool's input. This is not timed."""
         raise NotImplementedError
@@ -111,6 +115,9 @@ class Kraken(System):
         pids = run("pgrep", "--parent", self.pid, "--full", f" {role} ").split()
         return [Path("/proc", pid) for pid in pids]
 
+    def agents(self) -> list[int]:
+        return [int(it.name) for it in self.processes("agent")]
+
     def declare(self, files: Files) -> None:
         resources = {
             name: {"path": f"{self.folder}/${{node.name}}/{name}", "content": text, "mode": "0644"}
@@ -122,6 +129,19 @@ class Kraken(System):
     def converge(self) -> None:
         self.cli("apply", "-f", self.folder / "site.json")
         self.cli("wait", self.set, "--timeout", "10m")
+
+
+class QuietKraken(Kraken):
+    """Its nodes have jobs, and are set to be quiet meanwhile."""
+
+    def start(self) -> None:
+        super().start()
+        command = ["sh", "-c", "echo active; echo busy"]
+        scheduler = {"driver": "command", "command": command, "quiet": True}
+        cfg = {"selector": "role=a", "node": {"scheduler": scheduler}}
+        profile = {"kind": "profile", "name": "quiet", "cfg": cfg}
+        self.cli("apply", "-f", self.write("quiet.json", profile))
+        self.cli("label", self.set, "heartbeat=bulk")
 
 
 class Cfengine(System):
@@ -149,11 +169,16 @@ class Salt(System):
         master["file_roots"] = {"base": [str(self.folder / "states")]}
         master["gather_job_timeout"] = 300
         minion = {"master": "127.0.0.1", "master_port": port, "enable_fqdns_grains": False}
+        self.pids = []
         for name in ["master", *self.nodes]:
             role, own = ("master", master) if name == "master" else ("minion", minion)
             config = {**common, **own, "id": name, "root_dir": str(self.folder / "run" / name)}
-            self.spawn(f"salt-{role}", "-c", self.write(f"etc/{name}/{role}", config).parent)
+            folder = self.write(f"etc/{name}/{role}", config).parent
+            self.pids.append(self.spawn(f"salt-{role}", "-c", folder))
         wait_for(self.all_answer)
+
+    def agents(self) -> list[int]:
+        return self.pids[1:]
 
     def salt(self, timeout: int, *words: str) -> str:
         return run(self.program, "-c", self.folder / "etc/master", "-t", timeout, "*", *words)

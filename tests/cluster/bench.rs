@@ -151,7 +151,9 @@ fn the_site_benchmark_has_all_rows() -> Result<()> {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/site/run.py");
         let options = ["--kraken", KRAKEN, "--quick", "--runs", "1"];
         let output = std::process::Command::new(script).args(options).output()?;
-        for row in ["files.100", "idle", "change", "profile.log", "profile.memory"] {
+        for row in
+            ["files.100", "idle", "change", "noise.quiet.lost", "profile.log", "profile.memory"]
+        {
             assert!(
                 str::from_utf8(&output.stdout)?.contains(&format!("site.{row}:")),
                 "{output:?}"
