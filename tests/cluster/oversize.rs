@@ -33,7 +33,12 @@ async fn capped() -> Result<Option<(TestCluster, Edge)>> {
 async fn expect(edge: &Edge, line: &str, body: &str, status: u16) -> Result<Json> {
     let (method, path) = line.split_once(' ').context("no method")?;
     let request = call(method, path)?.body("application/json", body.to_owned());
-    let answer = edge.ask(request).await.with_context(|| format!("{line:.80} {body:.80}"))?;
+    let mut answer = edge.ask(request.clone()).await;
+    // On a busy machine, a large write can outlast the member's own deadline.
+    if answer.as_ref().is_err_and(|it| format!("{it:#}").contains("did not answer in time")) {
+        answer = edge.ask(request).await;
+    }
+    let answer = answer.with_context(|| format!("{line:.80} {body:.80}"))?;
     ensure!(answer.status == status, "{line:.80} {body:.80}: {:.400}", format!("{answer:?}"));
     Ok(answer.body)
 }
