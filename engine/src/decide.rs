@@ -10,4 +10,4 @@ mod scheduler;
 pub mod staging;
 pub mod steward;
 
-pub use self::group::claims::has_claims;
+pub use self::group::{claims::has_claims, health::spared_by_operator};

@@ -14,7 +14,7 @@
 //! | an application has volume claims and no `migration`, or an invalid manifest | it stays |
 
 pub(super) mod claims;
-mod health;
+pub(super) mod health;
 mod machines;
 mod pause;
 mod placing;

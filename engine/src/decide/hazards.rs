@@ -116,8 +116,8 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
         return kept;
     }
-    let (after, mut changes) = (&result.0, result.1.clone());
-    changes.retain(|it| matches!(it, Change::Put { .. }) && store.shows(it.object()));
+    let is_shown = |it: &&Change| matches!(it, Change::Put { .. }) && store.shows(it.object());
+    let (after, changes): (_, Vec<_>) = (&result.0, result.1.iter().filter(is_shown).collect());
     let moved = changes.iter().find_map(|it| moved_provider(facts, it.before()?, it.object()));
     let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, after, it)));
     let surplus = || changes.iter().find_map(|it| returned(after, it.before()?, it.object()));
@@ -144,8 +144,12 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
     if let Some(owner) = owner.filter(|it| it.frozen.is_some() && object.frozen.is_none()) {
         return thaw(owner);
     }
-    let protected = [object].into_iter().chain(owner).find(|it| it.is_protected());
-    Some(format!("{} has the label protect=true; remove that label first", protected?.key))
+    [object].into_iter().chain(owner).find_map(|it| protection(it))
+}
+
+fn protection(object: &Object) -> Option<String> {
+    let text = || format!("{} has the label protect=true; remove that label first", object.key);
+    object.is_protected().then(text)
 }
 
 /// Whether a node belongs to a machine that stays, which then gets a blank node in its place.
@@ -157,7 +161,7 @@ fn has_machine(store: &Store, node: &Object) -> bool {
 fn keeps_node(facts: Facts<'_>, node: &Arc<Object>) -> Option<String> {
     let key = &node.key;
     if node.is_protected() && has_machine(facts.store, node) {
-        return Some(format!("{key} has the label protect=true; remove that label first"));
+        return protection(node);
     }
     let jobs = jobs(facts, node)?;
     let otherwise = if has_machine(facts.store, node) {
@@ -320,9 +324,9 @@ fn outlet(node: &Object) -> Option<[String; 3]> {
 }
 
 /// A node that gets the outlet of another would switch that one off without a drain.
-fn shared_outlet([before, after]: [&Store; 2], changes: &[Change]) -> Option<String> {
+fn shared_outlet([before, after]: [&Store; 2], changes: &[&Change]) -> Option<String> {
     let of = |store: &Store, node: &Object| outlet(&store.effective(store.object(node.uid)?));
-    let nodes = changes.iter().map(Change::object).filter(|it| it.key.is_node());
+    let nodes = changes.iter().map(|it| it.object()).filter(|it| it.key.is_node());
     let new: BTreeMap<_, _> = nodes
         .filter_map(|it| {
             Some((of(after, it).filter(|new| Some(new) != of(before, it).as_ref())?, it))

@@ -6,6 +6,7 @@
 
 pub(crate) mod applications;
 mod groups;
+mod machines;
 mod network;
 mod originals;
 mod policies;
@@ -66,8 +67,9 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     removals::left_behind,
     side_effects::departures,
     side_effects::unscheduled,
-    side_effects::shrinking,
-    side_effects::deleted_groups,
+    machines::shrinking,
+    machines::unprotected,
+    machines::deleted_groups,
     side_effects::scaling_down,
     profiles::inherited,
     profiles::not_undone,
@@ -166,7 +168,8 @@ pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<
     let write = Write { scope, before, after, edits: &scope.edits(before, after) };
     [
         side_effects::all_departures,
-        side_effects::shrinking,
+        machines::shrinking,
+        machines::unprotected,
         side_effects::scaling_down,
         rollouts::released,
     ]

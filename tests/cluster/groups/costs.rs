@@ -59,6 +59,10 @@ async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
         shell.run(&format!("kraken label group/default/web protect=true; {SET} size=0")).await?;
         shell.soon("kraken get group -o yaml", "the group has the label protect").await?;
         shell.says(COUNT, "<1>").await?;
+        let unprotect = "kraken label group/default/web protect- --plan 2>&1";
+        shell.says(unprotect, "without protection, it destroys 1 of its machines").await?;
+        shell.run(&format!("{SET} size=1")).await?;
+        assert!(!shell.run(unprotect).await?.contains("without protection"));
         assert!(!shell.run(&format!("{SET} size=2 2>&1")).await?.contains("destroys"));
         Ok(())
     })

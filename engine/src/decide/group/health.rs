@@ -192,6 +192,17 @@ fn serves_despite_errors(world: &World<'_>, object: &Object) -> bool {
     }
 }
 
+/// Says so if an operator has frozen or protected a replica, or its node.
+pub fn spared_by_operator(replica: &Object, node: Option<&Object>) -> Option<&'static str> {
+    if replica.frozen.is_some() || node.is_some_and(|it| it.frozen.is_some()) {
+        Some("is frozen")
+    } else if replica.is_protected() {
+        Some("is protected")
+    } else {
+        node.is_some_and(Object::is_protected).then_some("has a node with the label protect=true")
+    }
+}
+
 /// Why a group leaves a replica alone, if it does.
 fn spared(
     (world, sites): (&World<'_>, &Sites),
@@ -199,13 +210,10 @@ fn spared(
     site: Option<&ObjectRef>,
 ) -> Option<&'static str> {
     let node = node_of(world, object);
-    let is_frozen = object.frozen.is_some() || node.is_some_and(|it| it.frozen.is_some());
-    if is_frozen || site.is_some_and(|it| sites.is_frozen(it)) {
+    if site.is_some_and(|it| sites.is_frozen(it)) {
         Some("is frozen")
-    } else if object.is_protected() {
-        Some("is protected")
-    } else if node.is_some_and(|it| it.is_protected()) {
-        Some("has a node with the label protect=true")
+    } else if let Some(why) = spared_by_operator(object, node.map(Arc::as_ref)) {
+        Some(why)
     } else if has_unknown_jobs(object, world.dsc(object.uid)) {
         Some("was adopted, so Kraken cannot drain it; delete it, or label it protect=false")
     } else {

@@ -1,4 +1,4 @@
-//! Warnings about resources and machines that a write stops or removes without naming them.
+//! Warnings about resources and servers that a write stops or removes without naming them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,9 +7,9 @@ use kraken_engine::model::{
     manifest::NODE_KIND,
     object::Object,
     resource,
-    workload::{CLUSTER, GROUP, MACHINE, TEMPLATE_LABEL, TOSCA},
+    workload::{CLUSTER, TOSCA},
 };
-use kraken_engine::store::{Store, workload::template::is_undrainable};
+use kraken_engine::store::Store;
 use kraken_manifest::kubernetes::tosca::pool_sizes;
 
 use super::{Report, Write, report::list};
@@ -82,62 +82,6 @@ pub(super) fn unscheduled(write: &Write<'_>, report: &mut Report) {
         };
         if is_leaving(write.after, new) && !is_leaving(write.before, old) {
             report.object(&new.key, LEAVES_SCHEDULER.to_owned());
-        }
-    }
-}
-
-/// Whether the group of a machine leaves it alone while it runs.
-fn is_spared(store: &Store, machine: &Arc<Object>) -> bool {
-    let nodes = store.owned_by(machine.uid).filter(|it| it.key.is_node());
-    nodes.chain([machine]).any(|it| it.is_protected() || it.frozen.is_some())
-        || is_undrainable(machine)
-}
-
-/// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
-pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
-    let size = |group: &Object| {
-        let size = group.cfg.count("/size").unwrap_or_default();
-        let size = size.max(group.cfg.count("/sizeMin").unwrap_or_default());
-        size.min(group.cfg.count("/sizeMax").unwrap_or(u64::MAX))
-    };
-    let is_machine = |it: &&Arc<Object>| {
-        it.key.kind.as_str() == MACHINE && !it.deleting && it.label(TEMPLATE_LABEL).is_some()
-    };
-    for (old, new) in write.edits.iter().filter_map(|it| it.before.zip(it.after)) {
-        if write.after.workload_kind(&new.key) == Some(GROUP)
-            && new.cfg.get("/track/metric").is_none()
-        {
-            let had =
-                size(old).min(write.after.owned_by(new.uid).filter(is_machine).count() as u64);
-            let machines = write.after.owned_by(new.uid).filter(is_machine);
-            let free = machines.filter(|it| !new.is_protected() && !is_spared(write.after, it));
-            let free = free.count() as u64;
-            let surplus = had.saturating_sub(size(new));
-            if surplus.min(free) > 0 {
-                let text = format!("this destroys {} of its {had} machines", surplus.min(free));
-                report.object(&new.key, text);
-            }
-            if surplus > free {
-                let text = "it keeps more machines than its size, because they are protected, \
-                            frozen, or adopted and cannot be drained";
-                report.object(&new.key, text.to_owned());
-            }
-        }
-    }
-}
-
-/// Says how many machines go with a deleted group, also with one that is deleted by force.
-pub(super) fn deleted_groups(write: &Write<'_>, report: &mut Report) {
-    let deleted = write.edits.iter().filter(|it| it.after.is_none_or(|new| new.deleting));
-    for group in deleted.filter_map(|it| it.before) {
-        let is_lost = |it: &&Arc<Object>| {
-            it.key.kind.as_str() == MACHINE
-                && !it.deleting
-                && write.after.object(it.uid).is_some_and(|new| new.deleting)
-        };
-        let lost = write.before.owned_by(group.uid).filter(is_lost).count();
-        if lost > 0 && write.before.workload_kind(&group.key) == Some(GROUP) {
-            report.object(&group.key, format!("this destroys {lost} of its machines"));
         }
     }
 }
