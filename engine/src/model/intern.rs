@@ -2,21 +2,25 @@
 //! few dozen paths, names and values of enumerations a million times. What comes out is equal to
 //! what went in, whatever is held; nothing else can tell that there is this module.
 //!
-//! Each thread has its own tables of [`SLOTS`] texts of at most [`TEXT_BYTES_MAX`] bytes, in
-//! which a text has one place and the newcomer wins it.
+//! Each thread has its own tables, which grow up to [`SLOTS`] texts of at most [`TEXT_BYTES_MAX`]
+//! bytes. A text can be in one of [`WAYS`] slots, and displaces the least used text there.
 
-use std::{cell::RefCell, fmt, marker::PhantomData, ops::Deref, sync::Arc};
+use std::{cell::RefCell, fmt, iter, marker::PhantomData, mem, ops::Deref, sync::Arc};
 
 use lean_string::LeanStr;
 use serde::de;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Texts that a table holds at most; a power of two.
-const SLOTS: usize = 4_096;
+const SLOTS: usize = 16_384;
+/// The slots that a text can be in.
+const WAYS: usize = 4;
 /// Longer texts are not held, in bytes: they are rarely the same.
 const TEXT_BYTES_MAX: usize = 64;
 
-type Table<T> = RefCell<Vec<Option<T>>>;
+/// Each text is held with its hash.
+type Slots<T> = Vec<Option<(u64, T)>>;
+type Table<T> = RefCell<Slots<T>>;
 
 thread_local! {
     static TEXTS: Table<Arc<str>> = const { RefCell::new(Vec::new()) };
@@ -26,7 +30,7 @@ thread_local! {
 /// The text, shared with whoever else holds it where that is known.
 pub(crate) fn intern(text: &str) -> Arc<str> {
     // Fails only while the thread ends.
-    TEXTS.try_with(|table| shared(table, text)).unwrap_or_else(|_| text.into())
+    TEXTS.try_with(|table| shared(table, text, Arc::strong_count)).unwrap_or_else(|_| text.into())
 }
 
 /// The same for a name. A short one is held inline: to compare or clone it follows no
@@ -35,26 +39,50 @@ pub(crate) fn intern_name(text: &str) -> LeanStr {
     if text.len() <= size_of::<LeanStr>() {
         return text.into();
     }
-    NAMES.try_with(|table| shared(table, text)).unwrap_or_else(|_| text.into())
+    NAMES.try_with(|table| shared(table, text, |_| 2)).unwrap_or_else(|_| text.into())
 }
 
-fn shared<T>(table: &Table<T>, text: &str) -> T
+/// The slots that a text with this hash can be in.
+fn ways<T>(slots: &mut Slots<T>, hash: u64) -> &mut [Option<(u64, T)>] {
+    #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
+    let first = hash as usize % (slots.len() / WAYS) * WAYS;
+    &mut slots[first..first + WAYS]
+}
+
+fn grow<T>(slots: &mut Slots<T>) {
+    let larger = iter::repeat_with(|| None).take(slots.len() * 2).collect();
+    for entry in mem::replace(slots, larger).into_iter().flatten() {
+        if let Some(free) = ways(slots, entry.0).iter_mut().find(|it| it.is_none()) {
+            *free = Some(entry);
+        }
+    }
+}
+
+/// `holders` counts the references to a text, including that of the table.
+fn shared<T>(table: &Table<T>, text: &str, holders: fn(&T) -> usize) -> T
 where
     T: Clone + Deref<Target = str> + for<'a> From<&'a str>,
 {
     if text.len() > TEXT_BYTES_MAX {
         return text.into();
     }
-    #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
-    let place = xxh3_64(text.as_bytes()) as usize % SLOTS;
-    let mut held = table.borrow_mut();
-    if held.is_empty() {
-        held.resize(SLOTS, None);
+    let (hash, mut slots) = (xxh3_64(text.as_bytes()), table.borrow_mut());
+    if slots.is_empty() {
+        slots.resize(WAYS * 64, None);
     }
-    match &mut held[place] {
-        Some(known) if **known == *text => known.clone(),
-        slot => slot.insert(text.into()).clone(),
+    let mut held = ways(&mut slots, hash).iter().flatten();
+    if let Some((_, known)) = held.find(|it| it.0 == hash && *it.1 == *text) {
+        return known.clone();
     }
+    let uses = |slot: &Option<(u64, T)>| slot.as_ref().map_or(0, |it| holders(&it.1));
+    if slots.len() < SLOTS && ways(&mut slots, hash).iter().all(|it| uses(it) > 1) {
+        grow(&mut slots);
+    }
+    let new = T::from(text);
+    if let Some(slot) = ways(&mut slots, hash).iter_mut().min_by_key(|it| uses(it)) {
+        *slot = Some((hash, new.clone()));
+    }
+    new
 }
 
 /// Reads what is written as a text, without a copy of its own.
@@ -109,6 +137,15 @@ mod tests {
         let (one, other) = (intern("/physState"), intern("/physState"));
         assert!(Arc::ptr_eq(&one, &other));
         assert_eq!(&*one, "/physState");
+    }
+
+    #[test]
+    fn texts_of_single_nodes_do_not_displace_shared_ones() {
+        let text = |number| intern(&format!("/files/f{number}/state"));
+        let common: Vec<_> = (0..300).map(|it| [text(it), text(it)]).collect();
+        let _single: Vec<_> = (0..4 * SLOTS).map(|it| intern(&format!("S{it}"))).collect();
+        assert!(common.iter().enumerate().all(|(at, it)| Arc::ptr_eq(&it[1], &text(at))));
+        assert_eq!(TEXTS.with_borrow(Vec::len), SLOTS);
     }
 
     #[test]
