@@ -24,7 +24,8 @@ const SIGHTING_OVERHEAD_BYTES: usize = 64;
 /// What waits to be sent, and what was.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    pending: BTreeMap<(Uid, Path), Observed>,
+    /// Each list is in order of path, has a path once, and is not empty.
+    pending: BTreeMap<Uid, Vec<Sighting>>,
     events: VecDeque<Event>,
     /// What could not be kept or sent, ever and since the last delta.
     dropped: u64,
@@ -62,13 +63,29 @@ impl Outbox {
         self.sent_at = Millis::ZERO;
     }
 
-    pub(super) fn offer(&mut self, uid: Uid, sightings: Vec<Sighting>) {
-        for (path, observed) in sightings {
-            if sighting_bytes(&path, &observed) > SIGHTING_BYTES_MAX {
-                self.drop_one();
-            } else {
-                self.pending.insert((uid, path), observed);
-            }
+    pub(super) fn offer(&mut self, uid: Uid, mut sightings: Vec<Sighting>) {
+        let too_large =
+            sightings.extract_if(.., |it| sighting_bytes(&it.0, &it.1) > SIGHTING_BYTES_MAX);
+        for _ in 0..too_large.count() {
+            self.drop_one();
+        }
+        if let Some(mut waiting) = self.pending.remove(&uid) {
+            waiting.append(&mut sightings);
+            sightings = waiting;
+        }
+        if !sightings.is_sorted_by(|a, b| a.0 < b.0) {
+            sightings.sort_by(|a, b| a.0.cmp(&b.0));
+            // Of two with one path, the later one stays.
+            sightings.dedup_by(|later, kept| {
+                let is_same = later.0 == kept.0;
+                if is_same {
+                    std::mem::swap(later, kept);
+                }
+                is_same
+            });
+        }
+        if !sightings.is_empty() {
+            self.pending.insert(uid, sightings);
         }
     }
 
@@ -90,11 +107,15 @@ impl Outbox {
     }
 
     pub(super) fn withdraw(&mut self, uid: Uid) {
-        self.pending.retain(|(of, _), _| *of != uid);
+        self.pending.remove(&uid);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.events.is_empty()
     }
 
     pub(super) fn backlog(&self) -> (usize, usize) {
-        (self.pending.len(), self.events.len())
+        (self.pending.values().map(Vec::len).sum(), self.events.len())
     }
 
     pub(super) fn dropped(&self) -> u64 {
@@ -118,8 +139,7 @@ impl Outbox {
     /// The next delta, if something waits, the window has room and the batch is due: at once after
     /// a pause, else [`BATCH_MS`] after the last one.
     pub(super) fn next(&mut self, now: Millis) -> Option<DscDelta> {
-        let idle =
-            self.pending.is_empty() && self.events.is_empty() && self.untold == 0 && !self.afresh;
+        let idle = self.is_empty() && self.untold == 0 && !self.afresh;
         let full = self.sent - self.acknowledged >= WINDOW_FRAMES;
         if idle || full || now < self.sent_at.after_ms(BATCH_MS) {
             return None;
@@ -135,7 +155,7 @@ impl Outbox {
             self.unanswered_since = now;
         }
         self.sent += 1;
-        if self.pending.is_empty() && self.events.is_empty() {
+        if self.is_empty() {
             self.sent_at = now;
         }
         self.unacknowledged.push_back((self.sent, events.clone()));
@@ -146,17 +166,21 @@ impl Outbox {
 
     fn next_changes(&mut self) -> Vec<(Uid, Vec<Sighting>)> {
         let mut changes: Vec<(Uid, Vec<Sighting>)> = Vec::new();
-        let mut bytes = 0;
-        for _ in 0..self.pending.len().min(DELTA_PATHS_MAX) {
-            if bytes >= DELTA_BYTES_MAX {
+        let (mut bytes, mut paths) = (0, 0);
+        while let Some(mut waiting) = self.pending.first_entry() {
+            let fits = |(path, observed): &&Sighting| {
+                let has_room = bytes < DELTA_BYTES_MAX && paths < DELTA_PATHS_MAX;
+                (bytes, paths) = (bytes + sighting_bytes(path, observed), paths + 1);
+                has_room
+            };
+            let count = waiting.get().iter().take_while(fits).count();
+            if count < waiting.get().len() {
+                let uid = *waiting.key();
+                changes
+                    .extend((count > 0).then(|| (uid, waiting.get_mut().drain(..count).collect())));
                 break;
             }
-            let Some(((uid, path), observed)) = self.pending.pop_first() else { break };
-            bytes += sighting_bytes(&path, &observed);
-            match changes.last_mut() {
-                Some((last, sightings)) if *last == uid => sightings.push((path, observed)),
-                _ => changes.push((uid, vec![(path, observed)])),
-            }
+            changes.push(waiting.remove_entry());
         }
         for (uid, sightings) in &changes {
             self.digest.count(*uid, sightings);

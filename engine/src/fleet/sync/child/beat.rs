@@ -79,7 +79,7 @@ impl Child {
 
     /// How often it has to be told the time, in milliseconds.
     pub fn ticks_every_ms(&self) -> u64 {
-        let waits = !self.is_attached() || self.outbox.backlog() != (0, 0);
+        let waits = !self.is_attached() || !self.outbox.is_empty();
         let pace = if waits { Pace::NORMAL } else { self.present_pace() };
         pace.heartbeat_ms() / 4
     }
