@@ -410,12 +410,8 @@ impl Fleet {
         }
         let held = if known { &mut self.dsc } else { &mut self.early };
         let dsc = Arc::make_mut(held.entry(uid).or_default());
-        for (path, mut observed) in sightings {
-            observed.seen_at = now;
-            if dsc.merge(path.clone(), observed) && known {
-                touched.paths.push((uid, path));
-            }
-        }
+        let heard = sightings.into_iter().map(|(path, it)| (path, Observed { seen_at: now, ..it }));
+        dsc.merge_all(heard, |path| touched.paths.extend(known.then_some((uid, path))));
         touched
     }
 

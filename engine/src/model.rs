@@ -29,6 +29,7 @@ pub mod nearest;
 pub mod nodeset;
 pub mod object;
 pub mod path;
+pub(crate) mod path_map;
 pub mod predicate;
 pub mod program;
 pub mod quorum;

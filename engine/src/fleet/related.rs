@@ -21,6 +21,7 @@ use crate::{
         object::Object,
         path::Path,
         predicate::On,
+        schema::PathRule,
         time::Millis,
         value::Value,
     },
@@ -105,17 +106,19 @@ impl Fleet {
     fn seen_by_others(&self, object: &Object, child: &Name) -> Vec<Sighting> {
         let Some(kind) = self.catalog.kind(&object.key.kind) else { return Vec::new() };
         let Some(dsc) = self.dsc.get(&object.uid) else { return Vec::new() };
-        let mut by_others = kind.schema.filter(|rule| {
+        let is_by_others = |rule: &PathRule| {
             rule.discovered
                 && rule.concerns_host
                 && matches!(rule.seen_by, SeenBy::Parent | SeenBy::Control)
-        });
+        };
+        let by_others = |path| kind.schema.rule_at(path).is_some_and(is_by_others);
         let is_guest = object.key.kind.as_str() != NODE_KIND && object.is_hosted_by(child);
         let by_earlier_host = |path: &Path, observed: &Observed| {
             is_guest && observed.stamp.writer != *child && self.is_said_by_host(object, path)
         };
-        let heard = dsc.iter().filter(|(_, seen)| !seen.is_remembered());
-        let seen = heard.filter(|(path, seen)| {
+        let all = dsc.sections(|head| is_guest || kind.schema.has_rule_below(head, is_by_others));
+        let heard = all.filter(|(_, seen)| !seen.is_remembered());
+        let seen = heard.filter(|&(path, seen)| {
             by_others(path) && path.as_str() != LINK_PATH || by_earlier_host(path, seen)
         });
         seen.map(|(path, observed)| (path.clone(), observed.clone())).collect()

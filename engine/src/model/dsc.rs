@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::model::{
     id::Name,
     path::Path,
+    path_map::PathMap,
     state::{STATE_PATHS_MAX, TakeWhileIn},
     time::Millis,
     value::Value,
@@ -60,19 +61,18 @@ impl Observed {
 /// A change of Dsc as it travels: the path and what was seen there.
 pub type Sighting = (Path, Observed);
 
-/// The discovered state of one object.
-///
-/// It is a list, as a [`State`](crate::model::state::State) is: a tree has much empty room.
+/// The actual state of one object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "BTreeMap<Path, Observed>")]
-pub struct Dsc(
-    /// In order of path, each once.
-    Vec<Sighting>,
-);
+pub struct Dsc(PathMap<Observed>);
 
 impl From<BTreeMap<Path, Observed>> for Dsc {
     fn from(map: BTreeMap<Path, Observed>) -> Self {
-        Self(map.into_iter().collect())
+        let mut all = PathMap::default();
+        for (path, observed) in map {
+            all.insert(all.len(), path, observed);
+        }
+        Self(all)
     }
 }
 
@@ -84,9 +84,19 @@ impl Serialize for Dsc {
 
 impl Dsc {
     /// The observations whose paths start with a prefix.
-    pub fn section<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Sighting> {
-        let from = self.place(prefix).unwrap_or_else(|place| place);
-        self.0[from..].iter().take_while(move |(path, _)| path.as_str().starts_with(prefix))
+    pub fn section<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
+        self.0.starting_at(prefix).take_while(move |(path, _)| path.as_str().starts_with(prefix))
+    }
+
+    /// The observations whose paths have a first segment that is wanted.
+    pub fn sections<'a>(
+        &'a self,
+        wants: impl Fn(&str) -> bool + 'a,
+    ) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
+        self.0.sections(wants)
     }
 
     /// The texts of the list at a path.
@@ -99,39 +109,57 @@ impl Dsc {
         Self::default()
     }
 
-    /// Takes an observation if it wins over the one held; tells whether it did. One that would be
-    /// path [`STATE_PATHS_MAX`] + 1 is not taken.
+    /// Takes an observation if it wins over the one held, and returns whether it did. One that
+    /// would be path [`STATE_PATHS_MAX`] + 1 is not taken.
     pub fn merge(&mut self, path: Path, observed: Observed) -> bool {
-        match self.place(path.as_str()) {
-            Ok(place) if observed.beats(&self.0[place].1) => self.0[place].1 = observed,
-            Err(place) if self.len() < STATE_PATHS_MAX => {
-                if self.len() == self.0.capacity() {
-                    // Not twice as much: it stays for as long as its object.
-                    self.0.reserve_exact(2 + self.len() / 8);
-                }
-                self.0.insert(place, (path, observed));
+        self.merge_at(self.0.index(path.as_str()), path, observed)
+    }
+
+    /// Merges what other nodes have reported, and calls `taken` with each path that has changed.
+    /// It is fastest in order of path.
+    pub fn merge_all(
+        &mut self,
+        sightings: impl IntoIterator<Item = Sighting>,
+        mut taken: impl FnMut(Path),
+    ) {
+        let mut next = 0;
+        for (path, observed) in sightings {
+            let index = self.0.index_near(&path, next);
+            next = index.unwrap_or_else(|it| it) + 1;
+            if self.merge_at(index, path.clone(), observed) {
+                taken(path);
             }
+        }
+        self.0.share();
+    }
+
+    fn merge_at(&mut self, index: Result<usize, usize>, path: Path, observed: Observed) -> bool {
+        match index {
+            Ok(index) if observed.beats(self.0.value_mut(index)) => {
+                *self.0.value_mut(index) = observed;
+            }
+            Err(index) if self.len() < STATE_PATHS_MAX => self.0.insert(index, path, observed),
             Ok(_) | Err(_) => return false,
         }
         true
     }
 
-    /// Where a path is, or where it would be.
-    fn place(&self, path: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(held, _)| held.as_str().cmp(path))
-    }
-
     /// Notes that the value at a path was seen to hold at `now`.
     pub fn confirm(&mut self, path: &Path, now: Millis) {
-        if let Ok(place) = self.place(path.as_str()) {
-            let (_, held) = &mut self.0[place];
+        if let Ok(index) = self.0.index(path.as_str()) {
+            let held = self.0.value_mut(index);
             held.seen_at = held.seen_at.max(now);
         }
     }
 
     /// What was seen at a path, unknown included.
     pub fn get(&self, path: &str) -> Option<&Observed> {
-        self.place(path).ok().map(|place| &self.0[place].1)
+        self.0.get(path)
+    }
+
+    /// A hash of the observed paths, without their values.
+    pub fn paths_hash(&self) -> u64 {
+        self.0.paths_hash()
     }
 
     /// The value known at a path; `None` for unknown and for never seen.
@@ -141,13 +169,12 @@ impl Dsc {
 
     /// All observations, in order of path.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Observed)> {
-        self.0.iter().map(|(path, observed)| (path, observed))
+        self.0.starting_at("")
     }
 
     /// The observations at and below `top`.
     pub fn under<'a>(&'a self, top: &'a Path) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
-        let from = self.place(top.as_str()).unwrap_or_else(|place| place);
-        self.0[from..].iter().map(|(path, observed)| (path, observed)).take_while_in(top)
+        self.0.starting_at(top.as_str()).take_while_in(top)
     }
 
     /// How many paths have been observed.
@@ -157,25 +184,26 @@ impl Dsc {
 
     /// Whether nothing has been observed.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.len() == 0
     }
 
     /// Drops the observations for which `keep` is false.
-    pub fn retain(&mut self, mut keep: impl FnMut(&Path, &Observed) -> bool) {
-        self.0.retain(|(path, observed)| keep(path, observed));
+    pub fn retain(&mut self, keep: impl FnMut(&Path, &Observed) -> bool) {
+        self.0.retain(keep);
     }
 
     /// A digest of all observations, independent of the order in which they came. Replicas with
     /// equal digests hold, but for an accident of one in 2^64, the same.
     pub fn digest(&self) -> u64 {
-        self.0.iter().fold(0, |digest, (path, observed)| digest ^ sighting_digest(path, observed))
+        self.iter().fold(0, |digest, (path, observed)| digest ^ sighting_digest(path, observed))
     }
 }
 
 /// The part of a digest that one observation gives; xor makes the whole.
 pub fn sighting_digest(path: &Path, observed: &Observed) -> u64 {
     // A tuple of plain data always encodes; an empty encoding would only weaken the digest.
-    let bytes = rmp_serde::to_vec(&(path, &observed.value, &observed.stamp)).unwrap_or_default();
+    let mut bytes = Vec::with_capacity(256);
+    drop(rmp_serde::encode::write(&mut bytes, &(path, &observed.value, &observed.stamp)));
     xxh3_64(&bytes)
 }
 

@@ -3,7 +3,7 @@
 //! A path is `/a/b/c`, one canonical form. A pattern may hold `*` segments; matching a path against
 //! it yields the segments that the stars stood for, its bindings.
 
-use std::{borrow::Borrow, cmp::Ordering, fmt, str::FromStr, sync::Arc};
+use std::{borrow::Borrow, cmp::Ordering, fmt, ops::Range, str::FromStr, sync::Arc};
 
 use crate::model::intern::{intern, serde_as_text};
 
@@ -21,7 +21,8 @@ pub struct InvalidPath {
 }
 
 /// `/a/b/c`: segments of `[A-Za-z0-9_.:-]+`. Cheap to clone, ordered by its text.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Eq, Hash)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "equality only has a shortcut")]
 pub struct Path(Arc<str>);
 
 /// A path in which a segment may be `*`, standing for any one segment.
@@ -54,6 +55,26 @@ pub(super) fn split_first(text: &str) -> (&str, Option<&str>) {
     text.bytes()
         .position(|byte| byte == b'/')
         .map_or((text, None), |at| (&text[..at], Some(&text[at + 1..])))
+}
+
+/// The indexes of those paths of a sorted list whose first segment is wanted. The others are
+/// skipped by binary search.
+pub(super) fn sections<'a, T>(
+    list: &'a [T],
+    path: fn(&T) -> &Path,
+    wants: impl Fn(&str) -> bool + 'a,
+) -> impl Iterator<Item = usize> + 'a {
+    let mut next = 0;
+    let section = move || -> Option<Range<usize>> {
+        let (start, text) = (next, path(list.get(next)?).as_str());
+        let (head, rest) = split_first(&text[1..]);
+        next += rest.map_or(1, |_| {
+            let prefix = &text[..head.len() + 2];
+            list[start..].partition_point(|it| path(it).as_str().starts_with(prefix))
+        });
+        Some(if wants(head) { start..next } else { 0..0 })
+    };
+    std::iter::from_fn(section).flatten()
 }
 
 fn split_all(text: &str) -> impl Iterator<Item = &str> + Clone {
@@ -170,6 +191,12 @@ impl Pattern {
             text.push_str(if segment == "*" { next.next()? } else { segment });
         }
         Path::new(text).ok()
+    }
+}
+
+impl PartialEq for Path {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
     }
 }
 

@@ -218,16 +218,9 @@ impl Schema {
         rules.get(self.tree.find(Some(&path.as_str()[1..]))?)
     }
 
-    /// Tests the rules of many paths in order. Skips each first segment that has no such rule.
-    pub fn filter<'a>(&self, test: impl Fn(&PathRule) -> bool) -> impl FnMut(&'a Path) -> bool {
-        let mut last = ("", false);
-        move |path| {
-            let head = head(path.as_str());
-            if head != last.0 {
-                last = (head, self.rules.get(head).is_some_and(|it| it.iter().any(&test)));
-            }
-            last.1 && self.rule_at(path).is_some_and(&test)
-        }
+    /// Whether `test` accepts a rule of the paths with this first segment.
+    pub fn has_rule_below(&self, head: &str, test: impl Fn(&PathRule) -> bool) -> bool {
+        self.rules.get(head).is_some_and(|it| it.iter().any(test))
     }
 
     /// Checks that a user may set a path to a value; the error says what would be right.

@@ -6,7 +6,10 @@ use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{path::Path, value::Value};
+use crate::model::{
+    path::{self, Path},
+    value::Value,
+};
 
 /// Most paths of one state.
 pub const STATE_PATHS_MAX: usize = 131_072;
@@ -267,6 +270,36 @@ impl State {
     /// All paths with their values, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Value)> {
         Overlaid(&self.entries, self.base.as_ref().map_or(&[], |base| &base.entries))
+    }
+
+    /// Whether `test` accepts one of the paths whose first segment is wanted.
+    pub fn has_path(&self, wants: impl Fn(&str) -> bool, test: impl Fn(&Path) -> bool) -> bool {
+        [self].into_iter().chain(self.base.as_deref()).any(|Self { entries, .. }| {
+            path::sections(entries, |it| &it.0, &wants).any(|at| test(&entries[at].0))
+        })
+    }
+
+    /// The paths at which another state differs, in order, each with its value there.
+    pub fn changes_to<'a>(
+        &'a self,
+        new: &'a Self,
+    ) -> impl Iterator<Item = (&'a Path, Option<&'a Value>)> {
+        let (mut old, mut new) = (self.iter().peekable(), new.iter().peekable());
+        std::iter::from_fn(move || {
+            loop {
+                let order = match (old.peek(), new.peek()) {
+                    (Some(old), Some(new)) => old.0.cmp(new.0),
+                    (_, None) => Ordering::Less,
+                    (None, _) => Ordering::Greater,
+                };
+                let was = if order.is_le() { old.next() } else { None };
+                let is = if order.is_ge() { new.next() } else { None };
+                let path = is.or(was)?.0;
+                if was.map(|it| it.1) != is.map(|it| it.1) {
+                    return Some((path, is.map(|it| it.1)));
+                }
+            }
+        })
     }
 
     /// How many paths hold a value.

@@ -13,7 +13,8 @@ pub const STRING_BYTES_MAX: usize = 1 << 20;
 pub const LIST_ITEMS_MAX: usize = 4_096;
 
 /// One value of a path. JSON at the edges; there is no null, absence being its own thing.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Eq, PartialOrd, Ord, Hash)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "equality only has a shortcut")]
 pub enum Value {
     /// True or false.
     Bool(bool),
@@ -25,6 +26,17 @@ pub enum Value {
     Str(Arc<str>),
     /// An ordered list.
     List(Arc<[Value]>),
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        // Nodes share the values of their profiles, which can be long.
+        match (self, other) {
+            (Self::Str(a), Self::Str(b)) => Arc::ptr_eq(a, b) || a == b,
+            (Self::List(a), Self::List(b)) => Arc::ptr_eq(a, b) || a == b,
+            _ => self.cmp(other).is_eq(),
+        }
+    }
 }
 
 /// A finite float: neither NaN nor infinite, and never -0.

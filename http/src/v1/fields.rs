@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::model::nearest::nearest;
-use kraken_engine::model::path::Path;
 use kraken_types::view::{ObjectView, Shown};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -106,13 +105,9 @@ impl Fields {
         self.0.contains_key(field)
     }
 
-    /// Tests whether a path of a field may be wanted, judging by its first segment.
-    pub(crate) fn filter(&self, field: &str) -> impl Fn(&Path) -> bool {
-        let paths = self.0.get(field);
-        move |path| {
-            let matches = |wanted: &Vec<String>| path.as_str()[1..].starts_with(&wanted[0]);
-            paths.is_some_and(|it| it.is_empty() || it.iter().any(matches))
-        }
+    /// Whether a field is wanted, with paths that have this first segment.
+    pub(crate) fn has_below(&self, field: &str, head: &str) -> bool {
+        self.0.get(field).is_some_and(|it| it.is_empty() || it.iter().any(|path| path[0] == head))
     }
 
     /// As much of an object as is wanted.

@@ -193,13 +193,14 @@ impl ObjectView {
         Self::filtered(object, owner, dsc, setting, |_, _| true)
     }
 
-    /// The same with only those paths of `dsc` and `stale` that `keeps` accepts for the field.
+    /// The same with only those paths of `dsc` and `stale` whose first segment `keeps` accepts for
+    /// the field, and with `dscAgeMs` only if it accepts that.
     pub fn filtered(
         object: &Object,
         owner: Option<&ObjectRef>,
         dsc: &Dsc,
         setting: Setting<'_>,
-        keeps: impl Fn(&str, &Path) -> bool,
+        keeps: impl Fn(&str, &str) -> bool,
     ) -> Self {
         let Setting { catalog, shown, now } = setting;
         let shows_cfg = matches!(shown, Shown::Both | Shown::Cfg);
@@ -226,7 +227,9 @@ impl ObjectView {
                 .map(StatusView::of)
                 .filter(|_| shown != Shown::Cfg),
             former_host: object.former().map(ToString::to_string),
-            dsc_age_ms: seen.age_ms().filter(|_| shown != Shown::Cfg),
+            dsc_age_ms: (shown != Shown::Cfg && keeps("dscAgeMs", ""))
+                .then(|| seen.age_ms())
+                .flatten(),
         }
     }
 }
@@ -240,13 +243,13 @@ struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    fn values(&self, keeps: impl Fn(&Path) -> bool) -> impl Iterator<Item = (&'a Path, &'a Value)> {
+    fn values(
+        &self,
+        keeps: impl Fn(&str) -> bool + 'a,
+    ) -> impl Iterator<Item = (&'a Path, &'a Value)> {
         let kind = self.catalog.kind(&self.object.key.kind);
         let dsc = self.dsc;
-        let paths = dsc
-            .iter()
-            .map(|(path, _)| path)
-            .filter(move |path| keeps(path) && !is_engine_path(path));
+        let paths = dsc.sections(keeps).map(|(path, _)| path).filter(|path| !is_engine_path(path));
         paths.filter_map(move |path| {
             let value = match kind {
                 Some(kind) => shown(kind, dsc, path),
@@ -266,7 +269,7 @@ impl<'a> Seen<'a> {
         asked.chain(self.values(|_| true)).collect()
     }
 
-    fn stale(&self, keeps: impl Fn(&Path) -> bool) -> Vec<String> {
+    fn stale(&self, keeps: impl Fn(&str) -> bool + 'a) -> Vec<String> {
         let Some(kind) = self.catalog.kind(&self.object.key.kind) else { return Vec::new() };
         let stale = self.values(keeps).filter(|(path, _)| is_stale(kind, self.dsc, path, self.now));
         stale.map(|(path, _)| path.to_string()).collect()

@@ -43,6 +43,6 @@ pub(super) fn is_orphan(
     }
     // A node reports the states of all its modules together.
     let reported = dsc.section("/modules/").filter(|it| it.1.value.is_some());
-    let modules: Vec<&str> = reported.filter_map(|it| module_at(&it.0, "state")).collect();
+    let modules: Vec<&str> = reported.filter_map(|it| module_at(it.0, "state")).collect();
     !modules.is_empty() && !modules.contains(&of.module())
 }

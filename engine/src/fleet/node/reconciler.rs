@@ -439,10 +439,13 @@ pub fn opened(outcome: &Outcome, attempt: &AttemptId) -> Attempted {
 /// Whether the quorum's lane has, or had, something to decide for an object.
 pub fn concerns_quorum(fleet: &Fleet, object: &Object) -> bool {
     let Some(kind) = fleet.catalog().kind(&object.key.kind) else { return false };
-    let mut concerns = kind.schema.filter(|rule| rule.concerns_quorum);
+    let concerns = object.cfg.has_path(
+        |head| kind.schema.has_rule_below(head, |rule| rule.concerns_quorum),
+        |path| kind.schema.rule_at(path).is_some_and(|rule| rule.concerns_quorum),
+    );
     let is_of_steward = kind.schema.is_workload() && object.key.kind.as_str() != METRIC;
     let had = || fleet.seen(object.uid).and_then(|dsc| dsc.value("/engine/quorum/phase")).is_some();
-    object.cfg.iter().any(|(path, _)| concerns(path)) || !is_of_steward && had()
+    concerns || !is_of_steward && had()
 }
 
 /// Shows an object as a leader sees it that leads since a moment, or else as its host does.

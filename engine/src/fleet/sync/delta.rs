@@ -109,8 +109,13 @@ pub fn between(held: Option<&Object>, now: &Arc<Object>) -> Option<ObjectDelta> 
     if held.key != now.key || held.owner != now.owner || held.created != now.created {
         return Some(ObjectDelta::Whole(now.clone()));
     }
-    let set = now.cfg.iter().filter(|(path, value)| held.cfg.get(path.as_str()) != Some(*value));
-    let unset = held.cfg.iter().filter(|(path, _)| now.cfg.get(path.as_str()).is_none());
+    let (mut set, mut unset) = (Vec::new(), Vec::new());
+    for (path, value) in held.cfg.changes_to(&now.cfg) {
+        match value {
+            Some(value) => set.push((path.clone(), value.clone())),
+            None => unset.push(path.clone()),
+        }
+    }
     Some(ObjectDelta::Changed(Changed {
         uid: now.uid,
         from: held.revision,
@@ -119,8 +124,8 @@ pub fn between(held: Option<&Object>, now: &Arc<Object>) -> Option<ObjectDelta> 
         deleting: now.deleting,
         frozen: now.frozen.clone(),
         labels: (held.labels != now.labels).then(|| now.labels.clone()),
-        set: set.map(|(path, value)| (path.clone(), value.clone())).collect(),
-        unset: unset.map(|(path, _)| path.clone()).collect(),
+        set,
+        unset,
         tenure: (held.tenure != now.tenure).then(|| Box::new(now.tenure.clone())),
     }))
 }

@@ -6,14 +6,13 @@ use std::{collections::BTreeMap, mem};
 use crate::model::{
     dsc::{Sighting, sighting_digest},
     id::Uid,
-    path::Path,
+    path_map::PathMap,
 };
 
 /// What counts, by object and path, and all of it together.
 #[derive(Debug, Default)]
 pub(super) struct Digest {
-    /// Of each object in order of path: what is said of one comes together.
-    parts: BTreeMap<Uid, Vec<(Path, u64)>>,
+    parts: BTreeMap<Uid, PathMap<u64>>,
     whole: u64,
 }
 
@@ -30,15 +29,17 @@ impl Digest {
 
     /// Observations of an object, each in place of the one before it at its path.
     pub(super) fn count(&mut self, uid: Uid, sightings: &[Sighting]) {
-        let parts = self.parts.entry(uid).or_default();
+        let (parts, mut next) = (self.parts.entry(uid).or_default(), 0);
         for (path, observed) in sightings {
-            let part = sighting_digest(path, observed);
+            let (part, index) = (sighting_digest(path, observed), parts.index_near(path, next));
             self.whole ^= part;
-            match parts.binary_search_by(|(counted, _)| counted.cmp(path)) {
-                Ok(place) => self.whole ^= mem::replace(&mut parts[place].1, part),
-                Err(place) => parts.insert(place, (path.clone(), part)),
+            match index {
+                Ok(index) => self.whole ^= mem::replace(parts.value_mut(index), part),
+                Err(index) => parts.insert(index, path.clone(), part),
             }
+            next = index.unwrap_or_else(|it| it) + 1;
         }
+        parts.share();
     }
 }
 
@@ -48,6 +49,7 @@ mod tests {
     use crate::model::{
         dsc::{Observed, Stamp},
         id::{ClusterId, Name, Revision},
+        path::Path,
         time::Millis,
         value::Value,
     };

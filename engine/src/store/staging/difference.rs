@@ -50,9 +50,8 @@ pub(super) fn is_context(path: &Path) -> bool {
 }
 
 pub(super) fn differing<'a>(old: &'a State, new: &'a State) -> impl Iterator<Item = &'a Path> {
-    let changed = new.iter().filter(|it| old.get(it.0.as_str()) != Some(it.1));
-    let gone = old.iter().filter(|it| new.get(it.0.as_str()).is_none());
-    changed.chain(gone).map(|it| it.0).filter(|it| !inherit::is_recorded(it))
+    let (changed, gone): (Vec<_>, Vec<_>) = old.changes_to(new).partition(|it| it.1.is_some());
+    changed.into_iter().chain(gone).map(|it| it.0).filter(|it| !inherit::is_recorded(it))
 }
 
 impl Store {

@@ -32,11 +32,7 @@ pub(super) type Answered = BTreeSet<(Uid, String)>;
 
 /// The prefixes of the resources that differ between two states.
 pub(super) fn changed<'a>(schema: &Schema, old: &'a State, new: &'a State) -> BTreeSet<&'a str> {
-    let differing = |one: &'a State, other: &'a State| {
-        one.iter().filter(|it| other.get(it.0.as_str()) != Some(it.1))
-    };
-    let paths = differing(old, new).chain(differing(new, old));
-    paths
+    old.changes_to(new)
         .filter_map(|it| Some(resource::split(it.0.as_str())?.0))
         .filter(|it| schema.resource_type(it).is_some())
         .collect()

@@ -107,11 +107,7 @@ impl Found {
         keep: fn(Chosen) -> T,
     ) -> Vec<T> {
         let setting = Setting { catalog: &self.catalog, shown, now };
-        let [of_dsc, of_stale] = ["dsc", "stale"].map(|field| fields.map(|it| it.filter(field)));
-        let keeps = |field: &str, path: &_| {
-            let filter = if field == "dsc" { &of_dsc } else { &of_stale };
-            filter.as_ref().is_none_or(|it| it(path))
-        };
+        let keeps = |field: &str, head: &str| fields.is_none_or(|it| it.has_below(field, head));
         let view = |(object, dsc): (&Arc<Object>, &Arc<Dsc>)| {
             let owner = object.owner.and_then(|owner| self.owners.get(&owner));
             let view = |object| ObjectView::filtered(object, owner, dsc, setting, keeps);
