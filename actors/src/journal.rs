@@ -7,7 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io::{self, ErrorKind, Write as _},
+    io::{self, ErrorKind, Read as _, Write as _},
     path::PathBuf,
     sync::Arc,
     time::Duration,
@@ -16,11 +16,11 @@ use std::{
 use kraken_engine::{
     fleet::{
         Fleet,
-        journal::{self, Remembered},
+        journal::{self, JournalError, Remembered},
     },
-    model::{boot::BOOT_ID, dsc::Dsc, id::Uid, value::Value},
+    model::{boot::BOOT_ID, dsc::Dsc, id::Uid, time::Millis, value::Value},
 };
-use kraken_os::atomic_file;
+use kraken_os::atomic_file::Fresh;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +32,10 @@ const EVERY: Duration = Duration::from_secs(5);
 const BOOTS_EVERY: Duration = Duration::from_millis(100);
 /// Bytes that may be appended however little the whole takes.
 const APPENDED_MIN: u64 = 1 << 20;
+/// Bytes that are read at once, so that a large file is never in memory as a whole.
+const READ_BYTES: u64 = 8 << 20;
+/// Objects that are written at once, for the same reason.
+const WRITE_OBJECTS: usize = 64;
 /// The file, and what one becomes that cannot be read.
 const NAME: &str = "journal";
 const ASIDE: &str = "journal.unread";
@@ -46,6 +50,8 @@ struct Book {
     /// Bytes of the whole, and what was appended to it since.
     whole: u64,
     appended: u64,
+    /// When each object in the file was read, and the hash of its paths then.
+    written: BTreeMap<Uid, (Millis, u64)>,
     /// Whether it was said that it cannot be written.
     failed: bool,
 }
@@ -83,9 +89,10 @@ async fn keep(mut book: Book, changed: Dirty<Uid>, state: StateHandle) {
             let others = uids.into_iter().filter(|uid| Some(*uid) != own);
             others.filter_map(|uid| Some((uid, fleet.all_seen().get(&uid)?.clone()))).collect()
         };
-        let Ok(held) = state.read(read).await else { return };
+        let timed = state.change(|node, clock| (read(&node.fleet), clock.now()));
+        let Ok((held, now)) = timed.await else { return };
         let written = task::spawn_blocking(move || {
-            book.write(&held, is_complete);
+            book.write(held, is_complete, now);
             book
         });
         let Ok(written) = written.await else { return };
@@ -133,15 +140,30 @@ impl Boots {
     }
 }
 
+/// The same as [`journal::read`] of the whole file.
+fn read_in_pieces(file: &File) -> io::Result<Result<(Remembered, usize), JournalError>> {
+    let mut bytes = Vec::new();
+    file.take(READ_BYTES).read_to_end(&mut bytes)?;
+    let mut read = journal::read(&bytes);
+    while let Ok((remembered, unread)) = &mut read {
+        bytes.drain(..bytes.len() - *unread);
+        if file.take(READ_BYTES).read_to_end(&mut bytes)? == 0 {
+            break;
+        }
+        *unread = journal::read_more(&bytes, remembered);
+    }
+    Ok(read)
+}
+
 impl Book {
     fn new(folder: PathBuf) -> Self {
-        Self { folder, file: None, whole: 0, appended: 0, failed: false }
+        Self { folder, file: None, whole: 0, appended: 0, written: BTreeMap::new(), failed: false }
     }
 
     fn read(&self) -> Remembered {
         let path = self.folder.join(NAME);
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
+        let read = match File::open(&path).and_then(|it| read_in_pieces(&it)) {
+            Ok(read) => read,
             Err(error) if error.kind() == ErrorKind::NotFound => return Remembered::new(),
             Err(error) => {
                 tracing::warn!(
@@ -153,7 +175,7 @@ impl Book {
                 return Remembered::new();
             }
         };
-        match journal::read(&bytes) {
+        match read {
             Ok((remembered, lost)) => {
                 if lost > 0 {
                     tracing::warn!(lost, path = %path.display(), "its last record was incomplete");
@@ -184,10 +206,9 @@ impl Book {
         self.file.is_none() || self.appended > self.whole.max(APPENDED_MIN)
     }
 
-    fn write(&mut self, held: &Held, is_complete: bool) {
-        let mut bytes = if is_complete { journal::head() } else { Vec::new() };
-        journal::write(&mut bytes, held.iter().map(|(uid, dsc)| (*uid, &**dsc)));
-        let written = if is_complete { self.replace(&bytes) } else { self.append(&bytes) };
+    /// Writes objects as they were at `now`.
+    fn write(&mut self, held: Held, is_complete: bool, now: Millis) {
+        let written = if is_complete { self.replace(held, now) } else { self.append(held, now) };
         match written {
             Ok(()) => self.failed = false,
             Err(error) => {
@@ -201,18 +222,41 @@ impl Book {
         }
     }
 
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let file = self.file.as_mut().ok_or(ErrorKind::NotFound)?;
-        file.write_all(bytes)?;
-        self.appended += bytes.len() as u64;
+    fn append(&mut self, held: Held, now: Millis) -> io::Result<()> {
+        let file = self.file.take().ok_or(ErrorKind::NotFound)?;
+        self.appended += self.write_records(&file, held, now)?;
+        self.file = Some(file);
         Ok(())
     }
 
-    fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn replace(&mut self, held: Held, now: Millis) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
-        self.file = Some(atomic_file::rewrite(&self.folder.join(NAME), bytes)?);
-        (self.whole, self.appended) = (bytes.len() as u64, 0);
+        let path = self.folder.join(NAME);
+        let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?.filled(&journal::head())?;
+        let file = fresh.file().try_clone()?;
+        self.written.clear();
+        (self.whole, self.appended) = (self.write_records(&file, held, now)?, 0);
+        fresh.place(&path)?;
+        self.file = Some(file);
         Ok(())
+    }
+
+    /// Returns the bytes written. An object is released once it is written, so that the next report
+    /// does not have to copy it.
+    fn write_records(&mut self, mut file: &File, held: Held, now: Millis) -> io::Result<u64> {
+        let (mut held, mut bytes, mut total) = (held.into_iter(), Vec::new(), 0);
+        while held.len() > 0 {
+            let some: Vec<_> = held.by_ref().take(WRITE_OBJECTS).collect();
+            let entries = some.iter().map(|(uid, dsc)| {
+                let last = self.written.insert(*uid, (now, dsc.paths_hash()));
+                (*uid, &**dsc, last.filter(|it| it.1 == dsc.paths_hash()).map(|it| it.0))
+            });
+            bytes.clear();
+            journal::write(&mut bytes, entries);
+            file.write_all(&bytes)?;
+            total += bytes.len() as u64;
+        }
+        Ok(total)
     }
 }
 
@@ -222,7 +266,6 @@ mod tests {
         dsc::{Observed, Stamp},
         id::{ClusterId, Name, Revision},
         path::Path,
-        time::Millis,
     };
 
     use super::*;
@@ -251,8 +294,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut book = book(folder.path());
         assert_eq!(book.read(), Remembered::new());
-        book.write(&held(0..10, "x"), true);
-        book.write(&held(5..6, "y"), false);
+        book.write(held(0..10, "x"), true, Millis::ZERO);
+        book.write(held(5..6, "y"), false, Millis::ZERO);
         let mut expected = held(0..10, "x");
         expected.extend(held(5..6, "y"));
         assert_eq!(book.read(), as_read(&expected));
@@ -260,7 +303,7 @@ mod tests {
         let large = held(0..3_000, "z");
         let mut longest = 0;
         for _ in 0..40 {
-            book.write(&large, book.is_due());
+            book.write(large.clone(), book.is_due(), Millis::ZERO);
             longest = longest.max(fs::metadata(book.folder.join(NAME)).unwrap().len());
         }
         assert_eq!(book.read(), as_read(&large));
@@ -268,15 +311,38 @@ mod tests {
     }
 
     #[test]
+    fn only_changed_observations_of_a_large_file_are_appended() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut book = book(folder.path());
+        let mut all = held(0..100, &"x".repeat(100_000));
+        let mut change = |path: &str, ms, is_kept: bool| {
+            let dsc = Arc::make_mut(all.values_mut().next().unwrap());
+            let stamp = Stamp { ms, counter: 0, writer: Name::new("n1").unwrap() };
+            let seen = Observed { value: Some(Value::count(ms)), stamp, seen_at: Millis::new(ms) };
+            dsc.merge(Path::new(path).unwrap(), seen);
+            dsc.retain(|it, _| is_kept || it.as_str() != path);
+            book.write(all.clone(), book.is_due(), Millis::new(ms + 1));
+            let mut expected = as_read(&all);
+            expected.values_mut().flatten().for_each(|it| it.1.seen_at = Millis::ZERO);
+            assert!(book.whole > READ_BYTES && book.read() == expected);
+            book.appended
+        };
+        change("/b", 10, true);
+        assert!((1..100).contains(&change("/b", 20, true)));
+        change("/c", 30, true);
+        change("/b", 40, false);
+    }
+
+    #[test]
     fn a_file_that_cannot_be_read_is_set_aside() {
         let folder = tempfile::tempdir().unwrap();
         let mut book = book(folder.path());
-        book.write(&held(0..1, "x"), true);
+        book.write(held(0..1, "x"), true, Millis::ZERO);
         let mut newer = fs::read(book.folder.join(NAME)).unwrap();
         newer[8] = 9;
         fs::write(book.folder.join(NAME), &newer).unwrap();
         assert_eq!(book.read(), Remembered::new());
-        book.write(&held(0..1, "y"), true);
+        book.write(held(0..1, "y"), true, Millis::ZERO);
         assert_eq!(fs::read(book.folder.join(ASIDE)).unwrap(), newer);
     }
 
@@ -285,10 +351,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut book = book(folder.path());
         fs::write(folder.path().join("dsc"), "in the way").unwrap();
-        book.write(&held(0..1, "x"), true);
+        book.write(held(0..1, "x"), true, Millis::ZERO);
         assert!(book.is_due() && book.failed);
         fs::remove_file(folder.path().join("dsc")).unwrap();
-        book.write(&held(0..1, "x"), book.is_due());
+        book.write(held(0..1, "x"), book.is_due(), Millis::ZERO);
         assert!(!book.failed);
         assert_eq!(book.read(), as_read(&held(0..1, "x")));
     }

@@ -1,9 +1,10 @@
 //! What a member remembers of the fleet over its restarts: the file in which it keeps what was seen
 //! last, so that it starts from "last known, stale" and not from nothing.
 //!
-//! The file is a head and records after it, each of them some objects with all that is held of
-//! each; a later record of an object takes the place of an earlier one. What the power takes of the
-//! end is missed by nobody but a reader of old news, so that nothing waits for the disk.
+//! The file is a head and then records of some objects each. An entry has all observations of its
+//! object and replaces earlier entries, or it is partial and has only the changed ones. Earlier
+//! releases stop reading at a partial entry. Nothing waits for the disk, because a lost end only
+//! makes stale state older.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ use crate::{
         installation::INSTALLATION_PATH,
         link::LINK_PATH,
         path::Path,
+        time::Millis,
     },
     plan::catalog::is_engine_path,
 };
@@ -57,46 +59,54 @@ pub(crate) fn is_memorable(path: &Path) -> bool {
     is_kept && path.as_str() != LINK_PATH
 }
 
-/// Appends records of these objects, which hold that now, as far as it is to be remembered.
-pub fn write<'a>(out: &mut Vec<u8>, objects: impl IntoIterator<Item = (Uid, &'a Dsc)>) {
+/// Appends records of these objects. Of one that comes with a time, only the observations since
+/// then are written; it must have the same paths as in its last entry.
+pub fn write<'a>(
+    out: &mut Vec<u8>,
+    objects: impl IntoIterator<Item = (Uid, &'a Dsc, Option<Millis>)>,
+) {
     #[derive(Serialize)]
-    struct Entry<'a>(Uid, Vec<Seen<'a>>);
-    #[derive(Serialize)]
-    struct Seen<'a>(&'a Path, &'a Observed);
-    let mut put = |entries: &mut Vec<Entry<'_>>| {
+    struct Entry<'a> {
+        uid: Uid,
+        sightings: Vec<(&'a Path, &'a Observed)>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        is_partial: bool,
+    }
+    let entries = objects.into_iter().filter_map(|(uid, dsc, since)| {
+        let is_new = |seen: &Observed| since.is_none_or(|it| seen.seen_at >= it);
+        let sightings: Vec<_> =
+            dsc.iter().filter(|it| is_new(it.1) && is_memorable(it.0)).collect();
+        let is_partial = since.is_some();
+        (!is_partial || !sightings.is_empty()).then_some(Entry { uid, sightings, is_partial })
+    });
+    for entries in entries.collect::<Vec<_>>().chunks(RECORD_OBJECTS_MAX) {
         // Plain data always encodes.
         let body = rmp_serde::to_vec(entries).unwrap_or_default();
-        entries.clear();
         let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&xxh3_64(&body).to_le_bytes());
         out.extend_from_slice(&body);
-    };
-    let mut entries = Vec::new();
-    for (uid, dsc) in objects {
-        let kept = dsc.iter().filter(|(path, _)| is_memorable(path));
-        entries.push(Entry(uid, kept.map(|(path, seen)| Seen(path, seen)).collect()));
-        if entries.len() == RECORD_OBJECTS_MAX {
-            put(&mut entries);
-        }
-    }
-    if !entries.is_empty() {
-        put(&mut entries);
     }
 }
 
 /// What a file holds, up to its end or the first record that is not whole, and how many bytes there
 /// are from there on.
 pub fn read(bytes: &[u8]) -> Result<(Remembered, usize), JournalError> {
-    #[derive(Deserialize)]
-    struct Entry(Uid, Vec<Sighting>);
     let rest = bytes.strip_prefix(MAGIC).ok_or(JournalError::Strange)?;
-    let (format, mut rest) = rest.split_first_chunk::<4>().ok_or(JournalError::Strange)?;
+    let (format, rest) = rest.split_first_chunk::<4>().ok_or(JournalError::Strange)?;
     let format = u32::from_le_bytes(*format);
     if format != FORMAT {
         return Err(JournalError::Format(format));
     }
     let mut remembered = Remembered::new();
+    let unread = read_more(rest, &mut remembered);
+    Ok((remembered, unread))
+}
+
+/// Adds further records to what [`read`] has returned, and returns how many bytes are unread.
+pub fn read_more(mut rest: &[u8], remembered: &mut Remembered) -> usize {
+    #[derive(Deserialize)]
+    struct Entry(Uid, Vec<Sighting>, #[serde(default)] bool);
     while let Some((head, after)) = rest.split_at_checked(RECORD_HEAD_BYTES) {
         let Some((length, sum)) = head.split_first_chunk::<4>() else { break };
         let Ok(length) = usize::try_from(u32::from_le_bytes(*length)) else { break };
@@ -105,10 +115,21 @@ pub fn read(bytes: &[u8]) -> Result<(Remembered, usize), JournalError> {
             break;
         }
         let Ok(entries) = rmp_serde::from_slice::<Vec<Entry>>(body) else { break };
-        remembered.extend(entries.into_iter().map(|Entry(uid, sightings)| (uid, sightings)));
+        for Entry(uid, sightings, is_partial) in entries {
+            let held = remembered.entry(uid).or_default();
+            if !is_partial {
+                *held = sightings;
+                continue;
+            }
+            for (path, observed) in sightings {
+                if let Ok(index) = held.binary_search_by(|it| it.0.cmp(&path)) {
+                    held[index].1 = observed;
+                }
+            }
+        }
         rest = after;
     }
-    Ok((remembered, rest.len()))
+    rest.len()
 }
 
 #[cfg(test)]
@@ -119,7 +140,6 @@ mod tests {
     use crate::model::{
         dsc::Stamp,
         id::{ClusterId, Name, Revision},
-        time::Millis,
     };
 
     fn uid(number: u64) -> Uid {
@@ -148,7 +168,7 @@ mod tests {
         for value in 0..writes {
             let dsc = dsc(value);
             let first = u64::try_from(value).unwrap() * 3;
-            write(&mut bytes, (first..first + 10).map(|number| (uid(number), &dsc)));
+            write(&mut bytes, (first..first + 10).map(|number| (uid(number), &dsc, None)));
             remembered.extend((first..first + 10).map(|number| (uid(number), sightings(&dsc))));
             after.push((bytes.len(), remembered.clone()));
         }
@@ -162,7 +182,7 @@ mod tests {
         let many = dsc(1);
         let mut bytes = head();
         let count = RECORD_OBJECTS_MAX as u64 * 2 + 1;
-        write(&mut bytes, (0..count).map(|number| (uid(number), &many)));
+        write(&mut bytes, (0..count).map(|number| (uid(number), &many, None)));
         assert_eq!(read(&bytes).unwrap().0.len() as u64, count);
     }
 
