@@ -1,26 +1,24 @@
 //! What a template depends on, found by scanning its source. Members of different releases must
 //! agree on this, so it does not use the template library.
 
+mod inputs;
 mod queries;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
-pub(crate) use self::queries::NodeQueries;
+pub(crate) use self::{inputs::Inputs, queries::NodeQueries};
 use crate::model::{
     batch,
     dsc::Dsc,
     id::Name,
-    inherit, nodeset,
+    nodeset,
     object::{Labels, Object},
     resource,
     schema::Schema,
-    security::Pin,
     state::State,
     status::{PhaseName, Status},
-    value::Value,
 };
 
 /// The key of a file that holds a digest of its template's inputs, then the labels that it may
@@ -204,16 +202,6 @@ pub fn secrets(source: &str) -> impl Iterator<Item = Name> {
     })
 }
 
-/// Whether the use of `node` that is followed by `rest` may read a label.
-fn may_read_label(rest: &str, label: &Name) -> bool {
-    match rest.strip_prefix(".labels.") {
-        Some(key) => {
-            key.starts_with(label.as_str()) || key.trim_start_matches(is_word).starts_with('(')
-        }
-        None => !rest.starts_with(".name") && !rest.starts_with(".cfg"),
-    }
-}
-
 /// The names and sources of the templates in a state.
 pub fn templates(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
     cfg.below("/files/").filter_map(|(rest, value)| {
@@ -247,39 +235,6 @@ pub fn of_resources<'a>(schema: &Schema, cfg: &'a State) -> Vec<(&'a str, &'a st
     found
 }
 
-/// The context and the secrets of each template, to be added to a node's effective Cfg.
-pub(crate) fn inputs(schema: &Schema, cfg: &State, labels: &Labels) -> State {
-    let mut digests: BTreeMap<&str, Value> = BTreeMap::new();
-    let mut added = State::new();
-    for templates in of_resources(schema, cfg).chunk_by(|a, b| a.0 == b.0) {
-        let (prefix, sources) = (templates[0].0, || templates.iter().map(|it| it.2));
-        let mut scopes = [("cfg", "/"), ("vars", "/vars/")].into_iter();
-        let digest = scopes.find(|scope| sources().any(|it| mentions(it, scope.0))).map_or_else(
-            || "".into(),
-            |(_, top)| digests.entry(top).or_insert_with(|| digest_below(cfg, top)).clone(),
-        );
-        let uses: Vec<&str> = sources().flat_map(|it| after_word(it, "node")).collect();
-        let labels =
-            labels.iter().filter(|(label, _)| uses.iter().any(|it| may_read_label(it, label)));
-        let labels = labels.map(|(label, value)| format!("{label}={value}").into());
-        let list =
-            cfg.texts(inherit::NODES).last().filter(|_| sources().any(|it| mentions(it, "nodes")));
-        let context =
-            [digest].into_iter().chain(labels).chain(list.map(|it| format!("nodes {it}").into()));
-        added.put(&format!("{prefix}{CONTEXT}"), Some(context.collect()));
-        for secret in sources().flat_map(secrets) {
-            added.put(&format!("{prefix}secrets/{secret}"), Some(secret.as_str().into()));
-        }
-    }
-    let users = Pin::all(cfg).next().map(|_| secrets_of(schema, cfg)).unwrap_or_default();
-    for (prefix, pin) in users.iter().filter_map(|it| Some((it.0, Pin::of(cfg, it.1.as_str())?))) {
-        let path = format!("{prefix}{CONTEXT}");
-        let context = added.texts(&path).map(Value::from).chain([pin.to_string().into()]).collect();
-        added.put(&path, Some(context));
-    }
-    added
-}
-
 /// The secrets that files and templates contain, each with the prefix of its resource.
 pub fn secrets_of<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<(&'a str, Name)> {
     let of_files = cfg.starting_with("/files/").filter_map(|(path, value)| {
@@ -299,12 +254,6 @@ pub(crate) fn may_read_variable(source: &str, name: &str) -> bool {
         }
         None => true,
     })
-}
-
-fn digest_below(cfg: &State, prefix: &str) -> Value {
-    let values = cfg.section(prefix).filtered(|path| !inherit::is_recorded(path));
-    // Plain data always encodes.
-    format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values).unwrap_or_default())).into()
 }
 
 /// The labels with which the templates of a resource are rendered. They are the previous ones while

@@ -28,7 +28,7 @@ use crate::{
         resource,
         schema::Schema,
         state::State,
-        template,
+        template::{self, Inputs},
         value::Value,
     },
     store::{Change, Store},
@@ -113,8 +113,9 @@ impl Profiles {
         }
         let cfg = state.as_ref().unwrap_or(own);
         let variables = merged.as_ref().and_then(|it| it.observed_variables.as_ref());
-        for added in [template::inputs(schema, cfg, labels), also_observed(schema, cfg, variables)]
-        {
+        let inputs = merged.as_ref().and_then(|it| it.inputs_of(schema, own, cfg));
+        let inputs = inputs.unwrap_or_else(|| Arc::new(Inputs::of(schema, cfg)));
+        for added in [inputs.values(schema, cfg, labels), also_observed(schema, cfg, variables)] {
             if !added.is_empty() {
                 state.get_or_insert_with(|| own.clone()).put_all(&added);
             }

@@ -2,16 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use crate::{
     model::{
         footprint::Footprint as _,
         id::Name,
+        mutex::lock,
         path::Path,
         resource::{self, FILE_CONTENTS},
+        schema::Schema,
         state::{ShapeError, State},
+        template::Inputs,
         value::{LIST_ITEMS_MAX, Value},
     },
     store::profiles::Profile,
@@ -26,6 +29,8 @@ pub(super) struct Merged {
     pub(super) observed_variables: Option<BTreeSet<String>>,
     /// The paths at which the winning profiles disagree, with their names.
     conflicts: BTreeMap<Path, [Name; 2]>,
+    /// The result of the last scan of its templates.
+    inputs: Mutex<Option<Arc<Inputs>>>,
 }
 
 impl Merged {
@@ -67,7 +72,22 @@ impl Merged {
             state = resource::without(&state, |prefix| resource::is_leaving(values, prefix));
             state.put_all(values);
         }
-        Self { footprint: state.footprint(), state: Arc::new(state), observed_variables, conflicts }
+        let (footprint, inputs) = (state.footprint(), Mutex::default());
+        Self { footprint, state: Arc::new(state), observed_variables, conflicts, inputs }
+    }
+
+    /// The inputs of the templates of a node's Cfg, if those are all inherited from here.
+    pub(super) fn inputs_of(
+        &self,
+        schema: &Schema,
+        own: &State,
+        cfg: &State,
+    ) -> Option<Arc<Inputs>> {
+        // A state loses its base when an inherited value is removed.
+        cfg.base().filter(|it| Arc::ptr_eq(it, &self.state) && !Inputs::may_have(schema, own))?;
+        let mut known = lock(&self.inputs);
+        known.take_if(|it| !it.is_of(schema));
+        Some(known.get_or_insert_with(|| Arc::new(Inputs::of(schema, &self.state))).clone())
     }
 
     /// The conflicts that a node's own values do not settle.

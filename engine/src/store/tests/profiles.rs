@@ -42,7 +42,9 @@ fn fleet(nodes: usize) -> Fleet {
 
 fn fleet_at(level: u32, nodes: usize) -> Fleet {
     let mut fleet = Fleet::new();
-    let files = resource::extension("files").path(PathSpec::input("/files/*/content", Type::Text));
+    let files = resource::extension("files")
+        .path(PathSpec::input("/files/*/content", Type::Text))
+        .path(PathSpec::input("/files/*/template", Type::Text));
     let manifests =
         vec![inherit::manifest(), policy::manifest(), Manifest::new("file").extension(files)];
     fleet.try_command(Command::Raise { level }).unwrap();
@@ -81,6 +83,33 @@ fn large_values_are_stored_once() {
         ["n1", "n2"].map(|it| fleet.store.effective(fleet.store.find(&node(it)).unwrap()));
     assert!(Arc::ptr_eq(one.cfg.base().unwrap(), other.cfg.base().unwrap()));
     assert_eq!(other.cfg.text("/files/g/content"), Some(&*large));
+}
+
+#[test]
+fn each_node_has_the_context_of_its_own_template_and_labels() {
+    let mut fleet = fleet(0);
+    let with = |name: &str, cfg: &[(&str, &str)]| Op::Put {
+        object: node(name),
+        labels: Some(
+            [("rack", name), ("role", "web")]
+                .map(|it| (super::kit::name(it.0), it.1.to_owned()))
+                .into(),
+        ),
+        owner: None,
+        cfg: state(cfg),
+    };
+    fleet.apply_txn(vec![
+        put("profile", "p", &[("/node/files/f/template", "{{ node.labels.rack }}")]),
+        with("n1", &[]),
+        with("n2", &[("/files/g/content", "own")]),
+        with("n3", &[("/files/f/template", "{{ node.labels.role }}")]),
+        with("n4", &[("/files/f/content", "own")]),
+    ]);
+    let context = |name| {
+        let node = fleet.store.effective(fleet.store.find(&node(name)).unwrap());
+        node.cfg.texts("/files/f/context").collect::<String>()
+    };
+    assert_eq!(["n1", "n2", "n3", "n4"].map(context), ["rack=n1", "rack=n2", "role=web", ""]);
 }
 
 #[test]
