@@ -91,7 +91,7 @@ impl Keeper {
         if !is_same {
             entries = self.entries(&object.cfg, if last.is_some() { entries } else { Vec::new() });
         }
-        let due = self.due(&mut entries).await;
+        let due = self.due(&mut entries, is_same).await;
         let targets = join_all(
             due.iter().map(|it| self.target(&entries[*it].name, &object, &roster, AGE_FOR_LOOKS)),
         )
@@ -139,15 +139,18 @@ impl Keeper {
         names.into_iter().map(entry).collect()
     }
 
-    /// Takes new fingerprints, and returns the indexes of the entries to read.
-    async fn due(&self, entries: &mut [Entry]) -> Vec<usize> {
+    /// Takes new fingerprints, and returns the indexes of the entries to read. A poll that follows
+    /// a change verifies no other files, because the regular polls go on.
+    async fn due(&self, entries: &mut [Entry], is_same_cfg: bool) -> Vec<usize> {
         let (busy, turn) = {
             let mut index = lock(&self.index);
             let Index { touched, busy, .. } = &mut *index;
+            let is_regular = is_same_cfg && touched.len() == busy.len();
             touched.clone_from(busy);
-            index.turn =
-                Some(index.turn + VERIFIED_PER_POLL).filter(|it| *it < entries.len()).unwrap_or(0);
-            (index.busy.clone(), index.turn..index.turn + VERIFIED_PER_POLL)
+            let count =
+                if is_regular || busy.len() > VERIFIED_PER_POLL { VERIFIED_PER_POLL } else { 0 };
+            index.turn = Some(index.turn + count).filter(|it| *it < entries.len()).unwrap_or(0);
+            (index.busy.clone(), index.turn..index.turn + count)
         };
         // Mutations trigger polls in quick succession, so those do not go through all files.
         let is_watched = |place: &usize| busy.len() <= VERIFIED_PER_POLL || turn.contains(place);
