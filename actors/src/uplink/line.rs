@@ -22,7 +22,11 @@ use kraken_engine::{
         frame::{Frame, RefusedReason},
         parents::{Dials, Ended, Parent, REDIAL_MAX_MS},
     },
-    model::{id::Name, security::Class},
+    model::{
+        id::Name,
+        security::Class,
+        shell::{ShellCall, ShellReply},
+    },
 };
 use kraken_tls::{Peer, Protocol, Tls};
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -63,6 +67,11 @@ pub trait Owner {
     /// How often the child has to be told the time, in milliseconds.
     fn ticks_every_ms(&self) -> u64 {
         HEARTBEAT_MS / 4
+    }
+
+    /// The reply to a request on a line that has no shell, as that of a simulated leaf.
+    fn reply(&self, _: &ShellCall) -> Option<ShellReply> {
+        None
     }
 
     /// The connection has ended, and the child was told. `is_awaited`: the parent has said when to
@@ -242,6 +251,8 @@ impl<O: Owner> Line<O> {
                     Ok(Some((Frame::Shell(number, call), _))) if is_welcome => {
                         if let Some(shell) = &self.shell {
                             shell.serve(number, *call, writer.clone());
+                        } else if let Some(reply) = self.owner.reply(&call) {
+                            self.send(&Frame::ShellReply(number, Box::new(reply)), writer).await?;
                         }
                         continue;
                     }

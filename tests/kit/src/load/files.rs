@@ -13,8 +13,12 @@ use kraken_engine::model::{
     object::Object,
     path::{Path, Pattern},
     reach::{Request, Response},
-    resource,
+    resource::{
+        self,
+        inspection::{Comparison, Inspected},
+    },
     schema::digest_of,
+    state::State,
     status::{PhaseName, Status},
     time::Millis,
     value::Value,
@@ -137,6 +141,25 @@ impl Files {
         self.failures = 0;
         self.publish();
         self.poll_after(WRITE_TIME);
+    }
+
+    /// The preview of a plan: all lines of each file are replaced.
+    pub(super) fn compare(&self, prefixes: &[String], proposed: &State) -> Option<Inspected> {
+        let present = &self.node.as_ref()?.cfg;
+        let compare = |prefix: &String| {
+            let lines = |cfg: &State, sign: char| -> Vec<String> {
+                let content = cfg.text(&format!("{prefix}content")).unwrap_or_default();
+                content.lines().map(|line| format!("{sign}{line}")).collect()
+            };
+            let comparison = Comparison {
+                state: Some("PRESENT".to_owned()),
+                differences: vec!["content differs".to_owned()],
+                diff: [lines(present, '-'), lines(proposed, '+')].concat(),
+                ..Comparison::default()
+            };
+            (prefix.clone(), comparison)
+        };
+        Some(Inspected::Compared(prefixes.iter().map(compare).collect()))
     }
 
     /// Waits for the next poll. Cancel safe.

@@ -33,6 +33,8 @@ use kraken_engine::{
         id::{ClusterId, Name, Uid},
         object::{Labels, Object},
         path::Path,
+        resource::inspection::Inspection,
+        shell::{ShellCall, ShellReply, ShellRequest},
         time::Millis,
         value::Value,
     },
@@ -350,6 +352,14 @@ impl Owner for Leaf {
 
     fn ticks_every_ms(&self) -> u64 {
         self.uplink.ticks_every_ms()
+    }
+
+    fn reply(&self, call: &ShellCall) -> Option<ShellReply> {
+        let ShellRequest::Inspect(Inspection::Compare { prefixes, proposed, .. }) = &call.request
+        else {
+            return None;
+        };
+        Some(ShellReply::Inspected(self.files.as_ref()?.compare(prefixes, proposed.as_ref()?)?))
     }
 
     async fn cut_off(&mut self, _: bool) {
