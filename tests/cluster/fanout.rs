@@ -50,6 +50,7 @@ const AGENTS_FIGURES: [&str; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn a_small_fleet_is_measured_with_and_without_relays() -> Result<()> {
     for relays in [0, 2] {
         let folder = tempfile::tempdir()?;
@@ -124,6 +125,7 @@ async fn a_small_fleet_stays_attached_beside_a_busy_thread() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long benchmarks"]
 async fn a_small_configured_fleet_is_measured() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let load = Load { leaves: 2, ..small(folder.path(), 0) };

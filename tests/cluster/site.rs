@@ -415,6 +415,7 @@ async fn a_server_is_observed_taken_over_and_given_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long site"]
 async fn converged_means_that_the_system_behaves_as_declared() -> Result<()> {
     on_machines("behaviour").await
 }
@@ -431,11 +432,13 @@ async fn kernel_settings_hold_after_a_reboot() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long site"]
 async fn unusual_key_files_unit_links_and_hidden_files_are_given_back() -> Result<()> {
     on_machines("unusual_server").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long site"]
 async fn things_that_were_removed_or_interrupted_are_restored() -> Result<()> {
     on_machines("returning_things").await
 }
