@@ -29,6 +29,7 @@ use std::{
     os::unix::fs::FileExt,
     path::Path as FilePath,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use actix::{Actor, Context, Handler, ResponseFuture};
@@ -45,6 +46,8 @@ use serde::Deserialize;
 /// The steps of a ladder.
 pub const LADDER_STEPS: u32 = 47;
 const LADDER: &str = "/ladder";
+/// The age with which a poll reports S0.
+const START_AGE: Duration = Duration::from_hours(1);
 
 /// The table `[modules.ladder]`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -179,7 +182,7 @@ impl Handler<Poll> for Ladder {
                 object.cfg(LADDER).is_some() && !object.dsc.contains_key(LADDER)
             };
             for object in poll.objects.iter().filter(is_new) {
-                if let Err(error) = machines.climb(object, None).await {
+                if let Err(error) = machines.poll(object).await {
                     tracing::warn!(%error, "cannot save a machine's stage");
                 }
             }
@@ -192,9 +195,16 @@ impl Machines {
     async fn climb(&self, object: &ObjectView, to: Option<u32>) -> io::Result<()> {
         let look = self.reporter.look();
         let step = self.steps.lock().unwrap_or_else(PoisonError::into_inner).climb(object, to)?;
-        // The path is constant and valid.
-        let path = Path::new(LADDER).ok();
-        look.saw(object.uid, path.map(|path| (path, Some(value(step).into())))).await;
+        look.saw(object.uid, [(Path::constant(LADDER), Some(value(step).into()))]).await;
+        Ok(())
+    }
+
+    /// Reports where a machine stands. Each member has a file of its own, and while members start,
+    /// two may poll one machine. So S0 is reported as old: it must not undo the other's steps.
+    async fn poll(&self, object: &ObjectView) -> io::Result<()> {
+        let step = self.steps.lock().unwrap_or_else(PoisonError::into_inner).climb(object, None)?;
+        let look = self.reporter.look_since(if step == 0 { START_AGE } else { Duration::ZERO });
+        look.saw(object.uid, [(Path::constant(LADDER), Some(value(step).into()))]).await;
         Ok(())
     }
 }
@@ -212,13 +222,18 @@ fn last_seen(object: &ObjectView) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use kraken_actors::module::{
-        conformance::{self, Case},
-        fake,
-        harness::{self, Harness, Time},
+    use kraken_actors::{
+        clock::Clock,
+        module::{
+            conformance::{self, Case},
+            fake,
+            harness::{self, Harness, Time},
+            reporter::{Report, Stamps},
+        },
     };
     use kraken_engine::{model::id::Name, plan::catalog::Catalog};
     use serde_json::json;
+    use tokio::sync::mpsc;
 
     use super::*;
 
@@ -242,6 +257,29 @@ mod tests {
             assert_eq!(again.seen(&seen, LADDER), None);
             again.mutate("Look", &[], &seen).await.unwrap();
             assert_eq!(again.seen(&seen, LADDER), Some(&"S7".into()));
+        });
+    }
+
+    #[test]
+    fn a_late_poll_of_another_member_undoes_no_step() {
+        harness::run(Time::Paused, async {
+            let (folder, (queue, mut reports)) = (tempfile::tempdir().unwrap(), mpsc::channel(2));
+            let [one, other] = ["m1", "m2"].map(|name| {
+                let stamps = Stamps::new(Name::constant(name), Clock::new());
+                Machines {
+                    steps: Mutex::new(Steps::open(&folder.path().join(name)).unwrap()),
+                    reporter: Reporter::new(Name::constant("ladder"), stamps, queue.clone()),
+                }
+            });
+            one.climb(&node(), Some(1)).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            other.poll(&node()).await.unwrap();
+            let (Ok(Report::Seen(step)), Ok(Report::Seen(poll))) =
+                (reports.try_recv(), reports.try_recv())
+            else {
+                panic!("both report");
+            };
+            assert!(poll.stamp < step.stamp);
         });
     }
 
