@@ -39,7 +39,7 @@ struct Args {
     #[arg(long, conflicts_with_all = ["leaves", "agents", "ones", "alls", "plots", "alone"])]
     enrol: Option<usize>,
     /// Instead, give each leaf 300 files, and measure changes, a plan and failures
-    #[arg(long, conflicts_with_all = ["agents", "enrol", "busy", "relays", "bulk", "ones", "alls"])]
+    #[arg(long, conflicts_with_all = ["agents", "enrol", "busy", "relays", "ones", "alls"])]
     site: bool,
     /// With --site: real agents in place of light leaves
     #[arg(long, requires = "site")]

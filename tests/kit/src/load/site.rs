@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::fleet::sync::pace::{BULK, HEARTBEAT_LABEL};
 use kraken_http::view::security::TokenView;
 use serde_json::json;
 use tokio::time::sleep;
@@ -108,6 +109,9 @@ impl Site<'_> {
         let node = |number: usize| {
             let mut node = manifests::node(&self.name(number), number);
             node["labels"]["site"] = if number < leaves { "on" } else { "later" }.into();
+            if !self.load.pace.is_normal() {
+                node["labels"][HEARTBEAT_LABEL] = BULK.into();
+            }
             node.to_string()
         };
         let nodes: Vec<String> = (0..=leaves).map(node).collect();
