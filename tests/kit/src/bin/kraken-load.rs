@@ -16,6 +16,9 @@ use kraken_testkit::load::{
     Agents, Load, Outcome, WorkerKind, distributions, echo, growth, lines, table, work,
 };
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Measures members with many leaves attached
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]

@@ -126,11 +126,12 @@ impl Crew {
         &mut self,
         leaves: usize,
         parents: &[SocketAddr],
+        labels: &Labels,
         token: &str,
     ) -> Result<()> {
         let attach = |share| Order::Attach {
             share,
-            labels: Labels::new(),
+            labels: labels.clone(),
             token: Some(token.to_owned()),
             has_files: true,
         };

@@ -1,7 +1,7 @@
 //! The simulated module `file` of a light leaf. It writes nothing, but sends the reports, events
 //! and calls that an agent sends for the same Cfg.
 
-use std::{collections::BTreeSet, iter, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, iter, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
 use kraken_actors::{module::reporter::Stamps, upstream::Upstream};
@@ -24,7 +24,11 @@ use kraken_engine::model::{
     value::Value,
 };
 use kraken_template::Job;
-use tokio::time::sleep;
+use tokio::{
+    sync::Mutex,
+    task::{spawn_local, yield_now},
+    time::sleep,
+};
 
 /// The file whose template lists all nodes.
 pub(super) const HOSTS: &str = "hosts";
@@ -41,10 +45,28 @@ const MODULES: &str = "boot exec file host kernelModules kubernetes machines met
 /// The digest and the number of lines of the hosts file, if a member has sent new ones.
 pub(super) type Polled = Option<(u64, usize)>;
 
+thread_local! {
+    static TURN: Rc<Mutex<()>> = Rc::default();
+}
+
+/// Lets the leaves of a thread work one after the other, with the heartbeats of all in between.
+/// Real agents have a processor each, so the work of one never delays the heartbeat of another.
+async fn wait_for_turn() {
+    let turn = TURN.with(Rc::clone);
+    // In a task of its own, so that a leaf without a connection does not hold up the others.
+    let wait = spawn_local(async move {
+        let _held = turn.lock().await;
+        yield_now().await;
+    });
+    drop(wait.await);
+}
+
 pub(super) struct Files {
     upstream: Upstream,
     stamps: Stamps,
     node: Option<Arc<Object>>,
+    /// A Cfg that has arrived since the last poll.
+    next: Option<Arc<Object>>,
     dsc: Dsc,
     /// The files that are not yet as declared.
     pending: BTreeSet<String>,
@@ -84,13 +106,14 @@ fn facts(node: &Name) -> Vec<(String, Value)> {
 
 impl Files {
     pub(super) fn new(upstream: Upstream, stamps: Stamps) -> Self {
-        let (node, dsc, pending, hosts, summary, reports, events) = <_>::default();
+        let (node, next, dsc, pending, hosts, summary, reports, events) = <_>::default();
         let (boot, poll) = (stamps.next().ms, std::future::pending().boxed_local());
         let (failures, attempts, sequence) = (0, 0, 0);
         Self {
             upstream,
             stamps,
             node,
+            next,
             dsc,
             pending,
             hosts,
@@ -115,8 +138,14 @@ impl Files {
         (std::mem::take(&mut self.reports), std::mem::take(&mut self.events))
     }
 
-    /// Takes the node's new Cfg, and begins to write the files that it changes.
+    /// Takes the node's new Cfg, which the next poll reads.
     pub(super) fn set(&mut self, node: &Arc<Object>) {
+        self.next = Some(node.clone());
+        self.poll = wait_for_turn().map(|()| None).boxed_local();
+    }
+
+    /// Begins to write the files that a Cfg changes.
+    fn begin(&mut self, node: &Arc<Object>) {
         let old = self.node.replace(node.clone());
         if old.is_none() {
             for (path, value) in facts(&node.key.name) {
@@ -169,6 +198,9 @@ impl Files {
 
     /// Ends a poll: writes what it can. A file fails if its check is `false`.
     pub(super) fn write(&mut self, polled: Polled) {
+        if let Some(node) = self.next.take() {
+            return self.begin(&node);
+        }
         self.poll_after(POLL_INTERVAL);
         let Some(node) = self.node.clone() else { return };
         if let Some((digest, _)) = polled {
@@ -206,10 +238,12 @@ impl Files {
         let poll = async move {
             sleep(pause).await;
             let request = Request::Nodes { file: HOSTS.to_owned(), template: template?, known };
-            match upstream.ask(&Name::constant("file"), request).await {
+            let polled = match upstream.ask(&Name::constant("file"), request).await {
                 Ok(Response::Rendered(digest, text)) => Some((digest, text.lines().count())),
                 _ => None,
-            }
+            };
+            wait_for_turn().await;
+            polled
         };
         self.poll = poll.boxed_local();
     }

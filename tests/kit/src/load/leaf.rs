@@ -326,7 +326,6 @@ impl Owner for Leaf {
                     for object in &objects {
                         self.set(object);
                     }
-                    more.extend(self.send_reports());
                 }
                 Effect::Advance(ms) => self.stamps.advance_to(ms),
                 // Nothing that it sees is older than its session.

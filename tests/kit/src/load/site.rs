@@ -126,7 +126,7 @@ impl Site<'_> {
             self.cluster.require_security().await?;
             let parents = self.cluster.members().into_iter().map(|it| self.cluster.sync(&it));
             let parents = parents.collect::<Result<Vec<_>>>()?;
-            crew.attach_configured(leaves + 1, &parents, &token).await?;
+            crew.attach_configured(leaves + 1, &parents, &self.load.labels()?, &token).await?;
             crew.attached(leaves + 1, |_| true).await?;
         }
         self.converge().await

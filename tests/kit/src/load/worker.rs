@@ -50,7 +50,8 @@ struct Worker {
 
 /// Works for a desk until that ends the connection.
 pub fn work(desk: SocketAddr) -> Result<()> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
+    // As in an agent, another thread writes frames and keepalives.
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     LocalSet::new().block_on(&runtime, serve(desk))
 }
 
