@@ -10,6 +10,7 @@
 mod admission;
 pub(crate) mod clashes;
 mod gate;
+mod intake;
 mod lost;
 pub mod messages;
 mod session;

@@ -58,20 +58,22 @@ impl FrameReader {
     /// The next frame and its size in bytes, the length before it included; `None` at the end of
     /// the connection. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<(Frame, u64)>, ReadError> {
+        let Some(bytes) = self.next_encoded().await? else { return Ok(None) };
+        Ok(Some((self.decode(&bytes)?, bytes.len() as u64 + 4)))
+    }
+
+    /// The next frame as it was sent, for [`Self::decode`]. Cancel safe.
+    pub(crate) async fn next_encoded(&mut self) -> Result<Option<BytesMut>, ReadError> {
         // Frames use the buffer up, and the codec would go on with room for a length only: three
         // reads for each frame. To reserve more would keep the buffer of a large frame for ever.
         let buffer = self.frames.read_buffer_mut();
         if buffer.is_empty() && buffer.capacity() < ROOM_BYTES_MIN {
             *buffer = BytesMut::with_capacity(BUFFER_BYTES);
         }
-        match self.frames.next().await {
-            None => Ok(None),
-            Some(Err(error)) => Err(ReadError::Connection(error)),
-            Some(Ok(bytes)) => Ok(Some((self.decode(&bytes)?, bytes.len() as u64 + 4))),
-        }
+        self.frames.next().await.transpose().map_err(ReadError::Connection)
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<Frame, ReadError> {
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Frame, ReadError> {
         let plain = compression::is_compressed(bytes).then(|| compression::decompress(bytes));
         let plain = plain.transpose().map_err(ReadError::Compression)?;
         let frame = sync::decode(plain.as_deref().unwrap_or(bytes)).map_err(ReadError::Frame)?;

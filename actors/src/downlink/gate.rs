@@ -1,4 +1,4 @@
-//! The limiter of a node, as its sessions share it.
+//! The limits on what leaves ask of a node at once, as its sessions share them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -7,6 +7,7 @@ use kraken_engine::{
     model::time::Millis,
 };
 
+use super::intake::Intake;
 use crate::clock::Clock;
 
 /// Where leaves come in. Cheap to clone.
@@ -14,6 +15,7 @@ use crate::clock::Clock;
 pub(super) struct Gate {
     limiter: Arc<Mutex<AdmissionLimiter>>,
     clock: Clock,
+    pub(super) intake: Intake,
 }
 
 /// A leaf that is being taken in, until dropped.
@@ -24,7 +26,7 @@ pub(super) struct Place {
 
 impl Gate {
     pub(super) fn new(clock: Clock) -> Self {
-        Self { limiter: Arc::default(), clock }
+        Self { limiter: Arc::default(), clock, intake: Intake::new() }
     }
 
     fn limiter(&self) -> MutexGuard<'_, AdmissionLimiter> {

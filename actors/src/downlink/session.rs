@@ -15,12 +15,13 @@ use std::{
 };
 
 use actix::Addr;
+use bytes::BytesMut;
 use kraken_engine::{
     fleet::{
         node::downlink::{Action, Down, Downlink, Parent},
         order::in_flight::Connection,
         sync::{
-            ORDERS_FRAME_MAX,
+            ORDERS_FRAME_MAX, STALLED_AFTER_MS,
             admission::Decided,
             admission_limiter::INSIDE_MS_MAX,
             frame::{Below, Frame, Refused, RefusedReason, Role},
@@ -31,7 +32,7 @@ use kraken_engine::{
 };
 use kraken_tls::Stream;
 use tokio::{
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, OwnedSemaphorePermit, mpsc, watch},
     time::{Interval, interval, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -40,6 +41,7 @@ use self::below::Arrivals;
 use super::{
     Children, DownlinkOptions, admission,
     gate::{Gate, Place},
+    intake::SMALL_BYTES_MAX,
     messages::{Presence, Register, Serves, Unregister},
 };
 use crate::{
@@ -51,6 +53,8 @@ use crate::{
 
 /// Why a session is over.
 type Over = String;
+
+const SUPERSEDED: &str = "a newer session has started";
 
 struct Driver {
     /// Shared with the state actor, which takes the steps that need the node.
@@ -147,14 +151,14 @@ impl Driver {
             }
             let is_settled = self.downlink().session().is_settled();
             let actions = tokio::select! {
-                () = self.close.cancelled() => return "a newer session has started".to_owned(),
-                frame = reader.next() => match frame {
-                    Ok(Some((Frame::ShellReply(number, reply), _))) => {
-                        self.options.shell.replied(self.connection, number, *reply);
-                        continue;
+                () = self.close.cancelled() => return SUPERSEDED.to_owned(),
+                bytes = reader.next_encoded() => match bytes {
+                    Ok(Some(bytes)) => {
+                        match Box::pin(self.take_in(bytes, (reader, writer), &mut tick)).await {
+                            Ok(actions) => actions,
+                            Err(over) => return over,
+                        }
                     }
-                    Ok(Some((Frame::Call(number, call), _))) => self.call(number, *call, writer),
-                    Ok(Some((frame, _))) => Box::pin(self.receive(frame, &mut tick, writer)).await,
                     Ok(None) => return "the child closed the connection".to_owned(),
                     Err(error) => return error.to_string(),
                 },
@@ -195,6 +199,45 @@ impl Driver {
         } else {
             writer.stop_keepalives();
         }
+    }
+
+    /// Decodes a frame and handles it.
+    async fn take_in(
+        &mut self,
+        bytes: BytesMut,
+        (reader, writer): (&FrameReader, &FrameWriter),
+        tick: &mut Interval,
+    ) -> Result<Vec<Action>, Over> {
+        let is_large = bytes.len() > SMALL_BYTES_MAX;
+        let _turn = if is_large { Box::pin(self.queue(writer)).await? } else { None };
+        Ok(match reader.decode(&bytes).map_err(|error| error.to_string())? {
+            Frame::ShellReply(number, reply) => {
+                self.options.shell.replied(self.connection, number, *reply);
+                Vec::new()
+            }
+            Frame::Call(number, call) => self.call(number, *call, writer),
+            frame => self.receive(frame, tick, writer).await,
+        })
+    }
+
+    /// Waits until a large frame may be decoded. Members, relays and leaves with a lease to renew
+    /// are few, and do not wait.
+    async fn queue(&self, writer: &FrameWriter) -> Result<Option<OwnedSemaphorePermit>, Over> {
+        let period = {
+            let downlink = self.downlink();
+            let is_leaf = downlink.attached().is_some_and(|it| it.role == Role::Leaf);
+            if !is_leaf || !downlink.session().keeps_alive() {
+                return Ok(None);
+            }
+            let heartbeat_ms = downlink.session().pace().heartbeat_ms();
+            Duration::from_millis(heartbeat_ms.min(STALLED_AFTER_MS / 3))
+        };
+        let turn = self.gate.intake.turn(period, || {
+            self.keep_alive(period, writer);
+            // A connection that has failed is noticed when it is read again.
+            writer.send(&Frame::PARENT_BUSY).ok();
+        });
+        self.close.run_until_cancelled(turn).await.ok_or_else(|| SUPERSEDED.to_owned())
     }
 
     async fn receive(

@@ -97,7 +97,10 @@ pub enum Frame {
 impl Frame {
     /// Says that a parent lives, and no more: it echoes no heartbeat, so it renews no lease.
     pub const PARENT_KEEPALIVE: Self = Self::Echo(0, None);
-    /// The same of a child: it acknowledges nothing.
+    /// Says that the child's delta waits in a queue that advances. It acknowledges nothing, and
+    /// children of all releases wait for another [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
+    pub const PARENT_BUSY: Self = Self::DscAck { seq: 0 };
+    /// Says that a child lives: it acknowledges nothing.
     pub const CHILD_KEEPALIVE: Self = Self::ViewAck { seq: 0 };
 
     /// Whether it is a child's heartbeat.
