@@ -159,9 +159,9 @@ impl Uplink {
         &self.traffic
     }
 
-    /// How often the child has to be told the time, in milliseconds.
+    /// The longest time until the child's next tick, in milliseconds.
     pub fn ticks_every_ms(&self) -> u64 {
-        self.child.ticks_every_ms()
+        self.child.next_tick_ms(self.clock.steady())
     }
 
     /// Something came from the connection, the node or the clock; answered with what to do.

@@ -8,6 +8,7 @@
 use std::{
     future::Future,
     net::IpAddr,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -29,7 +30,7 @@ use kraken_engine::{
     },
 };
 use kraken_tls::{Peer, Protocol, Tls};
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{calls::Caller, input::Input};
 use crate::{
@@ -43,6 +44,8 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a frame may wait for room before another session is tried.
 const SEND_TIMEOUT: Duration = Duration::from_millis(STALLED_AFTER_MS);
+/// A timer that is due only this much too late is not set again.
+const TICK_SLACK: Duration = Duration::from_millis(5);
 /// A session that held for so long was a good one.
 const GOOD_AFTER: Duration = Duration::from_millis(REDIAL_MAX_MS);
 
@@ -64,7 +67,7 @@ pub trait Owner {
     /// be done at once.
     fn take(&mut self, effects: Vec<Effect>) -> impl Future<Output = Result<Vec<Effect>, Stopped>>;
 
-    /// How often the child has to be told the time, in milliseconds.
+    /// The longest time until the next tick, in milliseconds. It is asked after each event.
     fn ticks_every_ms(&self) -> u64 {
         HEARTBEAT_MS / 4
     }
@@ -126,8 +129,8 @@ enum Over {
     Stopped,
     /// Dial again.
     Redial(String),
-    /// The same, after so many milliseconds.
-    Deferred(String, u64),
+    /// The child has closed it. It dials again, after so many milliseconds if the parent said so.
+    Closed(String, Option<u64>),
 }
 
 impl From<Stopped> for Over {
@@ -179,7 +182,7 @@ impl<O: Owner> Line<O> {
             let (why, deferred) = match Box::pin(self.attach()).await {
                 Over::Stopped => return,
                 Over::Redial(why) => (why, None),
-                Over::Deferred(why, ms) => (why, Some(ms)),
+                Over::Closed(why, deferred) => (why, deferred),
             };
             tracing::debug!(%why, "not attached");
             let held = started.elapsed() > GOOD_AFTER;
@@ -213,7 +216,9 @@ impl<O: Owner> Line<O> {
         let over = self.session((parent, &peer), &mut reader, &writer).await;
         self.caller.reset(None);
         // In TLS 1.3 a client learns only after its handshake that its certificate is refused.
-        if peer.is_tls && self.traffic.received() == received {
+        // A parent that is merely too busy to answer says nothing about the certificate.
+        let has_given_up = matches!(over, Err(Over::Closed(..)));
+        if peer.is_tls && self.traffic.received() == received && !has_given_up {
             self.tls.doubt();
         }
         match over {
@@ -237,14 +242,13 @@ impl<O: Owner> Line<O> {
         }
         self.carry_out(hello, writer).await?;
         tracing::debug!(%parent, "connected");
-        let mut every_ms = self.owner.ticks_every_ms();
-        let mut tick = interval(Duration::from_millis(every_ms));
+        let mut tick = pin!(sleep(self.next_tick()));
         let mut is_welcome = false;
         let keep_alive = |period| writer.keep_alive(period, || Frame::CHILD_KEEPALIVE);
         loop {
-            if every_ms != self.owner.ticks_every_ms() {
-                every_ms = self.owner.ticks_every_ms();
-                tick = interval(Duration::from_millis(every_ms));
+            let due = Instant::now() + self.next_tick();
+            if due + TICK_SLACK < tick.deadline() {
+                tick.as_mut().reset(due);
             }
             let effects = tokio::select! {
                 frame = reader.next() => match frame {
@@ -260,7 +264,7 @@ impl<O: Owner> Line<O> {
                         self.traffic.received.fetch_add(size, Ordering::Relaxed);
                         if matches!(frame, Frame::Welcome(_)) {
                             is_welcome = true;
-                            keep_alive(tick.period());
+                            keep_alive(self.next_tick());
                         }
                         self.receive(frame, peer).await?
                     }
@@ -269,15 +273,22 @@ impl<O: Owner> Line<O> {
                 },
                 word = self.owner.outgoing() => self.owner.say(word?).await?,
                 Some(call) = self.caller.next() => vec![Effect::Send(call)],
-                _ = tick.tick() => {
+                () = &mut tick => {
+                    let effects = self.owner.input(Input::Tick).await?;
+                    let period = self.next_tick();
+                    tick.as_mut().reset(Instant::now() + period);
                     if is_welcome {
-                        keep_alive(tick.period());
+                        keep_alive(period);
                     }
-                    self.owner.input(Input::Tick).await?
+                    effects
                 }
             };
             self.carry_out(effects, writer).await?;
         }
+    }
+
+    fn next_tick(&self) -> Duration {
+        Duration::from_millis(self.owner.ticks_every_ms())
     }
 
     async fn receive(&mut self, frame: Frame, from: &Peer) -> Result<Vec<Effect>, Stopped> {
@@ -315,11 +326,7 @@ impl<O: Owner> Line<O> {
             }
         }
         self.leave(others, writer).await?;
-        match (over, deferred) {
-            (None, _) => Ok(()),
-            (Some(why), None) => Err(Over::Redial(why)),
-            (Some(why), Some(ms)) => Err(Over::Deferred(why, ms)),
-        }
+        over.map_or(Ok(()), |why| Err(Over::Closed(why, deferred)))
     }
 
     /// Leaves to the owner what is its own to do, and sends what follows from that.

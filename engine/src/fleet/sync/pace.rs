@@ -79,6 +79,11 @@ impl Silence {
         Self { since: now, looked: now }
     }
 
+    /// Whether the other end has missed a heartbeat.
+    pub(super) fn is_long(self, now: Millis, pace: Pace) -> bool {
+        now.since_ms(self.since) > pace.heartbeat_ms() * 3 / 2
+    }
+
     /// Time has passed; says whether the other end counts as lost.
     pub(super) fn is_over(&mut self, now: Millis, pace: Pace) -> bool {
         let (gap, heartbeat) = (now.since_ms(self.looked), pace.heartbeat_ms());

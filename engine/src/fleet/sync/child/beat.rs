@@ -47,7 +47,7 @@ impl Child {
         if self.identity.role == Role::Relay { self.pace } else { self.present_pace() }
     }
 
-    /// Time has passed; to be called as often as [`Child::ticks_every_ms`] says, and at least every
+    /// Handles timeouts and heartbeats. Call it as [`Child::next_tick_ms`] says, and at least every
     /// [`BATCH_MS`](crate::fleet::sync::BATCH_MS) while something waits.
     pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
         let (pace, patience) = (self.present_pace(), self.patience());
@@ -82,6 +82,21 @@ impl Child {
         let waits = !self.is_attached() || !self.outbox.is_empty();
         let pace = if waits { Pace::NORMAL } else { self.present_pace() };
         pace.heartbeat_ms() / 4
+    }
+
+    /// The longest time from `now` until the next tick, in milliseconds. An idle leaf whose parent
+    /// answers needs none before its next heartbeat.
+    pub fn next_tick_ms(&self, now: Millis) -> u64 {
+        let is_idle = self.identity.role == Role::Leaf
+            && self.outbox.is_empty()
+            && !self.has_contact
+            && self.sweep_at.is_none();
+        match self.phase {
+            Phase::Attached { silence, beat } if is_idle && !silence.is_long(now, self.pace) => {
+                beat.after_ms(self.pace.heartbeat_ms()).since_ms(now).max(1)
+            }
+            _ => self.ticks_every_ms(),
+        }
     }
 
     pub(super) fn beat(&mut self, now: Millis) -> Vec<Effect> {

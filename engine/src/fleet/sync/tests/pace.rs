@@ -431,3 +431,22 @@ fn no_order_waits_for_a_heartbeat_of_a_relay() {
     assert!((0..10 * DEAD_AFTER_MS).step_by(500).all(|ms| !is_over(ms)));
     assert!(is_over(10 * DEAD_AFTER_MS));
 }
+
+#[test]
+fn an_idle_leaf_ticks_once_for_each_heartbeat_and_notices_a_dead_parent_in_time() {
+    let mut child = Child::new(identity(), ClusterId::default(), Vec::new());
+    child.connected(NOW);
+    child.receive(taken(), NOW);
+    let mut ms = 0;
+    for number in 1..=20 {
+        ms += child.next_tick_ms(at(ms));
+        assert!(beats(&child.tick(at(ms))));
+        assert_eq!(ms, number * HEARTBEAT_MS);
+        child.receive(Frame::Echo(number, None), at(ms + 1));
+    }
+    let heard = ms;
+    while !closes(&child.tick(at(ms))) {
+        ms += child.next_tick_ms(at(ms));
+    }
+    assert!((DEAD_AFTER_MS..=DEAD_AFTER_MS + HEARTBEAT_MS / 4).contains(&(ms - heard)), "{ms}");
+}
