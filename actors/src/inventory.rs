@@ -32,6 +32,8 @@ use crate::{
 
 /// The shortest time between two readings of the node list.
 const REFRESH: Duration = Duration::from_secs(1);
+/// For each so many nodes, a list that has the needed revision serves for one more [`REFRESH`].
+const NODES_PER_REFRESH: usize = 2_000;
 /// Most results that are kept.
 const CACHED_MAX: usize = 64;
 /// Most nodes whose addresses are kept after they have left.
@@ -182,7 +184,8 @@ impl Inventory {
         needed: Revision,
     ) -> Result<(), ReachError> {
         if let Some(read_at) = cache.read_at {
-            if cache.revision >= needed && read_at.elapsed() < REFRESH {
+            let times = u32::try_from(1 + cache.present.nodes.len() / NODES_PER_REFRESH);
+            if cache.revision >= needed && read_at.elapsed() < REFRESH * times.unwrap_or(1) {
                 return Ok(());
             }
             sleep_until(read_at + REFRESH).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use kraken_client::Client;
 use kraken_engine::model::workload::{CLUSTER, MACHINE};
 use kraken_types::view::ObjectView;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
     cli::{
@@ -22,8 +22,10 @@ use crate::{
     terminal::{age, console::Console},
 };
 
-/// How often is looked at least, whatever the watch says.
+/// The longest interval of polls that are quick.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause after a poll that was slow.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The pause between polls at first. It grows with the time waited.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -77,6 +79,17 @@ impl Condition {
     }
 }
 
+/// The pause after a poll. Listing a large fleet takes the members' time from converging it, so a
+/// slow poll is followed by a pause of twice its duration.
+fn pause(waited: Duration, poll: Duration) -> Duration {
+    let usual = (waited / 10).max(poll).max(PAUSE_MIN);
+    if poll < LOOK_INTERVAL / 2 {
+        usual.min(LOOK_INTERVAL.saturating_sub(poll))
+    } else {
+        (poll * 2).min(PAUSE_MAX)
+    }
+}
+
 /// Gives a created cluster the status of its servers while those have not converged.
 async fn include_servers(client: &Client, clusters: &mut [ObjectView]) -> Result<(), Failure> {
     let machines = client.get_fields(MACHINE, &Objects::listed(None), Some(FIELDS)).await;
@@ -118,8 +131,7 @@ impl Args {
                 if standing.replace(now).is_none() {
                     client = patient(&client)?;
                 }
-                let pause = (start.elapsed() / 10).max(begun.elapsed()).max(PAUSE_MIN);
-                sleep_until((begun + LOOK_INTERVAL).min(Instant::now() + pause)).await;
+                sleep(pause(start.elapsed(), begun.elapsed())).await;
             }
         };
         let waited = timeout_at(deadline, waited).await;
@@ -223,6 +235,16 @@ mod tests {
           start its agent; check whether it is attached: kraken get nodes n5
           what it waits for, and who must act: kraken why n2
         ");
+    }
+
+    #[test]
+    fn slow_polls_leave_the_members_time_for_other_work() {
+        let ms = Duration::from_millis;
+        for (waited, poll, expected) in
+            [(0, 2, 10), (60_000, 50, 200), (0, 900, 1_800), (0, 9_000, 5_000)]
+        {
+            assert_eq!(pause(ms(waited), ms(poll)), ms(expected));
+        }
     }
 
     #[test]
