@@ -184,13 +184,17 @@ impl Pattern {
     /// The path with each star replaced by the binding at its place; `None` where there are too
     /// few bindings.
     pub fn bind(&self, bindings: &[Arc<str>]) -> Option<Path> {
-        let mut next = bindings.iter();
+        Path::new(self.fill(bindings.iter().map(|it| &**it))?).ok()
+    }
+
+    /// The same as a string, which is neither checked nor interned.
+    pub(crate) fn fill<'a>(&self, mut next: impl Iterator<Item = &'a str>) -> Option<String> {
         let mut text = String::with_capacity(self.0.len() + 16);
         for segment in self.segments() {
             text.push('/');
             text.push_str(if segment == "*" { next.next()? } else { segment });
         }
-        Path::new(text).ok()
+        Some(text)
     }
 }
 

@@ -429,9 +429,13 @@ impl Schema {
     /// Whether a reader must not show what is held at `path`: a condition of it was seen, and does
     /// not hold now. A condition of which nothing was ever seen hides nothing.
     pub fn is_hidden(&self, dsc: &Dsc, path: &Path) -> bool {
-        self.known_while(path).any(|(condition, allowed)| {
-            let seen = dsc.get(condition.as_str());
-            seen.is_some_and(|seen| !seen.value.as_ref().is_some_and(|it| allowed.contains(it)))
+        let Some(rule) = self.rule_at(path) else { return false };
+        rule.known_while.iter().any(|condition| {
+            let stars = rule.pattern.segments().zip(path.segments()).filter(|it| it.0 == "*");
+            let cause = condition.pattern.fill(stars.map(|it| it.1));
+            cause.and_then(|it| dsc.get(&it)).is_some_and(|seen| {
+                !seen.value.as_ref().is_some_and(|it| condition.allowed.contains(it))
+            })
         })
     }
 
