@@ -99,7 +99,7 @@ impl Module for Scheduler {
             fact(ERROR, Type::Text, "Why it does not answer."),
         ];
         let quiet = PathSpec::input(batch::QUIET, Type::Bool)
-            .doc("Whether the agent polls seldom while the node has jobs.");
+            .doc("Whether the agent polls less often while the node has jobs.");
         let step = |name| MutationSpec::new(name).context(Lane::Node);
         let drain = step("Drain").changes(STATE, From::Any, DRAINED).timeout(STEP_TIMEOUT);
         let resume =

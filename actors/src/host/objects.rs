@@ -69,10 +69,10 @@ impl Objects {
         let has_news = |held: &ObjectView| {
             view.key.is_node() && NEWS.iter().any(|path| held.dsc.get(*path) != view.dsc.get(*path))
         };
-        if held
-            .as_ref()
-            .is_none_or(|held| held.cfg != view.cfg || held.labels != view.labels || has_news(held))
-        {
+        let differs = |held: &ObjectView| {
+            held.cfg != view.cfg || held.labels != view.labels || held.lookers != view.lookers
+        };
+        if held.as_ref().is_none_or(|held| differs(held) || has_news(held)) {
             self.mark(&view);
         }
         if view.key.is_node() && held.is_none_or(|held| held.key != view.key) {
@@ -218,6 +218,10 @@ mod tests {
         seen.cfg.set(Path::new("/x").unwrap(), true.into()).unwrap();
         objects.put(Arc::new(seen.clone()));
         assert_eq!(kinds_of(&mut objects), kinds(&["node"]));
+
+        seen.lookers = &[Looker::Leader];
+        objects.put(Arc::new(seen.clone()));
+        assert_eq!(kinds_of(&mut objects), kinds(&["node"]), "other modules observe it now");
 
         objects.set(vec![Arc::new(seen)]);
         assert_eq!(kinds_of(&mut objects), kinds(&["app"]), "one went");

@@ -11,14 +11,13 @@ use kraken_engine::model::time::{Millis, whole_ms};
 /// What happens within this time is looked at once; also the least pause between two looks.
 pub const POLL_GAP: Duration = Duration::from_millis(50);
 
-/// How many times longer the interval is of a module that is to be polled seldom.
-const SELDOM_TIMES: u64 = 60;
+/// How many times longer the interval is if a module has nothing to observe, or is to be quiet.
+const SLOW_TIMES: u64 = 60;
 
 /// The looks of one module.
 #[derive(Debug, Clone)]
 pub(crate) struct Polls {
     every_ms: Option<u64>,
-    is_seldom: bool,
     origin: Millis,
     count: u64,
     phase: Phase,
@@ -43,14 +42,7 @@ impl Polls {
         // From 90 to 100 % of the interval. That is exact for whole seconds, so they stay in step.
         let every_ms = whole_ms(every) - whole_ms(every).saturating_mul(seed % 101) / 1_000;
         let every_ms = (every_ms > 0).then_some(every_ms);
-        Self {
-            every_ms,
-            is_seldom: false,
-            origin,
-            count: 0,
-            phase: Phase::Off,
-            whole_at: Millis::NEVER,
-        }
+        Self { every_ms, origin, count: 0, phase: Phase::Off, whole_at: Millis::NEVER }
     }
 
     /// The module runs now: it looks at once.
@@ -86,16 +78,12 @@ impl Polls {
         }
     }
 
-    /// Sets whether the interval is longer, from the next poll on.
-    pub(crate) fn set_seldom(&mut self, is_seldom: bool) {
-        self.is_seldom = is_seldom;
-    }
-
-    /// A poll begins. Returns whether it is one of all objects.
-    pub(crate) fn begin(&mut self, now: Millis) -> bool {
+    /// A poll begins; with `is_slow`, the next is due much later. Returns whether it is one of all
+    /// objects.
+    pub(crate) fn begin(&mut self, now: Millis, is_slow: bool) -> bool {
         self.count += 1;
         let is_complete = self.whole_at <= now;
-        let every = self.every_ms.map(|it| it * if self.is_seldom { SELDOM_TIMES } else { 1 });
+        let every = self.every_ms.map(|it| it * if is_slow { SLOW_TIMES } else { 1 });
         let next = every.map(|it| now.after_ms(it - now.since_ms(self.origin) % it));
         let next = next.unwrap_or(Millis::NEVER);
         self.whole_at = if is_complete { next } else { next.min(self.whole_at) };
@@ -136,7 +124,7 @@ mod tests {
         let mut polls = Polls::new(EVERY, 5, T0);
         polls.started(T0);
         assert!(polls.is_due(T0));
-        polls.begin(T0);
+        polls.begin(T0, false);
         polls.ended(T0);
         polls
     }
@@ -156,7 +144,7 @@ mod tests {
             let mut next = || {
                 // A timer is never exactly on time.
                 let (due, now) = (polls.wake().unwrap(), polls.wake().unwrap().after_ms(3));
-                polls.begin(now);
+                polls.begin(now, false);
                 polls.ended(now);
                 assert!(polls.wake().unwrap().since(due) <= Duration::from_secs(seconds));
                 polls.wake().unwrap()
@@ -171,11 +159,10 @@ mod tests {
     }
 
     #[test]
-    fn a_seldom_module_returns_to_its_interval_with_its_next_poll() {
+    fn a_slow_module_returns_to_its_interval_with_its_next_poll() {
         let mut polls = looked_once();
-        let mut poll = |is_seldom, now: Millis| {
-            polls.set_seldom(is_seldom);
-            polls.begin(now);
+        let mut poll = |is_slow, now: Millis| {
+            polls.begin(now, is_slow);
             polls.ended(now);
             polls.wake().unwrap().since(now)
         };
@@ -196,22 +183,22 @@ mod tests {
     fn what_changed_is_looked_at_without_putting_off_the_look_at_everything() {
         let mut polls = Polls::new(EVERY, 5, T0);
         polls.started(T0);
-        assert!(polls.begin(T0), "the first is at everything");
+        assert!(polls.begin(T0, false), "the first is at everything");
         polls.ended(T0);
         let whole_at = polls.wake().unwrap();
         let early = T0.after_ms(60);
         polls.hint(early);
         let soon = polls.wake().unwrap();
-        assert!(soon < whole_at && !polls.begin(soon));
+        assert!(soon < whole_at && !polls.begin(soon, false));
         polls.ended(soon);
         assert_eq!(polls.wake(), Some(whole_at));
-        assert!(polls.begin(whole_at));
+        assert!(polls.begin(whole_at, false));
     }
 
     #[test]
     fn no_look_begins_while_one_runs_and_a_hint_meanwhile_is_not_forgotten() {
         let mut polls = looked_once();
-        polls.begin(T0);
+        polls.begin(T0, false);
         polls.hint(T0);
         assert!(!polls.is_due(Millis::NEVER));
         let end = T0.after(Duration::from_secs(3));
@@ -222,7 +209,7 @@ mod tests {
     #[test]
     fn a_look_longer_than_the_interval_leaves_a_pause() {
         let mut polls = looked_once();
-        polls.begin(T0);
+        polls.begin(T0, false);
         let end = T0.after(EVERY * 3);
         polls.ended(end);
         assert_eq!(polls.wake(), Some(end.after(POLL_GAP)));
@@ -232,7 +219,7 @@ mod tests {
     fn a_module_without_interval_looks_only_when_something_changed() {
         let mut polls = Polls::new(Duration::ZERO, 5, T0);
         polls.started(T0);
-        polls.begin(T0);
+        polls.begin(T0, false);
         polls.ended(T0);
         assert_eq!(polls.wake(), None);
         polls.hint(T0);

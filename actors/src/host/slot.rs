@@ -7,6 +7,7 @@ use kraken_engine::model::{
     id::{Name, Uid},
     resource::ResourceType,
     time::Millis,
+    workload::is_workload,
 };
 use serde_json::Value as Json;
 
@@ -33,6 +34,8 @@ pub(crate) struct Slot {
     pub(crate) polls: Polls,
     /// What is to be looked at soon: it has changed, or was worked on.
     pub(crate) hinted: BTreeSet<Uid>,
+    /// Polls in a row that had no object, since the last hint.
+    pub(crate) empty_polls: u32,
     /// Whether the module runs, and how requests to it learn that it ends.
     pub(crate) running: Option<Running>,
     pub(crate) ends: Ends,
@@ -47,6 +50,9 @@ pub(crate) struct Slot {
 /// The modules that keep their interval on a quiet node: one protects the machine, and the other
 /// notices the end of its jobs.
 const NEVER_QUIET: [&str; 2] = ["thermal", batch::MODULE];
+/// A module of workloads cleans up after one that has been missing from its polls for 15 s, which
+/// must have passed after this many.
+const EMPTY_POLLS_MIN: u32 = 12;
 
 impl Slot {
     /// The slot of a module that is to be started.
@@ -81,6 +87,7 @@ impl Slot {
             supervision: Supervision::new(seed),
             polls: Polls::new(every, options.seed, options.clock.origin()),
             hinted: BTreeSet::new(),
+            empty_polls: 0,
             running: None,
             ends: Ends::default(),
             is_draining: false,
@@ -110,6 +117,7 @@ impl Slot {
         if wanted {
             self.ends = Ends { lost: running.lost(), ..Ends::default() };
             self.running = Some(running);
+            self.empty_polls = 0;
             self.polls.started(now);
         }
         wanted
@@ -119,13 +127,19 @@ impl Slot {
     pub(crate) fn hint(&mut self, uids: impl IntoIterator<Item = Uid>, now: Millis) {
         if self.running.is_some() {
             self.hinted.extend(uids);
+            self.empty_polls = 0;
             self.polls.hint(now);
         }
     }
 
-    /// Whether the module is to be polled seldom on its node: it has no resources there, or the
-    /// node has jobs and is to be quiet meanwhile. A change of either is followed by a poll.
-    pub(crate) fn is_seldom(&self, node: &ObjectView) -> bool {
+    /// Whether it is a module of workloads that has had none for a while. A new one causes a poll.
+    pub(crate) fn has_no_workloads(&self) -> bool {
+        self.empty_polls >= EMPTY_POLLS_MIN && is_workload(self.factory.manifest())
+    }
+
+    /// Whether the module has no resources on its node, or the node has jobs and is to be quiet
+    /// meanwhile. A change of either causes a poll.
+    pub(crate) fn is_unused_or_quiet(&self, node: &ObjectView) -> bool {
         let is_unused = |top: &String| node.cfg.starting_with(top).next().is_none();
         let reports = |path, value: &str| node.dsc.get(path) == Some(&value.into());
         let is_quiet = node.cfg.is_true(batch::QUIET)

@@ -33,7 +33,7 @@ pub const ERROR: &str = "/scheduler/error";
 pub const REASON: &str = "/scheduler/reason";
 /// Whether jobs may be running: `BUSY` or `FREE`.
 pub const BUSY: &str = "/busy";
-/// Set to have the agent poll seldom while the node has jobs.
+/// Set to have the agent poll less often while the node has jobs.
 pub const QUIET: &str = "/scheduler/quiet";
 /// Set to [`DRAINED`] to keep the node out of service.
 pub const DRAIN_STATE: &str = "/drainState";
