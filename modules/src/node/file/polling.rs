@@ -13,12 +13,20 @@ use std::{
 use futures_util::future::join_all;
 use kraken_actors::module::{ObjectView, resource::roster::withdrawn};
 use kraken_engine::model::{id::Name, mutex::lock, state::State};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{Keeper, LOOK_MAX, TOP, wanted::place};
+use super::{
+    Keeper, LOOK_MAX, TOP,
+    attributes::Access,
+    disk::{Found, look},
+    wanted::place,
+};
 use crate::runtime::{secrets::AGE_FOR_LOOKS, spec_reader::names};
 
 /// How many files each poll reads although their metadata is unchanged.
 const VERIFIED_PER_POLL: usize = 64;
+/// A file whose checksum is unchanged is compared with its Cfg in one of this many turns.
+const TURNS_PER_COMPARISON: u64 = 12;
 /// A file that changed more recently could change again without getting another timestamp.
 const TIMESTAMP_GRANULARITY: Duration = Duration::from_millis(20);
 
@@ -32,6 +40,12 @@ struct Entry {
     at: Option<Arc<Path>>,
     /// As of its last report.
     fingerprint: Option<Fingerprint>,
+    /// Of its content and permissions, taken before that report.
+    checksum: Option<u64>,
+    /// Whether its content is managed.
+    has_content: bool,
+    /// Whether it has an owner, whose name may come to mean another id while the file is unchanged.
+    has_owner: bool,
 }
 
 /// What polls remember.
@@ -42,6 +56,8 @@ pub(super) struct Index {
     entries: Vec<Entry>,
     /// The entry from which the next poll verifies.
     turn: usize,
+    /// How often all files have had their turn.
+    round: u64,
     /// The files that mutations work on.
     busy: BTreeSet<String>,
     /// Those, and the ones that they have worked on since the last poll began.
@@ -76,6 +92,16 @@ fn fingerprint(path: &Path, now: Duration) -> Option<Fingerprint> {
         }
         Err(error) => (error.kind() == io::ErrorKind::NotFound).then(Fingerprint::default),
     }
+}
+
+fn checksum(path: &Path, has_content: bool) -> Option<u64> {
+    let (Found::File(it) | Found::Directory(it) | Found::Link(it)) =
+        look(path, has_content).ok()?
+    else {
+        return None;
+    };
+    let Access { mode, uid, gid } = it.access;
+    Some(xxh3_64_with_seed(&it.bytes, xxh3_64(&[mode, uid, gid].map(u32::to_le_bytes).concat())))
 }
 
 impl Keeper {
@@ -127,13 +153,18 @@ impl Keeper {
         let entry = |name: String| {
             let prefix = format!("{TOP}/{name}/");
             let cfg = all.section(&prefix);
-            old.remove(&name).filter(|it| it.cfg == cfg).unwrap_or_else(|| {
+            // Another file may now claim its path, which its next turn has to find.
+            let kept = old.remove(&name).map(|it| Entry { checksum: None, ..it });
+            kept.filter(|it| it.cfg == cfg).unwrap_or_else(|| {
                 let is_fixed = !cfg
                     .below(&prefix)
                     .any(|it| matches!(it.0, "secret" | "template" | "released"));
                 let valid = Name::new(&name).ok().filter(|_| is_fixed);
                 let at = valid.and_then(|it| place(&self.node, &it, &cfg, self.folder.root()).ok());
-                Entry { name, cfg, at: at.map(Arc::from), fingerprint: None }
+                let has = |keys: &[&str]| cfg.below(&prefix).any(|it| keys.contains(&it.0));
+                let (has_content, has_owner) = (has(&["content", "base64"]), has(&["owner"]));
+                let at = at.map(Arc::from);
+                Entry { name, cfg, at, fingerprint: None, checksum: None, has_content, has_owner }
             })
         };
         names.into_iter().map(entry).collect()
@@ -142,7 +173,7 @@ impl Keeper {
     /// Takes new fingerprints, and returns the indexes of the entries to read. A poll that follows
     /// a change verifies no other files, because the regular polls go on.
     async fn due(&self, entries: &mut [Entry], is_same_cfg: bool) -> Vec<usize> {
-        let (busy, turn) = {
+        let (busy, turn, trusts_checksums) = {
             let mut index = lock(&self.index);
             let Index { touched, busy, .. } = &mut *index;
             let is_regular = is_same_cfg && touched.len() == busy.len();
@@ -150,7 +181,9 @@ impl Keeper {
             let count =
                 if is_regular || busy.len() > VERIFIED_PER_POLL { VERIFIED_PER_POLL } else { 0 };
             index.turn = Some(index.turn + count).filter(|it| *it < entries.len()).unwrap_or(0);
-            (index.busy.clone(), index.turn..index.turn + count)
+            index.round += u64::from(count > 0 && index.turn == 0);
+            let trusts_checksums = !index.round.is_multiple_of(TURNS_PER_COMPARISON);
+            (index.busy.clone(), index.turn..index.turn + count, trusts_checksums)
         };
         // Mutations trigger polls in quick succession, so those do not go through all files.
         let is_watched = |place: &usize| busy.len() <= VERIFIED_PER_POLL || turn.contains(place);
@@ -158,14 +191,25 @@ impl Keeper {
             .filter(|it| is_watched(it) && !busy.contains(&entries[*it].name))
             .collect();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let paths = places.iter().filter_map(|it| Some((entries[*it].at.clone()?, now)));
-        let mut found = self.mounts.run_each(paths, LOOK_MAX, fingerprint).await.into_iter();
+        let paths = places.iter().filter_map(|place| {
+            let it = &entries[*place];
+            Some((it.at.clone()?, (it.fingerprint, turn.contains(place), it.has_content)))
+        });
+        let inspect = move |path: &Path, (last, is_turn, has_content)| {
+            let new = fingerprint(path, now);
+            let is_read = new.is_some() && (is_turn || new != last);
+            (new, is_read.then(|| checksum(path, has_content)).flatten())
+        };
+        let mut found = self.mounts.run_each(paths, LOOK_MAX, inspect).await.into_iter();
         let is_due = |place: &usize| {
             let entry = &mut entries[*place];
-            let new = entry.at.as_ref().and_then(|_| found.next()?.ok()?);
-            mem::replace(&mut entry.fingerprint, new) != new
-                || new.is_none()
-                || turn.contains(place)
+            let (new, sum) = entry.at.as_ref().and_then(|_| found.next()?.ok()).unwrap_or_default();
+            let has_changed = mem::replace(&mut entry.fingerprint, new) != new || new.is_none();
+            if !has_changed && !turn.contains(place) {
+                return false;
+            }
+            let is_same = mem::replace(&mut entry.checksum, sum) == sum && sum.is_some();
+            has_changed || !is_same || entry.has_owner || !trusts_checksums
         };
         places.into_iter().filter(is_due).collect()
     }

@@ -2,7 +2,9 @@
 
 use std::{
     fs,
+    io::{Read as _, Write as _},
     os::unix::fs::{MetadataExt, PermissionsExt, symlink},
+    process::{Command, Stdio},
 };
 
 use kraken_actors::module::{
@@ -485,4 +487,31 @@ fn the_module_keeps_the_rules_of_modules() {
             .config(json!({ "root": root.path() }));
         assert_eq!(harness::run(Time::Real, conformance::check(&case)), [], "{mutation}");
     }
+}
+
+#[test]
+fn a_write_that_changes_no_timestamp_is_found() {
+    // Only the first write to a mapped page updates the times of its file.
+    const WRITER: &str = "import mmap, sys\n\
+        file = open(sys.argv[1], 'r+b'); page = mmap.mmap(file.fileno(), 0)\n\
+        for line in sys.stdin: page[0] = ord(line[0]); print(flush=True)";
+    run(async {
+        let mut world = World::new("hello\n").await;
+        world.mutate("Create").await.unwrap();
+        let mut writer = Command::new("python3");
+        writer.args(["-c", WRITER]).arg(world.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut writer = writer.spawn().unwrap();
+        let mut write = |line: &[u8]| {
+            writer.stdin.as_mut().unwrap().write_all(line).unwrap();
+            writer.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        };
+        write(b"h\n");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        for _ in 0..4 {
+            assert_eq!(world.look().await, "PRESENT");
+        }
+        write(b"j\n");
+        assert_eq!(world.look().await, "DRIFTED");
+        writer.wait().unwrap();
+    });
 }
