@@ -60,14 +60,14 @@ pub(crate) mod spec;
 pub mod stop_all;
 mod taken;
 pub(crate) mod tasks;
+mod upkeep;
 mod writer;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use actix::{Actor, AsyncContext, Context, Handler, ResponseFuture};
-use kraken_actors::{
-    module::{ConfigureError, Factory, Inspect, Kit, Module, Mutate, MutateError, Poll, Stopping},
-    task,
+use actix::{Actor, Context, Handler, ResponseFuture};
+use kraken_actors::module::{
+    ConfigureError, Factory, Inspect, Kit, Module, Mutate, MutateError, Poll, Stopping,
 };
 use kraken_engine::model::{
     id::Name,
@@ -88,7 +88,7 @@ pub use self::{
     begin::exec_shim,
     stop_all::{StopAllError, stop_all},
 };
-use self::{keeper::Keeper, spec::Reader};
+use self::{keeper::Keeper, spec::Reader, upkeep::Upkeep};
 use crate::runtime::cgroup::Place;
 pub use crate::runtime::shim::{SHIM_ARGUMENT, offer_shim};
 
@@ -126,6 +126,7 @@ const LIMITS: [&str; 3] = ["memoryMaxBytes", "cpuWeight", "tasksMax"];
 pub struct Service {
     keeper: Arc<Keeper>,
     on_shutdown: OnShutdown,
+    _upkeep: Upkeep,
 }
 
 /// The table `[modules.service]` of a node's configuration.
@@ -224,7 +225,10 @@ impl Module for Service {
         }
         let keeper = Keeper::new(kit, config.shim, Place::find())
             .map_err(|error| ConfigureError::Start(format!("cannot use its folder: {error}")))?;
-        Ok(Self { keeper: Arc::new(keeper), on_shutdown: config.on_shutdown })
+        let keeper = Arc::new(keeper);
+        let upkeep = Upkeep::start(keeper.clone())
+            .map_err(|error| ConfigureError::Start(format!("cannot start a thread: {error}")))?;
+        Ok(Self { keeper, on_shutdown: config.on_shutdown, _upkeep: upkeep })
     }
 
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
@@ -247,16 +251,8 @@ pub(crate) fn check(service: &Name, cfg: &State) -> Result<(), String> {
 impl Actor for Service {
     type Context = Context<Self>;
 
-    fn started(&mut self, ctx: &mut Self::Context) {
+    fn started(&mut self, _: &mut Self::Context) {
         self.keeper.adopt();
-        ctx.run_interval(log::ROTATE_INTERVAL, |service, _| {
-            let keeper = service.keeper.clone();
-            drop(keeper.has_services().then(|| task::spawn_blocking(move || keeper.rotate())));
-        });
-        ctx.run_interval(POLL_INTERVAL, |service, _| {
-            let keeper = service.keeper.clone();
-            drop(keeper.has_services().then(|| task::spawn_blocking(move || keeper.remember())));
-        });
     }
 }
 

@@ -2,9 +2,10 @@
 //! that all is read as bytes; see proc_pid_stat(5).
 
 use std::{
+    collections::HashMap,
     ffi::OsStr,
     fs, io,
-    os::unix::ffi::OsStrExt,
+    os::unix::{ffi::OsStrExt, fs::DirEntryExt as _},
     path::{Path, PathBuf},
 };
 
@@ -32,6 +33,30 @@ pub(crate) fn stat(pid: i32) -> Option<Stat> {
 /// All that runs on the machine, as far as it can be seen from here.
 pub(crate) fn running() -> impl Iterator<Item = Stat> {
     pids().filter_map(stat).filter(|stat| stat.runs)
+}
+
+/// The start times of processes, by pid and by the inode of their folder, which differs when a pid
+/// is used again. A large machine has thousands of kernel threads that need no second reading.
+#[derive(Debug, Default)]
+pub(crate) struct StartTimes(HashMap<(i32, u64), u64>);
+
+impl StartTimes {
+    /// Those of [`running`] that started at `start_time` or later.
+    pub(crate) fn running_since(&mut self, start_time: u64) -> Vec<Stat> {
+        let (known, mut running) = (std::mem::take(&mut self.0), Vec::new());
+        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let Some(pid) = number(&entry.file_name()) else { continue };
+            let key = (pid, entry.ino());
+            // The kernel lists inode 1 for a folder that it could not create.
+            if let Some(older) = known.get(&key).filter(|it| **it < start_time && key.1 != 1) {
+                self.0.insert(key, *older);
+            } else if let Some(stat) = stat(pid) {
+                self.0.insert(key, stat.start_time);
+                running.extend(Some(stat).filter(|it| it.runs && it.start_time >= start_time));
+            }
+        }
+        running
+    }
 }
 
 /// Whether an entry of the environment that a process was started with passes a test.
@@ -98,6 +123,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn known_start_times_hide_no_process_that_is_asked_for() {
+        let own = stat(std::process::id().try_into().unwrap()).unwrap();
+        let mut starts = StartTimes::default();
+        for (later, is_listed) in [(1, false), (1, false), (0, true), (0, true)] {
+            let running = starts.running_since(own.start_time + later);
+            assert_eq!(running.iter().any(|it| it.pid == own.pid), is_listed);
+        }
+    }
 
     #[test]
     fn a_command_name_may_hold_any_byte_and_cannot_forge_the_fields_after_it() {

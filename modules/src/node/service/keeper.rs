@@ -126,13 +126,13 @@ impl Keeper {
         !lock(&self.slots).is_empty()
     }
 
-    /// Keeps in mind what the services have started, for when nothing tells it from others any
-    /// more. Blocks on the kernel.
-    pub(super) fn remember(&self) {
+    /// Records the processes that the services have started, while their ancestry still shows it.
+    /// Blocks on the kernel.
+    pub(super) fn remember(&self, starts: &mut processes::StartTimes) {
         let slots: Vec<Arc<Slot>> = lock(&self.slots).values().cloned().collect();
         let ups: Vec<Arc<Up>> = slots.iter().filter_map(|slot| slot.up()).collect();
-        if !ups.is_empty() {
-            let running: Vec<processes::Stat> = processes::running().collect();
+        if let Some(earliest) = ups.iter().map(|it| it.identity.start_time).min() {
+            let running = starts.running_since(earliest);
             for up in ups {
                 up.members.remember(&running);
             }

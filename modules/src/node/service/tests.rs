@@ -863,7 +863,7 @@ async fn what_leaves_session_and_environment_ends_with_its_service_all_the_same(
             }
             let child: i64 = world.said("\n").await.trim().parse().unwrap();
             assert!(is_alive(child));
-            world.keeper.remember();
+            world.keeper.remember(&mut <_>::default());
             if is_killed {
                 kill(pid);
                 world.state("FAILED").await;
