@@ -20,7 +20,7 @@ use kraken_engine::{
     },
     model::{boot::BOOT_ID, dsc::Dsc, id::Uid, time::Millis, value::Value},
 };
-use kraken_os::atomic_file::Fresh;
+use kraken_os::atomic_file;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -41,6 +41,8 @@ const NAME: &str = "journal";
 const ASIDE: &str = "journal.unread";
 
 type Held = BTreeMap<Uid, Arc<Dsc>>;
+/// When each object in the file was read, and the hash of its paths then.
+type Written = BTreeMap<Uid, (Millis, u64)>;
 
 /// The file of one member.
 struct Book {
@@ -50,8 +52,7 @@ struct Book {
     /// Bytes of the whole, and what was appended to it since.
     whole: u64,
     appended: u64,
-    /// When each object in the file was read, and the hash of its paths then.
-    written: BTreeMap<Uid, (Millis, u64)>,
+    written: Written,
     /// Whether it was said that it cannot be written.
     failed: bool,
 }
@@ -223,41 +224,44 @@ impl Book {
     }
 
     fn append(&mut self, held: Held, now: Millis) -> io::Result<()> {
-        let file = self.file.take().ok_or(ErrorKind::NotFound)?;
-        self.appended += self.write_records(&file, held, now)?;
-        self.file = Some(file);
+        let file = self.file.as_ref().ok_or(ErrorKind::NotFound)?;
+        self.appended += write_records(file, &mut self.written, held, now)?;
         Ok(())
     }
 
     fn replace(&mut self, held: Held, now: Millis) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
-        let path = self.folder.join(NAME);
-        let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?.filled(&journal::head())?;
-        let file = fresh.file().try_clone()?;
         self.written.clear();
-        (self.whole, self.appended) = (self.write_records(&file, held, now)?, 0);
-        fresh.place(&path)?;
-        self.file = Some(file);
+        self.file = Some(atomic_file::rewrite_with(&self.folder.join(NAME), |mut file| {
+            file.write_all(&journal::head())?;
+            (self.whole, self.appended) = (write_records(file, &mut self.written, held, now)?, 0);
+            Ok(())
+        })?);
         Ok(())
     }
+}
 
-    /// Returns the bytes written. An object is released once it is written, so that the next report
-    /// does not have to copy it.
-    fn write_records(&mut self, mut file: &File, held: Held, now: Millis) -> io::Result<u64> {
-        let (mut held, mut bytes, mut total) = (held.into_iter(), Vec::new(), 0);
-        while held.len() > 0 {
-            let some: Vec<_> = held.by_ref().take(WRITE_OBJECTS).collect();
-            let entries = some.iter().map(|(uid, dsc)| {
-                let last = self.written.insert(*uid, (now, dsc.paths_hash()));
-                (*uid, &**dsc, last.filter(|it| it.1 == dsc.paths_hash()).map(|it| it.0))
-            });
-            bytes.clear();
-            journal::write(&mut bytes, entries);
-            file.write_all(&bytes)?;
-            total += bytes.len() as u64;
-        }
-        Ok(total)
+/// Returns the bytes written. An object is released once it is written, so that the next report
+/// does not have to copy it.
+fn write_records(
+    mut file: &File,
+    written: &mut Written,
+    held: Held,
+    now: Millis,
+) -> io::Result<u64> {
+    let (mut held, mut bytes, mut total) = (held.into_iter(), Vec::new(), 0);
+    while held.len() > 0 {
+        let some: Vec<_> = held.by_ref().take(WRITE_OBJECTS).collect();
+        let entries = some.iter().map(|(uid, dsc)| {
+            let last = written.insert(*uid, (now, dsc.paths_hash()));
+            (*uid, &**dsc, last.filter(|it| it.1 == dsc.paths_hash()).map(|it| it.0))
+        });
+        bytes.clear();
+        journal::write(&mut bytes, entries);
+        file.write_all(&bytes)?;
+        total += bytes.len() as u64;
     }
+    Ok(total)
 }
 
 #[cfg(test)]

@@ -44,7 +44,13 @@ pub fn replace(
 /// Durably replaces a file that has only one writer, with the default permissions, and returns it
 /// open for appending. The temporary file has the extension `tmp`; see [`Fresh::at`].
 pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?.filled(bytes)?;
+    rewrite_with(path, |mut file| file.write_all(bytes))
+}
+
+/// The same for content that is written in pieces.
+pub fn rewrite_with(path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> io::Result<File> {
+    let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?;
+    write(&fresh.file)?;
     let file = fresh.file.try_clone()?;
     fresh.place(path)?;
     Ok(file)
