@@ -1,9 +1,9 @@
-//! Texts that occur again and again, held once: a fleet of a hundred thousand machines has the same
+//! Strings that occur again and again, held once: a fleet of a hundred thousand machines has the same
 //! few dozen paths, names and values of enumerations a million times. What comes out is equal to
 //! what went in, whatever is held; nothing else can tell that there is this module.
 //!
-//! Each thread has its own tables, which grow up to [`SLOTS`] texts of at most [`TEXT_BYTES_MAX`]
-//! bytes. A text can be in one of [`WAYS`] slots, and displaces the least used text there.
+//! Each thread has its own tables, which grow up to [`SLOTS`] strings of at most [`TEXT_BYTES_MAX`]
+//! bytes. A string can be in one of [`WAYS`] slots, and displaces the least used string there.
 
 use std::{cell::RefCell, fmt, iter, marker::PhantomData, mem, ops::Deref, sync::Arc};
 
@@ -11,14 +11,14 @@ use lean_string::LeanStr;
 use serde::de;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Texts that a table holds at most; a power of two.
+/// Strings that a table holds at most; a power of two.
 const SLOTS: usize = 16_384;
-/// The slots that a text can be in.
+/// The slots that a string can be in.
 const WAYS: usize = 4;
-/// Longer texts are not held, in bytes: they are rarely the same.
+/// Longer strings are not held, in bytes: they are rarely the same.
 const TEXT_BYTES_MAX: usize = 64;
 
-/// Each text is held with its hash.
+/// Each string is held with its hash.
 type Slots<T> = Vec<Option<(u64, T)>>;
 type Table<T> = RefCell<Slots<T>>;
 
@@ -27,7 +27,7 @@ thread_local! {
     static NAMES: Table<LeanStr> = const { RefCell::new(Vec::new()) };
 }
 
-/// The text, shared with whoever else holds it where that is known.
+/// The string, shared with whoever else holds it where that is known.
 pub(crate) fn intern(text: &str) -> Arc<str> {
     // Fails only while the thread ends.
     TEXTS.try_with(|table| shared(table, text, Arc::strong_count)).unwrap_or_else(|_| text.into())
@@ -42,7 +42,7 @@ pub(crate) fn intern_name(text: &str) -> LeanStr {
     NAMES.try_with(|table| shared(table, text, |_| 2)).unwrap_or_else(|_| text.into())
 }
 
-/// The slots that a text with this hash can be in.
+/// The slots that a string with this hash can be in.
 fn ways<T>(slots: &mut Slots<T>, hash: u64) -> &mut [Option<(u64, T)>] {
     #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
     let first = hash as usize % (slots.len() / WAYS) * WAYS;
@@ -58,7 +58,7 @@ fn grow<T>(slots: &mut Slots<T>) {
     }
 }
 
-/// `holders` counts the references to a text, including that of the table.
+/// `holders` counts the references to a string, including that of the table.
 fn shared<T>(table: &Table<T>, text: &str, holders: fn(&T) -> usize) -> T
 where
     T: Clone + Deref<Target = str> + for<'a> From<&'a str>,
@@ -85,7 +85,7 @@ where
     new
 }
 
-/// Reads what is written as a text, without a copy of its own.
+/// Reads what is written as a string, without a copy of its own.
 pub(crate) struct TextVisitor<T, E>(fn(&str) -> Result<T, E>, PhantomData<T>);
 
 impl<T, E> TextVisitor<T, E> {
@@ -107,7 +107,7 @@ impl<T, E: fmt::Display> de::Visitor<'_> for TextVisitor<T, E> {
     }
 }
 
-/// Writes a type as its text and reads it with its `new`.
+/// Writes a type as its string and reads it with its `new`.
 macro_rules! serde_as_text {
     ($name:ident) => {
         impl serde::Serialize for $name {

@@ -60,9 +60,11 @@ async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
         shell.soon("kraken get group -o yaml", "the group has the label protect").await?;
         shell.says(COUNT, "<1>").await?;
         let unprotect = "kraken label group/default/web protect- --plan 2>&1";
-        shell.says(unprotect, "without protection, it destroys 1 of its machines").await?;
+        shell
+            .says(unprotect, "without the label protect=true, it destroys 1 of its machines")
+            .await?;
         shell.run(&format!("{SET} size=1")).await?;
-        assert!(!shell.run(unprotect).await?.contains("without protection"));
+        assert!(!shell.run(unprotect).await?.contains("without the label protect=true"));
         assert!(!shell.run(&format!("{SET} size=2 2>&1")).await?.contains("destroys"));
         Ok(())
     })

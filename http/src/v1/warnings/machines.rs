@@ -99,13 +99,13 @@ pub(super) fn unprotected(write: &Write<'_>, report: &mut Report) {
         if lost > 0 {
             report.object(
                 &new.key,
-                format!("without protection, it destroys {lost} of its machines"),
+                format!("without the label protect=true, it destroys {lost} of its machines"),
             );
         }
         if outdated > 0 {
             let text = format!(
-                "without protection, it may replace {outdated} of its machines, which have an \
-                 earlier template"
+                "without the label protect=true, it may replace {outdated} of its machines, \
+                 which have an earlier template"
             );
             report.object(&new.key, text);
         }
@@ -132,7 +132,8 @@ pub(super) fn deleted_groups(write: &Write<'_>, report: &mut Report) {
         }
         if !held.is_empty() {
             let text = format!(
-                "this destroys {} of its machines once their nodes are unprotected and thawed",
+                "this destroys {} of its machines once their nodes lose the label \
+                 protect=true, or after `kraken thaw`",
                 held.len()
             );
             report.object(&group.key, text);
