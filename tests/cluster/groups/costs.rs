@@ -72,6 +72,20 @@ async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn removing_protection_says_that_it_replaces_outdated_machines() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell.run("kraken label group/default/web protect=true").await?;
+        let unprotect = "kraken label group/default/web protect- --plan 2>&1";
+        assert!(!shell.run(unprotect).await?.contains("may replace"));
+        shell.run(&format!("{SET} update=REPLACE template/cfg/image=next")).await?;
+        shell.soon(unprotect, "it may replace 1 of its machines").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_provider_with_machines_keeps_its_region() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;

@@ -446,6 +446,22 @@ fn a_parent_that_acknowledges_nothing_is_left() {
 }
 
 #[test]
+fn a_parent_whose_queue_advances_is_waited_for() {
+    let mut child = attached();
+    child.offer(uid(1), vec![sighting("/level", "1", 1)], NOW);
+    let seconds = |range: std::ops::Range<u64>| range.map(|it| NOW.after_ms(it * 1_000));
+    for now in seconds(1..61) {
+        child.receive(Frame::PARENT_BUSY, now);
+        assert!(!closes(&child.tick(now)));
+    }
+    let left = seconds(61..99).find(|now| {
+        child.receive(Frame::PARENT_KEEPALIVE, *now);
+        closes(&child.tick(*now))
+    });
+    assert_eq!(left, Some(NOW.after_ms(60_000 + STALLED_AFTER_MS)));
+}
+
+#[test]
 fn a_frame_out_of_place_ends_the_session() {
     let frames =
         [Frame::CfgAck { seq: 1 }, Frame::Welcome(welcome()), refused(RefusedReason::Gone)];
