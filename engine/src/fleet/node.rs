@@ -145,13 +145,18 @@ impl Node {
         self.changes.objects.extend(regained);
     }
 
-    /// Says of those that have had their time that they are lost. To be called every
+    /// Marks nodes as lost whose parent is gone and that have not reattached in time. Call it every
     /// [`LOOK_MS`](super::sync::lost::LOOK_MS).
     pub fn lose_the_overdue<T>(&mut self, reach: &Reach<T>, members: &BTreeSet<Name>, now: Millis) {
-        let is_here = |node: &Name| reach.has(node);
+        let me = self.fleet.me().clone();
+        let is_here = |node: &Name| reach.has(node) || *node == me;
         for overdue in self.orphans.look(&self.fleet, is_here, now) {
-            let lost = self.fleet.left_by(&overdue.parent, is_here, members, overdue.pace);
+            let left_by = |parent| self.fleet.left_by(parent, is_here, members, overdue.pace);
+            let mut lost = left_by(&overdue.parent);
             if overdue.cause == Cause::Member {
+                // Its own link may have been reported by a member that left before it.
+                let orphans = members.iter().filter(|it| !is_here(it)).flat_map(left_by);
+                lost.extend(orphans.filter(|it| it.1 == overdue.parent));
                 self.set_lost(&overdue.parent, true);
             }
             for (uid, node, epoch) in lost {

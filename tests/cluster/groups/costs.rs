@@ -79,7 +79,9 @@ async fn removing_protection_says_that_it_replaces_outdated_machines() -> Result
         shell.run("kraken label group/default/web protect=true").await?;
         let unprotect = "kraken label group/default/web protect- --plan 2>&1";
         assert!(!shell.run(unprotect).await?.contains("may replace"));
-        shell.run(&format!("{SET} update=REPLACE template/cfg/image=next")).await?;
+        shell
+            .run(&format!("{SET} update=REPLACE replace=OLD_FIRST template/cfg/image=next"))
+            .await?;
         shell.soon(unprotect, "it may replace 1 of its machines").await
     })
     .await

@@ -15,7 +15,7 @@ use crate::{
             admission::{Decided, not_ready},
             child::Effect,
             frame::{Admission, Below, Frame, Hello, Refused, RefusedReason, Role},
-            lost::RE_ATTACH_MS,
+            lost::{Cause, RE_ATTACH_MS},
             reach::Reach,
             tests::kit::{NOW, catalog, hello, name, object, order, uid, welcome},
         },
@@ -248,6 +248,27 @@ fn who_does_not_come_again_with_a_relay_further_below_is_lost() {
         bench.node.lose_the_overdue(&bench.reach, &BTreeSet::new(), NOW.after_ms(after_ms));
         assert_eq!(bench.node.fleet.is_up(uid(3)), is_up, "after {after_ms} ms");
     }
+}
+
+#[test]
+fn a_member_is_lost_when_it_leaves_and_not_with_the_member_that_reported_its_link() {
+    // n2 is this member. n3 has reported the links of n1 and n2, and leaves before n1 does.
+    let (mut bench, members) = (Bench::new("n2"), BTreeSet::from(["n1", "n2", "n3"].map(name)));
+    let (set, reached) = (vec![object(2, 1), object(3, 1)], Some(Revision::new(1)));
+    bench.node.update(CfgUpdate { set, reached, ..CfgUpdate::default() }, &mut bench.clock);
+    let (mut n1, _) = bench.attach(5, Role::Member);
+    for node in [1, 2] {
+        bench.node.fleet.say_link(uid(node), SessionEpoch::new(9), (Link::Up, name("n3")), NOW);
+    }
+    let links = |bench: &mut Bench| {
+        let later = NOW.after_ms(DEAD_AFTER_MS + RE_ATTACH_MS);
+        bench.node.lose_the_overdue(&bench.reach, &members, later);
+        [1, 2].map(|it| bench.node.fleet.is_up(uid(it)))
+    };
+    bench.node.orphans.wait(name("n3"), Cause::Member, NOW);
+    assert_eq!(links(&mut bench), [true, true]);
+    bench.step(|parent| n1.end("it has gone", parent));
+    assert_eq!(links(&mut bench), [false, true]);
 }
 
 #[test]
