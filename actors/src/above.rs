@@ -147,6 +147,7 @@ mod tests {
             pace: Pace::NORMAL,
             installation: None,
             anchors: None,
+            is_first: false,
             takes_zstd: false,
             key: None,
             level: None,

@@ -18,6 +18,7 @@ use super::{
     Fleet, Touched,
     journal::Remembered,
     sync::{
+        frame::Hello,
         lost::{Cause, Orphans},
         reach::Reach,
     },
@@ -30,6 +31,7 @@ use crate::{
         id::{Name, Revision, SessionEpoch, Uid},
         link::{Link, latest_ms},
         path::{Path, Pattern},
+        status::Status,
         time::Millis,
         value::Value,
     },
@@ -162,6 +164,17 @@ impl Node {
             for (uid, node, epoch) in lost {
                 let text = format!("{node} lost: {}", overdue.cause.text());
                 self.set_link((uid, epoch), Link::Down, text, now);
+            }
+        }
+    }
+
+    /// A node is let in. If its agent has just started, it is not converged until that says so.
+    fn withdraw_status(&mut self, uid: Uid, hello: &Hello, clock: &mut dyn Clock) {
+        let is_newest = hello.epoch >= self.fleet.link_epoch(uid);
+        if hello.is_first && hello.role.is_below() && is_newest {
+            let dsc = self.fleet.seen(uid);
+            if let Some(withdrawal) = dsc.and_then(|it| Status::withdrawal(it, clock.now())) {
+                self.merge(&hello.node, vec![(uid, vec![withdrawal])], clock);
             }
         }
     }
