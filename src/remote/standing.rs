@@ -157,7 +157,7 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
 /// What keeps a node from being where it is asked to be.
 fn keeps(node: &ObjectView) -> String {
     let Some(status) = &node.status else {
-        return "its agent has never attached".to_owned();
+        return "its agent has not attached since the members started".to_owned();
     };
     if status.revision < node.revision && status.phase == "Converged" {
         let link = if is_attached(node) { "" } else { "; it is not attached" };
