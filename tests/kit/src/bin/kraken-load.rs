@@ -1,4 +1,4 @@
-//! Puts a fleet of light leaves on real members and measures what that takes; see docs/scale.md.
+//! Measures real members under a fleet of simulated leaves; see docs/benchmarks.md.
 
 use std::{
     fmt::Display,
