@@ -170,8 +170,8 @@ impl Node {
 
     /// A node is let in. If its agent has just started, it is not converged until that says so.
     fn withdraw_status(&mut self, uid: Uid, hello: &Hello, clock: &mut dyn Clock) {
-        let is_newest = hello.epoch >= self.fleet.link_epoch(uid);
-        if hello.is_first && hello.role.is_below() && is_newest {
+        let is_new = hello.epoch > self.fleet.link_epoch(uid); // Relays repeat a Hello.
+        if hello.is_first && hello.role.is_below() && is_new {
             let dsc = self.fleet.seen(uid);
             if let Some(withdrawal) = dsc.and_then(|it| Status::withdrawal(it, clock.now())) {
                 self.merge(&hello.node, vec![(uid, vec![withdrawal])], clock);

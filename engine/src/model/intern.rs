@@ -1,4 +1,4 @@
-//! Strings that occur again and again, held once: a fleet of a hundred thousand machines has the same
+//! Strings that occur often, held once: a fleet of a hundred thousand machines has the same
 //! few dozen paths, names and values of enumerations a million times. What comes out is equal to
 //! what went in, whatever is held; nothing else can tell that there is this module.
 //!

@@ -136,7 +136,8 @@ fn an_agent_that_has_started_again_is_not_converged_until_it_says_so() {
     assert_eq!(phase(&bench), Some("InFlight".into()), "the old report counts no more");
     report(&mut bench, 2);
     attach(&mut bench, 6, true);
-    assert_eq!(phase(&bench), Some("Converged".into()), "a late Hello changes nothing");
+    attach(&mut bench, 7, true);
+    assert_eq!(phase(&bench), Some("Converged".into()), "a late or repeated Hello is no restart");
 }
 
 #[test]
