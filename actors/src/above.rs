@@ -147,7 +147,6 @@ mod tests {
             pace: Pace::NORMAL,
             installation: None,
             anchors: None,
-            is_first: false,
             takes_zstd: false,
             key: None,
             level: None,

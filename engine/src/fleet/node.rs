@@ -18,7 +18,6 @@ use super::{
     Fleet, Touched,
     journal::Remembered,
     sync::{
-        frame::Hello,
         lost::{Cause, Orphans},
         reach::Reach,
     },
@@ -31,7 +30,6 @@ use crate::{
         id::{Name, Revision, SessionEpoch, Uid},
         link::{Link, latest_ms},
         path::{Path, Pattern},
-        status::Status,
         time::Millis,
         value::Value,
     },
@@ -164,17 +162,6 @@ impl Node {
             for (uid, node, epoch) in lost {
                 let text = format!("{node} lost: {}", overdue.cause.text());
                 self.set_link((uid, epoch), Link::Down, text, now);
-            }
-        }
-    }
-
-    /// A node is let in. If its agent has just started, it is not converged until that says so.
-    fn withdraw_status(&mut self, uid: Uid, hello: &Hello, clock: &mut dyn Clock) {
-        let is_new = hello.epoch > self.fleet.link_epoch(uid); // Relays repeat a Hello.
-        if hello.is_first && hello.role.is_below() && is_new {
-            let dsc = self.fleet.seen(uid);
-            if let Some(withdrawal) = dsc.and_then(|it| Status::withdrawal(it, clock.now())) {
-                self.merge(&hello.node, vec![(uid, vec![withdrawal])], clock);
             }
         }
     }

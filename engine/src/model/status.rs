@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{
     batch,
-    dsc::{Dsc, Observed, Sighting},
+    dsc::Dsc,
     id::Revision,
     inherit,
     link::{LINK_PATH, Link},
@@ -237,17 +237,6 @@ impl Status {
                 && number(Field::Attempts, Some(self.attempts.into()))
                 && text(Field::LastError, self.last_error.as_deref())
                 && number(Field::NextRetry, self.next_retry.map(Millis::get)))
-    }
-
-    /// The observation that withdraws a node's `Converged` when its agent has started again. It
-    /// beats that one report and no later one.
-    pub(crate) fn withdrawal(dsc: &Dsc, now: Millis) -> Option<Sighting> {
-        let path = Lane::Itself.path(Field::Phase);
-        let is_converged = Some(Value::from(PhaseName::Converged.as_str()));
-        let mut stamp = dsc.get(path.as_str()).filter(|it| it.value == is_converged)?.stamp.clone();
-        stamp.counter = stamp.counter.saturating_add(1);
-        let value = Some(PhaseName::InFlight.as_str().into());
-        Some((path.clone(), Observed { value, stamp, seen_at: now }))
     }
 
     /// What is known of where an object stands: what its deciders said, unless it is a node whose

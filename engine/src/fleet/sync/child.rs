@@ -321,7 +321,6 @@ impl Child {
             pace: self.pace,
             installation: self.installation,
             anchors: None,
-            is_first: self.born.is_none(),
             takes_zstd: false,
             key: None,
             level: Some(LEVEL),

@@ -150,7 +150,6 @@ pub struct Left {
 
 /// What a child says first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "independent fields of the wire format")]
 pub struct Hello {
     /// [`PROTOCOL_VERSION`](super::PROTOCOL_VERSION).
     pub version: u32,
@@ -195,9 +194,6 @@ pub struct Hello {
     /// The feature level of its release; absent before level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
-    /// Whether its process has had no session yet, so that its last status is out of date.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub is_first: bool,
     /// Whether its connection reads frames that are compressed with zstd.
     #[serde(default, skip_serializing_if = "is_false")]
     pub takes_zstd: bool,

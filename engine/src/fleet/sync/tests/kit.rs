@@ -135,7 +135,6 @@ pub(in crate::fleet) fn hello(role: Role) -> Hello {
         pace: Pace::NORMAL,
         installation: None,
         anchors: None,
-        is_first: false,
         takes_zstd: false,
         key: None,
         level: None,
