@@ -147,6 +147,7 @@ mod tests {
             pace: Pace::NORMAL,
             installation: None,
             anchors: None,
+            first_at: None,
             takes_zstd: false,
             key: None,
             level: None,

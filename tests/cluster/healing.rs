@@ -131,3 +131,25 @@ async fn members_agree(cluster: &TestCluster) -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_accept_the_status_of_an_agent_before_its_restart() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(1, 1) }).await?;
+    let files = (0..100).map(|it| format!("f{it}: {{state: PRESENT, content: x}}"));
+    let files = files.collect::<Vec<_>>().join(", ");
+    cluster
+        .edge()?
+        .apply(&format!("{{kind: node, name: n1, cfg: {{files: {{{files}}}}}}}"))
+        .await?;
+    let (shell, folder) = (cluster.shell()?, cluster.data("n1")?.join("modules/file/files"));
+    shell.run("kraken wait n1").await?;
+    for _ in 0..2 {
+        cluster.kill9("n1")?;
+        cluster.linked(&["n1"], "DOWN", CONVERGED_MAX).await?;
+        std::fs::remove_dir_all(&folder)?;
+        cluster.start_node("n1")?;
+        let count = format!("kraken wait n1 >/dev/null 2>&1 && ls {} | wc -l", folder.display());
+        assert_eq!(shell.run(&count).await?, "100");
+    }
+    cluster.pass()
+}

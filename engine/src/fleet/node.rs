@@ -18,6 +18,7 @@ use super::{
     Fleet, Touched,
     journal::Remembered,
     sync::{
+        frame::Hello,
         lost::{Cause, Orphans},
         reach::Reach,
     },
@@ -30,6 +31,7 @@ use crate::{
         id::{Name, Revision, SessionEpoch, Uid},
         link::{Link, latest_ms},
         path::{Path, Pattern},
+        status::Status,
         time::Millis,
         value::Value,
     },
@@ -163,6 +165,26 @@ impl Node {
                 let text = format!("{node} lost: {}", overdue.cause.text());
                 self.set_link((uid, epoch), Link::Down, text, now);
             }
+        }
+    }
+
+    /// A node whose agent has restarted is not converged until the new process reports it.
+    fn withdraw_status(&mut self, uid: Uid, hello: &Hello, clock: &mut dyn Clock) {
+        let Some(first_at) = hello.first_at.filter(|_| hello.role.is_below()) else { return };
+        let dsc = self.fleet.seen(uid);
+        if let Some(withdrawal) = dsc.and_then(|it| Status::withdrawal(it, first_at, clock.now())) {
+            self.merge(&hello.node, vec![(uid, vec![withdrawal])], clock);
+        }
+    }
+
+    /// Repeats that this node is converged, with a new stamp. Another process with its name may
+    /// have attached in between, which withdraws the report.
+    fn renew_status(&mut self, clock: &mut dyn Clock) {
+        let Some(uid) = self.fleet.node(self.fleet.me()).map(|own| own.uid) else { return };
+        if let Some((path, mut report)) = self.fleet.seen(uid).and_then(Status::converged_report) {
+            report.stamp = clock.stamp();
+            let touched = self.fleet.merge(uid, vec![(path, report)], clock.now());
+            self.said(touched);
         }
     }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{
     batch,
-    dsc::Dsc,
+    dsc::{Dsc, Observed, Sighting},
     id::Revision,
     inherit,
     link::{LINK_PATH, Link},
@@ -237,6 +237,24 @@ impl Status {
                 && number(Field::Attempts, Some(self.attempts.into()))
                 && text(Field::LastError, self.last_error.as_deref())
                 && number(Field::NextRetry, self.next_retry.map(Millis::get)))
+    }
+
+    /// The observation that withdraws a `Converged` from before an agent's `restart`. It wins over
+    /// that report and loses to every report of the new process, whenever they arrive.
+    pub(crate) fn withdrawal(dsc: &Dsc, restart: Millis, now: Millis) -> Option<Sighting> {
+        let (path, Observed { mut stamp, .. }) =
+            Self::converged_report(dsc).filter(|it| it.1.stamp.ms < restart.get())?;
+        stamp.counter = stamp.counter.saturating_add(1);
+        let value = Some(PhaseName::InFlight.as_str().into());
+        Some((path, Observed { value, stamp, seen_at: now }))
+    }
+
+    /// The observation by which a node says that it is converged.
+    pub(crate) fn converged_report(dsc: &Dsc) -> Option<Sighting> {
+        let path = Lane::Itself.path(Field::Phase);
+        let report = dsc.get(path.as_str())?;
+        let is_converged = report.value.as_ref()?.as_str() == Some(PhaseName::Converged.as_str());
+        is_converged.then(|| (path.clone(), report.clone()))
     }
 
     /// What is known of where an object stands: what its deciders said, unless it is a node whose

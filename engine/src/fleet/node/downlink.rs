@@ -249,6 +249,7 @@ impl Downlink {
         let child = Child { connection: self.connection, epoch, role, with };
         let older = parent.reach.attach(&node, child).map(|older| older.connection);
         let (attached, now) = (Attached { uid, node, epoch, role }, parent.clock.now());
+        parent.node.withdraw_status(uid, &below.hello, parent.clock);
         self.attach(&attached, parent.node, now);
         self.remember(below, parent.node);
         let effects = self.session.accept(welcome, now);

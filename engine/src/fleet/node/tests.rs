@@ -17,7 +17,7 @@ use crate::{
             frame::{Admission, Below, Frame, Hello, Refused, RefusedReason, Role},
             lost::{Cause, RE_ATTACH_MS},
             reach::Reach,
-            tests::kit::{NOW, catalog, hello, name, object, order, uid, welcome},
+            tests::kit::{NOW, catalog, hello, name, object, order, sighting, uid, welcome},
         },
         update::CfgUpdate,
     },
@@ -113,6 +113,30 @@ impl Bench {
     fn happened(&mut self) -> Vec<String> {
         self.node.changes().happened.into_iter().map(|it| it.text).collect()
     }
+}
+
+#[test]
+fn an_agent_that_has_started_again_is_not_converged_until_it_says_so() {
+    const PHASE: &str = "/engine/self/phase";
+    let mut bench = Bench::new("m1");
+    let report = |bench: &mut Bench, ms| {
+        bench.node.fleet.merge(uid(1), vec![sighting(PHASE, "Converged", ms)], NOW);
+    };
+    let phase = |bench: &Bench| bench.node.fleet.seen(uid(1)).unwrap().value(PHASE).cloned();
+    let attach = |bench: &mut Bench, number, first_at: Option<u64>| {
+        let (mut downlink, mut below) = bench.greet(number, Role::Leaf);
+        below.hello.first_at = first_at.map(Millis::new);
+        bench.decide(&mut downlink, below, Ok((uid(1), welcome())));
+    };
+    report(&mut bench, 1);
+    attach(&mut bench, 5, None);
+    assert_eq!(phase(&bench), Some("Converged".into()), "it has only reconnected");
+    attach(&mut bench, 7, Some(2));
+    report(&mut bench, 1);
+    assert_eq!(phase(&bench), Some("InFlight".into()), "the old report counts no more");
+    report(&mut bench, 2);
+    attach(&mut bench, 7, Some(2));
+    assert_eq!(phase(&bench), Some("Converged".into()), "a repeated Hello changes nothing");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! | what came | what follows |
 //! |---|---|
 //! | a Welcome | the clock moves on; a leaf is no longer cut off; a relay is in its next session |
+//! | a Welcome of a converged leaf or relay | it says again that it is converged |
 //! | Cfg | it is taken all at once; the node says which declarations and installation it has |
 //! | an order, a recall, a look | it goes to the node's router |
 //! | an answer about a node below | it goes to whoever has asked |
@@ -167,6 +168,7 @@ impl Node {
         clock.advance_to(welcome.hybrid_ms);
         if by.member().is_none() {
             self.fleet.set_cut_off(None);
+            self.renew_status(clock);
         }
         if let Some(standing) = &mut self.standing {
             // What it holds for those below it may be old.

@@ -321,6 +321,7 @@ impl Child {
             pace: self.pace,
             installation: self.installation,
             anchors: None,
+            first_at: self.born.is_none().then_some(now),
             takes_zstd: false,
             key: None,
             level: Some(LEVEL),

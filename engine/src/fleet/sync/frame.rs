@@ -15,6 +15,7 @@ use crate::{
         reach::{Call, ReachError, Response},
         security::{Anchors, Class, Fingerprint},
         shell::{ShellCall, ShellReply},
+        time::Millis,
     },
     plan::{
         catalog::declared::{Declared, Digests},
@@ -194,6 +195,10 @@ pub struct Hello {
     /// The feature level of its release; absent before level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
+    /// The child's time, if its process has had no session yet. Its reports with older stamps are
+    /// from an earlier process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_at: Option<Millis>,
     /// Whether its connection reads frames that are compressed with zstd.
     #[serde(default, skip_serializing_if = "is_false")]
     pub takes_zstd: bool,

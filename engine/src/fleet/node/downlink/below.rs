@@ -51,6 +51,7 @@ impl Downlink {
             }
         };
         parent.node.set_attached(node, true);
+        parent.node.withdraw_status(uid, &below.hello, parent.clock);
         if below.hello.role == Role::Relay {
             // Who has left it while a relay in between was cut off, nobody tells.
             parent.node.orphans.wait(node.clone(), Cause::Back, parent.clock.now());

@@ -135,6 +135,7 @@ pub(in crate::fleet) fn hello(role: Role) -> Hello {
         pace: Pace::NORMAL,
         installation: None,
         anchors: None,
+        first_at: None,
         takes_zstd: false,
         key: None,
         level: None,
