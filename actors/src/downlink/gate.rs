@@ -55,6 +55,8 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         let now = self.gate.clock.steady();
-        self.gate.limiter().leave(now);
+        let mut limiter = self.gate.limiter();
+        limiter.adapt(now.since_ms(self.since));
+        limiter.leave(now);
     }
 }

@@ -4,20 +4,30 @@
 //! thousands come at once: no more than a few are served at a time, so that those who are attached
 //! already go on being served, and the rest are told when to come back, each at another moment, as
 //! fast as children were taken in of late.
+//!
+//! Children with many resources cost far more than others. While they are slow to get through,
+//! there are fewer places, so that none gives up before its Welcome. The longer a rush lasts, the
+//! later they may be told to come back, so that their handshakes do not use up the parent.
 
 use crate::model::time::Millis;
 
-/// Children that are taken in at a time.
+/// Most children that are taken in at a time.
 pub const INSIDE_MAX: usize = 256;
+/// The same while they are slow to get through.
+const INSIDE_MIN: usize = 16;
 /// The longest time after which a child is told to come back, in milliseconds.
 pub const DEFER_MS_MAX: u64 = 2_000;
+/// The same in a long rush, in which the limit is a quarter of its duration so far.
+pub(super) const LONG_DEFER_MS_MAX: u64 = 30_000;
 /// How long a child may take to be through, in milliseconds; after that it is not counted.
 pub const INSIDE_MS_MAX: u64 = 3_000;
 
+/// A child that takes longer to get through is slow, in milliseconds.
+const SLOW_MS: u64 = INSIDE_MS_MAX / 3;
 /// Children taken in in a second, as long as nothing is known.
 const FIRST_PER_S: u64 = 5_000;
 /// The least and the most that is reckoned with.
-const LEAST_PER_S: u64 = 200;
+const LEAST_PER_S: u64 = 20;
 const MOST_PER_S: u64 = 100_000;
 /// How long is counted before the rate is reckoned anew, in milliseconds.
 const WINDOW_MS: u64 = 100;
@@ -26,6 +36,9 @@ const WINDOW_MS: u64 = 100;
 #[derive(Debug, Clone)]
 pub struct AdmissionLimiter {
     inside: usize,
+    places: usize,
+    /// When the present rush began.
+    rush_since: Millis,
     /// When the last one comes back of those who were told to, in microseconds.
     told_us: u64,
     per_s: u64,
@@ -38,14 +51,16 @@ pub struct AdmissionLimiter {
 impl Default for AdmissionLimiter {
     fn default() -> Self {
         let (inside, told_us, through, deferred) = (0, 0, 0, 0);
-        Self { inside, told_us, per_s: FIRST_PER_S, through, since: Millis::ZERO, deferred }
+        let (places, per_s) = (INSIDE_MAX, FIRST_PER_S);
+        let (rush_since, since) = (Millis::ZERO, Millis::ZERO);
+        Self { inside, places, rush_since, told_us, per_s, through, since, deferred }
     }
 }
 
 impl AdmissionLimiter {
     /// Takes a child in, or says how many milliseconds later it is to come back.
     pub fn pass(&mut self, now: Millis) -> Result<(), u64> {
-        if self.inside < INSIDE_MAX {
+        if self.inside < self.places {
             if self.inside == 0 {
                 // What was counted while there was room says nothing of how many are possible.
                 (self.since, self.through) = (now, 0);
@@ -56,10 +71,24 @@ impl AdmissionLimiter {
         self.deferred += 1;
         let now_us = now.get().saturating_mul(1_000);
         let each = 1_000_000 / self.per_s;
+        if self.told_us.saturating_add(DEFER_MS_MAX * 1_000) < now_us {
+            self.rush_since = now;
+        }
+        let longest_ms = (now.since_ms(self.rush_since) / 4).clamp(DEFER_MS_MAX, LONG_DEFER_MS_MAX);
         // Who comes at that moment finds a place, unless one came before that nobody had told.
-        let last = now_us.saturating_add(DEFER_MS_MAX * 1_000);
+        let last = now_us.saturating_add(longest_ms * 1_000);
         self.told_us = self.told_us.clamp(now_us, last).saturating_add(each).min(last);
         Err((self.told_us - now_us).div_ceil(1_000))
+    }
+
+    /// Adapts the number of places to how long a child has held one. Places that are not in
+    /// use say nothing of how many are possible, so they do not grow.
+    pub fn adapt(&mut self, held_ms: u64) {
+        if held_ms > SLOW_MS {
+            self.places = (self.places - 1).max(INSIDE_MIN);
+        } else if self.inside * 2 >= self.places {
+            self.places = (self.places + 1).min(INSIDE_MAX);
+        }
     }
 
     /// A child is through, or gone.
@@ -72,7 +101,7 @@ impl AdmissionLimiter {
         }
         let seen = self.through.saturating_mul(1_000) / counted;
         let waits = self.told_us > now.get().saturating_mul(1_000);
-        self.per_s = if waits && self.inside < INSIDE_MAX / 2 {
+        self.per_s = if waits && self.inside < self.places / 2 {
             // Those who were told to come, come later than they could.
             self.per_s.saturating_mul(2).min(MOST_PER_S)
         } else {
@@ -89,7 +118,7 @@ impl AdmissionLimiter {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, VecDeque};
 
     use proptest::prelude::*;
 
@@ -104,29 +133,33 @@ mod tests {
         most_inside: usize,
         asked: u64,
         took_ms: u64,
+        /// Children that held their place for longer than they wait for a Welcome.
+        overdue: u64,
     }
 
     fn rush(children: u64, per_s: u64) -> Rush {
         let mut limiter = AdmissionLimiter::default();
         let mut due: BTreeMap<u64, u64> = [(0, children)].into();
-        let (mut inside, mut most_inside, mut asked, mut through) = (0, 0, 0, 0);
+        let (mut most_inside, mut asked, mut through, mut overdue) = (0, 0, 0, 0);
+        let mut inside = VecDeque::new();
         for ms in 0.. {
             for _ in 0..due.remove(&ms).unwrap_or_default() {
                 asked += 1;
                 match limiter.pass(at(ms)) {
-                    Ok(()) => inside += 1,
+                    Ok(()) => inside.push_back(ms),
                     Err(later) => *due.entry(ms + later).or_default() += 1,
                 }
             }
-            most_inside = most_inside.max(inside);
+            most_inside = most_inside.max(inside.len());
             let served = (ms + 1) * per_s / 1_000 - ms * per_s / 1_000;
-            for _ in 0..usize::try_from(served).unwrap().min(inside) {
+            for since in inside.drain(..usize::try_from(served).unwrap().min(inside.len())) {
+                limiter.adapt(ms - since);
                 limiter.leave(at(ms));
-                inside -= 1;
+                overdue += u64::from(ms - since > INSIDE_MS_MAX);
                 through += 1;
             }
             if through == children {
-                return Rush { most_inside, asked, took_ms: ms };
+                return Rush { most_inside, asked, took_ms: ms, overdue };
             }
         }
         unreachable!("it ends once all are through")
@@ -135,7 +168,7 @@ mod tests {
     #[test]
     fn a_rush_is_served_as_fast_as_the_parent_can_and_asks_seldom() {
         for (children, per_s) in [(200, 100), (5_000, 500), (10_000, 2_000), (18_000, 20_000)] {
-            let Rush { most_inside, asked, took_ms } = rush(children, per_s);
+            let Rush { most_inside, asked, took_ms, .. } = rush(children, per_s);
             let rush = format!("{children} at {per_s} a second: asked {asked}, {took_ms} ms");
             assert!(most_inside <= INSIDE_MAX, "{rush}");
             // At first nobody knows how fast the parent is.
@@ -145,6 +178,26 @@ mod tests {
             let longest = 3 + at_best / DEFER_MS_MAX;
             assert!(asked <= children * longest, "{rush}");
         }
+    }
+
+    #[test]
+    fn a_rush_of_costly_children_wastes_few_sessions_and_handshakes() {
+        let (children, per_s) = (3_000, 20);
+        let Rush { asked, took_ms, overdue, .. } = rush(children, per_s);
+        let at_best = children * 1_000 / per_s;
+        assert!(took_ms <= at_best * 5 / 4, "{took_ms} ms");
+        assert!(overdue <= INSIDE_MAX as u64, "{overdue}: more than the first ones");
+        // With a fixed limit of two seconds, each would ask 38 times.
+        assert!(asked <= children * 16, "{asked}");
+    }
+
+    #[test]
+    fn deferrals_grow_with_a_rush_and_are_short_again_in_the_next() {
+        let mut limiter = AdmissionLimiter::default();
+        let mut longest = |ms| (0..200_000).filter_map(|_| limiter.pass(at(ms)).err()).max();
+        let rush: Vec<_> = (0..=200).step_by(2).map(|it| longest(it * 1_000).unwrap()).collect();
+        assert_eq!([rush[0], rush[20], rush[100]], [DEFER_MS_MAX, 10_000, LONG_DEFER_MS_MAX]);
+        assert_eq!(longest(300_000), Some(DEFER_MS_MAX));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::{f64::consts::LN_2, fmt, num::NonZero, str::FromStr};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::admission_limiter::LONG_DEFER_MS_MAX;
 use crate::model::id::Name;
 
 /// The greatest weight of a parent.
@@ -188,7 +189,7 @@ impl Dials {
                 } else {
                     self.round.push(self.at);
                 }
-                let ms = ms.min(REDIAL_MAX_MS);
+                let ms = ms.min(LONG_DEFER_MS_MAX);
                 ms + self.chance(ms / 4)
             }
         }
