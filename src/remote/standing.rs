@@ -157,7 +157,8 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
 /// What keeps a node from being where it is asked to be.
 fn keeps(node: &ObjectView) -> String {
     let Some(status) = &node.status else {
-        return "its agent has not attached since the members started".to_owned();
+        let why = "its agent has not attached since the members started";
+        return if is_attached(node) { "its agent has not reported yet" } else { why }.to_owned();
     };
     if status.revision < node.revision && status.phase == "Converged" {
         let link = if is_attached(node) { "" } else { "; it is not attached" };

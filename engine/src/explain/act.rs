@@ -54,6 +54,11 @@ pub fn who_must_act(
         return "nobody: the actual state matches the desired state".to_owned();
     }
     match status {
+        None if subject.object.key.is_node() && subject.dsc.get(LINK_PATH).is_none() => format!(
+            "an operator: check the agent and network of {}; it has not connected since the \
+             members started",
+            subject.object.key.name
+        ),
         None => "nobody yet: the desired state is being sent to it".to_owned(),
         Some(status) if status.revision < subject.object.revision => format!(
             "nobody yet: revision {} is being sent to it; its status is for revision {}",

@@ -203,6 +203,18 @@ fn converged_at_an_earlier_revision_is_not_held_against_the_present_one() {
 }
 
 #[test]
+fn a_node_without_a_status_is_sent_its_cfg_only_if_it_is_attached() {
+    let seen = [("n1", "/power", "ON"), ("n1", "/run", "NO"), ("n1", "/link", "UP")];
+    let acts = |seen| explain(&scene(&[("/run", "YES")], seen), NOW).who_must_act;
+    assert_eq!(acts(&seen[..]), "nobody yet: the desired state is being sent to it");
+    assert_eq!(
+        acts(&seen[..2]),
+        "an operator: check the agent and network of n1; it has not connected since the members \
+         started"
+    );
+}
+
+#[test]
 fn somebody_must_act() {
     let asked = [("/run", "YES")];
     let differs = [("n1", "/power", "ON"), ("n1", "/run", "NO")];
@@ -218,7 +230,6 @@ fn somebody_must_act() {
             owned(&[differs[0], ("n1", "/run", "YES")]),
             "nobody: the actual state matches the desired state",
         ),
-        (owned(&differs), "nobody yet: the desired state is being sent to it"),
         (
             [owned(&differs), said("InFlight", "1").to_vec()].concat(),
             "nobody yet: revision 2 is being sent to it; its status is for revision 1",
