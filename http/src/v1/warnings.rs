@@ -43,6 +43,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     applications::ignored,
     settings::ignored,
     settings::invalid,
+    settings::unchecked,
     profiles::references,
     network::interfaces,
     network::boot,

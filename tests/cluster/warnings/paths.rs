@@ -20,7 +20,7 @@ const IGNORED: [(&str, &str); 11] = [
 ];
 
 /// Settings that have no effect in this combination, each with its warning.
-const INCOMPLETE: [(&str, &str); 24] = [
+const INCOMPLETE: [(&str, &str); 25] = [
     ("ipv4/ifaces/a/eth/mtu: 1400", "only a machine that boots an /image"),
     ("boot/disks/a/mount: /a", "without /image"),
     ("scheduler/nodeName: a", "without /scheduler/driver"),
@@ -42,6 +42,7 @@ const INCOMPLETE: [(&str, &str); 24] = [
     ("image: a, boot/relay: r9", "there is no node r9"),
     ("boot/gateway: 10.1.0.1", "no interface gets an address"),
     ("modules/exce/state: STOP", "there is no module exce"),
+    ("modules/file/state: STOP, files/a/state: ABSENT", "/files are neither checked nor repaired"),
     ("ipv4/ifaces/bond0/ip/ip: 10.1.0.5", "needs eth/mac, ip/subnet"),
     ("ipv4/ifaces/a/ip: {ip: 10.1.0.255, subnet: 255.255.255.0}", "the broadcast address"),
     (
@@ -61,6 +62,10 @@ async fn ignored_and_incomplete_settings_get_a_warning() -> Result<()> {
         shell.says(&apply(&manifest), warning).await?;
         shell.says(&format!("kraken why c{number}"), warning).await?;
     }
+    shell.says("kraken label c0 heartbeat=blk", "use bulk or normal").await?;
+    let cfg = "{selector: heartbeat=blk, node: {files: {a: {content: x}}}}";
+    shell.run(&apply(&format!("{{kind: profile, name: p, cfg: {cfg}}}"))).await?;
+    shell.says("kraken set c0 modules/file/state=STOP", "neither checked nor repaired").await?;
     cluster.pass()
 }
 

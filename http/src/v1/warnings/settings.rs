@@ -1,7 +1,8 @@
 //! Warnings about services, files and execs that are ignored, and about invalid stored values.
 
 use kraken_engine::{
-    model::{id::Name, object::Object, state::State},
+    fleet::sync::pace::{BULK, HEARTBEAT_LABEL, NORMAL},
+    model::{id::Name, object::Object, resource::ResourceType, state::State},
     store::Store,
 };
 use kraken_manifest::validation::values;
@@ -21,6 +22,31 @@ pub(super) fn invalid(store: &Store, object: &Object, found: &mut Vec<Finding>) 
             .then(|| format!("{value:?} is stored as one value; give each label separately"));
         let why = values::check_label(value).err().or(joined);
         found.extend(why.map(|why| Finding::new("labels", format!("label {name}: {why}"))));
+        let is_pace = object.key.is_node() && name.as_str() == HEARTBEAT_LABEL;
+        if is_pace && ![BULK, NORMAL].contains(&value.as_str()) {
+            let text = format!("label {name}: {value:?} has no effect; use {BULK} or {NORMAL}");
+            found.push(Finding::new("labels", text));
+        }
+    }
+}
+
+/// Reports resources whose module is stopped. The node keeps its last report of them.
+pub(super) fn unchecked(store: &Store, object: &Object, found: &mut Vec<Finding>) {
+    let cfg = &object.cfg;
+    for module in names(cfg, "/modules/") {
+        let path = format!("/modules/{module}/state");
+        let stopped = store.manifests().get(module).filter(|_| cfg.text(&path) == Some("STOP"));
+        let Some(ResourceType { name, .. }) = stopped.and_then(ResourceType::of_manifest) else {
+            continue;
+        };
+        let effective = store.effective_cfg(object);
+        if effective.as_ref().unwrap_or(cfg).starting_with(&format!("/{name}/")).next().is_some() {
+            let text = format!(
+                "/{name} are neither checked nor repaired while the module {module} is stopped; \
+                 set {path} to RUN"
+            );
+            found.push(Finding::new(path, text));
+        }
     }
 }
 
