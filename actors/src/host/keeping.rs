@@ -131,9 +131,9 @@ impl ModuleHost {
         let is_for_node = self.shared.objects().len() == 1
             || slot.looks.iter().all(|it| (it.0.as_str(), it.1) == (NODE_KIND, Looker::Host));
         let is_slow = is_for_node && node.is_some_and(|it| slot.is_unused_or_quiet(&it));
-        let objects = if slot.polls.begin(now, is_slow || slot.has_no_workloads()) {
+        let objects = if slot.polls.begin(now, is_slow || slot.has_no_workloads(now)) {
             let all = self.shared.objects().looked_at(&slot.looks);
-            slot.empty_polls = if all.is_empty() { slot.empty_polls.saturating_add(1) } else { 0 };
+            slot.empty_since = all.is_empty().then(|| slot.empty_since.unwrap_or(now));
             all
         } else {
             self.shared.objects().looked_at_of(&slot.looks, &hinted)

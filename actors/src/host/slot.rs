@@ -34,8 +34,8 @@ pub(crate) struct Slot {
     pub(crate) polls: Polls,
     /// What is to be looked at soon: it has changed, or was worked on.
     pub(crate) hinted: BTreeSet<Uid>,
-    /// Polls in a row that had no object, since the last hint.
-    pub(crate) empty_polls: u32,
+    /// Since when its polls have had no object and no hint.
+    pub(crate) empty_since: Option<Millis>,
     /// Whether the module runs, and how requests to it learn that it ends.
     pub(crate) running: Option<Running>,
     pub(crate) ends: Ends,
@@ -50,9 +50,9 @@ pub(crate) struct Slot {
 /// The modules that keep their interval on a quiet node: one protects the machine, and the other
 /// notices the end of its jobs.
 const NEVER_QUIET: [&str; 2] = ["thermal", batch::MODULE];
-/// A module of workloads cleans up after one that has been missing from its polls for 15 s, which
-/// must have passed after this many.
-const EMPTY_POLLS_MIN: u32 = 12;
+/// How long a module keeps its interval after its last workload, in milliseconds. It cleans up
+/// after a workload that has been missing from its polls for some seconds.
+const CLEANUP_MS: u64 = 24_000;
 
 impl Slot {
     /// The slot of a module that is to be started.
@@ -87,7 +87,7 @@ impl Slot {
             supervision: Supervision::new(seed),
             polls: Polls::new(every, options.seed, options.clock.origin()),
             hinted: BTreeSet::new(),
-            empty_polls: 0,
+            empty_since: None,
             running: None,
             ends: Ends::default(),
             is_draining: false,
@@ -117,7 +117,7 @@ impl Slot {
         if wanted {
             self.ends = Ends { lost: running.lost(), ..Ends::default() };
             self.running = Some(running);
-            self.empty_polls = 0;
+            self.empty_since = None;
             self.polls.started(now);
         }
         wanted
@@ -127,14 +127,15 @@ impl Slot {
     pub(crate) fn hint(&mut self, uids: impl IntoIterator<Item = Uid>, now: Millis) {
         if self.running.is_some() {
             self.hinted.extend(uids);
-            self.empty_polls = 0;
+            self.empty_since = None;
             self.polls.hint(now);
         }
     }
 
     /// Whether it is a module of workloads that has had none for a while. A new one causes a poll.
-    pub(crate) fn has_no_workloads(&self) -> bool {
-        self.empty_polls >= EMPTY_POLLS_MIN && is_workload(self.factory.manifest())
+    pub(crate) fn has_no_workloads(&self, now: Millis) -> bool {
+        self.empty_since.is_some_and(|it| now.since_ms(it) >= CLEANUP_MS)
+            && is_workload(self.factory.manifest())
     }
 
     /// Whether the module has no resources on its node, or the node has jobs and is to be quiet
