@@ -430,6 +430,7 @@ impl Schema {
     /// not hold now. A condition of which nothing was ever seen hides nothing.
     pub fn is_hidden(&self, dsc: &Dsc, path: &Path) -> bool {
         let Some(rule) = self.rule_at(path) else { return false };
+        // Every read comes here, so unlike `known_while` this interns no paths.
         rule.known_while.iter().any(|condition| {
             let stars = rule.pattern.segments().zip(path.segments()).filter(|it| it.0 == "*");
             let cause = condition.pattern.fill(stars.map(|it| it.1));

@@ -87,10 +87,8 @@ impl Child {
     /// The longest time from `now` until the next tick, in milliseconds. An idle leaf whose parent
     /// answers needs none before its next heartbeat.
     pub fn next_tick_ms(&self, now: Millis) -> u64 {
-        let is_idle = self.identity.role == Role::Leaf
-            && self.outbox.is_empty()
-            && !self.has_contact
-            && self.sweep_at.is_none();
+        let is_idle =
+            self.identity.role == Role::Leaf && self.outbox.is_empty() && !self.has_contact;
         match self.phase {
             Phase::Attached { silence, beat } if is_idle && !silence.is_long(now, self.pace) => {
                 beat.after_ms(self.pace.heartbeat_ms()).since_ms(now).max(1)
