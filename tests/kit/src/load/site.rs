@@ -34,6 +34,9 @@ use crate::{
 
 /// How long the fleet may take for one thing.
 const STEP_MAX: Duration = Duration::from_mins(9);
+/// Most profiles times leaves in one apply. Thousands of simulated leaves share a thread, and would
+/// miss their heartbeats while it decodes more.
+const INHERITED_MAX: usize = 10_000;
 
 struct Site<'a> {
     load: &'a Load,
@@ -149,7 +152,13 @@ impl Site<'_> {
 
     async fn run(&mut self, step: &str) -> Result<()> {
         match step {
-            "apply" => self.apply(&manifests::profiles()).await,
+            "apply" => {
+                let count = (INHERITED_MAX / self.load.leaves).max(1);
+                for profiles in manifests::profiles().chunks(count) {
+                    self.apply(&profiles.join("\n---\n")).await?;
+                }
+                Ok(())
+            }
             "idle" => {
                 sleep(self.load.time).await;
                 Ok(())

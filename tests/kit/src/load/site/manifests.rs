@@ -38,14 +38,14 @@ fn file(profile: usize, number: usize) -> (String, Json) {
     }
 }
 
-/// All profiles, as one manifest.
-pub(super) fn profiles() -> String {
+/// The manifest of each profile.
+pub(super) fn profiles() -> Vec<String> {
     let profile = |number: usize| {
         let files: Map<_, _> = (0..FILES_A_PROFILE).map(|it| file(number, it)).collect();
         let cfg = json!({ "selector": SELECTOR, "node": { "files": files } });
         json!({ "kind": "profile", "name": format!("p{number}"), "cfg": cfg }).to_string()
     };
-    (0..PROFILES).map(profile).collect::<Vec<_>>().join("\n---\n")
+    (0..PROFILES).map(profile).collect()
 }
 
 /// A policy with stages. They have no bake, so that a rollout takes only the time of its work.
