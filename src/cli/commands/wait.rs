@@ -230,7 +230,7 @@ mod tests {
         after 30s only 1 of 5 nodes have converged
           n[3-4]: BackingOff at service/Start(web): no such file
           n2: it has not received the last change yet
-          n5: its agent has not attached since the members started
+          n5: its agent has not reported yet
           failed steps are retried automatically; to retry now: kraken retry n3
           start its agent; check whether it is attached: kraken get nodes n5
           what it waits for, and who must act: kraken why n2
