@@ -192,7 +192,12 @@ impl Args {
             if !creates {
                 return Err(second_cluster(machine));
             }
-            client.cluster_init().await?;
+            // The request of an interrupted run may have made it a member meanwhile.
+            if let Err(error) = client.cluster_init().await
+                && client.cluster().await?.member.is_none()
+            {
+                return Err(error.into());
+            }
         }
         let cluster = await_vote(&client, machine).await?;
         if creates {
