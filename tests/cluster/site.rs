@@ -237,6 +237,11 @@ async fn a_good_write_is_not_blamed_after_the_bad_one_is_undone() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_undo_right_after_a_failure_takes_back_the_failed_write() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "prompt_undo").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_fails_already_is_not_the_canary() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "broken_canary").await
 }

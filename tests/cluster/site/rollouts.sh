@@ -572,6 +572,20 @@ innocent_write() {
   holds n1 other good
 }
 
+# A script undoes a rollout as soon as it stops, before the leader has committed the failure.
+prompt_undo() {
+  staged 'canary: 1 1h'
+  app bad 'until [ -e '"$PWD"'/fail ]; do sleep 0.1; done; exit 1'
+  soon holds n1 conf bad
+  profile other role=app 'files: {other: {content: good}}'
+  soon holds n1 other good
+  touch fail
+  timeout 90 bash -c 'until curl -fsS "$URL/v1/rollouts" | grep -q Stopped; do :; done'
+  says 'takes back*services/app' curl -fsS -X POST "$URL/v1/rollouts/app/undo"
+  soon holds n1 conf good
+  holds n1 other good
+}
+
 side_effects() {
   # typed ANSWER COMMAND: runs it at a terminal.
   # shellcheck disable=SC2329 # fails and says call it

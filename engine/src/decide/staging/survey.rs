@@ -107,6 +107,16 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Whether a node has failed, and the leader has yet to commit that.
+    pub fn has_unrecorded_failure(&self) -> bool {
+        self.changes.iter().any(|standing| {
+            standing.verdicts.iter().any(|(uid, verdict)| {
+                let recorded = standing.change.trials.get(uid).map(|it| &it.verdict);
+                verdict.failure.is_some() && recorded.is_some_and(|it| it.failure.is_none())
+            })
+        })
+    }
+
     /// Whether the nodes of a failed change have returned to their previous state.
     fn is_reverted(&self) -> bool {
         self.changes.iter().any(|it| !it.change.reverted.is_empty())

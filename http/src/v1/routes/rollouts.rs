@@ -2,11 +2,13 @@
 
 mod undo;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{Facts, Overview, Repetition, may_unguard, repeated_by, unguarded_by},
+    decide::staging::{
+        Facts, Overview, Repetition, Survey, may_unguard, repeated_by, unguarded_by,
+    },
     model::{
         command::{Command, Targets, Txn},
         id::{Name, Revision, Uid},
@@ -20,6 +22,7 @@ use kraken_types::view::{
     List,
     site::{RolloutRecordView, RolloutView},
 };
+use tokio::time::{Instant, sleep};
 use warp::{http::StatusCode, reply::Response};
 
 use super::{Handlers, write::written};
@@ -28,6 +31,10 @@ use crate::{
     request::{call::Call, facts::with_facts},
     wire::reply::{json, with_revision},
 };
+
+/// The leader commits a failure within this time, unless it judges the node differently.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(5);
+const VERDICT_POLL: Duration = Duration::from_millis(100);
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("rollouts.list", list);
@@ -132,9 +139,28 @@ async fn policy(call: &Call) -> Result<Arc<Object>, Problem> {
     Ok(call.read(Consistency::Linearizable, |store| store.staging_policy(&name).cloned()).await??)
 }
 
+/// Waits until the leader has committed the failures that `rollout status` already shows. An undo,
+/// a retry and a resume act on the committed ones.
+async fn await_verdicts(call: &Call, policy: Uid) -> Result<(), Problem> {
+    let is_due = move |facts: Facts<'_>| {
+        let governors = facts.store.governors();
+        let mut own = governors.iter().filter(|it| it.uid == policy);
+        facts.store.level() >= ROLLOUT_LEVEL
+            && own.any(|it| Survey::of(facts, it).has_unrecorded_failure())
+    };
+    let deadline = Instant::now() + VERDICT_TIMEOUT;
+    while with_facts(call, is_due).await? && Instant::now() < deadline {
+        sleep(VERDICT_POLL).await;
+    }
+    Ok(())
+}
+
 async fn pause(mut call: Call, is_paused: bool) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
+    if !is_paused {
+        await_verdicts(&call, policy.uid).await?;
+    }
     let done = call.propose(Command::Pause { policy: policy.key.name.clone(), is_paused }).await?;
     let left = |store: &Store| store.rollout_obstacle(policy.uid, |_| !is_paused);
     let left = call.read(Consistency::Linearizable, left).await.ok().flatten();
@@ -147,6 +173,7 @@ async fn retry(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     check_level(&call, "retrying a rollout").await?;
+    await_verdicts(&call, policy.uid).await?;
     let is_of_nodes = policy.cfg.text("/kind").is_none_or(|it| it == NODE_KIND);
     let command = match of_steps(&call, &policy).await?.filter(|it| !it.failed.is_empty()) {
         Some(it) if is_of_nodes => {

@@ -18,7 +18,7 @@ use kraken_engine::{
 };
 use warp::{http::StatusCode, reply::Response};
 
-use super::{overviews, policy, with_facts};
+use super::{await_verdicts, overviews, policy, with_facts};
 use crate::{
     problem::Problem,
     request::call::{Call, Done},
@@ -154,6 +154,7 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let (name, uid) = (policy.key.name.clone(), policy.uid);
+    await_verdicts(&call, uid).await?;
     let (overview, suspects, is_held) = with_facts(&call, move |facts| {
         let overview = overviews(facts).find(|it| it.policy == name);
         // Its nodes may wait for another policy that selects them too.
