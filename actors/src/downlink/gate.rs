@@ -55,8 +55,6 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         let now = self.gate.clock.steady();
-        let mut limiter = self.gate.limiter();
-        limiter.adapt(now.since_ms(self.since));
-        limiter.leave(now);
+        self.gate.limiter().leave(self.since, now);
     }
 }

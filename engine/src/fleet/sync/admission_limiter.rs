@@ -6,8 +6,8 @@
 //! fast as children were taken in of late.
 //!
 //! Children with many resources cost far more than others. While they are slow to get through,
-//! there are fewer places, so that none gives up before its Welcome. The longer a rush lasts, the
-//! later they may be told to come back, so that their handshakes do not use up the parent.
+//! the concurrency limit falls, so that none gives up before its Welcome. The longer a burst lasts,
+//! the later they may be told to come back, so that their handshakes do not use up the parent.
 
 use crate::model::time::Millis;
 
@@ -17,7 +17,7 @@ pub const INSIDE_MAX: usize = 256;
 const INSIDE_MIN: usize = 16;
 /// The longest time after which a child is told to come back, in milliseconds.
 pub const DEFER_MS_MAX: u64 = 2_000;
-/// The same in a long rush, in which the limit is a quarter of its duration so far.
+/// The same in a long burst, in which the limit is a quarter of its duration so far.
 pub(super) const LONG_DEFER_MS_MAX: u64 = 30_000;
 /// How long a child may take to be through, in milliseconds; after that it is not counted.
 pub const INSIDE_MS_MAX: u64 = 3_000;
@@ -36,9 +36,9 @@ const WINDOW_MS: u64 = 100;
 #[derive(Debug, Clone)]
 pub struct AdmissionLimiter {
     inside: usize,
-    places: usize,
-    /// When the present rush began.
-    rush_since: Millis,
+    limit: usize,
+    /// When the present burst began.
+    burst_since: Millis,
     /// When the last one comes back of those who were told to, in microseconds.
     told_us: u64,
     per_s: u64,
@@ -51,16 +51,16 @@ pub struct AdmissionLimiter {
 impl Default for AdmissionLimiter {
     fn default() -> Self {
         let (inside, told_us, through, deferred) = (0, 0, 0, 0);
-        let (places, per_s) = (INSIDE_MAX, FIRST_PER_S);
-        let (rush_since, since) = (Millis::ZERO, Millis::ZERO);
-        Self { inside, places, rush_since, told_us, per_s, through, since, deferred }
+        let (limit, per_s) = (INSIDE_MAX, FIRST_PER_S);
+        let (burst_since, since) = (Millis::ZERO, Millis::ZERO);
+        Self { inside, limit, burst_since, told_us, per_s, through, since, deferred }
     }
 }
 
 impl AdmissionLimiter {
     /// Takes a child in, or says how many milliseconds later it is to come back.
     pub fn pass(&mut self, now: Millis) -> Result<(), u64> {
-        if self.inside < self.places {
+        if self.inside < self.limit {
             if self.inside == 0 {
                 // What was counted while there was room says nothing of how many are possible.
                 (self.since, self.through) = (now, 0);
@@ -72,27 +72,28 @@ impl AdmissionLimiter {
         let now_us = now.get().saturating_mul(1_000);
         let each = 1_000_000 / self.per_s;
         if self.told_us.saturating_add(DEFER_MS_MAX * 1_000) < now_us {
-            self.rush_since = now;
+            self.burst_since = now;
         }
-        let longest_ms = (now.since_ms(self.rush_since) / 4).clamp(DEFER_MS_MAX, LONG_DEFER_MS_MAX);
+        let longest_ms =
+            (now.since_ms(self.burst_since) / 4).clamp(DEFER_MS_MAX, LONG_DEFER_MS_MAX);
         // Who comes at that moment finds a place, unless one came before that nobody had told.
         let last = now_us.saturating_add(longest_ms * 1_000);
         self.told_us = self.told_us.clamp(now_us, last).saturating_add(each).min(last);
         Err((self.told_us - now_us).div_ceil(1_000))
     }
 
-    /// Adapts the number of places to how long a child has held one. Places that are not in
-    /// use say nothing of how many are possible, so they do not grow.
-    pub fn adapt(&mut self, held_ms: u64) {
+    /// Adapts the limit to how long a child has taken. It grows only while it is in use.
+    fn adapt(&mut self, held_ms: u64) {
         if held_ms > SLOW_MS {
-            self.places = (self.places - 1).max(INSIDE_MIN);
-        } else if self.inside * 2 >= self.places {
-            self.places = (self.places + 1).min(INSIDE_MAX);
+            self.limit = (self.limit - 1).max(INSIDE_MIN);
+        } else if self.inside * 2 >= self.limit {
+            self.limit = (self.limit + 1).min(INSIDE_MAX);
         }
     }
 
-    /// A child is through, or gone.
-    pub fn leave(&mut self, now: Millis) {
+    /// A child that was admitted at `since` has its Cfg, or is gone.
+    pub fn leave(&mut self, since: Millis, now: Millis) {
+        self.adapt(now.since_ms(since));
         self.inside = self.inside.saturating_sub(1);
         self.through += 1;
         let counted = now.since_ms(self.since);
@@ -101,7 +102,7 @@ impl AdmissionLimiter {
         }
         let seen = self.through.saturating_mul(1_000) / counted;
         let waits = self.told_us > now.get().saturating_mul(1_000);
-        self.per_s = if waits && self.inside < self.places / 2 {
+        self.per_s = if waits && self.inside < self.limit / 2 {
             // Those who were told to come, come later than they could.
             self.per_s.saturating_mul(2).min(MOST_PER_S)
         } else {
@@ -153,8 +154,7 @@ mod tests {
             most_inside = most_inside.max(inside.len());
             let served = (ms + 1) * per_s / 1_000 - ms * per_s / 1_000;
             for since in inside.drain(..usize::try_from(served).unwrap().min(inside.len())) {
-                limiter.adapt(ms - since);
-                limiter.leave(at(ms));
+                limiter.leave(at(since), at(ms));
                 overdue += u64::from(ms - since > INSIDE_MS_MAX);
                 through += 1;
             }
@@ -221,7 +221,7 @@ mod tests {
                     inside += usize::from(passed.is_ok());
                     prop_assert!(passed.err() <= Some(DEFER_MS_MAX));
                 } else if inside > 0 {
-                    limiter.leave(Millis::new(ms));
+                    limiter.leave(Millis::new(ms), Millis::new(ms));
                     inside -= 1;
                 }
             }
