@@ -38,6 +38,7 @@ use std::{
 use self::beat::Beats;
 use super::{
     PROTOCOL_VERSION,
+    admission_limiter::DEFER_MS_MAX,
     cached::CachedCfg,
     frame::{Admitted, Below, Frame, Hello, Left, Refused, RefusedReason, Role, Welcome},
     orders::Taken,
@@ -439,6 +440,10 @@ impl Child {
                 // node.
                 let uids = std::mem::take(&mut self.objects).all().map(|it| it.uid).collect();
                 effects.extend([Effect::DropCfg(uids), Effect::Gone]);
+            }
+            // Its lease would run out during a long wait.
+            RefusedReason::Busy(ms) if self.has_contact => {
+                effects.push(Effect::Defer(ms.min(DEFER_MS_MAX)));
             }
             RefusedReason::Busy(ms) => effects.push(Effect::Defer(ms)),
             RefusedReason::Taken => effects.push(Effect::Taken(refused.text)),

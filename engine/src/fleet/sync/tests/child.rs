@@ -8,6 +8,7 @@ use crate::{
         BATCH_MS, DEAD_AFTER_MS, DELTA_BYTES_MAX, DELTA_PATHS_MAX, EVENTS_FRAME_MAX,
         EVENTS_PENDING_MAX, FRAME_BYTES_MAX, HEARTBEAT_MS, SIGHTING_BYTES_MAX, STALLED_AFTER_MS,
         WINDOW_FRAMES,
+        admission_limiter::DEFER_MS_MAX,
         child::{Child, Effect, Identity},
         delta::{ObjectDelta, between},
         encode,
@@ -23,6 +24,7 @@ use crate::{
         time::Millis,
         value::Value,
     },
+    plan::singleton::QuorumContact,
 };
 
 fn hello(effects: &[Effect]) -> &Hello {
@@ -150,6 +152,19 @@ fn a_parent_that_is_busy_is_dialled_again_when_it_says() {
     child.connected(NOW);
     let effects = child.receive(refused(RefusedReason::Busy(700)), NOW);
     assert_eq!(effects, [Effect::Close("no".to_owned()), Effect::Defer(700)]);
+}
+
+#[test]
+fn a_child_with_a_lease_does_not_wait_long_for_a_busy_parent() {
+    let assurance = QuorumContact { ago_ms: 0, revision: Revision::default() };
+    for (assurance, waits) in [(None, 20_000), (Some(assurance), DEFER_MS_MAX)] {
+        let mut child = attached();
+        child
+            .receive(Frame::Heartbeat(Heartbeat { sent_ms: 0, seq: 0, digest: 0, assurance }), NOW);
+        child.connected(NOW);
+        let effects = child.receive(refused(RefusedReason::Busy(20_000)), NOW);
+        assert_eq!(effects.last(), Some(&Effect::Defer(waits)));
+    }
 }
 
 #[test]
