@@ -195,7 +195,7 @@ impl Driver {
 
     fn keep_alive(&self, next_tick: Duration, writer: &FrameWriter) {
         if self.downlink().session().keeps_alive() {
-            writer.keep_alive(next_tick, || Frame::PARENT_KEEPALIVE);
+            writer.keep_alive(next_tick, || Frame::PARENT_BUSY);
         } else {
             writer.stop_keepalives();
         }
@@ -303,7 +303,11 @@ impl Driver {
                 Action::Arrived(hello) => self.keys.admitted(&hello, false),
                 Action::Left(node) => self.keys.has_left(&node),
                 Action::TellAbove(left) => self.tell_above(left).await,
-                Action::Offer => more = self.step(Downlink::offer).await,
+                Action::Offer => {
+                    // On a busy node each step waits for those of all other sessions.
+                    writer.inspect(|it| self.keep_alive(self.ticks_every(), it));
+                    more = self.step(Downlink::offer).await;
+                }
                 Action::Changed(uid) => self.dirty.mark([uid]),
                 Action::Serves(uids) => {
                     let child = self.downlink().attached().cloned();

@@ -63,7 +63,7 @@ pub const ANSWERS_PENDING_MAX: usize = 65_536;
 /// Delta frames that a child may have on the way unacknowledged.
 pub const WINDOW_FRAMES: u64 = 4;
 /// How long a delta may stay unacknowledged before the child tries another session, in
-/// milliseconds: the parent may have fallen behind.
+/// milliseconds: the parent may hang. With a slow [`pace`] it waits as long as for a heartbeat.
 pub const STALLED_AFTER_MS: u64 = 10_000;
 /// Most changed paths in one frame.
 pub const DELTA_PATHS_MAX: usize = 8_192;

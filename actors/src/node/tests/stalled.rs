@@ -3,11 +3,14 @@
 use std::{sync::mpsc::sync_channel, time::Duration};
 
 use actix_rt::{Arbiter, System};
-use kraken_engine::fleet::{
-    Fleet,
-    sync::{DEAD_AFTER_MS, parents::Parent},
+use kraken_engine::{
+    fleet::{
+        Fleet,
+        sync::{DEAD_AFTER_MS, STALLED_AFTER_MS, parents::Parent},
+    },
+    model::event::{EventKind, Happening},
 };
-use tokio::{runtime::Runtime, sync::oneshot};
+use tokio::{runtime::Runtime, sync::oneshot, time::sleep};
 
 use super::{Fixture, Role, name, node};
 
@@ -41,6 +44,22 @@ fn a_session_outlasts_a_stall_at_either_end() {
             fixture.until("n1", "it is switched", |n1| n1.lamp.as_deref() == Some(lamp)).await;
             assert_eq!(member.read(session).await.unwrap(), first);
         }
+        // The leaf sends a report that the member cannot acknowledge meanwhile.
+        let (_silent, nothing) = sync_channel::<()>(0);
+        let reporter = leaf.clone();
+        let report = async move {
+            sleep(Duration::from_secs(1)).await;
+            let (kind, text) = (EventKind::Link, "during the stall".to_owned());
+            reporter
+                .record(Happening { kind, uid: None, revision: None, attempt: None, text })
+                .await;
+        };
+        elsewhere.spawn(report);
+        let long = Duration::from_millis(STALLED_AFTER_MS + DEAD_AFTER_MS);
+        member.ask(move |_| nothing.recv_timeout(long)).await.unwrap().unwrap_err();
+        fixture.merge("/lamp", "ON").await;
+        fixture.until("n1", "it is switched", |n1| n1.lamp.as_deref() == Some("ON")).await;
+        assert_eq!(member.read(session).await.unwrap(), first);
         elsewhere.stop();
         fixture.member.stop().await;
     });

@@ -96,9 +96,7 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// Says that a parent lives, and no more: it echoes no heartbeat, so it renews no lease.
-    pub const PARENT_KEEPALIVE: Self = Self::Echo(0, None);
-    /// Says that the child's delta waits in a queue that advances. It acknowledges nothing, and
+    /// Says that a parent lives, but is busy. It acknowledges nothing and renews no lease, and
     /// children of all releases wait for another [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
     pub const PARENT_BUSY: Self = Self::DscAck { seq: 0 };
     /// Says that a child lives: it acknowledges nothing.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     BATCH_MS, DELTA_BYTES_MAX, DELTA_PATHS_MAX, EVENTS_FRAME_MAX, EVENTS_PENDING_MAX,
-    SIGHTING_BYTES_MAX, STALLED_AFTER_MS, WINDOW_FRAMES,
+    SIGHTING_BYTES_MAX, WINDOW_FRAMES,
     digest::Digest,
     frame::{DscDelta, Heartbeat},
 };
@@ -131,9 +131,9 @@ impl Outbox {
         }
     }
 
-    /// Whether nothing is acknowledged any more, although something is on its way.
-    pub(super) fn is_stalled(&self, now: Millis) -> bool {
-        self.sent > self.acknowledged && now >= self.unanswered_since.after_ms(STALLED_AFTER_MS)
+    /// Whether a delta has waited for this long without any acknowledgement.
+    pub(super) fn is_stalled(&self, now: Millis, limit_ms: u64) -> bool {
+        self.sent > self.acknowledged && now >= self.unanswered_since.after_ms(limit_ms)
     }
 
     /// The next delta, if something waits, the window has room and the batch is due: at once after

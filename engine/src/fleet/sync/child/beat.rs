@@ -51,6 +51,8 @@ impl Child {
     /// [`BATCH_MS`](crate::fleet::sync::BATCH_MS) while something waits.
     pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
         let (pace, patience) = (self.present_pace(), self.patience());
+        // A busy parent says so only after it has missed a heartbeat.
+        let stalled_ms = STALLED_AFTER_MS.max(patience.dead_after_ms());
         let is_over = match &mut self.phase {
             Phase::Attached { silence, .. } => silence.is_over(now, patience),
             Phase::Detached | Phase::Greeting { .. } => false,
@@ -63,8 +65,8 @@ impl Child {
             Phase::Attached { .. } if is_over => {
                 self.close(format!("nothing received for {} ms", patience.dead_after_ms()))
             }
-            Phase::Attached { .. } if self.outbox.is_stalled(now) => {
-                self.close(format!("nothing acknowledged for {STALLED_AFTER_MS} ms"))
+            Phase::Attached { .. } if self.outbox.is_stalled(now, stalled_ms) => {
+                self.close(format!("nothing acknowledged for {stalled_ms} ms"))
             }
             Phase::Attached { beat, .. } => {
                 let mut effects = self.flush(now);

@@ -470,7 +470,7 @@ fn a_parent_whose_queue_advances_is_waited_for() {
         assert!(!closes(&child.tick(now)));
     }
     let left = seconds(61..99).find(|now| {
-        child.receive(Frame::PARENT_KEEPALIVE, *now);
+        child.receive(Frame::Echo(0, None), *now);
         closes(&child.tick(*now))
     });
     assert_eq!(left, Some(NOW.after_ms(60_000 + STALLED_AFTER_MS)));
