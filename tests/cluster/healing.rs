@@ -153,3 +153,34 @@ async fn wait_does_not_accept_the_status_of_an_agent_before_its_restart() -> Res
     }
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_accept_the_status_of_a_node_that_died_with_its_parent() -> Result<()> {
+    for relays in [0, 1] {
+        let mut cluster = TestCluster::start(KRAKEN, &Shape { relays, ..Shape::of(3, 1) }).await?;
+        let node = "{kind: node, name: n1, cfg: {files: {a: {state: PRESENT, content: x}}}}";
+        cluster.edge()?.apply(node).await?;
+        let file = cluster.data("n1")?.join("modules/file/files/a");
+        cluster.shell()?.run("kraken wait n1").await?;
+        let log = cluster.shell()?.run("kraken events n1 --type link").await?;
+        let parent = log.rsplit("n1 attached to ").next().unwrap()[..2].to_owned();
+        cluster.kill9(&parent)?;
+        cluster.kill9("n1")?;
+        std::fs::remove_file(&file)?;
+        cluster.start_node(&parent)?;
+        let (shell, others) = (cluster.shell()?, cluster.members());
+        let urls = others.iter().filter(|it| **it != parent).map(|it| cluster.url(it).unwrap());
+        let urls: Vec<_> = urls.collect();
+        for url in &urls {
+            let wait = format!("kraken --server {url} wait n1 --timeout 2s || echo $?");
+            assert_eq!(shell.run(&wait).await?, "3", "with {parent}, at {url}");
+        }
+        cluster.start_node("n1")?;
+        for url in &urls {
+            shell.run(&format!("kraken --server {url} wait n1")).await?;
+            assert!(file.exists());
+        }
+        cluster.pass()?;
+    }
+    Ok(())
+}

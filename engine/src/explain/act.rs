@@ -46,7 +46,8 @@ pub fn who_must_act(
     // A node may well be asked to be off, which the quorum sees to.
     let led = Status::of_lane(subject.dsc, Lane::Quorum);
     let is_off = led.is_some_and(|status| status.phase == PhaseName::Converged);
-    let is_expected = is_there && is_off || Status::starting(subject.dsc).is_some();
+    let is_expected =
+        is_there && is_off && !subject.dsc.is_orphaned() || Status::starting(subject.dsc).is_some();
     if let Some(away) = away(subject).filter(|_| !is_expected) {
         return away;
     }
@@ -54,11 +55,6 @@ pub fn who_must_act(
         return "nobody: the actual state matches the desired state".to_owned();
     }
     match status {
-        None if subject.object.key.is_node() && subject.dsc.get(LINK_PATH).is_none() => format!(
-            "an operator: check the agent and network of {}; it has not connected since the \
-             members started",
-            subject.object.key.name
-        ),
         None => "nobody yet: the desired state is being sent to it".to_owned(),
         Some(status) if status.revision < subject.object.revision => format!(
             "nobody yet: revision {} is being sent to it; its status is for revision {}",
@@ -222,9 +218,16 @@ fn away(subject: Subject<'_>) -> Option<String> {
                  status may be outdated{alone}"
             ))
         }
+        Some(_) if subject.dsc.is_orphaned() => {
+            Some(format!("nobody yet: {name} has lost its parent, and has time to attach again"))
+        }
         None if is_node && subject.dsc.is_empty() => {
             Some(format!("an operator: start `kraken agent` on {name}; it has never connected"))
         }
+        None if is_node && Status::of(subject.dsc).is_none() => Some(format!(
+            "an operator: check the agent and network of {name}; it has not attached since the \
+             members started"
+        )),
         _ => None,
     }
 }

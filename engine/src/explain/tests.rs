@@ -209,9 +209,11 @@ fn a_node_without_a_status_is_sent_its_cfg_only_if_it_is_attached() {
     assert_eq!(acts(&seen[..]), "nobody yet: the desired state is being sent to it");
     assert_eq!(
         acts(&seen[..2]),
-        "an operator: check the agent and network of n1; it has not connected since the members \
+        "an operator: check the agent and network of n1; it has not attached since the members \
          started"
     );
+    let remembered = [("n1", "/power", "ON"), ("n1", "/run", "YES")];
+    assert_eq!(acts(&remembered[..]), acts(&seen[..2]), "what it last reported may be outdated");
 }
 
 #[test]
@@ -227,7 +229,7 @@ fn somebody_must_act() {
     for (seen, expected) in [
         (owned(&[]), "an operator: start `kraken agent` on n1; it has never connected"),
         (
-            owned(&[differs[0], ("n1", "/run", "YES")]),
+            owned(&[differs[0], ("n1", "/run", "YES"), ("n1", "/link", "UP")]),
             "nobody: the actual state matches the desired state",
         ),
         (

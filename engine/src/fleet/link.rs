@@ -3,7 +3,10 @@
 //! A parent says UP when a session begins and DOWN when it is over. Others may only think that it
 //! is over, because they have lost the parent; where it goes on, the parent says UP again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Fleet, Touched};
 use crate::{
@@ -53,6 +56,12 @@ impl Fleet {
         let stamp = Stamp { ms: epoch.get(), counter, writer };
         let known = self.objects.contains_key(&uid);
         self.take(uid, known, vec![(path, Observed { value, stamp, seen_at: now })], now)
+    }
+
+    pub(super) fn set_orphaned(&mut self, uid: Uid, is_orphaned: bool) {
+        if let Some(dsc) = self.dsc.get_mut(&uid) {
+            Arc::make_mut(dsc).set_orphaned(is_orphaned);
+        }
     }
 
     /// Whether a node is attached somewhere, as far as is known here.

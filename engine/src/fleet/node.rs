@@ -6,6 +6,7 @@
 //! takes the [`Changes`] and wakes whom they concern, such as the [`reconciler`].
 
 pub mod downlink;
+mod orphaned;
 pub mod reconciler;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ pub mod uplink;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use self::uplink::Standing;
+use self::{orphaned::Marks, uplink::Standing};
 use super::{
     Fleet, Touched,
     journal::Remembered,
@@ -77,6 +78,7 @@ pub struct Node {
     pub fleet: Fleet,
     changes: Changes,
     orphans: Orphans,
+    marks: Marks,
     /// Of a relay.
     standing: Option<Standing>,
     /// How often it has attached, as a relay.
@@ -86,8 +88,15 @@ pub struct Node {
 impl Node {
     /// A node that knows nothing.
     pub fn new(me: Name, catalog: Arc<Catalog>) -> Self {
-        let (changes, orphans) = <_>::default();
-        Self { fleet: Fleet::new(me, catalog), changes, orphans, standing: None, sessions: 0 }
+        let (changes, orphans, marks) = <_>::default();
+        Self {
+            fleet: Fleet::new(me, catalog),
+            changes,
+            orphans,
+            marks,
+            standing: None,
+            sessions: 0,
+        }
     }
 
     /// What has changed since this was asked last.
@@ -166,6 +175,7 @@ impl Node {
                 self.set_link((uid, epoch), Link::Down, text, now);
             }
         }
+        self.expire_marks(now);
     }
 
     /// A node whose agent has restarted is not converged until the new process reports it.
@@ -192,6 +202,7 @@ impl Node {
     fn merge(&mut self, teller: &Name, told: Vec<(Uid, Vec<Sighting>)>, clock: &mut dyn Clock) {
         clock.advance_to(latest_ms(told.iter().flat_map(|(_, sightings)| sightings)));
         let (outlived, now) = (self.fleet.outlived(&told), clock.now());
+        self.update_marks(&told, now);
         let mut touched = Touched::default();
         for (uid, sightings) in told {
             touched.paths.extend(self.fleet.merge(uid, sightings, now).paths);
@@ -218,6 +229,9 @@ impl Node {
     fn set_attached(&mut self, node: &Name, is_attached: bool) {
         let told_again = self.fleet.set_attached(node, is_attached);
         self.said(told_again);
+        if let Some(uid) = self.fleet.node(node).filter(|_| is_attached).map(|it| it.uid) {
+            self.unmark(uid);
+        }
     }
 
     fn set_lost(&mut self, member: &Name, is_lost: bool) {

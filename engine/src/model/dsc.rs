@@ -64,7 +64,11 @@ pub type Sighting = (Path, Observed);
 /// The actual state of one object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "BTreeMap<Path, Observed>")]
-pub struct Dsc(PathMap<Observed>);
+pub struct Dsc {
+    paths: PathMap<Observed>,
+    /// The holder's own note on a node. It is neither sent nor stored.
+    is_orphaned: bool,
+}
 
 impl From<BTreeMap<Path, Observed>> for Dsc {
     fn from(map: BTreeMap<Path, Observed>) -> Self {
@@ -72,7 +76,7 @@ impl From<BTreeMap<Path, Observed>> for Dsc {
         for (path, observed) in map {
             all.insert(all.len(), path, observed);
         }
-        Self(all)
+        Self { paths: all, is_orphaned: false }
     }
 }
 
@@ -88,7 +92,9 @@ impl Dsc {
         &'a self,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
-        self.0.starting_at(prefix).take_while(move |(path, _)| path.as_str().starts_with(prefix))
+        self.paths
+            .starting_at(prefix)
+            .take_while(move |(path, _)| path.as_str().starts_with(prefix))
     }
 
     /// The observations whose paths have a first segment that is wanted.
@@ -96,12 +102,21 @@ impl Dsc {
         &'a self,
         wants: impl Fn(&str) -> bool + 'a,
     ) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
-        self.0.sections(wants)
+        self.paths.sections(wants)
     }
 
     /// The texts of the list at a path.
     pub fn texts(&self, path: &str) -> impl Iterator<Item = &str> {
         self.value(path).into_iter().flat_map(Value::texts)
+    }
+
+    /// Whether the node has lost its parent, and has not been heard of since. Its link is still up.
+    pub fn is_orphaned(&self) -> bool {
+        self.is_orphaned
+    }
+
+    pub(crate) fn set_orphaned(&mut self, is_orphaned: bool) {
+        self.is_orphaned = is_orphaned;
     }
 
     /// A state in which nothing has been seen.
@@ -112,7 +127,7 @@ impl Dsc {
     /// Takes an observation if it wins over the one held, and returns whether it did. One that
     /// would be path [`STATE_PATHS_MAX`] + 1 is not taken.
     pub fn merge(&mut self, path: Path, observed: Observed) -> bool {
-        self.merge_at(self.0.index(path.as_str()), path, observed)
+        self.merge_at(self.paths.index(path.as_str()), path, observed)
     }
 
     /// Merges what other nodes have reported, and calls `taken` with each path that has changed.
@@ -124,21 +139,21 @@ impl Dsc {
     ) {
         let mut next = 0;
         for (path, observed) in sightings {
-            let index = self.0.index_near(&path, next);
+            let index = self.paths.index_near(&path, next);
             next = index.unwrap_or_else(|it| it) + 1;
             if self.merge_at(index, path.clone(), observed) {
                 taken(path);
             }
         }
-        self.0.share();
+        self.paths.share();
     }
 
     fn merge_at(&mut self, index: Result<usize, usize>, path: Path, observed: Observed) -> bool {
         match index {
-            Ok(index) if observed.beats(self.0.value_mut(index)) => {
-                *self.0.value_mut(index) = observed;
+            Ok(index) if observed.beats(self.paths.value_mut(index)) => {
+                *self.paths.value_mut(index) = observed;
             }
-            Err(index) if self.len() < STATE_PATHS_MAX => self.0.insert(index, path, observed),
+            Err(index) if self.len() < STATE_PATHS_MAX => self.paths.insert(index, path, observed),
             Ok(_) | Err(_) => return false,
         }
         true
@@ -146,20 +161,20 @@ impl Dsc {
 
     /// Notes that the value at a path was seen to hold at `now`.
     pub fn confirm(&mut self, path: &Path, now: Millis) {
-        if let Ok(index) = self.0.index(path.as_str()) {
-            let held = self.0.value_mut(index);
+        if let Ok(index) = self.paths.index(path.as_str()) {
+            let held = self.paths.value_mut(index);
             held.seen_at = held.seen_at.max(now);
         }
     }
 
     /// What was seen at a path, unknown included.
     pub fn get(&self, path: &str) -> Option<&Observed> {
-        self.0.get(path)
+        self.paths.get(path)
     }
 
     /// A hash of the observed paths, without their values.
     pub fn paths_hash(&self) -> u64 {
-        self.0.paths_hash()
+        self.paths.paths_hash()
     }
 
     /// The value known at a path; `None` for unknown and for never seen.
@@ -169,17 +184,17 @@ impl Dsc {
 
     /// All observations, in order of path.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Observed)> {
-        self.0.starting_at("")
+        self.paths.starting_at("")
     }
 
     /// The observations at and below `top`.
     pub fn under<'a>(&'a self, top: &'a Path) -> impl Iterator<Item = (&'a Path, &'a Observed)> {
-        self.0.starting_at(top.as_str()).take_while_in(top)
+        self.paths.starting_at(top.as_str()).take_while_in(top)
     }
 
     /// How many paths have been observed.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.paths.len()
     }
 
     /// Whether nothing has been observed.
@@ -189,7 +204,7 @@ impl Dsc {
 
     /// Drops the observations for which `keep` is false.
     pub fn retain(&mut self, keep: impl FnMut(&Path, &Observed) -> bool) {
-        self.0.retain(keep);
+        self.paths.retain(keep);
     }
 
     /// A digest of all observations, independent of the order in which they came. Replicas with

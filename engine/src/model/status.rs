@@ -146,6 +146,11 @@ impl Lane {
         }
     }
 
+    /// The path of the phase in this lane's status.
+    pub(crate) fn phase_path(self) -> &'static Path {
+        self.path(Field::Phase)
+    }
+
     /// The path of a field of this lane's status.
     fn path(self, field: Field) -> &'static Path {
         let of = match self {
@@ -337,8 +342,13 @@ impl Status {
     /// The same as people are told of it: with times of day, and with what concerns the machine of
     /// a node and no decider.
     pub fn told(object: &Object, dsc: &Dsc, now: Moment) -> Option<Self> {
-        let said = Self::of_object(object, dsc)?;
+        let mut said = Self::of_object(object, dsc)?;
         let is_down = dsc.value(LINK_PATH) == Some(&Link::Down.as_str().into());
+        if said.phase == PhaseName::Converged && dsc.is_orphaned() && !is_down {
+            said.phase = PhaseName::Waiting;
+            said.reason = Some("it has not reported since it lost its parent".to_owned());
+            said.waits_for = Some("the node to attach again".to_owned());
+        }
         // When it was lost is noted here, and everything else by who says it.
         let is_lost = is_down && Self::starting(dsc).is_none();
         let since = if is_lost { now.ahead.day(said.since) } else { said.since };

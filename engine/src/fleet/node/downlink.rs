@@ -272,6 +272,9 @@ impl Downlink {
             own.look_again();
             own.changes.outgoing.extend(own.fleet.links_from_afar().paths);
         }
+        if role == Role::Relay || role == Role::Member && is_newest {
+            own.mark_children(&node, now);
+        }
         if !is_newest {
             return actions;
         }
@@ -301,6 +304,7 @@ impl Downlink {
             Role::Member => {
                 own.set_lost(node, false);
                 own.look_again();
+                own.mark_children(node, now);
                 own.orphans.wait(me, Cause::Own, now);
             }
         }

@@ -275,6 +275,33 @@ fn who_does_not_come_again_with_a_relay_further_below_is_lost() {
 }
 
 #[test]
+fn the_children_of_a_lost_relay_are_marked_until_they_report_or_have_had_their_time() {
+    let mut bench = Bench::new("m1");
+    let (set, reached) = (vec![object(2, 1), object(3, 1)], Some(Revision::new(1)));
+    bench.node.update(CfgUpdate { set, reached, ..CfgUpdate::default() }, &mut bench.clock);
+    let tell = |bench: &mut Bench, node, (path, value), ms, writer| {
+        let mut report = sighting(path, value, ms);
+        report.1.stamp.writer = name(writer);
+        bench.node.merge(&name("m2"), vec![(uid(node), vec![report])], &mut bench.clock);
+        [1, 2, 3].map(|it| bench.node.fleet.dsc(uid(it)).is_orphaned())
+    };
+    let (up, converged) = (("/link", "UP"), ("/engine/self/phase", "Converged"));
+    bench.node.set_lost(&name("m2"), false);
+    // n3 is attached to n2, and that to n1.
+    for (node, parent) in [(1, "m2"), (2, "n1"), (3, "n2")] {
+        assert_eq!(tell(&mut bench, node, up, 1, parent), [false; 3]);
+    }
+    assert_eq!(tell(&mut bench, 1, up, 2, "m2"), [true; 3], "a new session, and no status");
+    assert_eq!(tell(&mut bench, 1, converged, 1, "n1"), [false, true, true]);
+    assert_eq!(tell(&mut bench, 2, ("/level", "1"), 1, "n2"), [false, true, true]);
+    assert_eq!(tell(&mut bench, 2, converged, 1, "n2"), [false, false, true]);
+    for (after_ms, is_marked) in [(2 * (DEAD_AFTER_MS + RE_ATTACH_MS), true), (60_000, false)] {
+        bench.node.lose_the_overdue(&bench.reach, &BTreeSet::new(), NOW.after_ms(after_ms));
+        assert_eq!(bench.node.fleet.dsc(uid(3)).is_orphaned(), is_marked);
+    }
+}
+
+#[test]
 fn a_member_is_lost_when_it_leaves_and_not_with_the_member_that_reported_its_link() {
     // n2 is this member. n3 has reported the links of n1 and n2, and leaves before n1 does.
     let (mut bench, members) = (Bench::new("n2"), BTreeSet::from(["n1", "n2", "n3"].map(name)));

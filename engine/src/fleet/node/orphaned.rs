@@ -1,0 +1,114 @@
+//! Marks the nodes whose parent is gone, so that their last status is not shown as current.
+//!
+//! Such a node keeps its link while it [looks for another parent](crate::fleet::sync::lost), but it
+//! may have died with the old one. The mark is local to a member, and no decision reads it.
+//!
+//! | a node is | when |
+//! |---|---|
+//! | marked | the session of its member begins or ends here, or that of its relay ends anywhere |
+//! | marked | it attaches to another member that does not know its status, as after a restart |
+//! | unmarked | it attaches here, or a parent passes on its status |
+//! | unmarked | it has had its time, and its link shows whether it is lost |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Node;
+use crate::{
+    fleet::sync::{
+        lost::{LOOK_MS, RE_ATTACH_MS},
+        pace::Pace,
+    },
+    model::{
+        dsc::{Observed, Sighting},
+        id::{Name, Uid},
+        link::{LINK_PATH, says_up},
+        mutation::Lane,
+        time::Millis,
+    },
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Marks {
+    /// When each mark expires.
+    until: BTreeMap<Uid, Millis>,
+    /// The nodes that have reported a link.
+    parents: BTreeSet<Name>,
+}
+
+/// How long a mark lasts. A node has its time once while its parent is away, and again after that.
+fn lasts_ms(pace: Pace) -> u64 {
+    2 * (pace.dead_after_ms() + RE_ATTACH_MS + LOOK_MS)
+}
+
+impl Node {
+    /// Marks the nodes that were attached to a parent, directly or through relays.
+    pub(super) fn mark_children(&mut self, parent: &Name, now: Millis) {
+        if self.standing.is_some() {
+            return;
+        }
+        let fleet = &self.fleet;
+        let is_here = |node: &Name| fleet.is_authoritative_for_node(node) || fleet.has_met(node);
+        for (uid, ..) in fleet.left_by(parent, is_here, &BTreeSet::new(), Pace::BULK) {
+            self.mark(uid, now);
+        }
+    }
+
+    fn mark(&mut self, uid: Uid, now: Millis) {
+        let pace = self.fleet.object(uid).map(|it| Pace::of(&it.labels)).unwrap_or_default();
+        if self.marks.until.insert(uid, now.after_ms(lasts_ms(pace))).is_none() {
+            self.fleet.set_orphaned(uid, true);
+            self.changes.published.push(uid);
+        }
+    }
+
+    pub(super) fn unmark(&mut self, uid: Uid) {
+        if self.marks.until.remove(&uid).is_some() {
+            self.fleet.set_orphaned(uid, false);
+            self.changes.published.push(uid);
+        }
+    }
+
+    pub(super) fn expire_marks(&mut self, now: Millis) {
+        let expired = self.marks.until.iter().filter(|it| *it.1 <= now).map(|it| *it.0);
+        for uid in expired.collect::<Vec<_>>() {
+            self.unmark(uid);
+        }
+    }
+
+    /// Updates the marks from reports that are about to be merged.
+    pub(super) fn update_marks(&mut self, reports: &[(Uid, Vec<Sighting>)], now: Millis) {
+        for (uid, sightings) in reports {
+            if let Some((_, link)) = sightings.iter().find(|it| it.0.as_str() == LINK_PATH) {
+                self.follow_link(*uid, link, has_status(sightings), now);
+            }
+        }
+        for (uid, sightings) in reports {
+            if self.marks.until.contains_key(uid) && has_status(sightings) {
+                self.unmark(*uid);
+            }
+        }
+    }
+
+    fn follow_link(&mut self, uid: Uid, link: &Observed, has_status: bool, now: Millis) {
+        let fleet = &self.fleet;
+        self.marks.parents.insert(link.stamp.writer.clone());
+        let held = fleet.seen(uid).and_then(|it| it.get(LINK_PATH));
+        let Some(held) = held.filter(|it| it.stamp < link.stamp) else { return };
+        let Some(name) = fleet.object(uid).map(|it| it.key.name.clone()) else { return };
+        if fleet.has_met(&name) || name == *fleet.me() {
+            return;
+        }
+        let was_relay = says_up(held) && self.marks.parents.contains(&name);
+        let is_new = says_up(link) && link.stamp.ms > held.stamp.ms;
+        if is_new && !has_status && fleet.has_met(&link.stamp.writer) {
+            self.mark(uid, now);
+        }
+        if was_relay {
+            self.mark_children(&name, now);
+        }
+    }
+}
+
+fn has_status(sightings: &[Sighting]) -> bool {
+    sightings.iter().any(|it| it.0 == *Lane::Itself.phase_path())
+}
