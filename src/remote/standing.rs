@@ -144,13 +144,11 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
                  kraken retry {name}"
             ),
         ),
-        (None, _) => (
+        (None, _) if !is_attached(node) => (
             "unattached",
             format!("start its agent; check whether it is attached: kraken get nodes {name}"),
         ),
-        (Some(_), _) => {
-            ("waiting", format!("what it waits for, and who must act: kraken why {name}"))
-        }
+        _ => ("waiting", format!("what it waits for, and who must act: kraken why {name}")),
     }
 }
 

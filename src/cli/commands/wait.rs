@@ -232,7 +232,6 @@ mod tests {
           n2: it has not received the last change yet
           n5: its agent has not reported yet
           failed steps are retried automatically; to retry now: kraken retry n3
-          start its agent; check whether it is attached: kraken get nodes n5
           what it waits for, and who must act: kraken why n2
         ");
     }
