@@ -111,7 +111,8 @@ class Bench(argparse.Namespace):
         for name, kind, program in kinds + ([("salt", Salt, "salt")] if self.has("salt") else []):
             with started(kind, 1, program) as system:
                 system.measure(files)
-                time.sleep(seconds / 4)
+                # An agent polls more often for half a minute after a change.
+                time.sleep(seconds * 2 / 3)
                 results[name] = [noise.measure(system.agents(), seconds) for _ in runs]
         for name, all_runs in results.items():
             self.report(f"noise.{name}.lost", "%", [it.percent for it in all_runs])

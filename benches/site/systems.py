@@ -142,6 +142,12 @@ class QuietKraken(Kraken):
         profile = {"kind": "profile", "name": "quiet", "cfg": cfg}
         self.cli("apply", "-f", self.write("quiet.json", profile))
         self.cli("label", self.set, "heartbeat=bulk")
+        self.cli("wait", self.set)
+        # The label takes effect in the next session. `up` starts the agents again.
+        before = self.agents()
+        for pid in before:
+            os.kill(pid, signal.SIGTERM)
+        wait_for(lambda: (self.folder / "log").read_text().count("runs again") == len(before))
 
 
 class Cfengine(System):
