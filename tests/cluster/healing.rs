@@ -161,7 +161,10 @@ async fn wait_does_not_accept_the_status_of_a_node_that_died_with_its_parent() -
         let node = "{kind: node, name: n1, cfg: {files: {a: {state: PRESENT, content: x}}}}";
         cluster.edge()?.apply(node).await?;
         let file = cluster.data("n1")?.join("modules/file/files/a");
-        cluster.shell()?.run("kraken wait n1").await?;
+        for member in cluster.members() {
+            let wait = format!("kraken --server {} wait n1", cluster.url(&member)?);
+            cluster.shell()?.run(&wait).await?;
+        }
         let log = cluster.shell()?.run("kraken events n1 --type link").await?;
         let parent = log.rsplit("n1 attached to ").next().unwrap()[..2].to_owned();
         cluster.kill9(&parent)?;
@@ -172,7 +175,7 @@ async fn wait_does_not_accept_the_status_of_a_node_that_died_with_its_parent() -
         let urls = others.iter().filter(|it| **it != parent).map(|it| cluster.url(it).unwrap());
         let urls: Vec<_> = urls.collect();
         for url in &urls {
-            let wait = format!("kraken --server {url} wait n1 --timeout 2s || echo $?");
+            let wait = format!("kraken --server {url} wait n1 --timeout 2s 2>/dev/null || echo $?");
             assert_eq!(shell.run(&wait).await?, "3", "with {parent}, at {url}");
         }
         cluster.start_node("n1")?;
