@@ -101,5 +101,46 @@ pub(crate) fn qualify(status: Status, cfg: &State, dsc: &Dsc) -> Status {
         }
         _ => return status,
     };
-    Status { phase, reason: Some(reason.to_owned()), ..status }
+    // A rollout blames the step of a failing node, so one that merely runs must not be named.
+    let step = status.step.filter(|_| status.attempts > 0);
+    Status { phase, reason: Some(reason.to_owned()), step, ..status }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{
+        dsc::{HybridClock, Observed},
+        id::Name,
+        path::Path,
+        time::Millis,
+    };
+
+    #[test]
+    fn a_node_that_has_returned_names_only_a_step_that_fails() {
+        let (mut cfg, mut dsc, revision) = (State::new(), Dsc::new(), Revision::new(7));
+        Mark::renew(&mut cfg, revision, Some(5_000));
+        let value = Some(Mark::of(&cfg).unwrap().report(Confirmation::Returned).into());
+        let stamp = HybridClock::new(Name::constant("n1")).stamp(Millis::ZERO);
+        dsc.merge(
+            Path::constant(CONFIRMATION_PATH),
+            Observed { value, stamp, seen_at: Millis::ZERO },
+        );
+        for (attempts, is_named) in [(0, false), (1, true)] {
+            let status = Status {
+                phase: PhaseName::InFlight,
+                revision,
+                step: Some("file/Create(key)".to_owned()),
+                reason: None,
+                reason_code: None,
+                waits_for: None,
+                since: Millis::ZERO,
+                attempts,
+                last_error: None,
+                next_retry: None,
+            };
+            let shown = qualify(status, &cfg, &dsc);
+            assert_eq!((shown.phase, shown.step.is_some()), (PhaseName::Stuck, is_named));
+        }
+    }
 }
