@@ -242,6 +242,11 @@ async fn an_undo_right_after_a_failure_takes_back_the_failed_write() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_undo_of_a_failed_correction_keeps_the_good_writes_around_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "failed_correction").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_fails_already_is_not_the_canary() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "broken_canary").await
 }

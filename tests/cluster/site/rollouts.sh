@@ -586,6 +586,25 @@ prompt_undo() {
   holds n1 other good
 }
 
+# A new service fails, and so does its correction. Good writes come in between, and last.
+failed_correction() {
+  staged 'canary: 1 1h'
+  kraken set profile/app node/services/web/command=/no/first
+  soon says Stopped kraken rollout status
+  kraken set profile/app node/files/early/content=good
+  soon holds n1 early good
+  kraken set profile/app node/services/web/command=/no/second
+  kraken set profile/app node/files/late/content=good
+  soon holds n1 late good
+  soon says 'Stopped*/no/second' kraken rollout status
+  not eval "kraken rollout history | grep 'files/late, services'"
+  says 'takes back*services/web' kraken rollout undo
+  not says /no/ kraken get profile app -o yaml
+  converged n1
+  holds n1 early good
+  holds n1 late good
+}
+
 side_effects() {
   # typed ANSWER COMMAND: runs it at a terminal.
   # shellcheck disable=SC2329 # fails and says call it

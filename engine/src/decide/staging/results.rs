@@ -26,6 +26,17 @@ impl Overview {
         let nodes = self.failed.keys().rev().filter(|_| self.holds_nodes);
         nodes.filter_map(|it| late_failure(facts, policy, it)).collect()
     }
+
+    /// While the rollout is stopped: the latest staged write under way to a resource on which a
+    /// node fails. A node that was failing before has time to recover, and so no verdict yet.
+    pub fn failing_write(&self, facts: Facts<'_>, policy: Uid) -> Option<Revision> {
+        let is_stopped = self.holds_nodes && self.state == RolloutState::Stopped;
+        let nodes = self.failed.keys().filter(|_| is_stopped);
+        let named = nodes.filter_map(|it| blame(facts, policy, it)).filter(|it| it.is_named);
+        let open =
+            named.map(|it| it.record).filter(|it| it.ending == Ending::Open && !it.is_urgent);
+        open.map(|it| it.revision).max()
+    }
 }
 
 /// The revision of a write with `--now` that may be why a node fails which has never had the
@@ -54,9 +65,22 @@ pub fn urgent_suspect(facts: Facts<'_>, policy: Uid, write: Revision) -> Option<
     })
 }
 
+/// The finished write on which a node fails, and the error.
+fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision, String)> {
+    let Blame { record, why, .. } = blame(facts, policy, name)?;
+    (record.ending == Ending::Done).then(|| (record.revision, format!("{name}: {why}")))
+}
+
+struct Blame<'a> {
+    record: &'a Record,
+    /// Whether the failure leads to one of the record's paths.
+    is_named: bool,
+    why: String,
+}
+
 /// Blames the latest write that a node has got for its failing resource, one that restarts it, or a
 /// variable that those name. Otherwise it blames the latest write if that may have changed them.
-fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision, String)> {
+fn blame<'a>(facts: Facts<'a>, policy: Uid, name: &Name) -> Option<Blame<'a>> {
     let (store, node) = (facts.store, facts.store.node(name)?);
     let status = facts.status(node).filter(is_failing)?;
     let (why, key) = facts
@@ -89,8 +113,7 @@ fn late_failure(facts: Facts<'_>, policy: Uid, name: &Name) -> Option<(Revision,
     let latest = records().next().filter(|it| {
         keys.is_empty() || it.more_paths > 0 || it.paths.iter().any(|it| !is_resource(facts, it))
     });
-    let record = named.or(latest).filter(|it| it.ending == Ending::Done)?;
-    Some((record.revision, format!("{name}: {why}")))
+    Some(Blame { record: named.or(latest)?, is_named: named.is_some(), why })
 }
 
 /// Whether a path of a record is a resource, and not an input such as a variable or a secret.

@@ -82,6 +82,28 @@ pub(super) fn drop_hidden(changes: &mut Vec<StagedChange>, nodes: &Nodes<'_>) {
     }
 }
 
+/// Gives a correction the units of its resources that the corrected change has lost, and that nodes
+/// still wait for. They would otherwise count as part of the next write.
+pub(super) fn take_over<'a>(
+    new: &mut [StagedChange],
+    lost: impl Iterator<Item = &'a Unit>,
+    nodes: &Nodes<'_>,
+) {
+    let groups = groups(nodes);
+    for unit in lost {
+        let waiting = groups.iter().filter(|it| it.0.pending.contains(unit)).map(|it| it.1[0]);
+        let waiting: Vec<Uid> = waiting.collect();
+        let is_sibling = |it: &Unit| it.1 == unit.1 && resource_of(&it.0) == resource_of(&unit.0);
+        for change in &mut *new {
+            if waiting.iter().any(|it| change.waiting.contains(it))
+                && change.units.iter().any(is_sibling)
+            {
+                Arc::make_mut(&mut change.units).insert(unit.clone());
+            }
+        }
+    }
+}
+
 /// Marks the failed nodes on which a write changes something that a waiting node does not get.
 /// If they recover, that says nothing about the waiting ones.
 pub(super) fn mark_local_fixes(changes: &mut [StagedChange], nodes: &Nodes<'_>) {

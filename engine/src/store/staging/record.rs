@@ -23,6 +23,7 @@ use super::{
     hold::Moved,
     losses::{
         adopt_canaries, drop_hidden, groups, keep_revertible, mark_local_fixes, revert_states,
+        take_over,
     },
     node_lists::{UNIT_PREFIX, edits_entry, is_earlier_entry},
     readers::is_input,
@@ -128,8 +129,11 @@ impl<'a> Recorder<'a> {
         }
         let touched: BTreeSet<&Unit> = nodes.values().flat_map(|it| &it.1.touched).collect();
         rollout.changes.retain_mut(|old| {
-            let had_units = !old.units.is_empty();
+            let had = old.units.clone();
             let is_corrected = self.correct(old, &touched, nodes);
+            if is_corrected && !self.write.is_urgent {
+                take_over(&mut new, had.difference(&old.units), nodes);
+            }
             if self.retries(old) {
                 old.reverted.clear();
                 rollout.history.reopen(old.write);
@@ -142,7 +146,7 @@ impl<'a> Recorder<'a> {
                 let is_new = change.units.iter().any(|it| self.is_rewritten(it));
                 change.follow_on(old, is_new);
             }
-            let ends = old.units.is_empty() && had_units;
+            let ends = old.units.is_empty() && !had.is_empty();
             ended.extend(ends.then(|| old.clone()));
             !ends
         });

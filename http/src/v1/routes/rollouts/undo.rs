@@ -34,6 +34,8 @@ fn conflict(text: String) -> Problem {
 struct Suspects {
     /// A finished write on which a node fails.
     finished: Option<Revision>,
+    /// See [`Overview::failing_write`].
+    open: Option<Revision>,
     /// See [`urgent_suspect`].
     urgent: Option<Revision>,
 }
@@ -62,6 +64,8 @@ fn choose(
         return Ok(failed);
     };
     let is_healthy = store.undone_records(policy, write).all(|it| it.failure.is_none());
+    let open = suspects.open.filter(|_| is_healthy);
+    let write = open.and_then(|it| store.undoable_write(policy, it)).unwrap_or(write);
     let failing = suspects.finished.filter(|_| is_healthy).or(suspects.urgent);
     if let Some(revision) = failing.filter(|it| store.undoable_write(policy, *it).is_none()) {
         return Err(conflict(format!(
@@ -163,7 +167,8 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
         });
         let failing = overview.as_ref().and_then(|it| it.late_failures(facts, uid).pop_last());
         let urgent = facts.store.undone_write(uid).and_then(|it| urgent_suspect(facts, uid, it));
-        (overview, Suspects { finished: failing.map(|it| it.0), urgent }, is_held)
+        let open = overview.as_ref().and_then(|it| it.failing_write(facts, uid));
+        (overview, Suspects { finished: failing.map(|it| it.0), open, urgent }, is_held)
     })
     .await?;
     let read = |store: &Store| {
