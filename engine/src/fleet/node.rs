@@ -175,7 +175,7 @@ impl Node {
                 self.set_link((uid, epoch), Link::Down, text, now);
             }
         }
-        self.expire_marks(now);
+        self.tend_marks(now);
     }
 
     /// A node whose agent has restarted is not converged until the new process reports it.

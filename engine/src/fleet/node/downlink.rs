@@ -300,7 +300,10 @@ impl Downlink {
         own.set_link((uid, epoch), Link::Up, format!("{node} attached to {me}"), now);
         match role {
             Role::Leaf => {}
-            Role::Relay => own.orphans.wait(node.clone(), Cause::Back, now),
+            Role::Relay => {
+                own.repeat_statuses_soon(node, now);
+                own.orphans.wait(node.clone(), Cause::Back, now);
+            }
             Role::Member => {
                 own.set_lost(node, false);
                 own.look_again();

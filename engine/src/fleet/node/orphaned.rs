@@ -9,6 +9,9 @@
 //! | marked | it attaches to another member that does not know its status, as after a restart |
 //! | unmarked | it attaches here, or a parent passes on its status |
 //! | unmarked | it has had its time, and its link shows whether it is lost |
+//!
+//! A relay's new session may reach the other members after the statuses of its children. So the
+//! member to which they are attached repeats those a moment later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +36,8 @@ pub(super) struct Marks {
     until: BTreeMap<Uid, Millis>,
     /// The nodes that have reported a link.
     parents: BTreeSet<Name>,
+    /// When the statuses below each relay are repeated.
+    repeats: BTreeMap<Name, Millis>,
 }
 
 /// How long a mark lasts. A node has its time once while its parent is away, and again after that.
@@ -68,7 +73,21 @@ impl Node {
         }
     }
 
-    pub(super) fn expire_marks(&mut self, now: Millis) {
+    /// The link of a relay has changed, so other members mark its children.
+    pub(super) fn repeat_statuses_soon(&mut self, relay: &Name, now: Millis) {
+        if self.standing.is_none() {
+            self.marks.repeats.insert(relay.clone(), now.after_ms(LOOK_MS / 2));
+        }
+    }
+
+    /// Repeats the statuses that are due, and removes the marks that have expired.
+    pub(super) fn tend_marks(&mut self, now: Millis) {
+        let (fleet, phase) = (&self.fleet, Lane::Itself.phase_path());
+        for (relay, _) in self.marks.repeats.extract_if(.., |_, at| *at <= now) {
+            let below = fleet.left_by(&relay, |_| false, &BTreeSet::new(), Pace::BULK);
+            let attached = below.into_iter().filter(|it| fleet.is_authoritative_for_node(&it.1));
+            self.changes.outgoing.extend(attached.map(|it| (it.0, phase.clone())));
+        }
         let expired = self.marks.until.iter().filter(|it| *it.1 <= now).map(|it| *it.0);
         for uid in expired.collect::<Vec<_>>() {
             self.unmark(uid);
@@ -105,6 +124,9 @@ impl Node {
         }
         if was_relay {
             self.mark_children(&name, now);
+        }
+        if self.marks.parents.contains(&name) {
+            self.repeat_statuses_soon(&name, now);
         }
     }
 }

@@ -302,6 +302,26 @@ fn the_children_of_a_lost_relay_are_marked_until_they_report_or_have_had_their_t
 }
 
 #[test]
+fn the_statuses_below_a_relay_are_repeated_after_its_new_link() {
+    let mut bench = Bench::new("m1");
+    let (set, reached) = (vec![object(2, 1), object(3, 1)], Some(Revision::new(1)));
+    bench.node.update(CfgUpdate { set, reached, ..CfgUpdate::default() }, &mut bench.clock);
+    bench.node.set_attached(&name("n3"), true);
+    for (node, parent, epoch) in [(2, "n1", 1), (3, "n2", 1), (2, "n1", 2)] {
+        let mut link = sighting("/link", "UP", epoch);
+        link.1.stamp.writer = name(parent);
+        bench.node.merge(&name("n1"), vec![(uid(node), vec![link])], &mut bench.clock);
+    }
+    bench.node.changes();
+    for (after_ms, count) in [(0, 0), (1_000, 1), (2_000, 0)] {
+        bench.node.lose_the_overdue(&bench.reach, &BTreeSet::new(), NOW.after_ms(after_ms));
+        let told = bench.node.changes().outgoing;
+        assert_eq!(told.len(), count, "after {after_ms} ms");
+        assert!(told.iter().all(|it| (it.0, it.1.as_str()) == (uid(3), "/engine/self/phase")));
+    }
+}
+
+#[test]
 fn a_member_is_lost_when_it_leaves_and_not_with_the_member_that_reported_its_link() {
     // n2 is this member. n3 has reported the links of n1 and n2, and leaves before n1 does.
     let (mut bench, members) = (Bench::new("n2"), BTreeSet::from(["n1", "n2", "n3"].map(name)));
