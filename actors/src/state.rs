@@ -8,8 +8,9 @@
 mod events;
 pub(crate) mod leases;
 mod messages;
+mod pauses;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use actix::{Actor, Addr, Context};
 pub use kraken_engine::fleet::node::Values;
@@ -31,7 +32,7 @@ use kraken_engine::{
 };
 use tokio::sync::watch;
 
-use self::messages::Ask;
+use self::{messages::Ask, pauses::Pauses};
 use crate::{
     clock::{Clock, Stamps},
     dirty::Dirty,
@@ -77,6 +78,7 @@ pub struct StateHandle {
     address: Addr<StateActor>,
     arrivals: watch::Receiver<u64>,
     stamps: Stamps,
+    pauses: Arc<Mutex<Pauses>>,
 }
 
 /// The state actor is gone: the node stops.
@@ -103,7 +105,7 @@ impl StateHandle {
             context.set_mailbox_capacity(STATE_MAILBOX_MAX);
             StateActor(state)
         });
-        Self { address, arrivals, stamps }
+        Self { address, arrivals, stamps, pauses: Arc::default() }
     }
 
     /// Runs a function over the state, after all that this caller has told it before.

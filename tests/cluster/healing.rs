@@ -187,3 +187,19 @@ async fn wait_does_not_accept_the_status_of_a_node_that_died_with_its_parent() -
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_stopped_catches_up_before_it_answers() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    shell.run("kraken wait n1 && sleep 2").await?;
+    let member = shell.run(r#"pgrep -f "server --exit-with-parent --config $PWD/m[1]/""#).await?;
+    shell.run(&format!("kill -STOP {member}")).await?;
+    cluster.kill9("n1")?;
+    let thaw = format!("(sleep 4; kill -CONT {member}) &");
+    let wait = format!("{thaw} sleep 3; kraken wait n1 --timeout 3s 2>/dev/null || echo $?");
+    assert_eq!(shell.run(&wait).await?, "3");
+    cluster.start_node("n1")?;
+    shell.run("kraken wait n1").await?;
+    cluster.pass()
+}

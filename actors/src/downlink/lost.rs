@@ -11,6 +11,7 @@ use super::{AdmissionPolicy, DownlinkOptions};
 pub(super) async fn look_after(options: DownlinkOptions) {
     let pause = || sleep(Duration::from_millis(LOOK_MS));
     while options.stop.run_until_cancelled(pause()).await.is_some() {
+        options.state.note_awake();
         let members = match &options.admission {
             AdmissionPolicy::Quorum(quorum) => {
                 quorum.status().members.into_iter().map(|one| one.name).collect()

@@ -28,7 +28,7 @@ pub(crate) async fn with_facts<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     let (seen, now) =
-        (call.shared.api.state.read(Fleet::all_dsc).await?, call.shared.api.clock.wall());
+        (call.shared.api.state.read_current(Fleet::all_dsc).await?, call.shared.api.clock.wall());
     offload(move || read(facts(&store, &seen, now))).await
 }
 

@@ -89,7 +89,7 @@ impl Found {
             Shown::Cfg => vec![Arc::default(); uids.len()],
             Shown::Both | Shown::Dsc | Shown::Merged => {
                 let look = move |fleet: &Fleet| uids.iter().map(|uid| fleet.dsc(*uid)).collect();
-                api.state.read(look).await?
+                api.state.read_current(look).await?
             }
         };
         let now = api.clock.moment();
