@@ -218,9 +218,7 @@ fn away(subject: Subject<'_>) -> Option<String> {
                  status may be outdated{alone}"
             ))
         }
-        Some(_) if subject.dsc.is_orphaned() => {
-            Some(format!("nobody yet: {name} has lost its parent, and has time to attach again"))
-        }
+        Some(_) if subject.dsc.is_orphaned() => Some(format!("nobody yet: {name} is reconnecting")),
         None if is_node && subject.dsc.is_empty() => {
             Some(format!("an operator: start `kraken agent` on {name}; it has never connected"))
         }

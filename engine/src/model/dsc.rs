@@ -115,7 +115,8 @@ impl Dsc {
         self.is_orphaned
     }
 
-    pub(crate) fn set_orphaned(&mut self, is_orphaned: bool) {
+    /// Sets or clears that mark.
+    pub fn set_orphaned(&mut self, is_orphaned: bool) {
         self.is_orphaned = is_orphaned;
     }
 

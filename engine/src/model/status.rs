@@ -256,7 +256,7 @@ impl Status {
 
     /// The observation by which a node says that it is converged.
     pub(crate) fn converged_report(dsc: &Dsc) -> Option<Sighting> {
-        let path = Lane::Itself.path(Field::Phase);
+        let path = Lane::Itself.phase_path();
         let report = dsc.get(path.as_str())?;
         let is_converged = report.value.as_ref()?.as_str() == Some(PhaseName::Converged.as_str());
         is_converged.then(|| (path.clone(), report.clone()))

@@ -707,3 +707,23 @@ fn a_staged_change_goes_on_once_a_failing_urgent_write_is_corrected_or_undone() 
         assert_eq!((staged.ending, &staged.failure), (Ending::Done, &None));
     }
 }
+
+#[test]
+fn a_canary_that_has_lost_its_parent_does_not_count_as_healthy() {
+    let mut world = World::new(Rules::default()).unwrap();
+    for step in [Step::Edit(vec![(2, true, "good")]), Step::Wait(5)] {
+        world.take(&step).unwrap();
+    }
+    for is_orphaned in [false, true] {
+        let mut seen: BTreeMap<_, _> =
+            world.machines.iter().map(|it| (*it.0, it.1.reported.clone())).collect();
+        for dsc in seen.values_mut() {
+            Arc::make_mut(dsc).set_orphaned(is_orphaned);
+        }
+        let (store, checks, now) = (&world.log.store, &world.checks, millis(world.now));
+        let facts = Facts { store, seen: &seen, checks, now, watched_since: millis(0) };
+        let overview = &Overview::all(facts)[0];
+        let counts = (overview.updated.len(), overview.in_flight.len(), overview.failed.len());
+        assert_eq!(counts, if is_orphaned { (0, 1, 0) } else { (1, 0, 0) });
+    }
+}

@@ -152,6 +152,10 @@ impl<'a> Facts<'a> {
                 || self.store.intents().values().any(|it| it.uid == uid)
         };
         match status.filter(|it| it.revision >= trial.revision) {
+            // It may have died with its parent.
+            Some(it) if it.phase == PhaseName::Converged && dsc.is_some_and(|it| is_silent(it)) => {
+                Health::Excused
+            }
             Some(it) if it.phase == PhaseName::Converged => {
                 if let Some(why) = self.scheduler_obstacle(node).filter(|_| !trial.was_unusable) {
                     return Health::Lost(why, None);
@@ -287,6 +291,11 @@ impl<'a> Facts<'a> {
         }
         next
     }
+}
+
+/// Whether a node has lost its parent, and is neither back nor known to be disconnected.
+fn is_silent(dsc: &Dsc) -> bool {
+    dsc.is_orphaned() && up_link(dsc).is_some()
 }
 
 /// Whether a node was failing before the change, and has neither converged nor failed on it yet.

@@ -1,7 +1,8 @@
 //! Marks the nodes whose parent is gone, so that their last status is not shown as current.
 //!
 //! Such a node keeps its link while it [looks for another parent](crate::fleet::sync::lost), but it
-//! may have died with the old one. The mark is local to a member, and no decision reads it.
+//! may have died with the old one. The mark is local to a member. A leader's rollouts do not count
+//! a marked node as healthy.
 //!
 //! | a node is | when |
 //! |---|---|
