@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 
-use kraken_engine::model::nodeset;
+use kraken_engine::model::{manifest::NODE_KIND, nodeset, resource::RENDERED};
 use kraken_types::view::ObjectView;
 
 use super::fleet::is_attached;
@@ -25,6 +25,8 @@ pub(crate) struct Standing {
     pub(crate) resting: usize,
     /// Those that are not there, by what keeps them.
     open: BTreeMap<String, Vec<String>>,
+    /// The converged nodes whose status has a reason, such as a stopped module, by that reason.
+    remarks: BTreeMap<String, Vec<String>>,
     /// What can be done for those that are not there, once for each thing that may keep them.
     advice: BTreeMap<&'static str, String>,
     /// Of those that are not there the one that stands longest where it stands.
@@ -47,6 +49,9 @@ impl Standing {
         for node in nodes {
             if holds(node) {
                 standing.done += 1;
+                if let Some(remark) = remark(node) {
+                    standing.remarks.entry(remark.to_owned()).or_default().push(node.name.clone());
+                }
             } else {
                 standing.resting += usize::from(rests(node));
                 standing.open.entry(keeps(node)).or_default().push(node.name.clone());
@@ -95,12 +100,23 @@ impl Standing {
     pub(crate) fn reasons(&self) -> Vec<String> {
         let mut reasons: Vec<(&String, &Vec<String>)> = self.open.iter().collect();
         reasons.sort_by_key(|(_, names)| Reverse(names.len()));
-        let line = |(reason, names): (&String, &Vec<String>)| {
-            let set = nodeset::fold(names.iter().map(String::as_str));
-            format!("{set}: {reason}")
-        };
         reasons.into_iter().map(line).collect()
     }
+
+    /// What the statuses of converged nodes remark, one line for each remark.
+    pub(crate) fn remarks(&self) -> impl Iterator<Item = String> {
+        self.remarks.iter().map(line)
+    }
+}
+
+fn line((reason, names): (&String, &Vec<String>)) -> String {
+    format!("{}: {reason}", nodeset::fold(names.iter().map(String::as_str)))
+}
+
+/// The reason in the status of a node, unless it only says why the node converged again.
+fn remark(node: &ObjectView) -> Option<&str> {
+    let reason = node.status.as_ref()?.reason.as_deref().filter(|_| node.kind == NODE_KIND)?;
+    Some(reason.trim_start_matches(RENDERED).trim_start_matches("; ")).filter(|it| !it.is_empty())
 }
 
 fn rests(node: &ObjectView) -> bool {

@@ -61,6 +61,11 @@ async fn an_undo_restores_each_file_that_a_path_has_led_to() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn drift_and_wait_say_what_a_stopped_module_leaves_unchecked() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "unchecked_files").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_restores_files_that_have_left_before_it() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "former_files").await
 }

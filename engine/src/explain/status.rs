@@ -10,7 +10,7 @@ use crate::{
         mutation::Lane,
         object::{HOST_PATH, Object},
         path::Path,
-        resource,
+        program, resource,
         status::{PhaseName, Status},
         time::{Millis, Moment},
         workload::{APPLICATION, GROUP},
@@ -28,6 +28,7 @@ const PLAUSIBLE_FROM: Millis = Millis::new(1_577_836_800_000);
 /// value that it rests on is not as asked here.
 pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Option<Status> {
     let told = with_clock_note(Status::told(object, dsc, now)?, object, now);
+    let told = with_module_note(told, dsc);
     let is_claimed = told.is_converged_at(object.revision)
         && Status::of_lane(dsc, Lane::Quorum).is_some_and(|it| it.is_converged_at(object.revision));
     let kind = catalog.kind(&object.key.kind).filter(|_| is_claimed);
@@ -43,17 +44,35 @@ pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Opt
 }
 
 /// Explains an age of decades, which is all that users would otherwise see of an unset clock.
-fn with_clock_note(mut status: Status, object: &Object, now: Moment) -> Status {
+fn with_clock_note(status: Status, object: &Object, now: Moment) -> Status {
     let is_unset = status.since > Millis::ZERO
         && status.since < PLAUSIBLE_FROM
         && now.ahead.day(now.steady) >= PLAUSIBLE_FROM;
-    if is_unset && let Some(host) = object.host() {
-        let note =
-            format!("the clock of {host} showed a date before 2020; check timedatectl there");
-        status.reason =
-            Some(status.reason.map_or_else(|| note.clone(), |reason| format!("{reason}; {note}")));
+    let Some(host) = object.host().filter(|_| is_unset) else { return status };
+    let note = format!("the clock of {host} showed a date before 2020; check timedatectl there");
+    with_note(status, note)
+}
+
+/// Names the modules that do not run on a converged node, whose status says nothing about them.
+fn with_module_note(status: Status, dsc: &Dsc) -> Status {
+    if status.phase != PhaseName::Converged {
+        return status;
     }
-    status
+    let modules: Vec<&str> = program::halted(dsc).collect();
+    let note = match &*modules {
+        [] => return status,
+        [one] => format!("the module {one} is not running, so nothing that it manages is checked"),
+        all => format!(
+            "the modules {} are not running, so nothing that they manage is checked",
+            all.join(", ")
+        ),
+    };
+    with_note(status, note)
+}
+
+fn with_note(status: Status, note: String) -> Status {
+    let reason = status.reason.as_ref().map(|reason| format!("{reason}; {note}"));
+    Status { reason: reason.or(Some(note)), ..status }
 }
 
 /// The first path that a decider must have seen to be as asked, and that is not so here.

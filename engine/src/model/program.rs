@@ -155,6 +155,14 @@ pub(crate) fn is_stopped(cfg: &State, prefix: &str) -> bool {
     prefix.starts_with("/modules/") && cfg.text(&format!("{prefix}state")) == Some("STOP")
 }
 
+/// The modules that a node reports as stopped or failed. Their last observations may be outdated.
+pub fn halted(dsc: &Dsc) -> impl Iterator<Item = &str> {
+    dsc.section("/modules/").filter_map(|(path, it)| {
+        let state = it.value.as_ref()?.as_str()?;
+        matches!(state, "STOP" | "ERROR").then(|| module_at(path, "state"))?
+    })
+}
+
 /// Whether a node has yet to install a release that it would not run.
 pub(crate) fn awaits_unused_release(cfg: &State, dsc: &Dsc) -> bool {
     cfg.starting_with("/modules/").any(|(path, release)| {

@@ -126,7 +126,7 @@ impl Args {
                 let slowest = now.slowest(SystemTime::now());
                 progress.detail(&what, now.done, now.total, &slowest);
                 if now.is_done() {
-                    return Ok::<_, Failure>(now.total);
+                    return Ok::<_, Failure>(now);
                 }
                 if standing.replace(now).is_none() {
                     client = patient(&client)?;
@@ -137,8 +137,12 @@ impl Args {
         let waited = timeout_at(deadline, waited).await;
         drop(progress);
         match waited {
-            Ok(total) => {
-                console.print(format!("{0} of {0} {kind}s {1}", total?, self.r#for.done()))
+            Ok(end) => {
+                let end = end?;
+                if self.r#for == Condition::Converged {
+                    end.remarks().for_each(|it| console.note(it));
+                }
+                console.print(format!("{0} of {0} {kind}s {1}", end.total, self.r#for.done()))
             }
             Err(_) => {
                 Err(standing.map_or_else(|| self.no_answer(), |it| self.timed_out(&kind, &it)))

@@ -515,5 +515,18 @@ interfaces() {
   says 'a and b both have the mount point /s' kraken set n1 boot/disks/{a,b}/mount=/s --plan
 }
 
+unchecked_files() {
+  kraken set n1 files/motd/{state=PRESENT,content=x}
+  converged n1
+  kraken set n1 modules/file/state=STOP
+  says 'n1: the module file is not running' converged n1
+  rm "n1/$FILES/motd"
+  exits 5 'files/?: unknown: the module file is not running' kraken drift n1 --exit-code
+  kraken set n1 modules/file/state=RUN
+  soon holds n1 motd x
+  soon says 'no drift on 1 node' kraken drift n1 --exit-code
+  [[ $(converged n1 2>&1) != *'not running'* ]]
+}
+
 source "$(dirname "$0")/rollouts.sh"
 "$@"

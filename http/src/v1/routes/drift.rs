@@ -12,8 +12,9 @@ use kraken_engine::{
         mutation::Lane,
         nodeset,
         object::Object,
+        program,
         resource::{
-            self,
+            self, ResourceType,
             inspection::{Comparison, Inspection},
         },
         schema::Schema,
@@ -70,6 +71,12 @@ fn pending(schema: &Schema, cfg: &State, dsc: &Dsc) -> Vec<String> {
     resource::prefixes(cfg).into_iter().filter(is_pending).map(str::to_owned).collect()
 }
 
+/// The modules of a node that do not run, by their resource type.
+fn halted_types<'a>(store: &Store, dsc: &'a Dsc) -> BTreeMap<String, &'a str> {
+    let of = |module: &str| ResourceType::of_manifest(store.manifests().get(module)?);
+    program::halted(dsc).filter_map(|module| Some((of(module)?.name, module))).collect()
+}
+
 /// Blocks until the nodes have answered.
 fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) -> DriftView {
     let mut choice = Choice::new(&scene.store, &asker);
@@ -99,18 +106,27 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
     for (node, mut answer) in nodes.iter().zip(answers) {
         let ((cfg, prefixes), name) =
             (declared(&scene.store, schema, node), node.key.name.as_str());
+        let dsc = scene.dsc(node.uid);
         let whole = node.cfg.get(inherit::DEPARTURES).and_then(|_| scene.store.effective_cfg(node));
-        for prefix in whole.iter().flat_map(|it| pending(schema, it, scene.dsc(node.uid))) {
+        for prefix in whole.iter().flat_map(|it| pending(schema, it, dsc)) {
             let why = vec!["it has yet to be cleaned up or restored".to_owned()];
             found.entry((prefix, why, Vec::new(), None)).or_default().push(name);
         }
         if let (Err(why), false) = (&answer, prefixes.is_empty()) {
             estimated.entry(why.clone()).or_default().push(name);
-            disconnected.extend((!choice.is_connected(node, scene.dsc(node.uid))).then_some(name));
+            let is_away = !choice.is_connected(node, dsc) || dsc.is_orphaned();
+            disconnected.extend(is_away.then_some(name));
         }
+        let mut halted = halted_types(&scene.store, dsc);
         for prefix in prefixes {
             let live = answer.as_mut().ok().and_then(|it| it.remove(&prefix));
-            let it = live.unwrap_or_else(|| reported(schema, &cfg, scene.dsc(node.uid), &prefix));
+            let top = resource::type_name(&prefix);
+            if let Some(module) = live.is_none().then(|| halted.remove(top)).flatten() {
+                let why = format!("the module {module} is not running");
+                let all = (format!("/{top}/*/"), Vec::new(), Vec::new(), Some(why));
+                found.entry(all).or_default().push(name);
+            }
+            let it = live.unwrap_or_else(|| reported(schema, &cfg, dsc, &prefix));
             if !it.is_equal() {
                 found.entry((prefix, it.differences, it.diff, it.error)).or_default().push(name);
             }

@@ -147,7 +147,7 @@ pub struct DriftView {
 pub struct DifferenceView {
     /// The nodes, as a node set.
     pub nodes: String,
-    /// The resource, such as `files/motd`.
+    /// The resource, such as `files/motd`, or `files/*` for all of a module that is not running.
     pub resource: String,
     /// Each difference, such as "mode is 0666, should be 0600".
     pub differences: Vec<String>,
