@@ -32,6 +32,7 @@ use kraken_engine::model::{
     boot::{BOOT_ID_FILE, IMAGE, SPEC},
     manifest::{Extension, Manifest, PathSpec, Type},
     path::{Path, Pattern},
+    resource::RESOURCE_EXTENSION,
     value::Value,
 };
 use serde::Deserialize;
@@ -50,6 +51,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const LOOK_MAX: Duration = Duration::from_secs(10);
 /// What the kernel says of an interface, in our words.
 const STATES: [&str; 6] = ["UP", "DOWN", "LOWER_LAYER_DOWN", "DORMANT", "TESTING", "NOT_PRESENT"];
+
+/// The prefix of the facts about the distribution.
+const DISTRIBUTION: &str = "/host/distribution/";
 
 /// What is seen here and declared for every node.
 const BASE_PATHS: [&str; 4] = ["/arch", "/platform", IMAGE, SPEC];
@@ -84,14 +88,16 @@ impl Module for Host {
     type Config = Config;
 
     fn manifest() -> Manifest {
-        let paths = paths();
+        let (paths, distribution) = (paths(), distribution());
         paths
             .iter()
             .map(|path| path.path.as_str())
             .chain(BASE_PATHS)
+            .chain(distribution.iter().map(|path| path.path.as_str()))
             .fold(Manifest::new("host"), Manifest::discovers)
             .doc("Discovers a machine's hardware and its condition.")
             .extension(Extension { paths, ..Extension::new("host") })
+            .extension(Extension { paths: distribution, ..Extension::new(RESOURCE_EXTENSION) })
             .poll(POLL_INTERVAL)
     }
 
@@ -210,6 +216,18 @@ fn paths() -> Vec<PathSpec> {
             .doc("The reading that has reached thermal/haltCelsius."),
         fact("skipped", Type::count(), "Items left out because of an invalid name or a limit."),
     ]
+}
+
+/// The facts that need feature level 4.
+fn distribution() -> Vec<PathSpec> {
+    let facts = [
+        ("id", "The distribution, as debian or rocky."),
+        ("family", "debian, rhel or suse for those and their derivatives; else its id."),
+        ("version", "Its version, as 12.5 or 24.04."),
+        ("codename", "The name of that version, as bookworm."),
+    ];
+    let fact = |(key, doc)| PathSpec::fact(&format!("{DISTRIBUTION}{key}"), Type::Text).doc(doc);
+    facts.into_iter().map(fact).collect()
 }
 
 /// The value of `/host/bootId` on this machine.

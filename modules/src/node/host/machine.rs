@@ -15,6 +15,7 @@ use kraken_engine::model::{
 };
 
 use super::{
+    DISTRIBUTION,
     facts::{Facts, Shown, shown_int},
     parse,
     room::{MOUNTS_MAX, Room},
@@ -72,6 +73,10 @@ impl Machine {
         let release = self.text("etc/os-release").or_else(|| self.text("usr/lib/os-release"));
         facts.put("/platform", release.as_deref().and_then(parse::platform));
         facts.put("os", release.as_deref().and_then(parse::os_name));
+        let point_release = self.line("etc/debian_version");
+        for (key, value) in parse::distribution(&release.unwrap_or_default(), point_release) {
+            facts.put(&format!("{DISTRIBUTION}{key}"), value);
+        }
         let booted_with = self.text(&CMDLINE_FILE[1..]).or_else(|| self.text("proc/cmdline"));
         for (path, name) in [(IMAGE, "kraken.image="), (SPEC, "kraken.spec=")] {
             facts.put(path, booted_with.as_deref().and_then(|all| parse::argument(all, name)));

@@ -70,6 +70,25 @@ pub(super) fn platform(release: &str) -> Option<String> {
     Some(version.map_or_else(|| id.clone(), |version| format!("{id} {version}")))
 }
 
+/// The facts about a distribution, from `os-release`. Debian has its point release in another file.
+pub(super) fn distribution(
+    release: &str,
+    point_release: Option<String>,
+) -> [(&'static str, Option<String>); 4] {
+    let [id, like, version, codename] =
+        ["ID", "ID_LIKE", "VERSION_ID", "VERSION_CODENAME"].map(|key| release_value(release, key));
+    let family = id.iter().chain(&like).flat_map(|it| it.split(' ')).find_map(|it| match it {
+        "debian" | "ubuntu" => Some("debian"),
+        "rhel" | "centos" | "fedora" => Some("rhel"),
+        "suse" | "opensuse" | "sles" => Some("suse"),
+        _ => None,
+    });
+    let family = family.map(str::to_owned).or_else(|| id.clone());
+    let point_release = point_release
+        .filter(|it| id.as_deref() == Some("debian") && it.split('.').next() == version.as_deref());
+    [("id", id), ("family", family), ("version", point_release.or(version)), ("codename", codename)]
+}
+
 /// A value of os-release(5).
 fn release_value(release: &str, key: &str) -> Option<String> {
     let mut lines = release.lines();
