@@ -11,6 +11,7 @@ use std::{
 
 use kraken_engine::{
     model::{
+        expression,
         id::{Name, Revision},
         reach::{ReachError, Response},
         template::NodeEntry,
@@ -100,7 +101,13 @@ impl Inventory {
         let name = node.clone();
         let object =
             state.read(move |fleet| fleet.node(&name).cloned()).await.map_err(unavailable)?;
-        let job = object.as_ref().and_then(|it| Job::new(node, &it.cfg, file, std::iter::empty()));
+        let job = object.as_ref().and_then(|it| {
+            // A member has no instances, but their prototypes have the same template.
+            let reference = format!("files/{file}");
+            let prototype = expression::prototype_of(&it.cfg, &reference);
+            let file = prototype.and_then(|it| it.strip_prefix("files/")).unwrap_or(file);
+            Job::new(node, &it.cfg, file, std::iter::empty())
+        });
         let Some((job, object)) = job.filter(|it| it.digest() == template).zip(object) else {
             return Err(unavailable("the member has another version of this template"));
         };

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod clock;
 pub mod dirty;
 pub mod downlink;
+mod evaluator;
 mod feed;
 pub mod host;
 mod installation;

@@ -28,6 +28,7 @@ use crate::{
     above::{AboveEnd, above},
     clock::{Clock, Stamps},
     downlink::{AdmissionPolicy, DownlinkHandle, DownlinkOptions, clashes::Clashes},
+    evaluator,
     feed::{self, FeedOptions, Peers},
     host::{self, AttemptEnded, HostError, HostHandle, HostOptions, programs::Programs},
     installation::installation_of,
@@ -163,6 +164,7 @@ impl Node {
         let stamps = Stamps::new(name.clone(), clock);
         let state = StateHandle::start(name.clone(), catalog, clock, stamps);
         state.set_looks(looks(&options.factories)).await;
+        evaluator::start(&options.data, state.clone(), stop.clone()).await;
         let (upstream, calls) = upstream(&options, &state);
         let reaches = options.factories.iter().map(|factory| factory.reach().clone()).collect();
         let (host, ends, reported) = start_host(&options, &state, &upstream).await?;

@@ -53,6 +53,8 @@ pub struct State {
     arrivals: watch::Sender<u64>,
     by_object: Vec<Watcher>,
     by_path: Vec<Dirty<(Uid, Path)>>,
+    /// Marked when the node's own object changes, once it has had expressions.
+    own: Dirty<()>,
 }
 
 /// Who is told of changed objects.
@@ -100,6 +102,7 @@ impl StateHandle {
             arrivals: sender,
             by_object: Vec::new(),
             by_path: Vec::new(),
+            own: Dirty::new(),
         };
         let address = StateActor::create(|context| {
             context.set_mailbox_capacity(STATE_MAILBOX_MAX);
@@ -227,6 +230,11 @@ impl StateHandle {
         self.watch(false).await
     }
 
+    /// A set that is marked whenever this node's Cfg or Dsc changes, once it has had expressions.
+    pub(crate) async fn watch_own(&self) -> Dirty<()> {
+        self.ask(|state| state.own.clone()).await.unwrap_or_else(|_| Dirty::new())
+    }
+
     async fn watch(&self, takes_own_words: bool) -> Dirty<Uid> {
         let dirty = Dirty::new();
         let watcher = Watcher { dirty: dirty.clone(), takes_own_words };
@@ -268,6 +276,10 @@ impl State {
                 let own = if *takes_own_words { &published[..] } else { &[] };
                 dirty.mark(objects.iter().chain(own).copied());
             }
+        }
+        let evaluating = self.node.fleet.evaluating();
+        if evaluating.is_some_and(|own| objects.contains(&own) || published.contains(&own)) {
+            self.own.mark([()]);
         }
         for Happening { text, .. } in &happened {
             tracing::info!("{text}");

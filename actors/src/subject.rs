@@ -62,7 +62,7 @@ impl ObjectSnapshot {
 
     /// Reads an object; `None`: gone.
     pub(super) fn read(fleet: &Fleet, uid: Uid, members: Option<&Seen<'_>>) -> Option<Self> {
-        let object = fleet.object(uid)?.clone();
+        let object = fleet.acted_on(uid)?.clone();
         let concerns_quorum = concerns_quorum(fleet, &object);
         let looks_as_parent = concerns_quorum && looks_as_parent(fleet, &object, members);
         Some(Self { dsc: fleet.dsc(uid), concerns_quorum, looks_as_parent, object })

@@ -5,6 +5,7 @@
 //! from which uplinks take what they have to send.
 
 mod authority;
+mod evaluated;
 pub mod handover;
 mod hosts;
 pub mod journal;
@@ -29,7 +30,7 @@ use std::{
 };
 
 pub use self::related::{Elsewhere, parent_of};
-use self::{related::RemoteViews, renewal::Renewal};
+use self::{evaluated::Own, related::RemoteViews, renewal::Renewal};
 pub use crate::model::link::{LINK_PATH, Link, latest_ms, up_link};
 use crate::{
     fleet::journal::is_memorable,
@@ -90,6 +91,7 @@ pub struct Fleet {
     contacts: QuorumContacts,
     /// How far this node's stamps are ahead of the time that it is told.
     ahead: Ahead,
+    own: Own,
 }
 
 /// What a change of the fleet touched.
@@ -124,6 +126,7 @@ impl Fleet {
             told: RemoteViews::default(),
             contacts: QuorumContacts::default(),
             ahead: Ahead::default(),
+            own: Own::default(),
         }
     }
 
@@ -169,6 +172,9 @@ impl Fleet {
         }
         if object.key.is_node() {
             self.nodes.insert(object.key.name.clone(), object.uid);
+        }
+        if object.is_node(&self.me) {
+            self.note_own(held.as_ref(), &object);
         }
         if let Some(held) = held {
             self.discharge(&held);

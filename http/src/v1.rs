@@ -3,6 +3,7 @@
 mod comparisons;
 mod contents;
 mod dry_run;
+mod evaluation;
 mod fields;
 pub(crate) mod front;
 pub(crate) mod openapi;

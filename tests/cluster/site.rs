@@ -41,6 +41,32 @@ async fn files_come_from_templates_sources_and_trees() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn variables_hold_any_yaml() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "any_variables").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instances_follow_their_items_and_a_failing_list_changes_nothing() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    scenario(&cluster, "loops").await?;
+    cluster.kill9("n1")?;
+    scenario(&cluster, "lose_an_item").await?;
+    cluster.start_node("n1")?;
+    scenario(&cluster, "item_is_gone").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_condition_chooses_nodes_and_each_outcome_gets_a_canary() -> Result<()> {
+    on_a_fleet(behind_a_relay(1), "conditions").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_profile_in_ansibles_dialect_gives_its_bytes_or_refuses() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "ansible_dialect").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn existing_files_keep_their_content_and_only_created_ones_are_removed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "existing_files").await
 }

@@ -15,6 +15,7 @@ use crate::{
 const ARROWS: &[(&str, &str)] = &[
     ("engine", ""),
     ("figure", ""),
+    ("jinja", ""),
     ("module", ""),
     ("needs", ""),
     ("os", ""),
@@ -22,7 +23,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("sim", "engine"),
     ("identity", "engine"),
     ("types", "engine"),
-    ("template", "engine"),
+    ("template", "engine jinja"),
     ("manifest", "engine template types"),
     ("tls", "engine os identity"),
     ("raft", "engine os tls"),

@@ -116,7 +116,7 @@ impl Inspector {
             cfg.put_all(&proposed);
             Arc::make_mut(&mut self.node).cfg = cfg;
         }
-        let mut all = self.compare_with_modules(prefixes, is_plan).await;
+        let mut all = self.compare_with_modules(&self.with_instances(prefixes), is_plan).await;
         self.add_refreshes(&mut all, is_plan).await;
         if is_plan {
             self.add_new_links(&present, &mut all);
@@ -131,6 +131,18 @@ impl Inspector {
                 *text = self.secrets.mask(&**text);
             }
         }
+        all
+    }
+
+    /// These prefixes, and those of the instances of the prototypes among them.
+    fn with_instances(&self, prefixes: &[String]) -> Vec<String> {
+        let (cfg, mut all) = (&self.node.cfg, prefixes.to_vec());
+        for prefix in prefixes.iter().filter(|it| !resource::exists(cfg, it)) {
+            let start = [prefix.trim_end_matches('/'), resource::TREE_SEPARATOR].concat();
+            all.extend(resource::prefixes(&cfg.section(&start)).into_iter().map(str::to_owned));
+        }
+        all.sort();
+        all.dedup();
         all
     }
 

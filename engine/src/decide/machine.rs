@@ -51,6 +51,7 @@
 mod brake;
 mod choice;
 mod counts;
+mod expressions;
 mod flaps;
 mod flight;
 mod in_flight;

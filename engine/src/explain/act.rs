@@ -51,7 +51,11 @@ pub fn who_must_act(
     if let Some(away) = away(subject).filter(|_| !is_expected) {
         return away;
     }
-    if is_there {
+    let of_expression = status.filter(|it| it.reason_code == Some(ReasonCode::Expression));
+    if of_expression.is_some_and(|it| it.phase == PhaseName::Stuck && it.last_error.is_some()) {
+        return "an operator: correct the expression or its variables".to_owned();
+    }
+    if is_there && of_expression.is_none() {
         return "nobody: the actual state matches the desired state".to_owned();
     }
     match status {
@@ -172,7 +176,7 @@ pub(super) fn for_waiting(code: Option<ReasonCode>) -> &'static str {
             "an operator: remove the activity from `suspend` to let the leader continue"
         }
         Some(ReasonCode::Scheduled) => "nobody: the leader continues automatically",
-        Some(ReasonCode::Held) | None => {
+        Some(ReasonCode::Held | ReasonCode::Expression) | None => {
             "an operator, if the wait lasts: fix the cause shown as the reason; the leader then \
              continues automatically"
         }

@@ -122,6 +122,16 @@ impl ObjectChange {
 }
 
 impl ChangePlan {
+    /// Plans the node at `index` again, with its expressions evaluated before and after the write.
+    pub fn set_evaluated(&mut self, index: usize, before: Option<Arc<Object>>, node: Arc<Object>) {
+        let change = &mut self.objects[index];
+        self.still -= usize::from(change.cost_ms() == 0);
+        change.answer = answer(&self.scene, &node, &mut Planner::new());
+        (change.before, change.object) = (before, node);
+        self.still += usize::from(change.cost_ms() == 0);
+        self.forecast.ends_after_ms = self.forecast.ends_after_ms.max(change.cost_ms());
+    }
+
     /// Plans the node at `index` again, from what it has just found on the machine.
     pub fn correct(&mut self, index: usize, compared: &BTreeMap<String, Comparison>) {
         let Some(schema) = self.scene.store.catalog().node_schema() else { return };

@@ -31,6 +31,7 @@ use crate::{
         event::{Event, EventKind, Happening},
         id::{Name, Revision, SessionEpoch, Uid},
         link::{Link, latest_ms},
+        object::Object,
         path::{Path, Pattern},
         status::Status,
         time::Millis,
@@ -131,6 +132,12 @@ impl Node {
         let updated = self.fleet.update(update, &clock.stamp(), clock.now());
         self.seen(updated.touched);
         self.changes.objects.extend(updated.objects);
+    }
+
+    /// Takes the node's own object with its expressions evaluated.
+    pub fn set_evaluated(&mut self, object: Arc<Object>) {
+        self.changes.objects.push(object.uid);
+        self.fleet.set_evaluated(object);
     }
 
     /// What can be declared and done has changed.

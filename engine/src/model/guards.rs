@@ -2,8 +2,8 @@
 //! This release removes the guards again, also after they have passed an older relay or the cache.
 //!
 //! * A file without content, which it would empty, gets `onDrift: REPORT`.
-//! * Resources that are only observed, and tombstones that it would take for `state: ABSENT`, are
-//!   moved to paths that it ignores.
+//! * Resources that are only observed, prototypes, templates that it would get wrong, and tombstones
+//!   that it would take for `state: ABSENT`, are moved to paths that it ignores.
 //! * A node in observe mode is frozen.
 
 use std::{
@@ -12,12 +12,13 @@ use std::{
 };
 
 use crate::model::{
-    inherit,
+    data, expression, inherit,
     object::{Frozen, Object},
     path::Path,
     resource::{self, FILE_CONTENTS, OnLeave, fixed},
     schema::Schema,
     state::State,
+    template,
     time::Millis,
     value::Value,
 };
@@ -57,14 +58,15 @@ pub fn guarded(cfg: &State) -> Option<State> {
     Some(guarded)
 }
 
-/// The Cfg with paths moved, if any have to be, and the resources that are only observed.
+/// The Cfg with paths moved, if any have to be, and the resources that are withheld.
 fn hide(cfg: &State) -> (Option<State>, BTreeSet<&str>) {
     let keys = cfg.iter().filter_map(|(path, _)| resource::split(path.as_str()));
     let marks: Vec<_> = keys
         .filter(|it| it.1.starts_with(resource::DERIVED) && !it.0.starts_with("/vars/"))
         .collect();
     let with = |key| marks.iter().filter(move |it| it.1 == key).map(|it| it.0);
-    let observed: BTreeSet<&str> = with(resource::OBSERVED).collect();
+    let unknown = [resource::OBSERVED, expression::PROTOTYPE, template::READS].into_iter();
+    let observed: BTreeSet<&str> = unknown.flat_map(with).chain(misreading(cfg)).collect();
     let is_new = |it: &&str| fixed::type_of(it).is_none_or(|it| it.on_leave == OnLeave::Keep);
     let leaving: BTreeSet<&str> = with(resource::LEAVING).filter(is_new).collect();
     let hidden = |path: &str| {
@@ -74,7 +76,20 @@ fn hide(cfg: &State) -> (Option<State>, BTreeSet<&str>) {
             || leaving.contains(prefix))
         .then(|| [HIDDEN, path].concat())
     };
-    ((!marks.is_empty()).then(|| moved(cfg, hidden)), observed)
+    ((!marks.is_empty() || !observed.is_empty()).then(|| moved(cfg, hidden)), observed)
+}
+
+/// The files whose templates may read a variable that an earlier release would misread.
+fn misreading(cfg: &State) -> Vec<&str> {
+    let new = cfg.below("/vars/").filter(|it| data::is_new(it.0, it.1));
+    let names: BTreeSet<&str> = new.filter_map(|it| it.0.split('/').next()).collect();
+    let files = cfg.starting_with("/files/").take_while(|_| !names.is_empty());
+    let reads = |source: &str| {
+        source.contains("node.cfg")
+            || names.iter().any(|it| template::may_read_variable(source, it))
+    };
+    let files = files.filter_map(|(path, it)| resource::split(path.as_str()).zip(it.as_str()));
+    files.filter(|((_, key), it)| *key == "template" && reads(it)).map(|it| it.0.0).collect()
 }
 
 fn moved(cfg: &State, to: impl Fn(&str) -> Option<String>) -> State {

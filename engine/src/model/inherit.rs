@@ -1,7 +1,8 @@
 //! The kind `profile`, and the paths at which the store records what a node inherits.
 
 use crate::model::{
-    manifest::{Extension, Manifest, PathSpec, SetBy, Type},
+    expression::{DIALECT, EXPRESSIONS, dialects},
+    manifest::{Extension, Manifest, NODE_KIND, PathSpec, SetBy, Type},
     path::Path,
     resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     state::State,
@@ -115,7 +116,19 @@ pub fn manifest() -> Manifest {
         )))
         .extension(newer(mode.clone()).kind(PROFILE_KIND))
         .extension(newer(mode.code()))
+        .extension(expressions(PROFILE_KIND))
+        .extension(expressions(NODE_KIND))
         .discovers(UPGRADE)
+}
+
+/// The paths by which a profile or a node chooses its dialect, and a profile has expressions.
+fn expressions(kind: &str) -> Extension {
+    let dialect = PathSpec::input(&format!("/{DIALECT}"), dialects())
+        .doc("The dialect of its variables and resources; kraken by default.");
+    let enabled = PathSpec::input(EXPRESSIONS, Type::Bool)
+        .doc("Whether {{ }} in the settings of its resources is evaluated.");
+    let paths = if kind == NODE_KIND { vec![dialect.code()] } else { vec![dialect, enabled] };
+    Extension { paths, ..Extension::new(RESOURCE_EXTENSION).kind(kind) }
 }
 
 /// The status of a node that has converged on less than its desired state.

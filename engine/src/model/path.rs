@@ -86,7 +86,7 @@ fn split_all(text: &str) -> impl Iterator<Item = &str> + Clone {
     })
 }
 
-fn is_plain(segment: &str) -> bool {
+pub(super) fn is_plain(segment: &str) -> bool {
     !segment.is_empty()
         && segment
             .bytes()

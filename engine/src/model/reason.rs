@@ -13,6 +13,8 @@ pub enum ReasonCode {
     Held,
     /// The wait ends by itself.
     Scheduled,
+    /// The cause lies in expressions, or in their results, which only the node knows.
+    Expression,
 }
 
 impl ReasonCode {
@@ -23,12 +25,13 @@ impl ReasonCode {
             Self::Suspended => "Suspended",
             Self::Held => "Held",
             Self::Scheduled => "Scheduled",
+            Self::Expression => "Expression",
         }
     }
 
     /// `None` for a code of a later release.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let all = [Self::NoPlace, Self::Suspended, Self::Held, Self::Scheduled];
+        let all = [Self::NoPlace, Self::Suspended, Self::Held, Self::Scheduled, Self::Expression];
         all.into_iter().find(|code| code.as_str() == text)
     }
 }

@@ -22,6 +22,7 @@ pub use self::{
     order::{Followers, Order, Wait, followers, order},
 };
 use crate::model::{
+    expression::is_prototype,
     id::Revision,
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
@@ -153,9 +154,13 @@ pub fn is_restored(cfg: &State, prefix: &str) -> bool {
     is_leaving(cfg, prefix) && undo_mark(cfg, prefix).is_some()
 }
 
-/// Whether a resource is declared, and is to be changed if it differs.
+/// Whether a resource is declared, and is to be changed if it differs. A prototype is not: its
+/// instances are.
 pub fn is_enforced(cfg: &State, prefix: &str) -> bool {
-    exists(cfg, prefix) && !is_observed(cfg, prefix) && !is_leaving(cfg, prefix)
+    exists(cfg, prefix)
+        && !is_observed(cfg, prefix)
+        && !is_leaving(cfg, prefix)
+        && !is_prototype(cfg, prefix)
 }
 
 /// Declares the path by which resources of a type are ordered.

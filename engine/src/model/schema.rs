@@ -280,7 +280,7 @@ impl Schema {
     /// What a Cfg asks for. Paths that nothing discovers and nothing changes are inputs, not goals.
     /// What is known only while something holds is not asked for where that is asked not to hold: a
     /// machine that is to be off need not run anything.
-    /// A resource that is only observed has no goal.
+    /// A prototype, and a resource that is only observed, have no goal.
     /// While an object is being deleted the goal is that every absent value be seen.
     pub fn goal(&self, cfg: &State, deleting: bool) -> Goal {
         let mut goal = Goal::new();
@@ -288,6 +288,7 @@ impl Schema {
         let (mut is_conditional, mut observed) = (false, BTreeSet::new());
         for (path, value) in cfg.iter() {
             observed.extend(path.as_str().strip_suffix(resource::OBSERVED));
+            observed.extend(path.as_str().strip_suffix(super::expression::PROTOTYPE));
             if let Some(rule) = self.rule_at(path).filter(|rule| rule.is_goal()) {
                 is_conditional |= !rule.known_while.is_empty();
                 let value = if deleting { rule.absent.as_ref() } else { Some(value) };

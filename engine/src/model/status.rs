@@ -371,7 +371,8 @@ impl Status {
         match (own, quorum) {
             (Some(own), Some(quorum)) => {
                 let revision = own.revision.min(quorum.revision);
-                let blind = matches!(own.phase, PhaseName::Waiting | PhaseName::Stuck);
+                let blind = matches!(own.phase, PhaseName::Waiting | PhaseName::Stuck)
+                    && own.reason_code != Some(ReasonCode::Expression);
                 if blind && quorum.is_converged_at(own.revision) {
                     return Some(Self { revision, ..quorum });
                 }

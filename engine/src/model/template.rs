@@ -1,6 +1,7 @@
 //! What a template depends on, found by scanning its source. Members of different releases must
 //! agree on this, so it does not use the template library.
 
+pub mod ansible;
 mod inputs;
 mod queries;
 
@@ -8,10 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::{ansible::READS, queries::tags};
 pub(crate) use self::{inputs::Inputs, queries::NodeQueries};
 use crate::model::{
     batch,
+    data::Tag,
     dsc::Dsc,
+    expression,
     id::Name,
     nodeset,
     object::{Labels, Object},
@@ -196,17 +200,39 @@ pub fn mentions(source: &str, word: &str) -> bool {
 
 /// The secrets that a template names as `secret("name")`.
 pub fn secrets(source: &str) -> impl Iterator<Item = Name> {
-    after_word(source, "secret").filter_map(|rest| {
-        let quoted = rest.trim_start().strip_prefix('(')?.trim_start().strip_prefix(['"', '\''])?;
-        Name::new(quoted.split(['"', '\'']).next()?).ok()
+    // In tagged data, double quotes are escaped.
+    let is_json = Tag::split(source).is_some();
+    let is_escape = move |c| is_json && c == '\\';
+    after_word(source, "secret").filter_map(move |rest| {
+        let argument = rest.trim_start().strip_prefix('(')?.trim_start();
+        let quoted = argument.trim_start_matches(is_escape).strip_prefix(['"', '\''])?;
+        Name::new(quoted.split(['"', '\'']).next()?.trim_end_matches(is_escape)).ok()
     })
 }
 
-/// The names and sources of the templates in a state.
+/// The names and sources of the templates of files in a state; see [`scanned`].
 pub fn templates(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
-    cfg.below("/files/").filter_map(|(rest, value)| {
-        Some((rest.strip_suffix("/template").filter(|it| !it.contains('/'))?, value.as_str()?))
+    cfg.starting_with("/files/").filter_map(|(path, value)| {
+        let (prefix, _) = resource::split(path.as_str()).filter(|it| it.1 == "template")?;
+        Some((prefix.split('/').nth(2)?, scanned(cfg, prefix, value.as_str()?)))
     })
+}
+
+/// What is scanned in place of a resource's template: itself, unless it is in Ansible's dialect.
+pub fn scanned<'a>(cfg: &'a State, prefix: &str, source: &'a str) -> &'a str {
+    cfg.text(&[prefix, READS].concat()).unwrap_or(source)
+}
+
+/// The sources by which one profile, or a node's own Cfg, may call `nodes()`. Ansible's `groups` and
+/// `hostvars` count as such a call, also in a variable.
+pub(crate) fn of_layer(cfg: &State) -> impl Iterator<Item = &str> {
+    let of_files = cfg.below("/files/").filter(|it| it.0.ends_with("/dialect")).map(|it| it.1);
+    let has_ansible = of_files.into_iter().any(|it| it.as_str() == Some(expression::ANSIBLE));
+    let files = cfg.below("/files/").take_while(|_| has_ansible);
+    let variables = cfg.below("/vars/").filter(|it| has_ansible || Tag::of(it.1).is_some());
+    let mut texts = files.chain(variables).filter_map(|it| it.1.as_str());
+    let reads = texts.any(|it| has_markup(it) && ansible::reads_nodes(&tags(it)));
+    templates(cfg).map(|it| it.1).chain(reads.then_some("{{ nodes() }}"))
 }
 
 /// Whether the value of a template setting has anything to render.
@@ -214,7 +240,7 @@ pub fn has_markup(source: &str) -> bool {
     ["{{", "{%", "{#"].iter().any(|it| source.contains(it))
 }
 
-/// The templates of all resources in a state, each with its prefix and key.
+/// The templates of all resources in a state, each with its prefix and key; see [`scanned`].
 pub fn of_resources<'a>(schema: &Schema, cfg: &'a State) -> Vec<(&'a str, &'a str, &'a str)> {
     let mut found = Vec::new();
     for of in schema.resource_types() {
@@ -228,7 +254,7 @@ pub fn of_resources<'a>(schema: &Schema, cfg: &'a State) -> Vec<(&'a str, &'a st
                 } else {
                     of.setting_at(key)?.template && has_markup(source)
                 };
-                is_template.then_some((prefix, key, source))
+                is_template.then(|| (prefix, key, scanned(cfg, prefix, source)))
             }));
         }
     }
@@ -246,7 +272,7 @@ pub fn secrets_of<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<(&'a str, Nam
 }
 
 /// Whether a template may read a variable, given by the first segment of its name.
-pub(crate) fn may_read_variable(source: &str, name: &str) -> bool {
+pub fn may_read_variable(source: &str, name: &str) -> bool {
     after_word(source, "vars").any(|rest| match rest.strip_prefix('.') {
         Some(key) => {
             let after = key.trim_start_matches(is_word);

@@ -5,7 +5,7 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::model::intern::intern;
+use crate::model::{data::Tag, intern::intern};
 
 /// Longest string value in bytes.
 pub const STRING_BYTES_MAX: usize = 1 << 20;
@@ -186,7 +186,7 @@ impl fmt::Display for Value {
             Self::Bool(truth) => truth.fmt(f),
             Self::Int(number) => number.fmt(f),
             Self::Float(number) => write!(f, "{:?}", number.get()),
-            Self::Str(text) => f.write_str(text),
+            Self::Str(text) => f.write_str(Tag::split(text).map_or(text, |it| it.1)),
             Self::List(items) => {
                 f.write_str("[")?;
                 for (index, item) in items.iter().enumerate() {

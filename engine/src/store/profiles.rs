@@ -22,6 +22,7 @@ pub(super) use self::profile::Profile;
 use super::part::Part;
 use crate::{
     model::{
+        expression,
         id::{Name, Revision},
         inherit::{self, PROFILE_KIND},
         object::{Labels, Object},
@@ -111,6 +112,10 @@ impl Profiles {
         if !defaulted.is_empty() {
             add_default_states(state.get_or_insert_with(|| own.clone()), defaulted);
         }
+        if expression::is_ansible(own, "/") {
+            let marks = expression::ansible_marks(schema, own);
+            state.get_or_insert_with(|| own.clone()).put_all(&marks);
+        }
         let cfg = state.as_ref().unwrap_or(own);
         let variables = merged.as_ref().and_then(|it| it.observed_variables.as_ref());
         let inputs = merged.as_ref().and_then(|it| it.inputs_of(schema, own, cfg));
@@ -124,8 +129,8 @@ impl Profiles {
     }
 }
 
-/// Marks all resources of a node in observe mode, or else the templates whose result a profile in
-/// that mode may change.
+/// Marks all resources of a node in observe mode, or else those whose templates or expressions a
+/// profile in that mode may change.
 fn also_observed(schema: &Schema, cfg: &State, variables: Option<&BTreeSet<String>>) -> State {
     if schema.is_observing(cfg) {
         let is_declared =
@@ -138,7 +143,13 @@ fn also_observed(schema: &Schema, cfg: &State, variables: Option<&BTreeSet<Strin
             || variables.iter().any(|it| template::may_read_variable(source, it))
     };
     let templates = template::of_resources(schema, cfg).into_iter();
-    observed_marks(templates.filter(|it| is_affected(it.2)).map(|it| it.0))
+    let templates = templates.filter(|it| is_affected(it.2)).map(|it| it.0);
+    let others = resource::prefixes(cfg).into_iter().filter(|it| {
+        let source = expression::source(cfg, it);
+        let is_ansible = expression::is_ansible(cfg, it) && !variables.is_empty();
+        schema.resource_type(it).is_some() && (is_ansible || is_affected(&source))
+    });
+    observed_marks(templates.chain(others))
 }
 
 impl Store {
@@ -192,10 +203,18 @@ impl Store {
     /// Where each value of an effective Cfg comes from: `node`, `profile/NAME` or `default`.
     pub fn origins(&self, own: &State, effective: &State) -> BTreeMap<String, String> {
         let profiles = self.profiles.listed(own.get(inherit::PROFILES));
-        let origin = |path: &str| match profiles.iter().rfind(|it| it.values.get(path).is_some()) {
-            _ if own.get(path).is_some() => "node".to_owned(),
-            Some(profile) => format!("{PROFILE_KIND}/{}", profile.name),
-            None => "default".to_owned(),
+        let layers = || profiles.iter().map(|it| &it.values).chain([own]);
+        let origin = |path: &str| {
+            let of_prototype = resource::split(path).and_then(|(prefix, key)| {
+                let name = layers().find_map(|it| expression::prototype_of(it, &prefix[1..]))?;
+                Some(format!("/{name}/{key}"))
+            });
+            let path = of_prototype.as_deref().unwrap_or(path);
+            match profiles.iter().rfind(|it| it.values.get(path).is_some()) {
+                _ if own.get(path).is_some() => "node".to_owned(),
+                Some(profile) => format!("{PROFILE_KIND}/{}", profile.name),
+                None => "default".to_owned(),
+            }
         };
         let paths = effective.iter().map(|(path, _)| path).filter(|it| !inherit::is_recorded(it));
         paths.map(|path| (path.to_string(), origin(path.as_str()))).collect()
@@ -252,6 +271,13 @@ impl Store {
     /// Whether there are profiles, or nodes that still refer to deleted ones.
     pub fn has_profiles(&self) -> bool {
         !self.profiles.is_empty()
+    }
+
+    /// Whether a profile has `when`, `forEach` or an expression.
+    pub fn has_inherited_prototypes(&self) -> bool {
+        self.profiles.versions.values().flat_map(|it| it.values.iter()).any(|(path, value)| {
+            resource::split(path.as_str()).is_some_and(|it| expression::is_dynamic(it.1, value))
+        })
     }
 
     /// Drops the profile versions and merged states that no node refers to.

@@ -289,7 +289,7 @@ impl Tree {
 
     fn put(&mut self, key: &str, place: Place, value: Self) {
         if let Node::Map(entries) = &mut self.node {
-            entries.push((Key { text: key.to_owned(), place }, value));
+            entries.push((Key::new(key.to_owned(), place), value));
         }
     }
 
@@ -320,7 +320,7 @@ impl Tree {
     /// Puts it into a mapping with one key.
     fn wrap(&mut self, key: &str) {
         let (node, place) = (std::mem::replace(&mut self.node, Node::Null), self.place);
-        let key = Key { text: key.to_owned(), place };
+        let key = Key::new(key.to_owned(), place);
         self.node = Node::Map(vec![(key, Self { node, place })]);
     }
 }

@@ -7,12 +7,14 @@ mod manifest;
 pub mod nested;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::{
     model::{
         command::Op,
+        expression,
         footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
         id::Name,
         manifest::NODE_KIND,
@@ -150,8 +152,12 @@ impl Document {
             let fault = self.place.fault("kind", unknown_kind(catalog, &self.kind));
             return vec![Fault { document: Some(self.index), ..fault }];
         };
+        let has_expressions = expression::is_enabled(&self.cfg);
         let wrong = self.cfg.iter().filter_map(|(path, value)| {
             let typed = self.typed.get(path);
+            if let Some(checked) = sense.check_data((&self.kind, has_expressions), path, value) {
+                return Some(self.fault(&object, path, typed.map(|it| it.place), checked.err()?));
+            }
             let text = typed.and_then(|typed| typed.text.as_deref());
             let inner = (kind.schema.is_workload() || kind.schema.is_profile())
                 .then(|| nested::resolve(catalog, &self.kind, &self.cfg, path))

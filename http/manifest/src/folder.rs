@@ -1,5 +1,6 @@
 //! Reads manifests from local files and folders into the body of one request. Only clients do so.
 
+mod ignored;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,7 @@ use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, text};
 use kraken_types::problem::{FAULTS_MAX, Fault};
 use walkdir::WalkDir;
 
-use self::sources::Reference;
+use self::{ignored::Ignored, sources::Reference};
 
 /// Most entries of one folder, with all below it.
 const FOLDER_ENTRIES_MAX: usize = 100_000;
@@ -34,16 +35,18 @@ fn unreadable(path: &Path, error: impl fmt::Display) -> String {
     format!("cannot read {}: {error}", path.display())
 }
 
-/// The YAML and JSON files in and below a folder, in order of path. Hidden files and files that
-/// a manifest uses as sources are left out.
+/// The YAML and JSON files in and below a folder, in order of path. Hidden and ignored files, and
+/// those that a manifest uses as sources, are left out.
 pub fn find_manifests(folder: &Path) -> Result<Vec<ManifestFile>, String> {
     let walk = WalkDir::new(folder).follow_links(true).sort_by_file_name().into_iter();
     let is_hidden =
         |path: &Path| path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"."));
     let is_of_program =
         |path: &Path| !path.ends_with(MODULE_FILE) && path.with_file_name(MODULE_FILE).is_file();
+    let mut ignored = Ignored::default();
     let walk = walk.filter_entry(|it| {
-        it.depth() == 0 || !is_hidden(it.path()) && (it.depth() == 1 || !is_of_program(it.path()))
+        let is_own = it.depth() == 1 || !is_of_program(it.path());
+        it.depth() == 0 || !is_hidden(it.path()) && is_own && !ignored.contains(it.path())
     });
     let mut found = Vec::new();
     for (count, entry) in walk.enumerate() {
@@ -64,6 +67,7 @@ pub fn find_manifests(folder: &Path) -> Result<Vec<ManifestFile>, String> {
             Ok(_) | Err(_) => {}
         }
     }
+    ignored.finish()?;
     let references = found.iter().flat_map(|(path, text)| {
         Reference::all(path, text.as_deref().unwrap_or_default())
             .into_iter()

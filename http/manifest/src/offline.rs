@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use kraken_engine::{
     model::{
         command::{Command, OPS_MAX, Op, Outcome, Proposal, Txn},
+        expression,
         footprint::EXPANDED_BYTES_MAX,
         id::{Name, Revision, Term},
         inherit::{self, PROFILE_KIND},
@@ -88,9 +89,16 @@ fn unrenderable(store: &Store) -> Vec<Fault> {
             let needs_fleet = ["facts.", "facts[", "nodes(", "node.", "node["]
                 .iter()
                 .any(|it| plain.contains(it));
+            // Items and Ansible's variables are those of a real node too.
+            let is_dynamic = expression::is_ansible(&object.cfg, "/")
+                || expression::is_ansible(&cfg, prefix)
+                || cfg.below(prefix).any(|it| expression::is_dynamic(it.0, it.1));
             let job = Job::of_setting(&name, &cfg, prefix, key, std::iter::empty());
             let job = job.filter(|it| {
-                !needs_fleet && faults.len() < FAULTS_MAX && tried.insert(it.digest())
+                !needs_fleet
+                    && !is_dynamic
+                    && faults.len() < FAULTS_MAX
+                    && tried.insert(it.digest())
             });
             if let Some(Err(why)) = job.map(|it| it.render(&Arc::default())) {
                 let why =

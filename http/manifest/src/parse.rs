@@ -6,6 +6,7 @@ pub(crate) mod syntax;
 pub mod tree;
 pub mod typed;
 pub(crate) mod yaml;
+pub(crate) mod yaml11;
 
 use kraken_engine::model::text;
 use kraken_types::problem::Fault;

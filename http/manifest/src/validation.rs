@@ -6,6 +6,8 @@ pub mod values;
 use kraken_engine::{
     model::{
         command::{Op, Target, Txn},
+        data::{self, Tag},
+        expression,
         id::Name,
         inherit,
         manifest::NODE_KIND,
@@ -14,6 +16,7 @@ use kraken_engine::{
         resource::{self, fixed},
         schema::Schema,
         state::State,
+        template::has_markup,
         value::Value,
         workload::APPLICATION,
     },
@@ -72,6 +75,45 @@ impl Sense<'_> {
         }
         (self.meaning)(kind, path, value)?;
         values::check(self.catalog, kind, path, value)
+    }
+
+    /// Checks an expression, which has no type yet, or tagged data too early. `None` for other
+    /// values. `has_expressions` says whether the object has them if it is a profile.
+    pub(crate) fn check_data(
+        &self,
+        (kind, has_expressions): (&Name, bool),
+        path: &Path,
+        value: &Value,
+    ) -> Option<Result<(), String>> {
+        let (schema, is_profile) = (self.catalog.node_schema()?, self.catalog.is_profile(kind));
+        let inner = if is_profile { inherit::node_path(path)? } else { path.clone() };
+        (is_profile || kind.as_str() == NODE_KIND).then_some(())?;
+        let is_supported = || schema.rule_at(&Path::constant(inherit::DEPARTURES)).is_some();
+        if data::is_new(inner.as_str(), value) && !is_supported() {
+            return Some(Err("such data needs feature level 4; upgrade all members".to_owned()));
+        }
+        let key = resource::split(inner.as_str()).unwrap_or_default().1;
+        let is_bare = schema.resource_type(inner.as_str()).is_some()
+            && [expression::WHEN, expression::FOR_EACH].contains(&key);
+        let sources = match value.as_str() {
+            Some(text) if is_bare && Tag::of(value).is_none() && !has_markup(text) => {
+                vec![format!("{{{{ {text} }}}}")]
+            }
+            Some(_) if is_bare => data::strings(value),
+            _ if is_profile
+                && has_expressions
+                && expression::is_expression(schema, &inner, value) =>
+            {
+                data::strings(value)
+            }
+            _ => return None,
+        };
+        let mut sources = sources.iter().filter(|it| has_markup(it));
+        Some(
+            sources
+                .try_for_each(|it| kraken_template::check(it))
+                .map_err(|why| format!("expression, {why}")),
+        )
     }
 
     /// Whether an object already has a value.
@@ -135,10 +177,13 @@ impl Sense<'_> {
                 Err(why) => return vec![Fault::at("selector", why)],
             },
         };
+        let is_merge = matches!(op, Op::Merge { .. });
+        let stored = key.and_then(|it| self.stored(it)).filter(|_| is_merge).map(|it| &it.cfg);
+        let has_expressions = set.into_iter().chain(stored).any(expression::is_enabled);
         let values = set.into_iter().flat_map(State::iter).filter_map(|(path, value)| {
-            let is_merge = matches!(op, Op::Merge { .. });
             let why = self
-                .check(kind, path, value)
+                .check_data((kind, has_expressions), path, value)
+                .unwrap_or_else(|| self.check(kind, path, value))
                 .err()
                 .or_else(|| self.local_source(kind, path).filter(|_| is_merge))?;
             let is_new = key.is_none_or(|key| !self.has_value(key, path, value));

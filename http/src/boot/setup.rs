@@ -4,6 +4,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     fleet::Fleet,
     model::{
+        expression,
         guards::guarded,
         object::Object,
         path::Path,
@@ -29,8 +30,11 @@ impl Boot {
         let Some(schema) = catalog.node_schema().filter(|_| node.frozen.is_none()) else {
             return Ok(json!({}));
         };
-        let is_left_alone =
-            |it: &str| resource::is_observed(&node.cfg, it) || resource::is_leaving(&node.cfg, it);
+        // The agent evaluates expressions, and renders Ansible's dialect.
+        let is_left_alone = |it: &str| {
+            schema.resource_type(it).is_some()
+                && (!resource::is_enforced(&node.cfg, it) || expression::is_ansible(&node.cfg, it))
+        };
         let node = &node.with_cfg(resource::without(&node.cfg, is_left_alone));
         if !wants_setup {
             // The first process of an earlier release would write templates as empty files.

@@ -2,6 +2,7 @@
 //! planned for. Nothing is written. To a client that takes lines the answer is a stream, with word
 //! of how far it is.
 
+mod instances;
 mod moves;
 mod preview;
 mod resources;
@@ -88,9 +89,10 @@ pub(crate) async fn answer(
         let proposed = Proposed { store: &store, dsc, declared, txn, at };
         let mut plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let mut moves = moves::of(&store, &plan, &members, now);
-        let answered = preview::add(asker, &store, &mut plan, &mut moves);
+        let (evaluated, mut unrenderable) = instances::add(&store, &mut plan, &mut moves);
+        let answered = preview::add(asker, (&store, &evaluated), &mut plan, &mut moves);
         resources::describe(&store, &plan, &answered, &mut moves);
-        let unrenderable = resources::unrenderable(&plan);
+        unrenderable.extend(resources::unrenderable(&plan));
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
         let mut side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
         let unapplied = warnings::unapplied::revocations((&store, &plan.scene.store), || seen);

@@ -5,6 +5,7 @@
 //! object. A warning never fails a request and is not stored.
 
 pub(crate) mod applications;
+mod dialects;
 mod groups;
 mod machines;
 mod network;
@@ -26,7 +27,7 @@ pub(crate) mod unapplied;
 use std::collections::BTreeSet;
 
 use kraken_engine::{
-    model::{dsc::Dsc, object::Object},
+    model::{data::Tag, dsc::Dsc, object::Object, resource, state::State},
     store::Store,
 };
 
@@ -45,6 +46,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     settings::invalid,
     settings::unchecked,
     profiles::references,
+    dialects::traps,
     network::interfaces,
     network::boot,
     network::disks,
@@ -94,6 +96,12 @@ struct Finding {
 impl Finding {
     fn new(prefix: impl Into<String>, text: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), text: text.into() }
+    }
+
+    /// Whether it is about a resource whose settings are not known before they are evaluated.
+    fn is_of_expression(&self, cfg: &State) -> bool {
+        let prefix = resource::split(&self.prefix).map(|it| it.0);
+        prefix.is_some_and(|it| cfg.below(it).any(|it| Tag::of(it.1) == Some(Tag::Expression)))
     }
 }
 
@@ -150,11 +158,10 @@ impl Write<'_> {
 fn findings(source: ObjectSource, store: &Store, object: Option<&Object>) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(object) = object.filter(|object| !object.deleting) {
-        source(
-            store,
-            profiles::with_inherited(store, object).as_ref().unwrap_or(object),
-            &mut found,
-        );
+        let inherited = profiles::with_inherited(store, object);
+        let object = inherited.as_ref().unwrap_or(object);
+        source(store, object, &mut found);
+        found.retain(|it| !it.is_of_expression(&object.cfg));
     }
     found
 }

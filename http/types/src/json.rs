@@ -1,11 +1,15 @@
 //! Flat inside, nested at the edge: states as paths and values here, as JSON objects there.
 
+use std::borrow::Cow;
+
+pub use kraken_engine::model::data::to_json;
 use kraken_engine::model::{
+    data::{self, Tag},
     path::Path,
     state::{STATE_PATHS_MAX, State},
     value::{Finite, LIST_ITEMS_MAX, STRING_BYTES_MAX, Value},
 };
-use serde_json::{Map, Number, Value as Json};
+use serde_json::{Map, Value as Json};
 
 use crate::problem::Fault;
 
@@ -26,14 +30,15 @@ pub struct Patch {
 pub fn nest<'a>(pairs: impl IntoIterator<Item = (&'a Path, &'a Value)>) -> Json {
     let mut root = Map::new();
     for (path, value) in pairs {
-        let segments: Vec<&str> = path.segments().collect();
+        let segments: Vec<Cow<'_, str>> = path.segments().map(data::unescape).collect();
         insert(&mut root, &segments, value);
     }
     Json::Object(root)
 }
 
-fn insert(map: &mut Map<String, Json>, segments: &[&str], value: &Value) {
+fn insert(map: &mut Map<String, Json>, segments: &[Cow<'_, str>], value: &Value) {
     let Some((head, rest)) = segments.split_first() else { return };
+    let head = &&**head;
     if rest.is_empty() {
         match map.get_mut(*head) {
             Some(Json::Object(below)) => below.insert(OWN_VALUE_KEY.to_owned(), to_json(value)),
@@ -48,17 +53,6 @@ fn insert(map: &mut Map<String, Json>, segments: &[&str], value: &Value) {
     }
     if let Json::Object(below) = below {
         insert(below, rest, value);
-    }
-}
-
-/// A value as JSON.
-pub fn to_json(value: &Value) -> Json {
-    match value {
-        Value::Bool(truth) => Json::Bool(*truth),
-        Value::Int(number) => Json::Number((*number).into()),
-        Value::Float(number) => Number::from_f64(number.get()).map_or(Json::Null, Json::Number),
-        Value::Str(text) => Json::String(text.to_string()),
-        Value::List(items) => Json::Array(items.iter().map(to_json).collect()),
     }
 }
 
@@ -103,6 +97,8 @@ pub fn flatten(json: &Json) -> Result<Patch, Fault> {
 }
 
 fn flatten_into(patch: &mut Patch, path: Path, json: &Json) -> Result<(), Fault> {
+    let inner = path.as_str().strip_prefix("/node").unwrap_or(path.as_str());
+    let is_variable = inner == "/vars" || inner.starts_with("/vars/");
     match json {
         Json::Null if patch.unset.len() >= STATE_PATHS_MAX => {
             let why = format!("a patch can unset {STATE_PATHS_MAX} paths at most");
@@ -111,13 +107,19 @@ fn flatten_into(patch: &mut Patch, path: Path, json: &Json) -> Result<(), Fault>
         Json::Null => patch.unset.push(path),
         Json::Object(below) => {
             for (key, value) in below {
-                let longer =
-                    path.join(key).map_err(|error| Fault::at(format!("{path}/{key}"), error))?;
+                let segment = if is_variable { data::escape(key) } else { key.into() };
+                let longer = path
+                    .join(&segment)
+                    .map_err(|error| Fault::at(format!("{path}/{key}"), error))?;
                 flatten_into(patch, longer, value)?;
             }
         }
         value => {
-            let value = from_json(value).map_err(|why| Fault::at(&path, why))?;
+            let takes_data = is_variable || inner.ends_with("/forEach");
+            let tagged = |why| {
+                if takes_data && value.is_array() { Tag::Plain.encode(value) } else { Err(why) }
+            };
+            let value = from_json(value).or_else(tagged).map_err(|why| Fault::at(&path, why))?;
             let set = patch.set.set(path.clone(), value);
             set.map_err(|error| Fault::at(path, error))?;
         }

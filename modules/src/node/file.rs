@@ -50,6 +50,7 @@ use kraken_actors::module::{
     },
 };
 use kraken_engine::model::{
+    expression::INCLUDES,
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To, Type},
     resource::{self, FILE_CONTENTS, inspection::Inspected},
@@ -174,6 +175,9 @@ impl Module for Files {
         }
         let save = PathSpec::input("/files/*/save", Type::Bool)
             .doc("Whether it is saved before a change; true by default.");
+        let includes = PathSpec::input(&format!("/files/*/{INCLUDES}"), Type::Text)
+            .doc("The files that its template includes, by name; apply reads them.");
+        shared.paths.push(includes);
         ["state", "spec", "drift", "at", "error", resource::UNDONE]
             .iter()
             .fold(Manifest::new("file"), |manifest, fact| {

@@ -37,9 +37,13 @@ pub(crate) fn describe(error: &Error, source: &str) -> String {
     }
 }
 
-/// Compiles a template in this process, and returns the global names that it uses.
+/// Compiles a template in this process, and returns the global names that it uses. One that only
+/// Ansible's dialect accepts has none.
 pub(crate) fn variables(source: &str) -> Result<Vec<String>, String> {
     let environment = environment();
-    let template = environment.template_from_str(source).map_err(|it| describe(&it, source))?;
-    Ok(template.undeclared_variables(false).into_iter().collect())
+    match environment.template_from_str(source) {
+        Ok(template) => Ok(template.undeclared_variables(false).into_iter().collect()),
+        Err(_) if kraken_jinja::check(source).is_ok() => Ok(Vec::new()),
+        Err(error) => Err(describe(&error, source)),
+    }
 }

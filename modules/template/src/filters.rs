@@ -1,12 +1,13 @@
-//! Filters for node sets, IP addresses and shell words.
+//! Filters for booleans, node sets, IP addresses and shell words.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 use kraken_engine::model::nodeset;
-use minijinja::{Environment, Error, ErrorKind, Value};
+use minijinja::{Environment, Error, ErrorKind, State, Value};
 
 pub(crate) fn add_to(environment: &mut Environment<'_>) {
+    environment.add_filter("bool", to_bool);
     environment.add_filter("fold", fold);
     environment.add_filter("expand", expand);
     environment.add_filter("ipadd", ip_add);
@@ -20,6 +21,12 @@ pub(crate) fn add_to(environment: &mut Environment<'_>) {
 
 pub(crate) fn invalid(why: impl ToString) -> Error {
     Error::new(ErrorKind::InvalidOperation, why.to_string())
+}
+
+/// As MiniJinja's, except that the words for false are false.
+fn to_bool(state: &State, value: &Value) -> Result<bool, Error> {
+    let is_word = |word: &&str| value.as_str().is_some_and(|it| it.eq_ignore_ascii_case(word));
+    Ok(minijinja::filters::bool(state, value)? && !["false", "no", "off", "0"].iter().any(is_word))
 }
 
 /// Takes names or nodes.

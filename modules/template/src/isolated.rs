@@ -15,11 +15,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kraken_engine::model::template::{self, NodeEntry};
+use kraken_engine::model::{
+    data::{self, Tag},
+    expression::Outcome,
+    template::{self, NodeEntry},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::{server::Request, worker::Worker};
-use crate::{Job, environment};
+use crate::{Job, environment, expressions::Prototype};
 
 /// The argument that makes the program a rendering process.
 const ARGUMENT: &str = "__render";
@@ -40,9 +44,14 @@ pub fn serve_if_asked() -> Option<ExitCode> {
     Some(server::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
-/// Checks the syntax of a template. A syntax error begins with its line. Blocks.
+/// Checks the syntax of a template, which may be in either dialect, or of those in tagged data. A
+/// syntax error begins with its line. Blocks.
 pub fn check(source: &str) -> Result<(), String> {
-    variables(source).map(drop)
+    if Tag::split(source).is_none() {
+        return variables(source).map(drop);
+    }
+    let mut all = data::strings(&source.into()).into_iter().filter(|it| template::has_markup(it));
+    all.try_for_each(|it| variables(&it).map(drop))
 }
 
 /// The global names that a template uses. Blocks.
@@ -56,15 +65,18 @@ fn variables(source: &str) -> Result<Vec<String>, String> {
 impl Job {
     /// Whether the template calls `nodes()`. Blocks.
     pub fn uses_nodes(&self) -> Result<bool, String> {
-        Ok(template::mentions(&self.source, "nodes") && self.uses_any(&["nodes"])?)
+        Ok(template::mentions(&self.reads, "nodes") && self.uses_any(&["nodes"])?)
     }
 
     /// Whether all nodes with the same [`digest`](Self::digest) get the same result. Blocks.
     pub fn is_shared(&self) -> Result<bool, String> {
-        Ok(!self.uses_any(&["node", "facts", "secret"])?)
+        Ok(!self.uses_any(&["node", "facts", "secret", "item"])?)
     }
 
     fn uses_any(&self, names: &[&str]) -> Result<bool, String> {
+        if self.is_ansible {
+            return Ok(names.iter().any(|it| template::mentions(&self.reads, it)));
+        }
         let used = variables(&self.source).map_err(|why| self.error(&why))?;
         Ok(used.iter().any(|name| names.contains(&name.as_str())))
     }
@@ -76,6 +88,17 @@ impl Job {
         }
         let request = Request::Render(Box::new(self.clone()));
         RENDERER.ask(self.digest(), &request, Some(nodes)).map_err(|why| self.error(&why))?
+    }
+}
+
+impl Prototype {
+    /// Evaluates its expressions. Blocks.
+    pub(crate) fn evaluate(&self) -> Result<Vec<Outcome>, String> {
+        if !IS_OFFERED.load(Ordering::Relaxed) {
+            return self.evaluate_here();
+        }
+        let digest = xxh3_64(&rmp_serde::to_vec(self).unwrap_or_default());
+        RENDERER.ask(digest, &Request::Evaluate(Box::new(self.clone())), None)?
     }
 }
 

@@ -3,28 +3,27 @@
 use std::{
     collections::BTreeMap,
     io,
+    rc::Rc,
     sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
 
 use kraken_engine::model::{
+    data, expression,
     id::Name,
     inherit,
     object::Labels,
     path::Path,
-    selector::Selector,
     state::State,
-    template::{self, Hardware, NodeEntry},
+    template::{self, NodeEntry},
     value::Value,
 };
-use minijinja::{Error, Value as Jinja, value::Rest};
+use minijinja::Error;
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{
-    environment::{describe, environment},
-    filters::invalid,
-};
+use crate::{ansible::Own, environment::describe, expressions::Evaluator};
 
 /// The largest result of a template, in bytes.
 pub const RENDERED_BYTES_MAX: usize = 4 << 20;
@@ -35,13 +34,23 @@ const FACTS_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// What errors call it.
-    name: String,
+    pub(crate) name: String,
+    /// Empty for the expressions of a prototype.
     pub(crate) source: String,
-    node: Name,
-    labels: Labels,
+    /// What is scanned for its inputs; see [`template::scanned`].
+    pub(crate) reads: String,
+    pub(crate) is_ansible: bool,
+    /// Whether it may read the list of nodes.
+    pub(crate) has_nodes: bool,
+    pub(crate) node: Name,
+    pub(crate) labels: Labels,
     /// The variables, or the whole effective Cfg if the template may read that.
-    cfg: State,
-    facts: State,
+    pub(crate) cfg: State,
+    pub(crate) facts: State,
+    /// The item of an instance.
+    pub(crate) item: Option<Value>,
+    /// The files that it can include, by name.
+    pub(crate) includes: Option<Value>,
     /// The values of secrets. Without them, each is rendered as `(secret NAME)`.
     pub secrets: Option<BTreeMap<String, String>>,
 }
@@ -68,7 +77,25 @@ impl Job {
     ) -> Option<Self> {
         let source = cfg.text(&[prefix, key].concat())?;
         let name = cfg.text(&format!("{prefix}{key}File")).unwrap_or(key);
-        let uses_facts = template::mentions(source, "facts");
+        Some(Self {
+            name: name.to_owned(),
+            source: source.to_owned(),
+            has_nodes: prefix.starts_with("/files/"),
+            item: cfg.get(&[prefix, expression::ITEM].concat()).cloned(),
+            includes: cfg.get(&[prefix, expression::INCLUDES].concat()).cloned(),
+            ..Self::reading(node, (cfg, prefix), source, facts)
+        })
+    }
+
+    /// A job without a template, which has all that `source` may read for a resource.
+    pub(crate) fn reading<'a>(
+        node: &Name,
+        (cfg, prefix): (&State, &str),
+        source: &str,
+        facts: impl Iterator<Item = (&'a Path, &'a Value)>,
+    ) -> Self {
+        let reads = template::scanned(cfg, prefix, source);
+        let uses_facts = template::mentions(reads, "facts");
         let mut host = State::new();
         for (path, value) in facts.take_while(|_| uses_facts) {
             if let Some(fact) = path.as_str().strip_prefix("/host") {
@@ -77,30 +104,39 @@ impl Job {
         }
         let scope = [("cfg", "/"), ("vars", "/vars/")]
             .into_iter()
-            .find(|it| template::mentions(source, it.0));
-        Some(Self {
-            name: name.to_owned(),
-            source: source.to_owned(),
+            .find(|it| template::mentions(reads, it.0));
+        Self {
+            name: String::new(),
+            source: String::new(),
+            reads: reads.to_owned(),
+            is_ansible: expression::is_ansible(cfg, prefix),
+            has_nodes: false,
             node: node.clone(),
             labels: template::labels_of(cfg, prefix),
             cfg: scope
                 .map(|it| cfg.section(it.1).filtered(|path| !inherit::is_recorded(path)))
                 .unwrap_or_default(),
             facts: host,
+            item: None,
+            includes: None,
             secrets: None,
-        })
+        }
+    }
+
+    /// Whether it reads facts, and has none.
+    pub(crate) fn lacks_facts(&self) -> bool {
+        self.facts.is_empty() && template::mentions(&self.reads, "facts")
     }
 
     /// Refuses a template that reads the addresses or the hardware of one of these nodes.
     pub fn check_reports(&self, unknown: &[NodeEntry]) -> Result<(), String> {
-        template::missing_reports(&self.source, unknown).map_or(Ok(()), Err)
+        template::missing_reports(&self.reads, unknown).map_or(Ok(()), Err)
     }
 
     /// Refuses a template that reads facts while an agent that has just started has none.
     pub fn check_facts(&self) -> Result<(), String> {
         static FIRST_MISSED: LazyLock<Instant> = LazyLock::new(Instant::now);
-        let are_missing = self.facts.is_empty() && template::mentions(&self.source, "facts");
-        if are_missing && FIRST_MISSED.elapsed() < FACTS_TIMEOUT {
+        if self.lacks_facts() && FIRST_MISSED.elapsed() < FACTS_TIMEOUT {
             return Err(self.error("the facts of this machine are not known yet"));
         }
         Ok(())
@@ -108,7 +144,7 @@ impl Job {
 
     /// The secrets that the template names.
     pub fn secret_names(&self) -> Vec<Name> {
-        template::secrets(&self.source).collect()
+        template::secrets(&self.reads).collect()
     }
 
     /// Puts the name of the template before an error.
@@ -119,116 +155,79 @@ impl Job {
     /// A digest of the template and its variables.
     pub fn digest(&self) -> u64 {
         // Plain data always encodes.
-        xxh3_64(&rmp_serde::to_vec(&(&self.source, self.cfg.section("/vars/"))).unwrap_or_default())
+        let mut bytes =
+            rmp_serde::to_vec(&(&self.source, self.cfg.section("/vars/"))).unwrap_or_default();
+        if self.is_ansible {
+            bytes.extend(rmp_serde::to_vec(&self.includes).unwrap_or_default());
+        }
+        xxh3_64(&bytes)
     }
 
-    /// Renders the template in this process. An error names the template and the line.
-    pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
-        let (mut environment, nodes, secrets) =
-            (environment(), nodes.clone(), self.secrets.clone());
-        let has_hardware = template::reads_hardware(&self.source);
-        environment.add_function("nodes", move |selector: Rest<String>| {
-            select(&nodes, &selector, has_hardware)
-        });
-        let named = self.secret_names();
-        environment.add_function("secret", move |name: &str| {
-            if !named.iter().any(|it| it.as_str() == name) {
-                return Err(invalid("write the name of a secret literally, as secret(\"name\")"));
-            }
-            let value = secrets.as_ref().and_then(|secrets| secrets.get(name).cloned());
-            Ok(value.unwrap_or_else(|| format!("(secret {name})")))
-        });
-        let mut output = Bounded::default();
-        let template = environment.template_from_str(&self.source);
-        let why = match template
-            .and_then(|it| it.render_captured_to(self.context(), &mut output).map(drop))
-        {
-            Ok(()) => return String::from_utf8(output.bytes).map_err(|error| error.to_string()),
-            Err(_) if output.is_full => {
-                format!("the result is limited to {RENDERED_BYTES_MAX} bytes")
-            }
-            // Details can quote values.
-            Err(error) if self.secrets.as_ref().is_some_and(|it| !it.is_empty()) => {
-                format!(
-                    "line {}: {}; `kraken render` shows more",
-                    error.line().unwrap_or(1),
-                    error.kind()
-                )
-            }
-            Err(error) => describe(&error, &self.source),
-        };
-        Err(self.error(&why))
+    /// The value of a secret that the template names.
+    pub(crate) fn secret(&self, name: &str) -> Result<String, String> {
+        if self.source.is_empty() {
+            return Err("only a setting that is a template can use a secret".to_owned());
+        }
+        if !self.secret_names().iter().any(|it| it.as_str() == name) {
+            return Err("write the name of a secret literally, as secret(\"name\")".to_owned());
+        }
+        let value = self.secrets.as_ref().and_then(|secrets| secrets.get(name).cloned());
+        Ok(value.unwrap_or_else(|| format!("(secret {name})")))
     }
 
-    fn context(&self) -> Jinja {
-        let tree = |state: &State, prefix| nest(state.below(prefix).collect());
-        let mut node = vec![("name", self.node.as_str().into()), ("labels", labels(&self.labels))];
-        node.extend(template::mentions(&self.source, "cfg").then(|| ("cfg", tree(&self.cfg, "/"))));
-        Jinja::from_pairs([
-            ("node", Jinja::from_pairs(node)),
-            ("vars", tree(&self.cfg, "/vars/")),
-            ("facts", tree(&self.facts, "/")),
-        ])
+    fn has_secrets(&self) -> bool {
+        self.secrets.as_ref().is_some_and(|it| !it.is_empty())
     }
-}
 
-fn labels(labels: &Labels) -> Jinja {
-    Jinja::from_pairs(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
-}
+    /// Formats an error of the default dialect. Its details can quote secrets.
+    pub(crate) fn describe(&self, error: &Error, source: &str) -> String {
+        if !self.has_secrets() {
+            return describe(error, source);
+        }
+        format!("line {}: {}; `kraken render` shows more", error.line().unwrap_or(1), error.kind())
+    }
 
-fn hardware(it: &Hardware) -> Jinja {
-    let gpus: Jinja = it.gpus.iter().map(String::as_str).collect();
-    Jinja::from_pairs([
-        ("cpus", it.cpus.into()),
-        ("memoryMiB", it.memory_mib.into()),
-        ("gpus", gpus),
-    ])
-}
-
-fn select(nodes: &[NodeEntry], selectors: &[String], has_hardware: bool) -> Result<Jinja, Error> {
-    let selectors: Vec<Selector> =
-        selectors.iter().map(|it| it.parse()).collect::<Result<_, _>>().map_err(invalid)?;
-    let entry = |node: &NodeEntry| {
-        let addresses = || node.addresses.iter().map(String::as_str);
-        let fields = [
-            ("name", node.name.as_str().into()),
-            ("labels", labels(&node.labels)),
-            ("addresses", addresses().collect()),
-            ("interfaces", Jinja::from_pairs(node.interfaces.iter().map(|it| (&**it.0, &**it.1)))),
-        ];
-        let address = addresses().next().map(|it| ("address", it.into()));
-        let reported = node.hardware.as_ref().filter(|_| has_hardware);
-        let reported = reported.map(|it| ("hardware", hardware(it)));
-        Jinja::from_pairs(fields.into_iter().chain(address).chain(reported))
-    };
-    Ok(nodes
-        .iter()
-        .filter(|node| selectors.iter().all(|it| it.matches(&node.labels)))
-        .map(entry)
-        .collect())
-}
-
-/// Turns relative paths into nested maps.
-fn nest(values: Vec<(&str, &Value)>) -> Jinja {
-    let (mut fields, mut children) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for (path, value) in values {
-        match path.split_once('/') {
-            Some((key, rest)) => children.entry(key).or_default().push((rest, value)),
-            None => fields.push((path, convert(value))),
+    /// The same for Ansible's dialect.
+    pub(crate) fn describe_ansible(&self, error: &kraken_jinja::Error) -> String {
+        if self.has_secrets() {
+            format!("{}; `kraken render` shows more", error.summary())
+        } else {
+            error.to_string()
         }
     }
-    Jinja::from_pairs(
-        fields.into_iter().chain(children.into_iter().map(|(key, it)| (key, nest(it)))),
-    )
-}
 
-fn convert(value: &Value) -> Jinja {
-    match value {
-        Value::Bool(it) => (*it).into(),
-        Value::Int(it) => (*it).into(),
-        Value::Float(it) => it.get().into(),
-        Value::Str(it) => it.clone().into(),
-        Value::List(items) => items.iter().map(convert).collect(),
+    /// Renders the template in this process. An error names the template and the line. A mapping
+    /// gives JSON, with its strings evaluated.
+    pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
+        let item = self.item.as_ref().map(data::to_json);
+        let result = if let Some((_, json)) = data::decode(&self.source) {
+            Evaluator::new(self).value(&json, item.as_ref(), false).map(|it| it.to_string())
+        } else if self.is_ansible {
+            let scope = Own { job: Rc::new(self.clone()), nodes: nodes.clone(), item }.scope();
+            let render = if self.has_nodes { kraken_jinja::render } else { kraken_jinja::argument };
+            render(&self.source, &scope).map_err(|it| self.describe_ansible(&it))
+        } else {
+            self.render_default(nodes, item.as_ref())
+        };
+        result.map_err(|why| self.error(&why))
+    }
+
+    fn render_default(
+        &self,
+        nodes: &Arc<[NodeEntry]>,
+        item: Option<&Json>,
+    ) -> Result<String, String> {
+        let (environment, mut output) = (self.environment(nodes), Bounded::default());
+        let template = environment.template_from_str(&self.source);
+        match template
+            .and_then(|it| it.render_captured_to(self.context(item), &mut output).map(drop))
+        {
+            Ok(()) => String::from_utf8(output.bytes).map_err(|error| error.to_string()),
+            Err(_) if output.is_full => {
+                Err(format!("the result is limited to {RENDERED_BYTES_MAX} bytes"))
+            }
+            Err(error) => Err(self.describe(&error, &self.source)),
+        }
     }
 }
 

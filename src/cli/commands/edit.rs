@@ -178,11 +178,18 @@ impl Edit {
 /// What people ask of an object: without what modules have decided.
 async fn asked(client: &Client, object: &ObjectView) -> Result<Editable, Failure> {
     let decided = decided(&client.get_manifests().await?, &object.kind);
-    let cfg = object.cfg.clone().unwrap_or_else(|| Json::Object(<_>::default()));
-    let flat = json::flatten(&cfg).map_err(|fault| Failure::failed(fault.to_string()))?;
+    // Paths cannot hold all that variables can, so the other sections are left as they are.
+    let has_decided =
+        |top: &str| decided.iter().any(|it| it.as_str().split('/').nth(1) == Some(top));
+    let sections = object.cfg.iter().filter_map(Json::as_object).flatten();
+    let (mixed, mut kept): (serde_json::Map<_, _>, serde_json::Map<_, _>) =
+        sections.map(|(top, it)| (top.clone(), it.clone())).partition(|it| has_decided(&it.0));
+    let flat = json::flatten(&mixed.into()).map_err(|fault| Failure::failed(fault.to_string()))?;
     let is_decided = |path| decided.iter().any(|pattern| pattern.matches(path).is_some());
-    let own = flat.set.iter().filter(|(path, _)| !is_decided(path));
-    Ok(Editable::of(object, json::nest(own)))
+    if let Json::Object(own) = json::nest(flat.set.iter().filter(|(path, _)| !is_decided(path))) {
+        kept.extend(own);
+    }
+    Ok(Editable::of(object, kept.into()))
 }
 
 /// The paths of a kind that are not people's to set.

@@ -528,5 +528,6 @@ unchecked_files() {
   [[ $(converged n1 2>&1) != *'not running'* ]]
 }
 
+source "$(dirname "$0")/expressions.sh"
 source "$(dirname "$0")/rollouts.sh"
 "$@"

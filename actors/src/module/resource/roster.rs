@@ -7,6 +7,7 @@ use std::{
 };
 
 use kraken_engine::model::{
+    expression,
     id::Uid,
     inherit,
     mutex::lock,
@@ -57,9 +58,11 @@ pub struct Roster {
     followers: Followers,
 }
 
-/// A node, the version of its Cfg, and whether resources are withheld from that. A version is a
-/// revision, and whether it has no mark: one that a node has returned to keeps the revision.
-type Basis = (Uid, (i64, bool), bool);
+/// A node, the version of its Cfg, and whether resources are withheld from that.
+type Basis = (Uid, Version, bool);
+/// A revision, the number of its evaluation, and whether it has no mark: a Cfg that a node has
+/// returned to keeps the revision.
+type Version = (i64, Option<i64>, bool);
 
 /// Keeps the roster of the latest Cfg. Polls and mutations may arrive with an older one.
 #[derive(Default)]
@@ -105,9 +108,11 @@ fn basis(node: &ObjectView) -> Option<Basis> {
     Some((node.uid, version(node)?, is_partial))
 }
 
-/// Orders the Cfgs of one node; see [`Basis`].
-pub(super) fn version(node: &ObjectView) -> Option<(i64, bool)> {
-    Some((node.dsc.get(resource::REVISION)?.as_int()?, node.cfg.get(inherit::CONFIRM).is_none()))
+/// Orders the Cfgs of one node.
+pub(super) fn version(node: &ObjectView) -> Option<Version> {
+    let revision = node.dsc.get(resource::REVISION)?.as_int()?;
+    let evaluation = node.cfg.get(expression::EVALUATION).and_then(Value::as_int);
+    Some((revision, evaluation, node.cfg.get(inherit::CONFIRM).is_none()))
 }
 
 impl Roster {

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
 
-use kraken_engine::model::{template::has_markup, value::Value};
+use kraken_engine::model::{data::Tag, template::has_markup, value::Value};
 use kraken_template::Job;
 
 use crate::module::{ObjectView, secrets::Secrets};
@@ -15,7 +15,7 @@ const SECRET_AGE: Duration = Duration::from_mins(1);
 pub(super) struct Templates(RefCell<BTreeMap<String, (Arc<Job>, Value)>>);
 
 impl Templates {
-    /// The result of a setting; `None` if it has nothing to render.
+    /// The result of a setting; `None` if it has nothing to render. A mapping gives JSON.
     pub(super) async fn render(
         &self,
         node: &ObjectView,
@@ -25,7 +25,7 @@ impl Templates {
         let path = [prefix, key].concat();
         let facts =
             node.dsc.range::<str, _>((Bound::Included("/host/"), Bound::Excluded("/host0")));
-        let source = node.cfg.text(&path).filter(|it| has_markup(it));
+        let source = node.cfg.text(&path).filter(|it| has_markup(it) || Tag::split(it).is_some());
         let Some(mut job) =
             source.and_then(|_| Job::of_setting(&node.key.name, &node.cfg, prefix, key, facts))
         else {
@@ -45,12 +45,7 @@ impl Templates {
             return Ok(Some(result.clone()));
         }
         let own = job.clone();
-        let render = move || {
-            if own.uses_nodes()? {
-                return Err("only the template of a file can call nodes()".to_owned());
-            }
-            own.render(&Arc::default())
-        };
+        let render = move || own.render(&Arc::default());
         let result =
             Value::from(crate::throttle::compute(render).await.map_err(|it| it.to_string())??);
         self.0.borrow_mut().insert(path, (job, result.clone()));

@@ -11,10 +11,13 @@ use std::{
     sync::Arc,
 };
 
-use super::{Attempted, Machine, Phase, Scope, jobs, rendering::Renderings, tombstones};
+use super::{
+    Attempted, Machine, Phase, Scope, expressions, jobs, rendering::Renderings, tombstones,
+};
 use crate::{
     model::{
         dsc::Dsc,
+        expression,
         id::{AttemptId, Revision},
         inherit,
         mutation::{Instance, Lane},
@@ -143,10 +146,10 @@ impl Resource {
 
 impl Resources {
     fn is_current(&self, subject: Subject<'_>) -> bool {
-        // Resources change without a new revision after an upgrade of the relay, and when the node
-        // returns to its previous Cfg.
+        // Resources change without a new revision after an upgrade of the relay, when the node
+        // returns to its previous Cfg, and when expressions get other results.
         let is_same = |rest: &Arc<Object>| {
-            [inherit::UPGRADE, inherit::CONFIRM]
+            [inherit::UPGRADE, inherit::CONFIRM, expression::EVALUATION]
                 .iter()
                 .all(|it| rest.cfg.get(it) == subject.object.cfg.get(it))
         };
@@ -201,8 +204,10 @@ impl Resources {
         self.ordered_rest = self
             .dependencies
             .keys()
+            .map(String::as_str)
+            .chain(node.cfg.texts(expression::WITHHELD))
             .filter(|it| kind.independent(&node.cfg, it).is_none())
-            .cloned()
+            .map(str::to_owned)
             .collect();
         let rest =
             resource::without(&node.cfg, |prefix| kind.independent(&node.cfg, prefix).is_some());
@@ -224,6 +229,9 @@ impl Resources {
     }
 
     fn unmet_dependency(&self, prefix: &str, subject: Subject<'_>) -> Option<String> {
+        if subject.object.cfg.texts(expression::WITHHELD).any(|it| it == prefix) {
+            return Some("the result of an expression".to_owned());
+        }
         Some(self.unmet(prefix, subject).next()?.trim_matches('/').to_owned())
     }
 
@@ -386,9 +394,14 @@ impl Resources {
     /// The status of the node, given that of its other paths.
     pub(super) fn summarize(&self, rest: Status) -> Status {
         let first = self.unsettled.first().filter(|(first, _)| *first < rank(&rest));
-        match first.and_then(|(_, prefix)| self.all[prefix].status()) {
+        let of_resource = first.and_then(|(_, prefix)| self.all[prefix].status());
+        let status = match of_resource {
             Some(status) => Status { revision: rest.revision, since: rest.since, ..status.clone() },
             None => rest,
+        };
+        match &self.rest {
+            Some(node) => expressions::qualify(status, &node.cfg, of_resource.is_some()),
+            None => status,
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::trial::{Facts, Health};
 use crate::model::{
+    expression::is_prototype,
     id::{Name, Revision, Uid},
     resource,
     staging::{Steady, Verdict},
@@ -91,7 +92,9 @@ impl Facts<'_> {
         let schema = self.store.catalog().node_schema()?;
         // Without a state, a resource has no effect.
         let prefixes = resource::prefixes(&node.cfg).into_iter().filter(|it| {
-            schema.resource_type(it).is_some() && resource::is_enforced(&node.cfg, it)
+            let is_prototype = is_prototype(&node.cfg, it) && !resource::is_observed(&node.cfg, it);
+            schema.resource_type(it).is_some()
+                && (is_prototype || resource::is_enforced(&node.cfg, it))
         });
         let prefixes = prefixes.filter(|it| node.cfg.get(&format!("{it}state")).is_some());
         Some((self.now, prefixes.map(str::to_owned).collect()))

@@ -20,6 +20,7 @@ use crate::{
     model::{
         batch, confirmation,
         dsc::Dsc,
+        expression,
         id::{Name, Revision, Uid},
         link::{LINK_PATH, up_link},
         manifest::NODE_KIND,
@@ -193,12 +194,15 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The resources whose changes restart or reload one on a node, all as `TYPE/NAME`.
+    /// The resources whose changes restart or reload one on a node, and its prototype, all as
+    /// `TYPE/NAME`.
     pub(super) fn sources(&self, node: Uid, reference: &str) -> Vec<String> {
         let Some(node) = self.store.object(node) else { return Vec::new() };
-        let is_meant = |prefix: &str| prefix.trim_matches('/') == reference;
-        let all = resource::followers(&self.store.enforced(node).cfg, is_meant);
-        all.keys().map(|it| it.trim_matches('/').to_owned()).collect()
+        let cfg = &self.store.enforced(node).cfg;
+        let prototype = expression::prototype_of(cfg, reference);
+        let is_meant = |prefix: &str| prefix.trim_matches('/') == prototype.unwrap_or(reference);
+        let all = resource::followers(cfg, is_meant);
+        all.keys().map(|it| it.trim_matches('/')).chain(prototype).map(str::to_owned).collect()
     }
 
     /// The error of a step, naming its resource, and that resource as `TYPE/NAME`. A file and a

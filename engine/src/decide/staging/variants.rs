@@ -1,11 +1,14 @@
 //! Gives each variant of a change a canary of its own. Nodes have different variants if the write
-//! gives them different values, or if a template of the change may take different branches on them.
+//! gives them different values, or if a template or an expression of the change may take different branches on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::trial::Facts;
 use crate::{
-    model::{id::Uid, inherit, object::Object, path::Path, value::Value},
+    model::{
+        expression, id::Uid, inherit, object::Object, path::Path, state::State, template,
+        value::Value,
+    },
     store::staging::StagedChange,
 };
 
@@ -43,6 +46,22 @@ fn condition_words(template: &str) -> BTreeSet<&str> {
     all
 }
 
+/// Code in Ansible's dialect, with the words by which the default dialect would read its inputs.
+fn in_our_words(cfg: &State, code: String) -> String {
+    const INPUTS: [(&str, &str); 7] = [
+        ("", "vars"),
+        ("group", "labels group"),
+        ("distribution", "facts distribution id version"),
+        ("os_family", "facts distribution family"),
+        ("_mgr", "facts distribution family"),
+        ("architecture", "facts arch"),
+        ("processor", "facts cpu count"),
+    ];
+    let code = template::ansible::with_variables(cfg, code);
+    let ours = INPUTS.iter().filter(|it| !code.is_empty() && code.contains(it.0)).map(|it| it.1);
+    ours.chain([&*code]).collect::<Vec<_>>().join(" ")
+}
+
 /// What makes up the variant of a node: labels, and values of its Cfg and Dsc.
 type Key<'a> = (Vec<(&'a str, &'a str)>, Vec<(&'a Path, &'a Value)>);
 
@@ -74,14 +93,22 @@ impl Variants {
             return Self::default();
         };
         let (cfg, schema) = (&store.effective(first).cfg, store.catalog().node_schema());
-        let mut words = BTreeSet::new();
+        let mut code = Vec::new();
         for prefix in change.resources() {
             let settings = schema.and_then(|it| it.resource_type(prefix)).map(|it| &it.settings);
             let keys =
                 settings.into_iter().flatten().filter(|it| it.1.template || it.0 == "template");
             let sources = keys.filter_map(|it| cfg.text(&[prefix, it.0].concat()));
-            words.extend(sources.flat_map(condition_words));
+            let mut own = sources.flat_map(condition_words).collect::<Vec<_>>().join(" ");
+            own += &expression::source(cfg, prefix);
+            code.push(if expression::is_ansible(cfg, prefix) {
+                in_our_words(cfg, own)
+            } else {
+                own
+            });
         }
+        let words = code.iter().flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        let words: BTreeSet<&str> = words.filter(|it| !it.is_empty()).collect();
         let written = change.own_paths();
         if written.is_empty() && words.is_empty() {
             return Self::default();

@@ -169,7 +169,8 @@ impl Reconciler {
             if let Some(leader) = &mut self.leader {
                 leader.see_to(uid, at, &mut step.actions);
             }
-            match object.filter(|object| !self.is_released && object.is_hosted_by(&self.node)) {
+            let own = at.fleet.acted_on(uid);
+            match own.filter(|object| !self.is_released && object.is_hosted_by(&self.node)) {
                 Some(object) => {
                     self.decide((Lane::Itself, object), at, &mut step, |own, subject| {
                         own.look(subject, now)
@@ -327,7 +328,9 @@ impl Reconciler {
         let Some((lane, uid)) = flight else {
             return step.closed.extend((what == Attempted::IntentOpened).then_some(attempt));
         };
-        if let Some(object) = at.fleet.object(uid) {
+        let object =
+            if lane == Lane::Itself { at.fleet.acted_on(uid) } else { at.fleet.object(uid) };
+        if let Some(object) = object {
             self.decide((lane, object), at, step, |decider, subject| {
                 decider.attempted(&attempt, what, subject, at.now.steady)
             });

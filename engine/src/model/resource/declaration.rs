@@ -233,6 +233,14 @@ impl ResourceType {
         self.settings.get(key).or_else(below)
     }
 
+    /// Whether the value of a key is rendered as a template.
+    pub fn is_template(&self, key: &str) -> bool {
+        if self.name == "files" {
+            return key == "template";
+        }
+        self.setting_at(key).is_some_and(|it| it.template)
+    }
+
     /// Whether an instance is to be absent or stopped.
     pub fn is_absent(&self, cfg: &State, prefix: &str) -> bool {
         cfg.text(&format!("{prefix}state")) == Some(&self.states[1])

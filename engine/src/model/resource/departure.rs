@@ -15,6 +15,8 @@
 //! enforced earlier. A rollback does the same for resources and settings that have come and gone
 //! since its revision. The node changes nothing unless it has saved an original.
 //!
+//! Prototypes are left to their node, which does the same for their instances.
+//!
 //! A tombstone is the resource with `kraken.leaving`, its absent state, its identity and its
 //! references. All of this stays in the node's Cfg until the node has converged on it.
 
@@ -29,7 +31,14 @@ use super::{
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
-use crate::model::{id::Revision, manifest::Type, schema::Schema, state::State, value::Value};
+use crate::model::{
+    expression::{self, is_prototype},
+    id::Revision,
+    manifest::Type,
+    schema::Schema,
+    state::State,
+    value::Value,
+};
 
 /// One write, as one node gets it.
 #[derive(Clone, Copy)]
@@ -70,6 +79,9 @@ impl Transition<'_> {
             let Some(of) = schema.resource_type(prefix).filter(|it| !it.irreversible) else {
                 continue;
             };
+            if is_prototype(before, prefix) || is_prototype(after, prefix) {
+                continue;
+            }
             let stays = self.stays(prefix);
             if stays
                 && !self.is_undo
@@ -114,6 +126,7 @@ impl Transition<'_> {
             }
         }
         self.add_former(&heirs, &mut values, &mut handed_over);
+        values.extend(self.undo_of_instances().map(|it| (expression::UNDO.to_owned(), it)));
         for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
             let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
             let mark = self.mark(own.chain(keys).collect());
@@ -124,6 +137,14 @@ impl Transition<'_> {
             state.put(&path, Some(value));
         }
         state
+    }
+
+    /// The mark by which a node knows that its instances change through an undo.
+    fn undo_of_instances(&self) -> Option<Value> {
+        let has_prototypes = |it: &&State| expression::prototypes(it).next().is_some();
+        let is_new = self.is_undo && [self.before, self.after].iter().any(has_prototypes);
+        let new = is_new.then(|| self.mark(BTreeSet::new()));
+        new.or_else(|| self.pending.get(expression::UNDO).cloned())
     }
 
     /// Adds the tombstones of resources that have left earlier. For one that is still enforced,
@@ -143,7 +164,8 @@ impl Transition<'_> {
         for (source, prefix) in
             held.map(|it| (self.pending, it)).chain(former.map(|it| (self.former, it)))
         {
-            let Some(of) = schema.resource_type(prefix) else { continue };
+            let of = schema.resource_type(prefix).filter(|_| !is_prototype(after, prefix));
+            let Some(of) = of else { continue };
             let mark = format!("{prefix}{UNDONE}");
             let heirs = heirs.get(&(of.name.as_str(), of.identity(source, prefix)));
             let heir = heirs.into_iter().flatten().find(|it| !is_observed(after, it));
@@ -409,7 +431,7 @@ pub fn outlines(schema: &Schema, cfg: &State) -> State {
     // References from different versions could form a cycle.
     let is_order = |key: &str| key == "after" || WATCH_KEYS.iter().any(|it| it.0 == key);
     let mut all =
-        tombstones.filtered(|it| !super::split(it.as_str()).is_some_and(|it| is_order(it.1)));
+        tombstones.filtered(|it| super::split(it.as_str()).is_some_and(|it| !is_order(it.1)));
     for prefix in prefixes(&tombstones) {
         let Some(of) = schema.resource_type(prefix) else { continue };
         let keys = cfg.below(prefix).map(|it| it.0).filter(|it| transition.is_lost(of, prefix, it));

@@ -6,18 +6,23 @@ use std::{
 };
 
 use super::{FILE_CONTENTS, ResourceType, exists, is_enforced, is_leaving, is_restored, prefixes};
-use crate::model::{schema::Schema, state::State};
+use crate::model::{
+    expression::{is_prototype, prototypes},
+    schema::Schema,
+    state::State,
+};
 
 /// The prefixes of resources, by the name of their type and their identity.
 pub(super) type Identities<'a> = BTreeMap<(&'a str, String), Vec<&'a str>>;
 
-/// The resources that have a state and are not leaving.
+/// The resources that have a state, and are neither leaving nor prototypes.
 pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'a> {
     let mut all = Identities::new();
     for prefix in prefixes(cfg) {
         if let Some(of) = schema.resource_type(prefix).filter(|it| it.is_declared())
             && cfg.get(&format!("{prefix}state")).is_some()
             && !is_leaving(cfg, prefix)
+            && !is_prototype(cfg, prefix)
         {
             all.entry((&of.name, of.identity(cfg, prefix))).or_default().push(prefix);
         }
@@ -25,7 +30,8 @@ pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'
     all
 }
 
-/// The prefixes of the enforced resources whose thing no resource manages any more.
+/// The prefixes of the enforced resources whose thing no resource manages any more, and of the
+/// prototypes that are gone.
 pub fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSet<String> {
     let kept = identities(schema, after);
     let gone = identities(schema, before).into_iter().filter(|it| !kept.contains_key(&it.0));
@@ -33,7 +39,8 @@ pub fn removed(schema: &Schema, before: &State, after: &State) -> BTreeSet<Strin
         is_enforced(before, it)
             && schema.resource_type(it).is_some_and(|of| !of.is_absent(before, it))
     };
-    gone.flat_map(|it| it.1).filter(is_there).map(str::to_owned).collect()
+    let gone = gone.flat_map(|it| it.1).filter(|it| is_there(it) && !is_prototype(after, it));
+    gone.chain(prototypes(before).filter(|it| !exists(after, it))).map(str::to_owned).collect()
 }
 
 /// The prefixes of the enforced resources that are to be absent or can revoke access, and of which

@@ -10,6 +10,7 @@ use super::{
     ResourceType, UNDONE, URGENT, WATCH_KEYS,
 };
 use crate::model::{
+    expression::{DIALECT, FOR_EACH, WHEN, dialects},
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SetBy, To, Type},
     template::CONTEXT,
 };
@@ -17,7 +18,7 @@ use crate::model::{
 const DECLARATION: &str = "kraken.type";
 /// The keys that every type has besides its settings.
 const RESERVED: &str = "state spec drift error after onLeave notify notifyReload restartOn \
-    reloadOn context secrets released";
+    reloadOn context secrets released when forEach dialect";
 
 impl ResourceType {
     fn path(&self, key: &str) -> String {
@@ -83,6 +84,10 @@ impl ResourceType {
             self.derived(OBSERVED, Type::Bool, "Whether it is only observed.").code(),
             self.derived(LEAVING, Type::Bool, "Whether it is no longer declared."),
             self.derived(UNDONE, Type::Texts, "A revision, and the settings that it takes back."),
+            self.input(WHEN, Type::Text, "A condition; nodes where it is false do not have it.")
+                .code(),
+            self.input(FOR_EACH, Type::Text, "A list; there is one instance for each item.").code(),
+            self.input(DIALECT, dialects(), "The dialect of its templates and expressions.").code(),
         ];
         if !self.process || self.refresh {
             paths.push(self.input(restart, Type::Texts, "What its change restarts.").code());

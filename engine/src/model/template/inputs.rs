@@ -1,11 +1,18 @@
 //! The inputs of a node's templates. The sources are scanned once for all nodes that inherit them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{CONTEXT, after_word, mentions, of_resources, secrets, secrets_of};
+use super::{
+    CONTEXT, READS, after_word, ansible, has_markup, mentions, of_resources, secrets, secrets_of,
+};
 use crate::model::{
+    expression,
     id::Name,
     inherit,
     object::Labels,
@@ -36,6 +43,8 @@ pub(crate) struct Inputs {
     reads: BTreeMap<Reads, Vec<Path>>,
     /// The paths that name their secrets.
     secrets: Vec<(String, Name)>,
+    /// The marks of prototypes, and what the resources in Ansible's dialect read.
+    derived: State,
 }
 
 /// Whether the use of `node` that is followed by `rest` may read a label.
@@ -55,12 +64,41 @@ fn digest_below(cfg: &State, prefix: &str) -> Value {
     format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values).unwrap_or_default())).into()
 }
 
+/// What to scan for each resource that has a template or an expression. `derived` gets its marks.
+fn sources<'a>(
+    schema: &Schema,
+    cfg: &'a State,
+    derived: &mut State,
+) -> BTreeMap<&'a str, Vec<Cow<'a, str>>> {
+    let mut all = BTreeMap::<_, Vec<Cow<'a, str>>>::new();
+    for (prefix, _, source) in of_resources(schema, cfg) {
+        all.entry(prefix).or_default().push(source.into());
+    }
+    let dynamic = cfg.iter().filter_map(|(path, value)| {
+        let (prefix, key) = resource::split(path.as_str())?;
+        (expression::is_dynamic(key, value) && schema.resource_type(prefix)?.is_declared())
+            .then_some(prefix)
+    });
+    for prefix in dynamic.collect::<BTreeSet<_>>() {
+        derived.put(&[prefix, expression::PROTOTYPE].concat(), Some(true.into()));
+        all.entry(prefix).or_default().push(expression::source(cfg, prefix).into());
+    }
+    for (prefix, sources) in all.iter_mut().filter(|it| expression::is_ansible(cfg, it.0)) {
+        let Some(of) = schema.resource_type(prefix) else { continue };
+        let reads = ansible::reads(cfg, prefix, |key| of.is_template(key));
+        derived.put(&[prefix, READS].concat(), Some(reads.as_str().into()));
+        *sources = vec![reads.into()];
+    }
+    all
+}
+
 impl Inputs {
     /// Scans the templates of a state.
     pub(crate) fn of(schema: &Schema, cfg: &State) -> Self {
         let (mut reads, mut named) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-        for templates in of_resources(schema, cfg).chunk_by(|a, b| a.0 == b.0) {
-            let (prefix, sources) = (templates[0].0, || templates.iter().map(|it| it.2));
+        let mut derived = State::new();
+        for (prefix, sources) in sources(schema, cfg, &mut derived) {
+            let sources = || sources.iter().map(|it| &**it);
             let has = |word| sources().any(|it| mentions(it, word));
             let scope = [("cfg", "/"), ("vars", "/vars/")].into_iter().find(|it| has(it.0));
             let uses = sources().flat_map(|it| after_word(it, "node"));
@@ -75,7 +113,7 @@ impl Inputs {
             let all = sources().flat_map(secrets);
             named.extend(all.map(|name| (format!("{prefix}secrets/{name}"), name)));
         }
-        Self { types: schema.resource_types().cloned().collect(), reads, secrets: named }
+        Self { types: schema.resource_types().cloned().collect(), reads, secrets: named, derived }
     }
 
     /// Whether they were scanned with the resource types of this schema.
@@ -83,14 +121,30 @@ impl Inputs {
         schema.resource_types().map(Arc::as_ptr).eq(self.types.iter().map(Arc::as_ptr))
     }
 
-    /// Whether a state has a setting that can be a template.
+    /// Whether a state has a value that can change the result of a scan.
     pub(crate) fn may_have(schema: &Schema, cfg: &State) -> bool {
-        cfg.iter().any(|(path, _)| {
+        cfg.iter().any(|(path, value)| {
+            if path.as_str().starts_with("/vars/") {
+                return value.texts().chain(value.as_str()).any(has_markup);
+            }
             let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
             found.is_some_and(|(of, (_, key))| {
-                key == "template" || of.setting_at(key).is_some_and(|it| it.template)
+                of.is_template(key)
+                    || expression::is_dynamic(key, value)
+                    || [expression::DIALECT, expression::INCLUDES].contains(&key)
             })
         })
+    }
+
+    /// The context of a resource, with a digest of its dialect and includes if that is Ansible's.
+    fn with_dialect(&self, cfg: &State, path: &Path, context: &Value) -> Value {
+        let prefix = &path.as_str()[..path.as_str().len() - CONTEXT.len()];
+        if self.derived.is_empty() || !expression::is_ansible(cfg, prefix) {
+            return context.clone();
+        }
+        let includes = cfg.text(&[prefix, expression::INCLUDES].concat()).unwrap_or_default();
+        let dialect = format!("ansible {:016x}", xxh3_64(includes.as_bytes()));
+        context.texts().chain([&*dialect]).map(Value::from).collect()
     }
 
     /// The context and the secrets of each template, to be added to a node's effective Cfg.
@@ -107,7 +161,8 @@ impl Inputs {
             let list = cfg.texts(inherit::NODES).last().filter(|_| *has_nodes);
             let list = list.map(|it| format!("nodes {it}").into());
             let context: Value = [digest].into_iter().chain(labels).chain(list).collect();
-            contexts.extend(paths.iter().map(|path| (path, context.clone())));
+            contexts
+                .extend(paths.iter().map(|path| (path, self.with_dialect(cfg, path, &context))));
         }
         contexts.sort_by_key(|it| it.0);
         let mut added = State::new();
@@ -117,7 +172,11 @@ impl Inputs {
         for (path, name) in &self.secrets {
             added.put(path, Some(name.as_str().into()));
         }
-        let users = Pin::all(cfg).next().map(|_| secrets_of(schema, cfg)).unwrap_or_default();
+        added.put_all(&self.derived);
+        let mut users = Pin::all(cfg).next().map(|_| secrets_of(schema, cfg)).unwrap_or_default();
+        // Those that only a variable names are not in `cfg` yet.
+        let named = self.secrets.iter().take_while(|_| Pin::all(cfg).next().is_some());
+        users.extend(named.filter_map(|it| Some((resource::split(&it.0)?.0, it.1.clone()))));
         let pins = users.iter().filter_map(|it| Some((it.0, Pin::of(cfg, it.1.as_str())?)));
         for (prefix, pin) in pins {
             let path = format!("{prefix}{CONTEXT}");

@@ -182,7 +182,7 @@ fn after_list(mut text: &str) -> (&str, Kind) {
 
 /// The source without the literal text between its tags. Delimiters within strings can only make
 /// the result longer.
-fn tags(source: &str) -> String {
+pub fn tags(source: &str) -> String {
     let starts = source.match_indices('{').map(|(at, _)| at);
     let mut starts = starts.filter(|at| source[at + 1..].starts_with(['{', '%'])).peekable();
     let mut code = String::new();

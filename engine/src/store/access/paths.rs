@@ -3,10 +3,12 @@
 use crate::{
     model::{
         boot::RECORD_KIND,
+        expression::PROTOTYPE,
         id::Name,
         object::{Object, ObjectRef},
         path::Path,
         schema::PathRule,
+        template::CONTEXT,
     },
     plan::catalog::Catalog,
 };
@@ -30,8 +32,14 @@ pub(super) fn is_code(catalog: &Catalog, key: &ObjectRef, path: &Path) -> bool {
         }
         _ => false,
     };
+    // A label that a condition reads decides what runs.
+    let is_evaluated = matches!(segments[..], [_, _, CONTEXT | PROTOTYPE])
+        && catalog.node_schema().is_some_and(|it| it.resource_type(path.as_str()).is_some());
     let is_variable = key.is_node() && catalog.node_schema().is_some_and(|it| it.is_variable(path));
-    is_built_in || is_variable || rule(catalog, key, path).is_some_and(|rule| rule.is_code)
+    is_built_in
+        || is_evaluated
+        || is_variable
+        || rule(catalog, key, path).is_some_and(|rule| rule.is_code)
 }
 
 /// Whether a path holds the name of a secret: it is declared as `../secret` or `../secrets/*`.

@@ -6,6 +6,8 @@ use super::paths::{names_machine, names_secret};
 use crate::{
     model::{
         command::Refusal,
+        data::Tag,
+        expression,
         id::{Name, Uid},
         inherit,
         manifest::NODE_KIND,
@@ -17,7 +19,7 @@ use crate::{
         value::Value,
     },
     store::{
-        Store,
+        SAFETY_LEVEL, Store,
         access::forbidden,
         profiles::{Profile, Profiles},
     },
@@ -62,7 +64,8 @@ impl Store {
     ) -> Result<(), String> {
         let (name, selector) = (&profile.name, profile.selector.as_ref());
         let node = ObjectRef::of_fleet(NODE_KIND, name.clone());
-        let run = self.needs_run(&node, path).then_some(Verb::Run);
+        let is_expression = Tag::of(value) == Some(Tag::Expression);
+        let run = (is_expression || self.needs_run(&node, path)).then_some(Verb::Run);
         for verb in [Verb::Read, Verb::Update].into_iter().chain(run) {
             let allows = |grant: &Grant| {
                 grant.reaches_all(verb, &node.kind, selector)
@@ -79,18 +82,40 @@ impl Store {
         }
         let text = value.as_str().unwrap_or_default();
         let named = Name::new(text).ok().filter(|_| names_secret(&self.catalog, &node, path));
-        let inserted = template::secrets(text).filter(|_| self.holds_template(path.as_str()));
+        let inserted = value.texts().chain([text]).flat_map(template::secrets);
+        let inserted = inserted.filter(|_| self.holds_template(path.as_str()));
         let denied =
             inserted.chain(named).find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
         denied.map_or(Ok(()), |secret| Err(format!("use the secret {secret}")))
     }
 
-    /// Whether the value at a path of a node is rendered as a template.
+    /// Whether the value at a path of a node can be rendered as a template.
     pub(in crate::store) fn holds_template(&self, path: &str) -> bool {
         let setting = || {
             self.catalog.node_schema()?.resource_type(path)?.setting_at(resource::split(path)?.1)
         };
-        path.ends_with("/template") || setting().is_some_and(|it| it.template)
+        // Ansible's dialect evaluates these too.
+        let is_nested = path.starts_with("/vars/") || path.ends_with(expression::INCLUDES);
+        path.ends_with("/template")
+            || is_nested && self.level >= SAFETY_LEVEL
+            || setting().is_some_and(|it| it.template)
+    }
+
+    /// A variable that names a secret uses it, as somebody else may add the template later.
+    fn judge_variables(
+        &self,
+        view: &View,
+        before: Option<&Object>,
+        after: &Object,
+    ) -> Result<(), String> {
+        let changed = after.cfg.starting_with("/vars/").filter(|(path, value)| {
+            self.holds_template(path.as_str())
+                && before.and_then(|it| it.cfg.get(path.as_str())) != Some(value)
+        });
+        let texts = changed.flat_map(|it| it.1.texts().chain(it.1.as_str()));
+        let mut named = texts.flat_map(template::secrets);
+        let denied = named.find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
+        denied.map_or(Ok(()), |secret| Err(format!("use the secret {secret}")))
     }
 
     /// Judges the change of each node's effective Cfg as if the caller had written it there.
@@ -115,6 +140,10 @@ impl Store {
                     names_secret(&self.catalog, &node.key, path) && !names_machine(&node.key, path)
                 })
                 && template::of_resources(schema, &node.cfg).is_empty()
+                && !node.cfg.iter().any(|(path, it)| {
+                    resource::split(path.as_str())
+                        .is_some_and(|at| expression::is_dynamic(at.1, it))
+                })
                 && !judged.insert([before, node].map(|it| it.cfg.get(inherit::PROFILES).cloned()))
             {
                 continue;
@@ -127,6 +156,7 @@ impl Store {
             };
             let (before, after) = (before.map(effective), effective(node));
             self.judge_paths(view, before.as_ref(), &after)
+                .and_then(|()| self.judge_variables(view, before.as_ref(), &after))
                 .map_err(|what| forbidden(view, &what))?;
             let halt = after.cfg.get(HALT).filter(|_| is_member && node.cfg.get(HALT).is_none());
             if halt.is_some() && halt != before.as_ref().and_then(|it| it.cfg.get(HALT)) {

@@ -32,7 +32,7 @@ impl Store {
             return Ok(());
         }
         let cause = |cfg: &State| {
-            let mut queries = template::templates(cfg).filter_map(|it| NodeQueries::of(it.1));
+            let mut queries = template::of_layer(cfg).filter_map(NodeQueries::of);
             queries.find_map(|it| {
                 relabelled.iter().find(|(old, new)| it.depends_on(&old.labels, &new.labels))
             })

@@ -8,6 +8,7 @@ use crate::{
     model::{
         batch::{self, slurm},
         command::{Former, Op},
+        expression,
         id::{Revision, Uid},
         inherit,
         object::Object,
@@ -193,6 +194,10 @@ impl<'a> Departures<'a> {
             former: &self.former(&key.1),
         };
         let mut values = transition.departures();
+        // The node could not tell a later change of its profiles from the undo.
+        if !self.is_undo && node.cfg.get(inherit::PROFILES) != cfg.get(inherit::PROFILES) {
+            values.put(expression::UNDO, None);
+        }
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));
         if is_dropped || slurm::breaks_node(&values) {

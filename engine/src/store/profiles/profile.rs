@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{
     command::Refusal,
+    data::{self, Tag},
+    expression,
     id::Name,
     inherit,
     object::{Labels, Object},
@@ -38,6 +40,23 @@ pub(in crate::store) struct Profile {
     pub(super) joined: BTreeSet<Path>,
 }
 
+/// A value of a profile as its nodes get it. They check the result of an expression themselves.
+fn checked(
+    schema: &Schema,
+    path: &Path,
+    value: &Value,
+    has_expressions: bool,
+) -> Result<Value, String> {
+    if has_expressions && expression::is_expression(schema, path, value) {
+        return Tag::Expression.encode(&data::to_json(value));
+    }
+    let is_ours = schema.rule_at(path).is_some_and(|it| it.module.as_str() == inherit::MODULE);
+    if is_ours && path.as_str()[1..] == *expression::DIALECT {
+        return Err("set the dialect of the profile, beside `node`".to_owned());
+    }
+    schema.check_set(path, value).map(|()| value.clone())
+}
+
 impl Profile {
     /// Reads a profile, and checks its values against the paths of nodes.
     pub(in crate::store) fn read(object: &Object, schema: &Schema) -> Result<Self, Refusal> {
@@ -49,11 +68,13 @@ impl Profile {
         let selector = object.cfg.text("/selector").map(str::parse::<Selector>).transpose();
         let selector = selector.map_err(|error| invalid("/selector", error.to_string()))?;
         let is_observed = object.cfg.text(inherit::MODE) == Some(inherit::OBSERVE);
+        let has_expressions = expression::is_enabled(&object.cfg);
         let (mut values, mut default_states, mut joined) =
             (State::new(), BTreeMap::new(), BTreeSet::new());
         for (outer, value) in object.cfg.iter() {
             let Some(path) = inherit::node_path(outer) else { continue };
-            schema.check_set(&path, value).map_err(|why| invalid(outer.as_str(), why))?;
+            let value = checked(schema, &path, value, has_expressions)
+                .map_err(|why| invalid(outer.as_str(), why))?;
             if schema.is_decision(&path) {
                 return Err(invalid(
                     outer.as_str(),
@@ -73,9 +94,10 @@ impl Profile {
                 let key = resource::split(path.as_str()).unwrap_or_default().1;
                 joined.extend(resource::is_reference(key).then(|| path.clone()));
             }
-            values
-                .set(path, value.clone())
-                .map_err(|why| Refusal::shape(&object.key, outer, &why))?;
+            values.set(path, value).map_err(|why| Refusal::shape(&object.key, outer, &why))?;
+        }
+        if expression::is_ansible(&object.cfg, "/") {
+            values.put_all(&expression::ansible_marks(schema, &values));
         }
         resource::check(schema, &values)
             .map_err(|(path, why)| invalid(&format!("/node{path}"), why))?;

@@ -108,7 +108,7 @@ impl Store {
     /// The nodes with `stageInputs` that have or await templates which read changed entries.
     fn staged_readers(&self, changed: &[EntryChange], changes: &[Change]) -> Vec<&Arc<Object>> {
         let reads =
-            |cfg: &State| template::templates(cfg).any(|it| template::reads_changes(it.1, changed));
+            |cfg: &State| template::of_layer(cfg).any(|it| template::reads_changes(it, changed));
         let written: BTreeMap<Uid, _> =
             changes.iter().map(|it| (it.object().uid, it.before())).collect();
         let mut profiles = BTreeMap::new();

@@ -8,10 +8,7 @@ use kraken_types::problem::Fault;
 use serde::Serialize;
 
 use super::{lists, program::read, spell_type};
-use crate::{
-    parse::tree::{Node, Tree},
-    validation::values::pattern,
-};
+use crate::parse::tree::{Node, Tree};
 
 /// Refuses the keys that `known` lacks. Stored declarations ignore them, for later releases.
 fn check_keys(tree: &Tree, known: impl Serialize) -> Result<(), Box<Fault>> {
@@ -51,7 +48,7 @@ pub(super) fn take(document: &mut Tree) -> Result<Option<ResourceType>, Box<Faul
     of.settings
         .values()
         .flat_map(|it| &it.pattern)
-        .try_for_each(|it| pattern(it).map(drop))
+        .try_for_each(|it| kraken_template::pattern::compile(it).map(drop))
         .map_err(fault)?;
     let of = if of.batch && !has_parallel { of.batch() } else { of };
     Ok(Some(if of.process && !has_states { of.process() } else { of }))

@@ -6,6 +6,7 @@ use std::mem;
 use kraken_engine::{
     model::{
         boot,
+        expression::{FOR_EACH, WHEN},
         inherit::{self, PROFILE_KIND},
         manifest::NODE_KIND,
         path::Path,
@@ -98,7 +99,10 @@ impl Document {
             let Some(inner) = inner else { continue };
             let schema = catalog.and_then(Catalog::node_schema);
             let is_ours = |it: &Schema| {
-                it.is_variable(&inner) || it.is_built_in(resource::type_name(inner.as_str()))
+                let key = resource::split(inner.as_str()).unwrap_or_default().1;
+                it.is_variable(&inner)
+                    || it.is_built_in(resource::type_name(inner.as_str()))
+                    || it.resource_type(inner.as_str()).is_some() && [WHEN, FOR_EACH].contains(&key)
             };
             if inner.as_str().ends_with("/state") && !inner.as_str().starts_with("/vars/") {
                 let of = schema.map_or_else(
@@ -111,6 +115,7 @@ impl Document {
                     self.cfg.put(path.as_str(), Some(of.states[0].as_str().into()));
                 }
             } else if schema.is_none_or(is_ours) {
+                self.cfg.put(path.as_str(), None);
                 self.cfg.put(path.as_str(), Some(value));
             }
         }

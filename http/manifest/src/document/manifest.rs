@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::model::{
+    data,
     id::Name,
+    inherit::PROFILE_KIND,
+    manifest::NODE_KIND,
     nearest::nearest,
     nodeset,
     object::{LABEL_BYTES_MAX, Labels, ObjectRef, OnDelete},
-    path::Path,
+    path::{InvalidPath, Path},
     state::{STATE_PATHS_MAX, ShapeError, State},
     value::Value,
 };
 use kraken_types::problem::{FAULTS_MAX, Fault};
 
-use super::{Defaults, Document, READ_ONLY_KEYS, Typed, is_old_list, parse_reference};
+use super::{
+    Defaults, Document, READ_ONLY_KEYS, Typed, is_old_list, parse_reference, variables::Reading,
+};
 use crate::{
     declaration,
     parse::{
@@ -52,6 +57,35 @@ struct TypedSpec {
     empty: BTreeMap<Path, Place>,
     null: BTreeMap<Path, Place>,
     implied: BTreeMap<Path, Value>,
+    /// Where the paths of a node begin, and how its variables are read.
+    variables: Option<(&'static str, Reading)>,
+}
+
+impl TypedSpec {
+    /// A path as that of a node, and how its variables are read.
+    fn of_node<'a>(&self, path: &'a Path) -> Option<(&'a str, Reading)> {
+        let (top, reading) = self.variables?;
+        Some((path.as_str().strip_prefix(top)?, reading))
+    }
+
+    /// The path of a key. That of a variable can have any characters.
+    fn join(&self, at: Option<&Path>, key: &str) -> Result<Path, InvalidPath> {
+        let Some(path) = at else { return Path::from_typed(key) };
+        let inner = self.of_node(path).unwrap_or_default().0;
+        let is_variable = inner == "/vars" || inner.starts_with("/vars/");
+        path.join(&if is_variable { data::escape(key) } else { key.into() })
+    }
+
+    /// Takes a node as one value, if its path holds tagged data.
+    fn take_data(&mut self, path: &Path, tree: &Tree) -> Option<Result<(), String>> {
+        let (inner, reading) = self.of_node(path)?;
+        let Some(value) = reading.data(inner, &tree.node) else {
+            self.implied.extend(reading.implied(inner, &tree.node).map(|it| (path.clone(), it)));
+            return None;
+        };
+        self.typed.insert(path.clone(), Typed { place: tree.place, text: None });
+        Some(value.and_then(|it| self.cfg.set(path.clone(), it).map_err(|it| it.to_string())))
+    }
 }
 
 /// The keys by which the files of other tools are recognised, and what reads them.
@@ -138,6 +172,11 @@ impl Reader<'_> {
         }
         let mut asked = TypedSpec::default();
         if let Some(tree) = found.remove("cfg") {
+            asked.variables = match kind.as_ref().map(Name::as_str) {
+                Some(NODE_KIND) => Some(("", Reading::of(&tree))),
+                Some(PROFILE_KIND) => Some(("/node", Reading::of(&tree))),
+                _ => None,
+            };
             self.state(tree, None, &mut asked);
         }
         let Some(kind) = kind else {
@@ -146,7 +185,7 @@ impl Reader<'_> {
             }
             return None;
         };
-        let TypedSpec { cfg, typed, empty, null, implied } = asked;
+        let TypedSpec { cfg, typed, empty, null, implied, .. } = asked;
         let (index, names) = (self.index, names?);
         Some(Document {
             index,
@@ -270,6 +309,9 @@ impl Reader<'_> {
             None => "cfg".to_owned(),
         };
         let place = tree.place;
+        if let Some(taken) = at.and_then(|path| asked.take_data(path, &tree)) {
+            return taken.unwrap_or_else(|why| self.fault(place, shown(at), why));
+        }
         asked.implied.extend(at.and_then(|path| super::implied::of(path, &tree.node)));
         match (tree.node, at) {
             (Node::Map(entries), Some(path)) if entries.is_empty() => {
@@ -280,11 +322,7 @@ impl Reader<'_> {
                     entries.sort_by(|a, b| a.0.text.cmp(&b.0.text));
                 }
                 for (key, value) in entries {
-                    let path = match at {
-                        Some(path) => path.join(&key.text),
-                        None => Path::from_typed(&key.text),
-                    };
-                    match path {
+                    match asked.join(at, &key.text) {
                         Ok(path) => self.state(value, Some(&path), asked),
                         Err(error) => {
                             self.fault(key.place, format!("{}.{}", shown(at), key.text), error);

@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_engine::model::{
     command::PROPOSAL_BYTES_MAX,
+    expression::{self, DIALECT, INCLUDES},
     footprint::EXPANDED_BYTES_MAX,
     id::Name,
     inherit::PROFILE_KIND,
@@ -24,7 +25,10 @@ use serde_json::{Value as Json, json};
 use walkdir::WalkDir;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{read_text, unreadable};
+use super::{
+    ignored::{IGNORE_FILE, Ignored},
+    read_text, unreadable,
+};
 use crate::{
     document::{self, Document},
     parse,
@@ -35,8 +39,18 @@ const SOURCE_BYTES_MAX: u64 = 4 << 20;
 /// Most entries of one directory tree.
 const TREE_ENTRIES_MAX: usize = 10_000;
 /// The settings of a tree that each of its entries gets.
-const ENTRY_KEYS: [&str; 8] =
-    ["state", "owner", "onDrift", "after", "notify", "notifyReload", "onLeave", "save"];
+const ENTRY_KEYS: [&str; 10] = [
+    "state",
+    "owner",
+    "onDrift",
+    "after",
+    "notify",
+    "notifyReload",
+    "onLeave",
+    "save",
+    "when",
+    "dialect",
+];
 
 /// A file resource that names a local file or directory.
 pub(super) struct Reference {
@@ -89,6 +103,11 @@ impl Reference {
         self.document.cfg.get(&format!("{}{key}", self.prefix)).map(to_json)
     }
 
+    fn is_ansible(&self) -> bool {
+        let cfg = &self.document.cfg;
+        self.value(DIALECT).map_or(expression::is_ansible(cfg, "/"), |it| it == expression::ANSIBLE)
+    }
+
     /// A document that adds the content to the same objects.
     pub(super) fn resolve(&self, warnings: &mut Vec<String>) -> Result<String, String> {
         // The output of `kraken get` has both the name of the source and its content.
@@ -96,7 +115,15 @@ impl Reference {
         let files = if is_resolved && !self.local.exists() {
             json!({})
         } else if self.is_template {
-            json!({ &self.name: { "template": template(&self.local)? } })
+            let source = template(&self.local)?;
+            let mut file = json!({ "template": source });
+            if self.is_ansible() && self.value(INCLUDES).is_none() {
+                let includes = includes(&self.local, &source)?;
+                if !includes.is_empty() {
+                    file[INCLUDES] = includes.into();
+                }
+            }
+            json!({ &self.name: file })
         } else if self.local.is_dir() {
             self.tree(warnings)?
         } else {
@@ -110,12 +137,16 @@ impl Reference {
 
     /// A directory, and a resource for each entry below it.
     fn tree(&self, warnings: &mut Vec<String>) -> Result<Json, String> {
+        if self.value(expression::FOR_EACH).is_some() {
+            return Err("a directory as source cannot have forEach".to_owned());
+        }
         let root = self.document.cfg.text(&format!("{}path", self.prefix)).unwrap_or(&self.name);
         let (mut files, mut bytes) = (json!({ &self.name: { "directory": true } }), 0);
-        let walk = WalkDir::new(&self.local)
-            .min_depth(1)
-            .into_iter()
-            .filter_entry(|it| it.file_name() != ".git");
+        let mut ignored = Ignored::default();
+        let walk = WalkDir::new(&self.local).min_depth(1).into_iter().filter_entry(|it| {
+            let is_own = [".git", IGNORE_FILE].iter().any(|name| it.file_name() == *name);
+            !is_own && !ignored.contains(it.path())
+        });
         for (count, entry) in (1..).zip(walk) {
             let entry = entry.map_err(|error| error.to_string())?;
             let (path, metadata) =
@@ -149,12 +180,7 @@ impl Reference {
                 // Git keeps no more of a mode than this.
                 file["mode"] = if metadata.mode() & 0o100 == 0 { "0644" } else { "0755" }.into();
             }
-            if !metadata.is_dir() && is_editor_file(&entry.file_name().to_string_lossy()) {
-                warnings.push(format!(
-                    "{} looks like an editor's swap or backup file; delete it, or it is deployed",
-                    path.display()
-                ));
-            }
+            warnings.extend(editor_file(path).filter(|_| !metadata.is_dir()));
             let slug = entry
                 .file_name()
                 .to_string_lossy()
@@ -165,15 +191,18 @@ impl Reference {
                 xxh3_64(relative.as_bytes()) >> 16
             )] = file;
         }
-        Ok(files)
+        ignored.finish().map(|()| files)
     }
 }
 
-/// Whether Vim or Emacs gives such a name to a swap, backup or lock file.
-fn is_editor_file(name: &str) -> bool {
-    [(".", ".swp"), (".", ".swo"), ("", "~"), ("#", "#"), (".#", "")]
-        .into_iter()
-        .any(|(start, end)| name.starts_with(start) && name.ends_with(end))
+/// A warning if Vim or Emacs gives such a name to a swap, backup or lock file.
+fn editor_file(path: &Path) -> Option<String> {
+    let name = path.file_name()?.to_string_lossy();
+    let forms = [(".", ".swp"), (".", ".swo"), ("", "~"), ("#", "#"), (".#", "")];
+    forms.iter().any(|(start, end)| name.starts_with(start) && name.ends_with(end)).then(|| {
+        let path = path.display();
+        format!("{path} looks like an editor's swap or backup file; delete it, or it is deployed")
+    })
 }
 
 fn check_size(path: &Path, limit: u64) -> Result<(), String> {
@@ -192,6 +221,27 @@ fn template(path: &Path) -> Result<String, String> {
     let text = read_text(path)?;
     kraken_template::check(&text).map_err(|why| format!("{}, {why}", path.display()))?;
     Ok(text)
+}
+
+/// The files that a template names literally, and those that they name. They are searched beside
+/// it, and in the folders `templates` and `files` of its role. One that is missing fails on the node,
+/// if the template gets to it.
+fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, String> {
+    let templates = path.ancestors().find(|it| it.ends_with("templates"));
+    let of_role = templates
+        .into_iter()
+        .flat_map(|it| [it.to_owned(), it.with_file_name("files"), it.with_file_name("")]);
+    let folders: Vec<PathBuf> = [path.with_file_name("")].into_iter().chain(of_role).collect();
+    let (mut found, mut open) = (serde_json::Map::new(), kraken_template::jinja::files(source));
+    while let Some(name) = open.pop() {
+        let local = folders.iter().map(|it| it.join(&name)).find(|it| it.is_file());
+        let Some(local) = local.filter(|_| !found.contains_key(&name)) else { continue };
+        check_size(&local, STRING_BYTES_MAX as u64)?;
+        let text = read_text(&local)?;
+        open.extend(kraken_template::jinja::files(&text));
+        found.insert(name, text.into());
+    }
+    Ok(found)
 }
 
 /// The bytes of a file, unchanged.

@@ -41,7 +41,7 @@ fn tree(body: &str, part: &str, depth: usize) -> Option<Tree> {
             parser.end().ok()?;
             let entry = |(key, value): (&RawValue, _)| {
                 let text = unquoted(key.get()).filter(|text| !text.is_empty())?.into_owned();
-                Some((Key { text, place: place(body, key.get()) }, inner(value)?))
+                Some((Key::new(text, place(body, key.get())), inner(value)?))
             };
             let entries: Vec<_> = entries.into_iter().map(entry).collect::<Option<_>>()?;
             let mut keys: Vec<&str> = entries.iter().map(|(key, _)| key.text.as_str()).collect();

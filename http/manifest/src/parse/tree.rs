@@ -40,6 +40,14 @@ pub(crate) struct Scalar {
 pub(crate) struct Key {
     pub(crate) text: String,
     pub(crate) place: Place,
+    /// Whether it has no quotes, and may be a boolean or a number.
+    pub(crate) is_typed: bool,
+}
+
+impl Key {
+    pub(crate) fn new(text: String, place: Place) -> Self {
+        Self { text, place, is_typed: false }
+    }
 }
 
 impl Footprint for Node {
@@ -100,7 +108,7 @@ impl Scalar {
             "true" | "True" | "TRUE" => Some(Value::Bool(true)),
             "false" | "False" | "FALSE" => Some(Value::Bool(false)),
             _ if super::foreign::boolean(text).is_some() => Some(text.into()),
-            _ => number(text),
+            _ => number(text).or_else(|| super::yaml11::may_be_typed(text).then(|| text.into())),
         };
         match value {
             Some(value) => Self { value, typed: Some(text.into()) },

@@ -264,7 +264,7 @@ impl<'de> MapAccess<'de> for Entries {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Wrong> {
-        let Some((Key { text, place }, value)) = self.entries.next() else { return Ok(None) };
+        let Some((Key { text, place, .. }, value)) = self.entries.next() else { return Ok(None) };
         self.value = Some((text.clone(), value));
         let key: StringDeserializer<Wrong> = text.into_deserializer();
         seed.deserialize(key).map(Some).map_err(|wrong| wrong.at(place))

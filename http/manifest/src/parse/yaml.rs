@@ -1,10 +1,7 @@
 //! Reads YAML, of which JSON is one form, as trees. What would be lost on the way is a fault: a key
 //! that stands twice, a tag that nobody here knows.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag, options};
 use kraken_engine::model::{
@@ -312,9 +309,7 @@ impl Reader {
                     self.faults.push(self.fault_at_key(place, None, why));
                     return entries;
                 };
-                let held: BTreeSet<String> =
-                    entries.iter().map(|(key, _)| key.text.clone()).collect();
-                entries.extend(taken.into_iter().filter(|(key, _)| !held.contains(&key.text)));
+                entries = with_merged(entries, taken);
             }
         }
         entries
@@ -376,7 +371,8 @@ impl Reader {
             self.faults.push(self.fault_at_key(tree.place, None, why));
         }
         let text = tree.text().unwrap_or(if why.is_none() { "null" } else { "" }).to_owned();
-        Key { text, place: tree.place }
+        let is_typed = matches!(&tree.node, Node::Scalar(it) if it.typed.is_some());
+        Key { text, place: tree.place, is_typed }
     }
 
     fn end_document(&mut self) {
@@ -386,6 +382,19 @@ impl Reader {
             Some(Node::Empty | Node::Null | Node::Scalar(_) | Node::Map(_)) | None => 1,
         };
     }
+}
+
+/// The entries of a mapping with those that `<<` merges. Their keys come first, as in Ansible.
+fn with_merged(own: Vec<(Key, Tree)>, mut merged: Vec<(Key, Tree)>) -> Vec<(Key, Tree)> {
+    let places: BTreeMap<String, usize> =
+        merged.iter().enumerate().map(|(index, it)| (it.0.text.clone(), index)).collect();
+    for entry in own {
+        match places.get(&entry.0.text) {
+            Some(index) => merged[*index] = entry,
+            None => merged.push(entry),
+        }
+    }
+    merged
 }
 
 fn depth(tree: &Tree) -> usize {

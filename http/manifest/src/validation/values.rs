@@ -19,12 +19,7 @@ use kraken_engine::{
     plan::catalog::Catalog,
     store::policy::POLICY_KIND,
 };
-use regex::bytes::{Regex, RegexBuilder};
-
 use kraken_types::address::{Mac, is_mask};
-
-/// The largest compiled pattern of a setting, in bytes.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// States that modules only report: the path, those states, and the ones to set instead.
 const REPORTED: [(&str, &[&str], &str); 6] = [
@@ -99,22 +94,11 @@ pub fn check_label(value: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Compiles the pattern of a setting. Its classes, such as `\w`, are those of ASCII.
-pub(crate) fn pattern(pattern: &str) -> Result<Regex, String> {
-    let compiled = RegexBuilder::new(&format!("^(?:{pattern})$"))
-        .unicode(false)
-        .size_limit(PATTERN_BYTES_MAX)
-        .build();
-    compiled.map_err(|error| format!("{pattern:?} is not a regular expression: {error}"))
-}
-
 /// Checks a value against the declaration of its setting.
 pub(crate) fn check_setting(setting: &Setting, value: &Value) -> Result<(), String> {
     if let Some(source) = value.as_str().filter(|it| setting.template && has_markup(it)) {
         return kraken_template::check(source).map_err(|why| format!("template, {why}"));
     }
     let Some(expected) = &setting.pattern else { return Ok(()) };
-    let compiled = pattern(expected)?;
-    let wrong = value.texts().chain(value.as_str()).find(|it| !compiled.is_match(it.as_bytes()));
-    wrong.map_or(Ok(()), |text| Err(format!("{text:?} does not match {expected}")))
+    kraken_template::pattern::check(expected, value.texts().chain(value.as_str()))
 }

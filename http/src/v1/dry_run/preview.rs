@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kraken_engine::{
     explain::change::ChangePlan,
     model::{
+        expression::is_prototype,
         id::Uid,
         nodeset,
         object::Object,
@@ -21,7 +22,7 @@ use kraken_engine::{
 };
 use tokio::runtime::Handle;
 
-use super::moves::Moves;
+use super::{instances::Evaluated, moves::Moves};
 use crate::v1::{
     comparisons::{Answer, Asker, Choice, Question},
     contents,
@@ -34,7 +35,7 @@ pub(super) type Answered = BTreeSet<(Uid, String)>;
 pub(super) fn changed<'a>(schema: &Schema, old: &'a State, new: &'a State) -> BTreeSet<&'a str> {
     old.changes_to(new)
         .filter_map(|it| Some(resource::split(it.0.as_str())?.0))
-        .filter(|it| schema.resource_type(it).is_some())
+        .filter(|it| schema.resource_type(it).is_some() && !is_prototype(new, it))
         .collect()
 }
 
@@ -62,7 +63,7 @@ fn proposal(plan: &ChangePlan, schema: &Schema, node: &Object, prefixes: &BTreeS
 /// The question for each node whose resources change, with its index in the plan.
 fn questions(
     asker: &Asker,
-    before: &Store,
+    (before, evaluated): (&Store, &Evaluated),
     plan: &ChangePlan,
     schema: &Schema,
 ) -> Vec<(usize, Question)> {
@@ -81,7 +82,10 @@ fn questions(
             all.push((index, (old.key.name.clone(), Err(why))));
             continue;
         }
-        let (old, new) = (before.effective(old), after.effective(new));
+        let (old, new) = match evaluated.get(&uid) {
+            Some((Some(old), new)) => (old.clone(), new.clone()),
+            _ => (before.effective(old), after.effective(new)),
+        };
         let prefixes = changed(schema, &old.cfg, &new.cfg);
         // The steps of a service are no estimate, even if its node cannot be asked.
         let is_asked = |it: &str| admitted.is_ok() || !it.starts_with("/services/");
@@ -104,14 +108,14 @@ fn questions(
 /// Blocks until the nodes have answered.
 pub(super) fn add(
     asker: Asker,
-    before: &Store,
+    (before, evaluated): (&Store, &Evaluated),
     plan: &mut ChangePlan,
     moves: &mut Moves,
 ) -> Answered {
     let (catalog, mut answered) = (plan.scene.store.catalog().clone(), Answered::new());
     let Some(schema) = catalog.node_schema() else { return answered };
     let (indexes, questions): (Vec<_>, Vec<_>) =
-        questions(&asker, before, plan, schema).into_iter().unzip();
+        questions(&asker, (before, evaluated), plan, schema).into_iter().unzip();
     let mut groups = BTreeMap::<Vec<String>, Vec<usize>>::new();
     for (index, answer) in indexes.into_iter().zip(Handle::current().block_on(asker.ask(questions)))
     {
@@ -138,12 +142,9 @@ pub(super) fn add(
                     .map(|it| (node.uid, it.0.clone())),
             );
         }
-        let whole = plan
-            .scene
-            .store
-            .object(node.uid)
-            .filter(|_| answer.is_ok())
-            .map(|it| plan.scene.store.effective(it));
+        let whole = plan.scene.store.object(node.uid).filter(|_| answer.is_ok()).map(|it| {
+            evaluated.get(&it.uid).map_or_else(|| plan.scene.store.effective(it), |it| it.1.clone())
+        });
         lines.extend(whole.map(|it| describe(&it.cfg, answer)).unwrap_or_default());
         groups.entry(lines).or_default().push(index);
     }

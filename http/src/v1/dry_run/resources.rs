@@ -7,7 +7,7 @@ use kraken_actors::module::resource::unified_diff as diff;
 use kraken_engine::{
     explain::change::{ChangePlan, DETAILED_NODES_MAX, ObjectChange},
     model::{
-        inherit, nodeset,
+        expression, inherit, nodeset,
         object::Object,
         path::Path,
         resource::{self, fixed},
@@ -47,10 +47,14 @@ pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
         inherit::CONFIRM,
         inherit::SECRETS,
         inherit::NODES,
+        expression::UNDO,
+        expression::FAILED,
+        expression::PENDING,
+        expression::WITHHELD,
     ]
     .contains(&path.as_str())
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
-            key.starts_with(resource::DERIVED)
+            key.starts_with(resource::DERIVED) && !prefix.starts_with("/vars/")
                 || resource::is_restored(cfg, prefix) && cfg.get(path.as_str()).is_some()
                 || fixed::type_of(prefix).is_some() && resource::is_derived(key)
         })

@@ -8,7 +8,7 @@ use kraken_engine::{
     fleet::Fleet,
     model::{
         dsc::Dsc,
-        inherit,
+        expression, inherit,
         mutation::Lane,
         nodeset,
         object::Object,
@@ -31,7 +31,10 @@ use super::{Handlers, shell::chosen};
 use crate::{
     problem::Problem,
     request::call::Call,
-    v1::comparisons::{Asker, Choice},
+    v1::{
+        comparisons::{Asker, Choice},
+        evaluation::Evaluator,
+    },
     wire::{offload::offload, reply::json},
 };
 
@@ -52,13 +55,22 @@ async fn drift(mut call: Call) -> Result<Response, Problem> {
     .await?
 }
 
-/// The Cfg of a node without what it has yet to clean up, and the prefixes of its resources.
-fn declared(store: &Store, schema: &Schema, node: &Object) -> (State, Vec<String>) {
+/// The evaluated Cfg of a node without what it has yet to clean up, and the prefixes of its
+/// resources.
+fn declared(
+    (store, schema): (&Store, &Schema),
+    node: &Object,
+    evaluator: &mut Evaluator<'_>,
+) -> (State, Vec<String>) {
     let own =
         node.cfg.filtered(|it| ![inherit::FORMER, inherit::DEPARTURES].contains(&it.as_str()));
     let cfg = store.effective_cfg(&node.with_cfg(own.clone())).unwrap_or(own);
-    let is_managed =
-        |it: &&str| schema.resource_type(it).is_some() && cfg.get(&format!("{it}state")).is_some();
+    let cfg = Arc::unwrap_or_clone(evaluator.evaluate(Arc::new(node.with_cfg(cfg)))).cfg;
+    let is_managed = |it: &&str| {
+        schema.resource_type(it).is_some()
+            && cfg.get(&format!("{it}state")).is_some()
+            && !expression::is_prototype(&cfg, it)
+    };
     let prefixes =
         resource::prefixes(&cfg).into_iter().filter(is_managed).map(str::to_owned).collect();
     (cfg, prefixes)
@@ -79,11 +91,11 @@ fn halted_types<'a>(store: &Store, dsc: &'a Dsc) -> BTreeMap<String, &'a str> {
 
 /// Blocks until the nodes have answered.
 fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) -> DriftView {
-    let mut choice = Choice::new(&scene.store, &asker);
+    let (mut choice, mut evaluator) = (Choice::new(&scene.store, &asker), Evaluator::new(scene));
     let question = |node: &&Arc<Object>| {
         let dsc = scene.dsc(node.uid);
         let request = choice.check(node, dsc).and_then(|()| {
-            let (cfg, prefixes) = declared(&scene.store, schema, node);
+            let (cfg, prefixes) = declared((&scene.store, schema), node, &mut evaluator);
             prefixes.first().ok_or("it has no resources")?;
             choice.count();
             let has_cfg = Status::of_lane(dsc, Lane::Itself)
@@ -102,15 +114,20 @@ fn report(scene: &Scene, schema: &Schema, nodes: &[&Arc<Object>], asker: Asker) 
     let answers = Handle::current().block_on(asker.ask(nodes.iter().map(question).collect()));
     let (mut found, mut estimated) =
         (BTreeMap::<_, Vec<&str>>::new(), BTreeMap::<_, Vec<&str>>::new());
-    let mut disconnected = Vec::new();
+    let (mut disconnected, mut evaluator) = (Vec::new(), Evaluator::new(scene));
     for (node, mut answer) in nodes.iter().zip(answers) {
         let ((cfg, prefixes), name) =
-            (declared(&scene.store, schema, node), node.key.name.as_str());
+            (declared((&scene.store, schema), node, &mut evaluator), node.key.name.as_str());
         let dsc = scene.dsc(node.uid);
         let whole = node.cfg.get(inherit::DEPARTURES).and_then(|_| scene.store.effective_cfg(node));
         for prefix in whole.iter().flat_map(|it| pending(schema, it, dsc)) {
             let why = vec!["it has yet to be cleaned up or restored".to_owned()];
             found.entry((prefix, why, Vec::new(), None)).or_default().push(name);
+        }
+        let skipped = expression::prototypes(&cfg).map(|it| (it, "too many nodes; name fewer"));
+        for (resource, why) in expression::unknowns(&cfg).chain(skipped) {
+            let unknown = (resource.to_owned(), Vec::new(), Vec::new(), Some(why.to_owned()));
+            found.entry(unknown).or_default().push(name);
         }
         if let (Err(why), false) = (&answer, prefixes.is_empty()) {
             estimated.entry(why.clone()).or_default().push(name);

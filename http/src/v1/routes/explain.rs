@@ -16,7 +16,7 @@ use super::{family::Family, handlers::Handlers};
 use crate::{
     problem::Problem,
     request::call::Call,
-    v1::warnings,
+    v1::{evaluation::evaluated, warnings},
     wire::{
         offload::offload,
         reply::{json, with_revision},
@@ -52,7 +52,7 @@ async fn why(mut call: Call) -> Result<Response, Problem> {
     let revision = scene.store.revision();
     let explain = move || Warned {
         reply: WhyView::of(
-            &explain::why(scene.subject(&scene.store.effective(&object)), &mut Planner::new(), now)
+            &explain::why(scene.subject(&evaluated(&scene, &object)), &mut Planner::new(), now)
                 .with_keys(scene.store.security()),
         ),
         warnings: [
@@ -79,7 +79,7 @@ async fn plan(mut call: Call) -> Result<Response, Problem> {
                 .flatten()
                 .collect(),
             ..PlanView::of(&explain::plan(
-                scene.subject(&scene.store.effective(&object)),
+                scene.subject(&evaluated(&scene, &object)),
                 &mut Planner::new(),
             ))
         },

@@ -130,5 +130,9 @@ fn draw(
     let object = Family { kind, namespace }.get(&scene.store, text)?.clone();
     let events = events.iter().map(|(_, event)| event.as_ref());
     let done = steps_done(events, object.uid, object.revision);
-    Ok(explain::graph(scene.subject(&scene.store.effective(&object)), &mut Planner::new(), &done))
+    Ok(explain::graph(
+        scene.subject(&crate::v1::evaluation::evaluated(&scene, &object)),
+        &mut Planner::new(),
+        &done,
+    ))
 }

@@ -52,6 +52,7 @@ pub(super) fn inherited(write: &Write<'_>, report: &mut Report) {
         for source in OBJECT_SOURCES {
             source(store, &node, &mut found);
         }
+        found.retain(|it| !it.is_of_expression(&node.cfg));
         for finding in found
             .into_iter()
             .filter(|it| resource::exists(&profile.cfg, &format!("/node{}", it.prefix)))

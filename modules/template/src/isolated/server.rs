@@ -13,7 +13,7 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Job, environment};
+use crate::{Job, environment, expressions::Prototype};
 
 /// Its address space, of which the allocator reserves 1 GiB at its start.
 const MEMORY_BYTES_MAX: u64 = 1_536 << 20;
@@ -26,6 +26,8 @@ pub(super) enum Request {
     Compile(String),
     /// Answered with the result of [`Job::render`].
     Render(Box<Job>),
+    /// Answered with the result of [`Prototype::evaluate`].
+    Evaluate(Box<Prototype>),
     /// Sets the result of `nodes()` for the following requests. It has no answer.
     Nodes(Arc<[NodeEntry]>),
 }
@@ -48,6 +50,7 @@ pub(super) fn serve() -> io::Result<()> {
         let answer = match request {
             Request::Compile(source) => rmp_serde::to_vec(&environment::variables(&source)),
             Request::Render(job) => rmp_serde::to_vec(&job.render_here(&nodes)),
+            Request::Evaluate(it) => rmp_serde::to_vec(&it.evaluate_here()),
             Request::Nodes(all) => {
                 nodes = all;
                 continue;

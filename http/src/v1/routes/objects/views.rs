@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::{
+    explain::Scene,
     fleet::Fleet,
     model::{
         dsc::Dsc,
@@ -23,7 +24,10 @@ use serde_json::{Value as Json, json};
 use crate::{
     problem::Problem,
     request::call::Call,
-    v1::fields::{Chosen, Fields},
+    v1::{
+        evaluation::{Evaluator, has_prototypes},
+        fields::{Chosen, Fields},
+    },
     wire::offload::offload,
 };
 
@@ -116,6 +120,9 @@ impl Found {
             if *how == Inheritance::Merged {
                 return Chosen::of(ObjectView::of(&effective, owner, dsc, setting), fields);
             }
+            // Evaluating takes a process, and a list may have thousands of nodes.
+            let is_alone = self.objects.len() == 1;
+            let effective = if is_alone { evaluated(store, effective, dsc) } else { effective };
             let view = ObjectView { state: Some(nest(effective.own_values())), ..view(object) };
             let (chosen, has_origins) =
                 (Chosen::of(view, fields), fields.is_none_or(|it| it.has("origins")));
@@ -127,6 +134,15 @@ impl Found {
         };
         self.objects.iter().zip(seen).map(view).map(keep).collect()
     }
+}
+
+/// An object with instances in place of its prototypes. Blocks.
+fn evaluated(store: &Store, object: Arc<Object>, dsc: &Arc<Dsc>) -> Arc<Object> {
+    if !has_prototypes(&object.cfg) {
+        return object;
+    }
+    let scene = Scene::new(store.clone(), BTreeMap::from([(object.uid, dsc.clone())]));
+    Evaluator::new(&scene).evaluate(object)
 }
 
 /// The size of an object; with a store, also of what it inherits.

@@ -1,0 +1,85 @@
+//! Puts the results of expressions into a plan, in place of their prototypes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kraken_engine::{
+    explain::change::ChangePlan,
+    model::{
+        expression::{self, FAILED, PENDING},
+        id::Uid,
+        nodeset,
+        object::Object,
+    },
+    store::Store,
+};
+
+use super::moves::Moves;
+use crate::v1::evaluation::{Evaluator, has_prototypes};
+
+/// Most nodes that one plan evaluates.
+const EVALUATED_NODES_MAX: usize = 256;
+
+/// The nodes that have prototypes, evaluated before and after the write.
+pub(super) type Evaluated = BTreeMap<Uid, (Option<Arc<Object>>, Arc<Object>)>;
+
+/// Returns those nodes, and the expressions that the write would break, each for its first node.
+pub(super) fn add(
+    before: &Store,
+    plan: &mut ChangePlan,
+    lines: &mut Moves,
+) -> (Evaluated, Vec<String>) {
+    let (mut all, mut evaluator) = (Evaluated::new(), Evaluator::new(&plan.scene));
+    let (mut errors, mut remarks) = (BTreeMap::new(), BTreeMap::<String, Vec<&str>>::new());
+    let nodes = || plan.objects.iter().filter(|it| it.object.key.is_node() && !it.removed);
+    let are_inherited = [before, &plan.scene.store].iter().any(|it| it.has_inherited_prototypes());
+    for change in nodes() {
+        let (uid, name, store) = (change.object.uid, &change.object.key.name, &plan.scene.store);
+        let (old, new) = match store.object(uid).filter(|_| change.is_brief) {
+            Some(_) if all.len() >= EVALUATED_NODES_MAX => {
+                let text =
+                    format!("expressions are evaluated for the first {EVALUATED_NODES_MAX} nodes");
+                remarks.entry(text).or_default().push(name.as_str());
+                continue;
+            }
+            Some(_) if !are_inherited => continue,
+            Some(new) => (before.object(uid).map(|it| before.effective(it)), store.effective(new)),
+            None => (change.before.clone(), change.object.clone()),
+        };
+        if !old.iter().chain([&new]).any(|it| has_prototypes(&it.cfg)) {
+            continue;
+        }
+        let (old, new) = evaluator.transition(old, new);
+        let had = |it: &str| old.iter().flat_map(|old| old.cfg.texts(FAILED)).any(|old| old == it);
+        for (resource, why) in
+            new.cfg.texts(FAILED).filter(|it| !had(it)).filter_map(|it| it.split_once(": "))
+        {
+            errors
+                .entry(resource.to_owned())
+                .or_insert_with(|| format!("{resource} of {name}: {why}"));
+        }
+        let failed = new.cfg.texts(FAILED).map(|it| format!("nothing changes for {it}"));
+        let pending = new
+            .cfg
+            .texts(PENDING)
+            .map(|it| format!("{it} is unknown until the node reports its facts"));
+        let skipped = expression::prototypes(&new.cfg)
+            .take(1)
+            .map(|_| "there was no time to evaluate expressions".to_owned());
+        for text in failed.chain(pending).chain(skipped) {
+            remarks.entry(text).or_default().push(name.as_str());
+        }
+        all.insert(uid, (old, new));
+    }
+    if let Some(first) = nodes().next() {
+        let line =
+            |(text, nodes): (String, Vec<&str>)| format!("on {}: {text}", nodeset::fold(nodes));
+        lines.entry(first.object.uid).or_default().extend(remarks.into_iter().map(line));
+    }
+    for index in 0..plan.objects.len() {
+        let change = &plan.objects[index];
+        if let Some((old, new)) = all.get(&change.object.uid).filter(|_| !change.is_brief) {
+            plan.set_evaluated(index, old.clone(), new.clone());
+        }
+    }
+    (all, errors.into_values().collect())
+}

@@ -1,0 +1,163 @@
+# shellcheck shell=bash disable=SC2016
+# Scenarios of fleet.sh with variables, expressions and Ansible's dialect.
+
+# evaluated HEAD PATHS [OPTION..]: applies the profile web for role=web.
+evaluated() {
+  kraken apply "${@:3}" -f - <<<"{kind: profile, name: web, cfg: {selector: role=web, $1, node: {$2}}}"
+}
+
+# sites LIST: a file for each site that is not off, and a service that follows them.
+sites() {
+  echo "vars: {sites: [$1]}, files: {site: {forEach: vars.sites, when: 'item.off is not defined',
+    path: '{{ item.name }}.conf', template: '{{ item.port }} {{ node.name }}'}},
+    services: {web: {command: sh, restartOn: [files/site],
+      args: [-c, 'echo >>$PWD/{{ node.name }}.starts; exec sleep 600']}}"
+}
+
+any_variables() {
+  kraken apply -f - <<'END'
+kind: node
+name: n1
+cfg:
+  vars: {users: [{name: a, shell: null}, {name: b, keys: [1, 2]}], quotas: {/home: 1, "a b": 2}, open: "false"}
+  files:
+    t: {state: PRESENT, template: "{{ vars.users[0].shell is none }} {{ vars.quotas['/home'] }} {{ vars.open | bool }}"}
+    os: {state: PRESENT, template: "{{ facts.distribution.id }}"}
+END
+  converged n1
+  [[ $(tr '[:upper:]' '[:lower:]' <"n1/$FILES/t") = 'true 1 false' ]]
+  holds n1 os "$(sed -n 's/^ID="\?\([^"]*\).*/\1/p' /etc/os-release)"
+  kraken get nodes n1 -o yaml >n1.yaml
+  says 'nothing to change' kraken apply -f n1.yaml
+  curl -fsS -X PATCH "$URL/v1/nodes/n1" -d '{"vars": {"users": [{"shell": "sh"}], "quotas": {"/srv": 3}}}'
+  curl -fsS "$URL/v1/nodes/n1" | jq -e '.cfg.vars | .users == [{shell: "sh"}] and .quotas == {"/home": 1, "/srv": 3, "a b": 2}'
+  says 'with its braces; only a profile' kraken set n1 files/x/{state=PRESENT,'content={{ vars.open }}'}
+  soon holds n1 x '{{ vars.open }}'
+  says 'write vars.open' kraken set n1 files/y/{state=PRESENT,'template={{ open | default(1) }}'}
+}
+
+loops() {
+  kraken label n1 role=web
+  echo mine >"n1/$FILES/c.conf"
+  local two='{name: a, port: 1}, {name: b, port: 2}' before
+  sites "$two" >paths
+  echo "{kind: profile, name: web, cfg: {selector: role=web, expressions: true, node: {$(<paths)}}}" >web.yaml
+  says 'valid' kraken validate web.yaml
+  says 'site--a.conf*+1 n1*site--b.conf*+2 n1' kraken plan -f web.yaml
+  evaluated 'expressions: true' "$(sites "$two, {name: c, port: 3, off: true}")"
+  converged n1
+  holds n1 a.conf '1 n1' && holds n1 b.conf '2 n1' && holds n1 c.conf mine
+  soon test -s n1.starts
+  says 'no drift' kraken drift n1 --exit-code
+  says '2 n1' kraken render n1 files/site--b.conf
+  says 'site--a.conf/path*profile/web' kraken describe n1
+
+  # An undo restores a file that an item has taken over.
+  before=$(revision)
+  evaluated 'expressions: true' "$(sites "$two, {name: c, port: 3}")"
+  converged n1
+  holds n1 c.conf '3 n1'
+  kraken rollback "$before" --all
+  converged n1
+  holds n1 c.conf mine
+
+  # A list that fails is not empty.
+  before=$(wc -l <n1.starts)
+  fails 'files/site of n1: forEach: vars.site is undefined' kraken plan -f - < <(sed 's/forEach: vars.sites/forEach: vars.site/' web.yaml)
+  kraken set profile/web node/files/site/forEach=vars.site node/files/site/template=new
+  soon says 'Stuck*files/site: forEach*correct the expression' kraken why n1
+  exits 5 'files/site: unknown: forEach' kraken drift n1 --exit-code
+  holds n1 a.conf '1 n1' && holds n1 b.conf '2 n1'
+  (($(wc -l <n1.starts) == before))
+
+  says 'site--b.conf is no longer managed: it is removed' kraken plan -f - < <(sed 's/, {name: b, port: 2}//' web.yaml)
+  evaluated 'expressions: true' "$(sites '{name: a, port: 1}')"
+  converged n1
+  [[ ! -e n1/$FILES/b.conf ]]
+  (($(wc -l <n1.starts) == before + 1))
+}
+
+# The agent is down.
+lose_an_item() { evaluated 'expressions: true' "$(sites '{name: d, port: 4}')"; }
+
+item_is_gone() {
+  converged n1
+  holds n1 d.conf '4 n1'
+  [[ ! -e n1/$FILES/a.conf ]]
+  kraken delete -k profile web --yes
+  converged n1
+  [[ ! -e n1/$FILES/d.conf ]]
+  holds n1 c.conf mine
+}
+
+conditions() {
+  kraken label 'n[1-3]' role=web
+  kraken label 'n[2-3]' gpu=yes
+  evaluated 'expressions: true' 'files: {gpu: {content: x}}'
+  converged 'n[1-3]'
+  local inode
+  inode=$(stat -c %i "n2/$FILES/gpu")
+  evaluated 'expressions: true' "files: {gpu: {content: x, when: 'node.labels.gpu is defined and facts.cpu.count > 0'}}"
+  converged 'n[1-3]'
+  [[ ! -e n1/$FILES/gpu && $(stat -c %i "n2/$FILES/gpu") = "$inode" ]]
+  fails 'expression, line 1' evaluated 'expressions: true' "files: {gpu: {content: x, when: 'a ='}}"
+  fails 'not true or false' kraken plan -f - <<<"{kind: node, name: n1, cfg: {vars: {on: 'false'}, files: {x: {state: PRESENT, when: vars.on}}}}"
+
+  # A node that the condition leaves out proves nothing for the others.
+  kraken apply -f - <<<'{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 1s}}'
+  kraken set profile/web node/services/bad/{command=false,'when=node.labels.gpu is defined'}
+  soon says 'Stopped*n2: ' kraken rollout status
+  says Waiting kraken get nodes n3
+  kraken rollout undo
+  converged 'n[1-3]'
+}
+
+ansible_dialect() {
+  mkdir -p site/templates
+  kraken label 'n[1-2]' role=web group.web=
+  printf hunter2 | kraken secret set db
+  cat >site/templates/conf.j2 <<'END'
+#jinja2: lstrip_blocks: True
+{{ ansible_managed | comment }}
+PermitRootLogin {{ 'yes' if root_login else 'no' }}
+Port {{ port | default(22) }}
+  {% for key, value in rules.items() %}
+{{ key }} {{ value }} {{ bin }}
+  {% endfor %}
+{% include 'tail.j2' %}
+END
+  echo "{{ groups.web | join(',') }} {{ inventory_hostname }} {{ nothing is none }} {{ ansible_system }}" >site/templates/tail.j2
+  cat >site/web.yaml <<'END'
+kind: profile
+name: web
+cfg:
+  selector: role=web
+  dialect: ansible
+  node:
+    vars:
+      {root_login: no, port: 2222, top: /sw, bin: "{{ top }}/bin", rules: {ssh: accept, all: drop},
+       nothing: null, perms: 0640, password: '{{ secret("db") }}'}
+    files:
+      conf: {templateFile: templates/conf.j2, mode: "{{ perms }}"}
+      key: {template: "{{ password }} {{ item }}", forEach: "{{ rules | list }}", when: "'web' in group_names"}
+END
+  echo 'not: a manifest' >site/notes.yaml
+  echo notes.yaml >site/.krakenignore
+  kraken apply -f site
+  converged 'n[1-2]'
+  holds n1 conf "$(printf '%s\n' '#' '# Ansible managed' '#' 'PermitRootLogin no' 'Port 2222' \
+    'ssh accept /sw/bin' 'all drop /sw/bin' 'n1,n2 n1 True Linux')"
+  [[ $(stat -c %a "n1/$FILES/conf") = 640 ]]
+  holds n2 key--ssh 'hunter2 ssh'
+  says '(secret db) all' kraken render n2 files/key--all
+  says 'nothing to change' kraken apply -f site
+  kraken get -k profile web -o yaml >web.yaml
+  says 'nothing to change' kraken apply -f web.yaml
+
+  # A label stays text, and a string that may be meant as false is refused.
+  kraken label n2 'group.web-'
+  soon grep -q '^n1 n1' "n1/$FILES/conf"
+  kraken set n1 vars/root_login=no
+  soon says 'root_login has the string*dialect: ansible' kraken why n1
+  grep -q 'PermitRootLogin no' "n1/$FILES/conf"
+}
