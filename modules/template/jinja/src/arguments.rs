@@ -67,6 +67,12 @@ impl Given {
         self.0.map_or_else(|| fail(format!("the argument {} is missing", self.1)), Ok)
     }
 
+    /// Itself, unless it was left out.
+    pub(crate) fn needed(self) -> Result<Self> {
+        let name = self.1;
+        self.required().map(|it| Self(Some(it), name))
+    }
+
     /// `None` also if it is Python's `None`.
     pub(crate) fn some(self) -> Option<Value> {
         self.0.filter(|it| !matches!(it, Value::None))

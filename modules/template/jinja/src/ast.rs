@@ -26,8 +26,10 @@ pub(crate) enum Expr {
     Call(Box<Expr>, Vec<Argument>),
     Filter(Box<Expr>, String, Vec<Argument>),
     Test(Box<Expr>, String, Vec<Argument>),
-    /// The output of a `set`, `filter` or `call` block.
+    /// The output of a `set` or `filter` block.
     Captured(Body),
+    /// The body of a `call` block.
+    Caller(Rc<Macro>),
 }
 
 pub(crate) enum Argument {
@@ -50,6 +52,8 @@ pub(crate) struct Loop {
     pub(crate) items: Expr,
     pub(crate) condition: Option<Expr>,
     pub(crate) body: Body,
+    /// Whether the body reads `loop`. Otherwise, an included file cannot either.
+    pub(crate) has_progress: bool,
     pub(crate) otherwise: Body,
 }
 
@@ -58,6 +62,8 @@ pub(crate) struct Macro {
     /// Each with its default.
     pub(crate) parameters: Vec<(String, Option<Expr>)>,
     pub(crate) body: Body,
+    /// Whether the body reads `caller`.
+    pub(crate) has_caller: bool,
 }
 
 /// What becomes of another template.
@@ -78,8 +84,14 @@ pub(crate) enum Statement {
     If(Vec<(Expr, Body)>),
     For(Box<Loop>),
     Set(Target, Expr),
+    /// A name that is set further down, and that an inner block reads before.
+    Declare(String),
     With(Vec<(Target, Expr)>, Body),
     Macro(Rc<Macro>),
     Block(Rc<Macro>),
-    Load { name: Expr, how: Load, has_context: bool },
+    Load {
+        name: Expr,
+        how: Load,
+        has_context: bool,
+    },
 }

@@ -39,7 +39,9 @@ impl Error {
 
     /// Makes it an error of the template that has included a file.
     pub(crate) fn within(self, file: &str) -> Self {
-        Self { line: 0, cause: format!("{file}, {self}"), ..self }
+        // The start of a recursion would push its cause out of the message.
+        let cause = if self.cause.len() > 300 { self.cause } else { format!("{file}, {self}") };
+        Self { line: 0, cause, ..self }
     }
 
     /// Drops the line, which is one of a variable's own template.

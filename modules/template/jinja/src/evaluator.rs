@@ -4,6 +4,12 @@
 //! value, so that only a template which uses that part fails, as in Ansible.
 
 mod expression;
+pub(crate) mod filters;
+mod format;
+pub(crate) mod functions;
+mod methods;
+mod operators;
+pub(crate) mod predicates;
 mod statement;
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
@@ -18,9 +24,12 @@ use crate::{
 };
 
 /// Most expressions, statements and filtered items of one evaluation.
-const STEPS_MAX: usize = 5_000_000;
+pub(crate) const STEPS_MAX: usize = 5_000_000;
 /// The deepest nesting of expressions, statements, macros, includes and variables together.
-const EVALUATION_DEPTH_MAX: usize = 200;
+pub(crate) const EVALUATION_DEPTH_MAX: usize = 200;
+
+/// How many of these levels an included file or the template of a variable counts for.
+pub(crate) const TEMPLATE_DEPTH: usize = 4;
 
 /// What all frames of one template share.
 struct Context {
@@ -49,8 +58,8 @@ pub(crate) struct Evaluator {
     cycles: usize,
     /// Evaluated variables, by the address of their scope and their name.
     variables: BTreeMap<(usize, String), (Rc<dyn Scope>, Value)>,
-    /// The frames that have macros, which refer to them weakly.
-    kept: Vec<Rc<Frame>>,
+    /// Each macro with the frame that has defined it.
+    macros: Vec<(Rc<Macro>, Rc<Frame>)>,
     /// The versions of each block, from the extending template to its base.
     blocks: BTreeMap<String, Vec<Rc<Macro>>>,
 }
@@ -58,35 +67,50 @@ pub(crate) struct Evaluator {
 /// What a template or a block has printed.
 #[derive(Default)]
 struct Output {
-    count: usize,
-    first: Option<Value>,
-    text: String,
+    /// As in Ansible, a list that changes later is printed as it is at the end.
+    values: Vec<Value>,
+    bytes: usize,
 }
 
 impl Output {
     fn push(&mut self, value: Value) -> Result<()> {
-        self.count += 1;
-        if self.count == 1 {
-            self.first = Some(value);
-            return Ok(());
-        }
-        for value in self.first.take().iter().chain([&value]) {
-            match value {
-                Value::None | Value::Omit => {}
-                Value::Str(text) => self.text.push_str(text),
-                other => self.text.push_str(&other.text()?),
+        self.bytes += match &value {
+            Value::None => return Ok(()),
+            Value::Str(text) => text.len(),
+            Value::Omit => 0,
+            other => {
+                other.check_depth(0)?;
+                match other.finished()?.text() {
+                    Ok(text) => text.len(),
+                    // It may be the only value, which is not printed.
+                    Err(_) if self.values.is_empty() => 0,
+                    Err(error) => return Err(error),
+                }
             }
-        }
-        if self.text.len() > TEXT_BYTES_MAX {
-            return fail(format!("the result is limited to {TEXT_BYTES_MAX} bytes"));
-        }
-        Ok(())
+        };
+        self.values.push(value.passed());
+        check_result(self.bytes)
     }
 
     /// A single value keeps its type, and no output at all is `None`.
-    fn finish(self) -> Value {
-        if self.count > 1 { self.text.into() } else { self.first.unwrap_or(Value::None) }
+    fn finish(mut self) -> Result<Value> {
+        if self.values.len() < 2 {
+            return Ok(self.values.pop().unwrap_or(Value::None));
+        }
+        let mut text = String::new();
+        for value in self.values.iter().filter(|it| !matches!(it, Value::Omit)) {
+            text.push_str(&value.finished()?.text()?);
+            check_result(text.len())?;
+        }
+        Ok(text.into())
     }
+}
+
+fn check_result(bytes: usize) -> Result<()> {
+    if bytes > TEXT_BYTES_MAX {
+        return fail(format!("the result is limited to {TEXT_BYTES_MAX} bytes"));
+    }
+    Ok(())
 }
 
 impl Frame {
@@ -140,6 +164,14 @@ impl Evaluator {
         result
     }
 
+    /// The same for another template, which needs more of the stack.
+    fn in_template<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.depth += TEMPLATE_DEPTH - 1;
+        let result = self.nested(work);
+        self.depth -= TEMPLATE_DEPTH - 1;
+        result
+    }
+
     pub(crate) fn template(
         &mut self,
         source: &str,
@@ -152,12 +184,15 @@ impl Evaluator {
         let template = parser::template(source, origin)?;
         let (frame, mut output) = (Frame::root(scope, template.syntax.clone()), Output::default());
         self.document(&template, &frame, &mut output)?;
-        Ok(match output.finish() {
-            Value::Blank => "".into(),
+        Ok(match output.finish()? {
             // Ansible gives a result at least as many line breaks at its end as its source has.
             Value::Str(text) => {
                 let missing = template.trailing_newlines.saturating_sub(trailing_newlines(&text));
-                [&*text, &template.syntax.newline.repeat(missing)].concat().into()
+                [&*text, &"\n".repeat(missing)].concat().into()
+            }
+            Value::Markup(text) if template.trailing_newlines > trailing_newlines(&text) => {
+                let missing = template.trailing_newlines - trailing_newlines(&text);
+                Value::Markup([&*text, &"\n".repeat(missing)].concat().into())
             }
             other => other,
         })
@@ -184,6 +219,7 @@ impl Evaluator {
             Data::Int(number) => Value::Int(*number),
             Data::Float(number) => Value::Float(*number),
             Data::Text(text) => text.as_str().into(),
+            Data::Template(text) if !syntax::is_template(text) => text.as_str().into(),
             Data::Map(entries) => map(entries, None),
             Data::Unordered(entries, why) => map(entries, Some(Gap::Order(why.as_str().into()))),
             Data::Partial(entries, why) => map(entries, Some(Gap::Entries(why.as_str().into()))),
@@ -196,7 +232,7 @@ impl Evaluator {
             }
             Data::Template(source) => {
                 self.open.push(source.clone());
-                let result = self.nested(|it| it.template(source, Origin::Value, scope));
+                let result = self.in_template(|it| it.template(source, Origin::Value, scope));
                 self.open.pop();
                 result.unwrap_or_else(|it| it.without_line().into())
             }

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use crate::{
     ast::{Argument, Body, Expr, Statement},
     error::Result,
-    filters::{self, builtin_name},
-    functions::LOOKUPS,
-    parser, predicates,
+    evaluator::{
+        filters::{self, builtin_name},
+        functions::LOOKUPS,
+        predicates,
+    },
+    parser,
     syntax::Origin,
     value::Value,
 };
@@ -43,7 +46,7 @@ impl Uses {
     fn body(&mut self, body: &Body) {
         for (statement, _) in body {
             match statement {
-                Statement::Text(_) => {}
+                Statement::Text(_) | Statement::Declare(_) => {}
                 Statement::Print(expr) | Statement::Set(_, expr) => self.expr(expr),
                 Statement::If(branches) => {
                     for (condition, body) in branches {
@@ -67,7 +70,9 @@ impl Uses {
                 Statement::Load { name, .. } => {
                     let names =
                         if let Expr::List(all) = name { all } else { std::slice::from_ref(name) };
-                    names.iter().for_each(|it| self.file(it));
+                    for name in names {
+                        self.file(name);
+                    }
                     self.expr(name);
                 }
             }
@@ -97,6 +102,7 @@ impl Uses {
             Expr::If(parts) => self.all(&**parts),
             Expr::Compare(first, rest) => self.all(rest.iter().map(|it| &it.1).chain([&**first])),
             Expr::Captured(body) => self.body(body),
+            Expr::Caller(it) => self.body(&it.body),
             Expr::Call(inner, arguments)
             | Expr::Filter(inner, _, arguments)
             | Expr::Test(inner, _, arguments) => {

@@ -164,7 +164,9 @@ impl<'a> Lexer<'a> {
         };
         let Some(rest) = after(self.rest, "raw") else { return Ok(false) };
         self.advance(self.rest.len() - rest.len());
-        self.close(end, false);
+        if !self.close(end, false) {
+            return fail("raw cannot end with +");
+        }
         let whole = self.rest;
         let last = whole.match_indices(start).find_map(|(at, _)| {
             let tag = &whole[at + start.len()..];
@@ -216,9 +218,7 @@ impl<'a> Lexer<'a> {
         });
         let last = last.ok_or_else(|| Error::new("the string has no end"))?;
         let typed = self.advance(last + 2)[1..=last].replace('\n', &self.syntax.newline);
-        if !has_escapes && typed.contains(quote) {
-            return fail("a backslash cannot escape a quote here; use the other kind of quotes");
-        }
+
         Ok(Token::Str(if has_escapes { unescape(&typed)? } else { typed }))
     }
 
@@ -244,9 +244,13 @@ impl<'a> Lexer<'a> {
                 end = if is_digit(first) { digits(first, 10) } else { end };
             }
         }
-        let typed = self.advance(end)[from..].replace('_', "");
+        let typed = &self.advance(end)[from..];
+        if typed.ends_with('_') || ["__", "_.", "_e", "_E"].iter().any(|it| typed.contains(it)) {
+            return fail(format!("cannot read the number {typed}"));
+        }
+        let typed = typed.replace('_', "");
         let token = if end == whole {
-            let is_octal = radix == 10 && typed.starts_with('0') && typed.len() > 1;
+            let is_octal = radix == 10 && typed.starts_with('0') && typed.contains(|c| c != '0');
             i64::from_str_radix(&typed, radix).ok().filter(|_| !is_octal).map(Token::Int)
         } else {
             typed.parse().ok().map(Token::Float)

@@ -7,18 +7,14 @@ mod arguments;
 mod ast;
 mod error;
 mod evaluator;
-mod filters;
-mod format;
-mod functions;
 mod inspection;
 mod lexer;
-mod methods;
-mod operators;
 mod parser;
-mod predicates;
 mod print;
 pub mod regex;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod value;
 
 use std::rc::Rc;
@@ -85,8 +81,9 @@ pub fn check(source: &str) -> Result<()> {
 }
 
 fn content(value: Value) -> Result<String> {
-    match value {
+    match value.finished()? {
         Value::None => Ok(String::new()),
+        Value::Blank => fail("the result is an `if` without an `else`"),
         Value::Omit => fail("the result is omit"),
         other => other.text(),
     }
@@ -119,6 +116,10 @@ pub fn expression(source: &str, scope: &Rc<dyn Scope>) -> Result<Data> {
 /// Evaluates the `when` of a task. As in Ansible, the result must be true or false.
 pub fn condition(source: &str, scope: &Rc<dyn Scope>) -> Result<bool> {
     let (mut evaluator, source) = (Evaluator::default(), source.trim());
+    // Ansible would evaluate the templates within its strings.
+    if syntax::is_template(source.strip_prefix("{{").unwrap_or(source)) {
+        return fail("a condition is an expression; write it without {{ }}");
+    }
     let result = if source.starts_with("{{") {
         evaluator.template(source, Origin::Value, scope)?
     } else {

@@ -2,18 +2,19 @@
 
 mod expression;
 
-use std::rc::Rc;
+use std::{collections::BTreeSet, rc::Rc};
 
 use crate::{
-    ast::{Body, Expr, Load, Loop, Macro, Statement, Target},
+    ast::{Argument, Body, Expr, Load, Loop, Macro, Statement, Target},
     error::{Result, fail, unsupported},
     lexer::{self, Token},
     syntax::{Origin, Syntax},
     value::Value,
 };
 
-/// The deepest nesting of statements and expressions. Each operator of a chain counts.
-const NESTING_MAX: usize = 150;
+/// The deepest nesting of statements and expressions. Each operator of a chain counts as one level,
+/// a block as two, and a pair of brackets as four.
+pub(crate) const NESTING_MAX: usize = 150;
 
 pub(crate) struct Template {
     pub(crate) body: Body,
@@ -29,6 +30,43 @@ struct Parser {
     tokens: Vec<(Token, usize)>,
     depth: usize,
     blocks: Vec<Rc<Macro>>,
+    names: Names,
+}
+
+/// The names so far of a template, a loop, a macro or another block with names of its own.
+#[derive(Default)]
+struct Names {
+    /// Those that it reads or sets itself.
+    own: BTreeSet<String>,
+    /// Those of the blocks within it.
+    inner: BTreeSet<String>,
+    /// Those that an inner block has used before it first sets them.
+    late: Vec<String>,
+    /// How many `if` tags are open.
+    branches: usize,
+}
+
+impl Names {
+    fn has(&self, name: &str) -> bool {
+        self.own.contains(name) || self.inner.contains(name)
+    }
+
+    fn set(&mut self, target: &Target) {
+        match target {
+            Target::Name(name) => {
+                if self.own.insert(name.clone()) && self.branches == 0 && self.inner.contains(name)
+                {
+                    self.late.push(name.clone());
+                }
+            }
+            Target::Tuple(all) => all.iter().for_each(|it| self.set(it)),
+            Target::Field(..) => {}
+        }
+    }
+
+    fn declare(&self, body: &mut Body) {
+        body.splice(..0, self.late.iter().map(|it| (Statement::Declare(it.clone()), 0)));
+    }
 }
 
 pub(crate) fn trailing_newlines(text: &str) -> usize {
@@ -43,7 +81,8 @@ pub(crate) fn template(source: &str, origin: Origin) -> Result<Template> {
 /// Parses a file that another includes. It has the syntax of that one, and no header.
 pub(crate) fn with_syntax(source: &str, syntax: Syntax) -> Result<Template> {
     let mut parser = Parser::new(lexer::template(source, &syntax)?);
-    let (body, _) = parser.body(&[]).map_err(|it| it.at(parser.line()))?;
+    let (mut body, _) = parser.body(&[]).map_err(|it| it.at(parser.line()))?;
+    parser.names.declare(&mut body);
     let trailing_newlines = trailing_newlines(source);
     Ok(Template { body, syntax, trailing_newlines, blocks: parser.blocks })
 }
@@ -57,7 +96,7 @@ pub(crate) fn bare(source: &str) -> Result<Expr> {
 impl Parser {
     fn new(mut tokens: Vec<(Token, usize)>) -> Self {
         tokens.reverse();
-        Self { tokens, depth: 0, blocks: Vec::new() }
+        Self { tokens, depth: 0, blocks: Vec::new(), names: Names::default() }
     }
 
     fn peek_at(&self, offset: usize) -> &Token {
@@ -127,9 +166,10 @@ impl Parser {
         if self.depth > NESTING_MAX { fail("it is nested too deeply") } else { Ok(()) }
     }
 
-    /// Parses something one level further down.
+    /// Parses something further down. This needs more of the stack than a chain does.
     fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let depth = self.depth;
+        self.depth += 1;
         let parsed = self.descend().and_then(|()| parse(self));
         self.depth = depth;
         parsed
@@ -167,24 +207,43 @@ impl Parser {
         self.body(ends)
     }
 
+    /// The same for a block with names of its own.
+    fn scope(&mut self, ends: &[&str]) -> Result<(Body, String, Names)> {
+        let outer = std::mem::take(&mut self.names);
+        let (mut body, end) = self.block(ends)?;
+        let names = std::mem::replace(&mut self.names, outer);
+        self.names.inner.extend(names.own.iter().chain(&names.inner).cloned());
+        names.declare(&mut body);
+        Ok((body, end, names))
+    }
+
     fn statement(&mut self, name: &str) -> Result<Statement> {
         match name {
-            "if" => self.branches(),
+            "if" => {
+                self.names.branches += 1;
+                self.branches().inspect(|_| self.names.branches -= 1)
+            }
             "for" => self.for_loop(),
             "set" => self.assignment(),
             "with" => self.with(),
-            "macro" => self.definition(),
+            "macro" => {
+                let (name, parameters) = (self.name()?, self.parameters()?);
+                self.definition(name, parameters, "endmacro").map(Statement::Macro)
+            }
+            "call" => self.call_block(),
             "filter" => self.captured(true, "endfilter").map(Statement::Print),
             "block" => {
                 let name = self.name()?;
-                let body = self.block(&["endblock"])?.0;
-                self.take(&name);
-                let block = Rc::new(Macro { name, parameters: Vec::new(), body });
+                let block = self.definition(name, Vec::new(), "endblock")?;
+                self.take(&block.name);
+                if self.blocks.iter().any(|it| it.name == block.name) {
+                    return fail(format!("the block {} is defined twice", block.name));
+                }
                 self.blocks.push(block.clone());
                 Ok(Statement::Block(block))
             }
             "include" | "extends" | "import" | "from" => self.load(name),
-            "call" | "autoescape" | "do" | "break" | "continue" | "print" => {
+            "autoescape" | "do" | "break" | "continue" | "print" => {
                 unsupported(format!("the tag {name}"))
             }
             _ => fail(format!("unexpected tag {name}")),
@@ -214,6 +273,9 @@ impl Parser {
                 self.require(")").map(|()| inner)?
             } else {
                 let name = self.name()?;
+                if ["true", "True", "false", "False", "none", "None", "loop"].contains(&&*name) {
+                    return fail(format!("{name} cannot be set"));
+                }
                 if self.take(".") { Target::Field(name, self.name()?) } else { Target::Name(name) }
             };
             let has_more = self.take(",");
@@ -235,14 +297,23 @@ impl Parser {
         if self.sees("recursive") {
             return unsupported("recursive loops; use a macro");
         }
-        let (body, end) = self.block(&["endfor", "else"])?;
-        let otherwise = if end == "else" { self.block(&["endfor"])?.0 } else { Body::new() };
-        Ok(Statement::For(Box::new(Loop { target, items, condition, body, otherwise })))
+        let (body, end, names) = self.scope(&["endfor", "else"])?;
+        let has_progress = names.has("loop");
+        let otherwise = if end == "else" { self.scope(&["endfor"])?.0 } else { Body::new() };
+        Ok(Statement::For(Box::new(Loop {
+            target,
+            items,
+            condition,
+            body,
+            has_progress,
+            otherwise,
+        })))
     }
 
     fn assignment(&mut self) -> Result<Statement> {
         let target = self.target()?;
         let value = if self.take("=") { self.tuple(true) } else { self.captured(false, "endset") };
+        self.names.set(&target);
         Ok(Statement::Set(target, value?))
     }
 
@@ -253,7 +324,7 @@ impl Parser {
             self.descend()?;
             filters.push(self.filter()?);
         }
-        let output = Expr::Captured(self.block(&[end])?.0);
+        let output = Expr::Captured(self.scope(&[end])?.0);
         Ok(filters.into_iter().fold(output, |input, it| Expr::Filter(input.into(), it.0, it.1)))
     }
 
@@ -267,17 +338,38 @@ impl Parser {
             self.require("=")?;
             all.push((target, self.expression()?));
         }
-        Ok(Statement::With(all, self.block(&["endwith"])?.0))
+        Ok(Statement::With(all, self.scope(&["endwith"])?.0))
     }
 
-    fn definition(&mut self) -> Result<Statement> {
-        let name = self.name()?;
+    fn parameters(&mut self) -> Result<Vec<(String, Option<Expr>)>> {
         self.require("(")?;
-        let parameters = self.separated(")", |it| {
+        let all = self.separated(")", |it| {
             Ok((it.name()?, it.take("=").then(|| it.expression()).transpose()?))
         })?;
-        let body = self.block(&["endmacro"])?.0;
-        Ok(Statement::Macro(Rc::new(Macro { name, parameters, body })))
+        if !all.is_sorted_by_key(|it| it.1.is_some()) {
+            return fail("parameters with defaults must come last");
+        }
+        Ok(all)
+    }
+
+    fn definition(
+        &mut self,
+        name: String,
+        parameters: Vec<(String, Option<Expr>)>,
+        end: &str,
+    ) -> Result<Rc<Macro>> {
+        let (body, _, names) = self.scope(&[end])?;
+        Ok(Rc::new(Macro { name, parameters, body, has_caller: names.has("caller") }))
+    }
+
+    fn call_block(&mut self) -> Result<Statement> {
+        let parameters = if self.sees("(") { self.parameters()? } else { Vec::new() };
+        let Expr::Call(callee, mut arguments) = self.expression()? else {
+            return fail("expected the call of a macro");
+        };
+        let caller = self.definition("caller".to_owned(), parameters, "endcall")?;
+        arguments.push(Argument::Named("caller".to_owned(), Expr::Caller(caller)));
+        Ok(Statement::Print(Expr::Call(callee, arguments)))
     }
 
     fn load(&mut self, tag: &str) -> Result<Statement> {
@@ -293,6 +385,9 @@ impl Parser {
                 let mut names = Vec::new();
                 while names.is_empty() || self.take(",") {
                     let name = self.name()?;
+                    if name.starts_with('_') {
+                        return fail(format!("{name} is private"));
+                    }
                     names.push((name.clone(), if self.take("as") { self.name()? } else { name }));
                 }
                 Load::Names(names)

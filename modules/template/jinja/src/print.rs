@@ -40,7 +40,7 @@ impl Value {
     /// Python's `str`.
     pub(crate) fn text(&self) -> Result<String> {
         match self {
-            Self::Str(text) => Ok(text.to_string()),
+            Self::Str(text) | Self::Markup(text) => Ok(text.to_string()),
             Self::Blank => Ok(String::new()),
             _ => self.repr(),
         }

@@ -13,11 +13,7 @@ const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// Compiles an expression. Its `$` does not match before a last line break, as Python's does.
 pub fn compile(pattern: &str) -> Result<Regex> {
-    let compiled = RegexBuilder::new(&translate(pattern)?)
-        .unicode(false)
-        .size_limit(COMPILED_BYTES_MAX)
-        .build();
-    compiled.or_else(|error| {
+    build(&translate(pattern)?).or_else(|error| {
         let error = error.to_string();
         let cause = error.rsplit("error: ").next().unwrap_or_default();
         fail(format!("Kraken cannot use the regular expression {pattern:?}: {cause}"))
@@ -33,17 +29,51 @@ fn is_repetition(rest: &str) -> bool {
     })
 }
 
+/// Refuses to repeat what can be empty, because Python rejects that or captures something else.
+/// `groups` has the positions in `out` of the groups that are open.
+fn check_repetition(c: char, rest: &str, out: &str, groups: &mut Vec<usize>) -> Result<()> {
+    let is_repeated =
+        rest.starts_with(['*', '+']) || rest.strip_prefix('{').is_some_and(is_repetition);
+    let can_be_empty =
+        |start: usize| build(&format!("{})", &out[start..])).is_ok_and(|it| it.is_match(b""));
+    let is_refused = match c {
+        '(' => {
+            groups.push(out.len());
+            false
+        }
+        ')' => groups.pop().is_some_and(|it| is_repeated && can_be_empty(it)),
+        '^' | '$' => is_repeated || rest.starts_with('?'),
+        _ => false,
+    };
+    if is_refused {
+        unsupported("repeating a part of a regular expression that can be empty")
+    } else {
+        Ok(())
+    }
+}
+
+fn build(translated: &str) -> std::result::Result<Regex, regex::Error> {
+    RegexBuilder::new(translated).unicode(false).size_limit(COMPILED_BYTES_MAX).build()
+}
+
 fn translate(pattern: &str) -> Result<String> {
     let (mut out, mut chars) = (String::new(), pattern.chars());
     // The length of `out` where the open class has its first member.
     let (mut class, mut is_repeated, mut is_counting) = (None, false, false);
+    let mut groups = Vec::new();
     while let Some(c) = chars.next() {
         let (rest, was_repeated) = (chars.as_str(), std::mem::take(&mut is_repeated));
+        if class.is_none() {
+            check_repetition(c, rest, &out, &mut groups)?;
+        }
         match (c, class) {
             ('\\', _) => match chars.next() {
+                Some('A' | 'b' | 'B' | 'Z') if chars.as_str().starts_with(['*', '+', '?']) => {
+                    return fail("a position cannot be repeated");
+                }
                 Some('Z') => out.push_str("\\z"),
                 Some(c) if !c.is_ascii_alphanumeric() => {
-                    out.push_str(&regex::escape(&c.to_string()))
+                    out.push_str(&regex::escape(&c.to_string()));
                 }
                 Some(c) if "AbBdDsSwWafnrtvx".contains(c) => out.extend(['\\', c]),
                 _ => {
@@ -68,7 +98,9 @@ fn translate(pattern: &str) -> Result<String> {
                 is_counting = true;
             }
             ('{' | '}', None) if !is_counting => out.extend(['\\', c]),
-            ('+', None) if was_repeated => return unsupported("possessive repetition"),
+            ('+' | '*', None) if was_repeated => {
+                return unsupported("a repetition of a repetition");
+            }
             _ => {
                 (is_repeated, is_counting) =
                     (class.is_none() && "*+?}".contains(c), is_counting && c != '}');
@@ -94,6 +126,9 @@ impl<'a> Search<'a> {
     ) -> Result<Self> {
         if !pattern.is_ascii() || !text.is_ascii() {
             return unsupported("regular expressions on other characters than ASCII");
+        }
+        if text.is_empty() && pattern.contains("\\B") {
+            return unsupported("\\B on an empty string");
         }
         let has_lines = is_multiline || pattern.starts_with("(?m)");
         if text.ends_with('\n') && !has_lines && pattern.replace("\\$", "").contains('$') {

@@ -58,6 +58,14 @@ impl Syntax {
             let (key, value) = option.split_once(':').unwrap_or((option, ""));
             syntax.set(key.trim(), value.trim()).map_err(|it| it.at(1))?;
         }
+        let [variable, block, comment] =
+            [&syntax.variable, &syntax.block, &syntax.comment].map(|it| &it[0]);
+        if variable == block || variable == comment || block == comment {
+            return fail("the delimiters in the #jinja2: header must differ");
+        }
+        if !["\n", "\r\n", "\r"].contains(&&*syntax.newline) {
+            return fail("newline_sequence in the #jinja2: header must be a line break");
+        }
         syntax.first_line = 2;
         Ok((syntax, body))
     }

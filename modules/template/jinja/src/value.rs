@@ -1,24 +1,19 @@
 //! The values of a template, which behave as Python's do.
 
-use std::{
-    cell::RefCell,
-    collections::BTreeMap,
-    rc::{Rc, Weak},
-};
+pub(crate) mod sharing;
 
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+
+pub(crate) use self::sharing::Shared;
 use crate::{
     Data, Scope,
-    ast::Macro,
     error::{Error, Result, fail, unsupported},
-    evaluator::Frame,
 };
 
 /// The longest string, in bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 4 << 20;
 /// Most items of a list that an operator or a filter makes.
 pub(crate) const ITEMS_MAX: usize = 1 << 20;
-/// The deepest nesting of lists and maps.
-const VALUE_DEPTH_MAX: usize = 64;
 
 #[derive(Clone)]
 pub(crate) enum Value {
@@ -32,15 +27,20 @@ pub(crate) enum Value {
     Int(i64),
     Float(f64),
     Str(Rc<str>),
-    List(Rc<RefCell<Vec<Value>>>),
+    /// A string that is safe for HTML. Python escapes what is added to it, so that is refused.
+    Markup(Rc<str>),
+    List(Rc<Shared<Vec<Value>>>),
     Tuple(Rc<[Value]>),
     /// The result of `range`, which does not print as a list.
     Range(Rc<[Value]>),
-    Map(Rc<RefCell<Map>>),
+    /// A key and its items, from `groupby`. How Ansible prints it depends on what is around it.
+    Group(Rc<[Value]>),
+    Map(Rc<Shared<Map>>),
     /// A namespace, `loop`, or an imported template.
     Object(Rc<RefCell<BTreeMap<String, Value>>>),
     Host(Rc<dyn Scope>),
-    Macro(Rc<Macro>, Weak<Frame>),
+    /// A position in the macros of the evaluator.
+    Macro(usize),
 }
 
 /// What is not known of a map, with the error for a template that needs it.
@@ -69,7 +69,9 @@ impl Map {
     fn position(&self, key: &Value) -> Result<Option<usize>> {
         match key.valid()? {
             Value::Str(text) => Ok(self.index.get(text).copied()),
-            Value::List(_) | Value::Map(_) => fail(format!("a {} is no key", key.type_name())),
+            Value::List(_) | Value::Map(_) | Value::Markup(_) => {
+                fail(format!("a {} is no key", key.type_name()))
+            }
             _ => Ok(self.entries.iter().position(|it| it.0.equals(key) == Ok(true))),
         }
     }
@@ -143,7 +145,7 @@ impl From<usize> for Value {
 
 impl From<Map> for Value {
     fn from(map: Map) -> Self {
-        Self::Map(Rc::new(map.into()))
+        Self::Map(Shared::new(map))
     }
 }
 
@@ -155,7 +157,7 @@ impl From<Error> for Value {
 
 impl<T: Into<Self>> FromIterator<T> for Value {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
-        Self::List(Rc::new(RefCell::new(items.into_iter().map(Into::into).collect())))
+        Self::List(Shared::new(items.into_iter().map(Into::into).collect()))
     }
 }
 
@@ -195,9 +197,11 @@ impl Value {
             Self::Int(_) => "int",
             Self::Float(_) => "float",
             Self::Str(_) => "str",
+            Self::Markup(_) => "Markup",
             Self::List(_) => "list",
             Self::Tuple(_) => "tuple",
             Self::Range(_) => "range",
+            Self::Group(_) => "group",
             Self::Map(_) => "dict",
             Self::Object(_) | Self::Macro(..) => "template object",
             Self::Host(_) => "host's variables",
@@ -215,7 +219,7 @@ impl Value {
             Self::Bool(truth) => *truth,
             Self::Int(number) => *number != 0,
             Self::Float(number) => *number != 0.0,
-            Self::Str(text) => !text.is_empty(),
+            Self::Str(text) | Self::Markup(text) => !text.is_empty(),
             Self::Map(map) if !map.borrow().entries.is_empty() => true,
             Self::List(_) | Self::Tuple(_) | Self::Range(_) | Self::Map(_) => self.length()? > 0,
             _ => true,
@@ -249,7 +253,7 @@ impl Value {
 
     /// Whether it is a sequence other than a string.
     pub(crate) fn is_sequence(&self) -> bool {
-        matches!(self, Self::List(_) | Self::Tuple(_) | Self::Range(_))
+        matches!(self, Self::List(_) | Self::Tuple(_) | Self::Range(_) | Self::Group(_))
     }
 
     /// A copy of a map.
@@ -261,7 +265,7 @@ impl Value {
         match self {
             Self::Str(text) => Ok(text.chars().count()),
             Self::List(items) => Ok(items.borrow().len()),
-            Self::Tuple(items) | Self::Range(items) => Ok(items.len()),
+            Self::Tuple(items) | Self::Range(items) | Self::Group(items) => Ok(items.len()),
             Self::Map(map) => Ok(map.borrow().unordered()?.len()),
             _ => self.is_no("a list, a map or a string"),
         }
@@ -272,21 +276,25 @@ impl Value {
         match self {
             Self::Str(text) => Ok(text.chars().map(|it| it.to_string().into()).collect()),
             Self::List(items) => Ok(items.borrow().clone()),
-            Self::Tuple(items) | Self::Range(items) => Ok(items.to_vec()),
+            Self::Tuple(items) | Self::Range(items) | Self::Group(items) => Ok(items.to_vec()),
             Self::Map(map) => Ok(map.borrow().entries()?.iter().map(|it| it.0.clone()).collect()),
             _ => self.is_no("a list"),
         }
     }
 
-    /// Fails if it is nested too deeply, as a list is that contains itself.
-    pub(crate) fn check_depth(&self, depth: usize) -> Result<()> {
-        let inner = |it: &Self| it.check_depth(depth + 1);
-        match self {
-            _ if depth > VALUE_DEPTH_MAX => fail("a value is nested too deeply"),
-            Self::List(items) => items.borrow().iter().try_for_each(inner),
-            Self::Tuple(items) => items.iter().try_for_each(inner),
-            Self::Map(map) => map.borrow().entries.iter().try_for_each(|it| inner(&it.1)),
+    /// Fails if an item of a list is undefined or has failed.
+    pub(crate) fn check_items(&self) -> Result<()> {
+        match self.valid()? {
+            Self::List(items) => items.borrow().iter().try_for_each(|it| it.valid().map(drop)),
             _ => Ok(()),
+        }
+    }
+
+    /// The same for the values of a map too.
+    pub(crate) fn check_values(&self) -> Result<()> {
+        match self {
+            Self::Map(map) => map.borrow().entries.iter().try_for_each(|it| it.1.valid().map(drop)),
+            _ => self.check_items(),
         }
     }
 
@@ -314,6 +322,9 @@ impl Value {
             Self::Map(map) => {
                 let mut copy = Map { gap: map.borrow().gap.clone(), ..Map::default() };
                 for (key, value) in &map.borrow().entries {
+                    if matches!(key, Self::Tuple(_)) {
+                        return fail("a key of a result cannot be a tuple");
+                    }
                     match value.finished()? {
                         Self::Omit => {}
                         value => copy.insert(key.clone(), value)?,
@@ -331,7 +342,7 @@ impl Value {
             Self::Bool(truth) => Data::Bool(*truth),
             Self::Int(number) => Data::Int(*number),
             Self::Float(number) if number.is_finite() => Data::Float(*number),
-            Self::Str(text) => Data::Text(text.to_string()),
+            Self::Str(text) | Self::Markup(text) => Data::Text(text.to_string()),
             Self::List(_) => {
                 Data::List(self.items()?.iter().map(Self::to_data).collect::<Result<_>>()?)
             }
@@ -339,6 +350,7 @@ impl Value {
                 let entry = |it: &(Self, Self)| Ok((it.0.to_data()?, it.1.to_data()?));
                 Data::Map(map.borrow().entries()?.iter().map(entry).collect::<Result<_>>()?)
             }
+            Self::Group(_) => Self::from_iter(self.items()?).finished()?.to_data()?,
             Self::Range(_) => return fail("the result is a range; add `| list`"),
             other => return unsupported(format!("a {} as a result", other.type_name())),
         })

@@ -7,9 +7,11 @@ use crate::{
     arguments::Arguments,
     ast::{Argument, Expr},
     error::{Result, fail, unsupported},
-    filters, functions, methods,
-    operators::{self, too_large},
-    predicates,
+    evaluator::{
+        filters, functions, methods,
+        operators::{self, too_large},
+        predicates,
+    },
     value::{Map, Value},
 };
 
@@ -46,7 +48,9 @@ impl Evaluator {
         match expr {
             Expr::Constant(value) => Ok(value.clone()),
             Expr::Name(name) => self.name(name, frame),
-            Expr::List(items) => self.evaluate_all(items, frame).map(Value::from_iter),
+            Expr::List(items) => {
+                self.evaluate_all(items, frame).map(|it| Value::from_iter(it).with_literal(true))
+            }
             Expr::Tuple(items) => self.evaluate_all(items, frame).map(|it| Value::Tuple(it.into())),
             Expr::Map(entries) => self.map(entries, frame),
             Expr::Attribute(..) | Expr::Item(_) | Expr::Slice(_) => self.part(expr, frame),
@@ -57,12 +61,15 @@ impl Evaluator {
                 let holds = self.evaluate(&parts[0], frame)?.is_true()?;
                 self.evaluate(&parts[if holds { 1 } else { 2 }], frame)
             }
-            Expr::Call(callee, arguments) => self.call(callee, arguments, frame),
+            Expr::Call(callee, arguments) => self.call(callee, arguments, frame).map(Value::passed),
+            Expr::Caller(it) => Ok(self.define(it, frame)),
             Expr::Filter(input, name, arguments) | Expr::Test(input, name, arguments) => {
                 let (input, arguments) =
-                    (self.evaluate(input, frame)?, self.arguments(arguments, frame)?);
+                    (self.evaluate(input, frame)?.passed(), self.arguments(arguments, frame)?);
                 or_undefined(match expr {
-                    Expr::Filter(..) => filters::apply(self, name, input, arguments),
+                    Expr::Filter(..) => {
+                        filters::apply(self, name, input, arguments).map(Value::passed)
+                    }
                     _ => predicates::test(name, &input, arguments).map(Value::Bool),
                 })
             }
@@ -87,7 +94,7 @@ impl Evaluator {
         for (key, value) in entries {
             map.insert(self.evaluate(key, frame)?, self.evaluate(value, frame)?)?;
         }
-        Ok(map.into())
+        Ok(Value::from(map).with_literal(true))
     }
 
     /// An attribute, an item or a slice.
@@ -123,15 +130,23 @@ impl Evaluator {
         let found = match (of, key) {
             (Value::Invalid(_), _) => Some(of.clone()),
             (_, Value::Invalid(_)) => return key.valid().map(|_| None),
-            (Value::Blank | Value::Macro(..), _) => return of.is_no("a map"),
+            (Value::Blank | Value::Macro(..) | Value::Markup(_), _) => return of.is_no("a map"),
             (Value::Map(map), _) => map.borrow().get(key)?,
-            (Value::Object(fields), Value::Str(name)) => fields.borrow().get(&**name).cloned(),
+            (Value::Object(fields), Value::Str(name)) if !name.starts_with('_') => {
+                fields.borrow().get(&**name).cloned()
+            }
             (Value::Host(scope), Value::Str(name)) => self.variable(name, scope),
             (Value::List(items), _) => {
                 let items = items.borrow();
                 index(items.len()).and_then(|it| items.get(it).cloned())
             }
-            (Value::Str(_) | Value::Tuple(_) | Value::Range(_), Value::Int(_) | Value::Bool(_)) => {
+            (Value::Group(parts), Value::Str(name)) => {
+                ["grouper", "list"].iter().position(|it| **it == **name).map(|it| parts[it].clone())
+            }
+            (
+                Value::Str(_) | Value::Tuple(_) | Value::Range(_) | Value::Group(_),
+                Value::Int(_) | Value::Bool(_),
+            ) => {
                 let items = of.items()?;
                 index(items.len()).and_then(|it| items.get(it).cloned())
             }
@@ -139,6 +154,13 @@ impl Evaluator {
         };
         if let (None, Value::Str(name)) = (&found, key) {
             methods::refuse_as_value(of, name)?;
+        }
+        if found.as_ref().is_some_and(Value::is_literal)
+            && matches!(of, Value::List(_) | Value::Map(_))
+            && !of.is_literal()
+        {
+            of.prepare_reading();
+            return self.item(of, key);
         }
         found.map(Value::known).transpose()
     }
@@ -148,7 +170,8 @@ impl Evaluator {
             ("not", value) => (!value.is_true()?).into(),
             ("-", Value::Float(number)) => Value::Float(-number),
             ("-", value) => Value::Int(value.as_int()?.checked_neg().ok_or_else(too_large)?),
-            (_, value) => operators::binary("*", &Value::Int(1), &value)?,
+            (_, value @ Value::Float(_)) => value,
+            (_, value) => Value::Int(value.as_int()?),
         })
     }
 
@@ -182,9 +205,9 @@ impl Evaluator {
         let mut all = Arguments::default();
         for argument in written {
             match argument {
-                Argument::Positional(it) => all.positional.push(self.evaluate(it, frame)?),
+                Argument::Positional(it) => all.positional.push(self.evaluate(it, frame)?.passed()),
                 Argument::Named(name, it) => {
-                    all.named.push((name.clone(), self.evaluate(it, frame)?))
+                    all.named.push((name.clone(), self.evaluate(it, frame)?.passed()));
                 }
                 Argument::Spread(it) => match self.evaluate(it, frame)? {
                     Value::Map(map) => {
@@ -216,10 +239,7 @@ impl Evaluator {
             other => self.evaluate(other, frame)?,
         };
         match &function {
-            Value::Macro(it, home) => match home.upgrade() {
-                Some(home) => or_undefined(self.call_macro(it, &home, arguments)),
-                None => fail("the macro is no longer defined"),
-            },
+            Value::Macro(index) => or_undefined(self.call_macro(*index, arguments)),
             other => or_undefined(other.is_no("a macro")),
         }
     }

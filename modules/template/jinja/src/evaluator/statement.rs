@@ -17,12 +17,12 @@ const BLOCK: &str = "block()";
 
 fn assign(target: &Target, value: Value, frame: &Frame) -> Result<()> {
     match target {
-        Target::Name(name) => frame.set(name, value),
+        Target::Name(name) => value.check_depth(0).map(|()| frame.set(name, value))?,
         Target::Field(name, field) => {
             let Some(Value::Object(fields)) = frame.local(name) else {
                 return fail(format!("{name} is no namespace"));
             };
-            value.check_depth(0)?;
+            value.check_depth(1)?;
             fields.borrow_mut().insert(field.clone(), value);
         }
         Target::Tuple(targets) => {
@@ -49,6 +49,7 @@ fn progress(items: &[Value], index: usize) -> Value {
         ("first", (index == 0).into()),
         ("last", (index + 1 == items.len()).into()),
         ("length", items.len().into()),
+        ("changed", Error::new("Kraken does not support loop.changed").into()),
         ("depth", Value::Int(1)),
         ("depth0", Value::Int(0)),
         ("previtem", near(index.checked_sub(1), "loop.previtem")),
@@ -92,13 +93,26 @@ impl Evaluator {
                 {
                     Ok(())
                 }
-                _ if base.is_some() => self.execute(statement, frame, &mut Output::default()),
+                Statement::If(_)
+                | Statement::For(_)
+                | Statement::With(..)
+                | Statement::Load { how: Load::Include { .. }, .. }
+                    if base.is_some() =>
+                {
+                    let mut printed = Output::default();
+                    self.execute(statement, frame, &mut printed)?;
+                    if printed.values.is_empty() {
+                        Ok(())
+                    } else {
+                        unsupported("output after extends")
+                    }
+                }
                 _ => self.execute(statement, frame, output),
             };
             done.map_err(|it| it.at(*line))?;
         }
         let Some((name, base)) = base else { return Ok(()) };
-        self.nested(|it| it.inherit(&base, frame, output)).map_err(|it| it.within(&name))
+        self.in_template(|it| it.inherit(&base, frame, output)).map_err(|it| it.within(&name))
     }
 
     fn body(&mut self, body: &Body, frame: &Rc<Frame>, output: &mut Output) -> Result<()> {
@@ -110,7 +124,7 @@ impl Evaluator {
     /// The output of some statements as a value.
     pub(super) fn capture(&mut self, body: &Body, frame: &Rc<Frame>) -> Result<Value> {
         let mut output = Output::default();
-        self.body(body, frame, &mut output).map(|()| output.finish())
+        self.body(body, frame, &mut output).and_then(|()| output.finish())
     }
 
     fn execute(
@@ -121,7 +135,7 @@ impl Evaluator {
     ) -> Result<()> {
         match statement {
             Statement::Text(text) => output.push(text.clone()),
-            Statement::Print(expr) => output.push(self.evaluate(expr, frame)?.finished()?),
+            Statement::Print(expr) => output.push(self.evaluate(expr, frame)?),
             Statement::If(branches) => {
                 for (condition, body) in branches {
                     if self.evaluate(condition, frame)?.is_true()? {
@@ -140,8 +154,15 @@ impl Evaluator {
                 self.body(body, &inner, output)
             }
             Statement::Macro(it) => {
-                frame.set(&it.name, Value::Macro(it.clone(), Rc::downgrade(frame)));
-                self.kept.push(frame.clone());
+                frame.set(&it.name, self.define(it, frame));
+                Ok(())
+            }
+            Statement::Declare(name) => {
+                // Jinja may hide the variable from the start of the block.
+                if frame.local(name).is_none() && frame.scope().variable(name).is_some() {
+                    let why = format!("{name} is read before it is set; set another name");
+                    frame.set(name, Error::new(why).into());
+                }
                 Ok(())
             }
             Statement::Block(it) => self.block(&it.name, 0, frame, output),
@@ -155,8 +176,10 @@ impl Evaluator {
 
     /// Each iteration has names of its own.
     fn repeat(&mut self, it: &Loop, frame: &Rc<Frame>, output: &mut Output) -> Result<()> {
-        let mut items = Vec::new();
-        for item in self.evaluate(&it.items, frame)?.items()? {
+        let (source, mut items) = (self.evaluate(&it.items, frame)?, Vec::new());
+        source.prepare_reading();
+        let changes = source.changes();
+        for item in source.items()? {
             self.spend(1)?;
             if let Some(condition) = &it.condition {
                 let inner = frame.child();
@@ -169,9 +192,14 @@ impl Evaluator {
         }
         for (index, item) in items.iter().enumerate() {
             let inner = frame.child();
-            inner.set("loop", progress(&items, index));
+            if it.has_progress {
+                inner.set("loop", progress(&items, index));
+            }
             assign(&it.target, item.clone(), &inner)?;
             self.body(&it.body, &inner, output)?;
+            if source.changes() != changes {
+                return unsupported("changing what a loop goes through");
+            }
         }
         if items.is_empty() { self.body(&it.otherwise, &frame.child(), output) } else { Ok(()) }
     }
@@ -200,7 +228,8 @@ impl Evaluator {
         let current = frame.local(BLOCK).ok_or_else(|| Error::new("super() needs a block"))?;
         let (current, mut output) = (current.items()?, Output::default());
         let version = usize::try_from(current[1].as_int()?).unwrap_or_default();
-        self.block(current[0].as_str()?, version + 1, frame, &mut output).map(|()| output.finish())
+        self.block(current[0].as_str()?, version + 1, frame, &mut output)
+            .and_then(|()| output.finish())
     }
 
     /// The first of the named templates that exists.
@@ -210,9 +239,13 @@ impl Evaluator {
         frame: &Rc<Frame>,
         may_be_missing: bool,
     ) -> Result<Option<(String, Template)>> {
+        // A file with a computed name may exist although the scope does not have it.
+        let is_constant = |it: &Expr| matches!(it, Expr::Constant(_));
+        let is_literal =
+            is_constant(names) || matches!(names, Expr::List(all) if all.iter().all(is_constant));
         let names = self.evaluate(names, frame)?;
         let all = if names.is_sequence() { names.items()? } else { vec![names.clone()] };
-        for name in all {
+        for name in all.iter().take(if is_literal { usize::MAX } else { 1 }) {
             let name = name.as_str()?;
             if let Some(source) = frame.scope().file(name) {
                 let syntax = Syntax { first_line: 1, ..frame.context.syntax.clone() };
@@ -221,7 +254,7 @@ impl Evaluator {
                 return Ok(Some((name.to_owned(), template)));
             }
         }
-        if may_be_missing {
+        if may_be_missing && is_literal {
             return Ok(None);
         }
         fail(format!("{} is not among its includes; write its name literally", names.text()?))
@@ -233,15 +266,23 @@ impl Evaluator {
         [frame, inner]: [&Rc<Frame>; 2],
         output: &mut Output,
     ) -> Result<()> {
-        // A file with a computed name may exist although the scope does not have it.
-        let may_be_missing =
-            matches!((how, name), (Load::Include { may_be_missing: true }, Expr::Constant(_)));
+        let may_be_missing = matches!(how, Load::Include { may_be_missing: true });
         let Some((name, template)) = self.find(name, frame, may_be_missing)? else { return Ok(()) };
         let mut dropped = Output::default();
         let output = if matches!(how, Load::Include { .. }) { output } else { &mut dropped };
-        self.document(&template, inner, output).map_err(|it| it.within(&name))?;
+        self.in_template(|it| it.document(&template, inner, output))
+            .map_err(|it| it.within(&name))?;
         let mut exported: BTreeMap<_, _> = inner.names.borrow().clone();
         exported.retain(|name, _| !name.starts_with('_'));
+        for (statement, _) in &template.body {
+            match statement {
+                Statement::Load { how: Load::Module(alias), .. } => drop(exported.remove(alias)),
+                Statement::Load { how: Load::Names(all), .. } => {
+                    exported.retain(|name, _| all.iter().all(|it| it.1 != *name));
+                }
+                _ => {}
+            }
+        }
         match how {
             Load::Module(alias) => frame.set(alias, Value::Object(Rc::new(exported.into()))),
             Load::Names(names) => {
@@ -255,12 +296,14 @@ impl Evaluator {
         Ok(())
     }
 
-    pub(super) fn call_macro(
-        &mut self,
-        it: &Macro,
-        home: &Rc<Frame>,
-        arguments: Arguments,
-    ) -> Result<Value> {
+    pub(super) fn define(&mut self, it: &Rc<Macro>, frame: &Rc<Frame>) -> Value {
+        self.macros.push((it.clone(), frame.clone()));
+        Value::Macro(self.macros.len() - 1)
+    }
+
+    pub(super) fn call_macro(&mut self, index: usize, arguments: Arguments) -> Result<Value> {
+        let (it, home) = self.macros[index].clone();
+        arguments.all().try_for_each(|it| it.check_depth(0))?;
         let (Arguments { positional, mut named }, frame) = (arguments, home.child());
         let mut positional = positional.into_iter();
         for (name, default) in &it.parameters {
@@ -273,6 +316,10 @@ impl Evaluator {
                 (None, None) => Value::undefined(name),
             };
             frame.set(name, value);
+        }
+        if it.has_caller && it.parameters.iter().all(|it| it.0 != "caller") {
+            let given = named.pop_if(|it| it.0 == "caller");
+            frame.set("caller", given.map_or_else(|| Value::undefined("caller"), |it| it.1));
         }
         if positional.next().is_some() || !named.is_empty() {
             return fail(format!("the macro {} does not take these arguments", it.name));

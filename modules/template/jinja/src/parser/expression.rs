@@ -106,7 +106,10 @@ impl Parser {
                 "true" | "True" => Expr::Constant(true.into()),
                 "false" | "False" => Expr::Constant(false.into()),
                 "none" | "None" => Expr::Constant(Value::None),
-                _ => Expr::Name(name),
+                _ => {
+                    self.names.own.insert(name.clone());
+                    Expr::Name(name)
+                }
             },
             Token::Str(mut text) => {
                 while let Token::Str(more) = self.peek() {

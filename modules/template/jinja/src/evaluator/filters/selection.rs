@@ -4,8 +4,7 @@ use super::{Table, apply};
 use crate::{
     arguments::Arguments,
     error::{Result, fail},
-    evaluator::Evaluator,
-    predicates,
+    evaluator::{Evaluator, predicates},
     value::Value,
 };
 

@@ -15,13 +15,17 @@ pub(super) const FILTERS: Table = &[
     ("dictsort", |_, it, arguments| {
         let [has_case, by, is_reversed] = arguments.bind(["case_sensitive", "by", "reverse"])?;
         let (map, has_case) = (it.to_map()?, has_case.flag(false)?);
-        let is_by_key = by.string("key")? == "key";
+        let is_by_key = match &*by.string("key")? {
+            "key" => true,
+            "value" => false,
+            _ => return fail("by must be key or value"),
+        };
         let keyed = |it: &(Value, Value)| {
             let key = if is_by_key { it.0.clone() } else { it.1.clone() };
             (if has_case { key } else { without_case(key) }, as_pair(it))
         };
         let entries = if is_by_key { map.unordered()? } else { map.entries()? };
-        sort_by_keys(entries.iter().map(keyed).collect(), is_reversed.flag(false)?)
+        sort_by_keys(entries.iter().map(keyed).collect(), is_reversed.int(0)? != 0)
             .map(Value::from_iter)
     }),
     ("dict2items", |_, it, arguments| {
@@ -103,7 +107,8 @@ fn subelements(input: &Value, arguments: Arguments) -> Result<Value> {
     let (path, mut pairs) = (path.required()?, Vec::new());
     let items = match input {
         Value::Map(map) => map.borrow().entries()?.iter().map(|it| it.1.clone()).collect(),
-        other => other.items()?,
+        Value::List(items) => items.borrow().clone(),
+        other => return other.is_no("a list or a map"),
     };
     for item in items {
         let mut found = Some(item.clone());

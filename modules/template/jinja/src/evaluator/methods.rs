@@ -5,9 +5,7 @@ use std::cell::RefCell;
 use crate::{
     arguments::{Arguments, Given},
     error::{Error, Result, fail, unsupported},
-    evaluator::Evaluator,
-    filters::lists::sort_by_keys,
-    format,
+    evaluator::{Evaluator, filters::lists::sort_by_keys, format},
     lexer::is_space,
     value::{ITEMS_MAX, Map, TEXT_BYTES_MAX, Value, check_size},
 };
@@ -26,7 +24,7 @@ pub(crate) fn refuse_as_value(of: &Value, name: &str) -> Result<()> {
     let known = match of {
         Value::Str(_) => OF_STRINGS,
         Value::List(_) => OF_LISTS,
-        Value::Tuple(_) | Value::Range(_) => "count index start stop step grouper list",
+        Value::Tuple(_) | Value::Range(_) => "count index start stop step",
         Value::Map(_) => OF_MAPS,
         Value::Host(_) => "get items keys values",
         _ if of.is_number() => OF_NUMBERS,
@@ -51,6 +49,7 @@ pub(crate) fn call(
 ) -> Result<Value> {
     arguments.all().try_for_each(|it| it.valid().map(drop))?;
     let inserted: Vec<Value> = arguments.all().cloned().collect();
+    check_call(of, name, &arguments)?;
     let result = match of.valid()? {
         Value::Host(_) | Value::Map(_) if name == "get" => {
             let [key, default] = arguments.bind(["key", "default"])?;
@@ -60,6 +59,7 @@ pub(crate) fn call(
         }
         Value::Str(text) => of_string(text, name, arguments)?,
         Value::List(items) if !matches!(name, "count" | "index") => {
+            items.changes.update(|it| it + usize::from(name != "copy"));
             of_list(items, name, arguments)?
         }
         Value::Map(map) => of_map(map, name, arguments)?,
@@ -70,8 +70,31 @@ pub(crate) fn call(
         _ if of.is_sequence() => search(&of.items()?, name, arguments)?,
         _ => None,
     };
-    inserted.iter().try_for_each(|it| it.check_depth(0))?;
+    if matches!(name, "append" | "extend" | "insert" | "update" | "setdefault") {
+        inserted.iter().try_for_each(|it| it.check_depth(of.depth() + 1))?;
+    }
     result.map_or_else(|| unsupported(format!("the method {name} of a {}", of.type_name())), Ok)
+}
+
+/// Fails for the calls that Python rejects, and for those that would read an invalid value.
+fn check_call(of: &Value, name: &str, arguments: &Arguments) -> Result<()> {
+    const WITHOUT_ARGUMENTS: &str = "capitalize copy isalnum isalpha isdecimal isdigit islower \
+        isnumeric isupper items keys lower title upper values";
+    of.valid()?.prepare_reading();
+    if name == "extend" {
+        arguments.all().for_each(Value::prepare_reading);
+    }
+    let takes_names = matches!(name, "format" | "rsplit" | "split" | "update");
+    if !takes_names && !arguments.named.is_empty()
+        || WITHOUT_ARGUMENTS.split(' ').any(|it| it == name) && !arguments.positional.is_empty()
+    {
+        return fail(format!("{name} does not take these arguments"));
+    }
+    match name {
+        "items" | "values" => of.check_values(),
+        "extend" => arguments.all().try_for_each(Value::check_items),
+        _ => Ok(()),
+    }
 }
 
 fn search(items: &[Value], name: &str, arguments: Arguments) -> Result<Option<Value>> {
@@ -114,7 +137,8 @@ fn of_list(list: &RefCell<Vec<Value>>, name: &str, arguments: Arguments) -> Resu
         }
         "pop" => {
             let [at] = arguments.bind(["index"])?;
-            let at = Some(index(&at)?).filter(|it| *it < length);
+            let is_within = at.int(-1)? >= -Value::from(length).as_int()?;
+            let at = Some(index(&at)?).filter(|it| is_within && *it < length);
             let at = at.ok_or_else(|| Error::new("the list has no such index"))?;
             return Ok(Some(list.borrow_mut().remove(at)));
         }
@@ -132,6 +156,9 @@ fn of_list(list: &RefCell<Vec<Value>>, name: &str, arguments: Arguments) -> Resu
 
 /// The map that `dict(..)` makes of its arguments.
 pub(crate) fn dictionary(Arguments { positional, named }: Arguments) -> Result<Map> {
+    positional.iter().for_each(Value::prepare_reading);
+    positional.iter().try_for_each(Value::check_values)?;
+    named.iter().try_for_each(|it| it.1.valid().map(drop))?;
     let mut map = match &positional[..] {
         [] => Map::default(),
         [Value::Map(map)] => map.borrow().clone(),
@@ -247,9 +274,9 @@ pub(crate) fn recase(text: &str, is_boundary: impl Fn(char) -> bool) -> Result<V
         return unsupported("title case for other characters than ASCII");
     }
     let mut is_first = true;
-    let recase = |c: char| match std::mem::replace(&mut is_first, is_boundary(c)) {
-        true => c.to_ascii_uppercase(),
-        false => c.to_ascii_lowercase(),
+    let recase = |c: char| {
+        let is_upper = std::mem::replace(&mut is_first, is_boundary(c));
+        if is_upper { c.to_ascii_uppercase() } else { c.to_ascii_lowercase() }
     };
     Ok(text.chars().map(recase).collect::<String>().into())
 }
@@ -295,11 +322,14 @@ fn of_string(text: &str, name: &str, arguments: Arguments) -> Result<Option<Valu
         "ljust" | "rjust" | "center" => {
             let [width, fill] = arguments.bind(["width", "fillchar"])?;
             let fill = fill.string(" ")?.parse().or_else(|_| fail("expected one character"))?;
-            justify(text, name, width.count(0)?, fill)
+            justify(text, name, width.needed()?.count(0)?, fill)
         }
         "zfill" if !text.starts_with(['+', '-']) => {
             let [width] = arguments.bind(["width"])?;
-            justify(text, name, width.count(0)?, '0')
+            justify(text, name, width.needed()?.count(0)?, '0')
+        }
+        "partition" if arguments.all().any(|it| it.as_str() == Ok("")) => {
+            return fail("the separator is empty");
         }
         "find" | "rfind" | "count" | "removeprefix" | "removesuffix" | "partition" => {
             with_part(text, name, arguments.one("sub")?.as_str()?)

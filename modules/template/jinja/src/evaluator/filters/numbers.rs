@@ -4,8 +4,8 @@ use super::Table;
 use crate::{
     arguments::Arguments,
     error::{Result, fail, unsupported},
+    evaluator::operators::{binary, too_large},
     lexer::is_space,
-    operators::{binary, too_large},
     value::Value,
 };
 

@@ -1,5 +1,5 @@
-//! YAML as Ansible writes it, with its quotes and its folding of long lines. Strings that it would
-//! put into double quotes are refused.
+//! YAML as Ansible writes it, with its quotes and its folding of long lines. Strings with rare
+//! characters are refused.
 
 use std::{rc::Rc, sync::LazyLock};
 
@@ -42,6 +42,8 @@ static TYPED: LazyLock<Option<Regex>> = LazyLock::new(|| {
 enum Place {
     Root,
     Key,
+    /// A key within braces.
+    FlowKey,
     /// After the key of a block.
     Field,
     /// After the dash of a block.
@@ -66,6 +68,9 @@ struct Writer {
 fn write(value: &Value, mut arguments: Arguments, is_nice: bool) -> Result<Value> {
     let [width, sorts, flow] =
         ["width", "sort_keys", "default_flow_style"].map(|it| arguments.take(it));
+    if !is_nice && !arguments.positional.is_empty() {
+        return unsupported("these options for YAML");
+    }
     let [step] = arguments.bind(["indent"])?;
     let step = Some(step.count(if is_nice { 4 } else { 2 })?).filter(|it| (2..10).contains(it));
     if flow.flag(false)? || width.int(80)? < 20 {
@@ -127,6 +132,9 @@ impl Writer {
     /// `outer` is the indentation of the collection around the value.
     fn value(&mut self, value: &Value, place: Place, outer: Option<usize>) -> Result<()> {
         check_size(self.out.len(), TEXT_BYTES_MAX)?;
+        if matches!(place, Place::Key | Place::FlowKey) && is_collection(value) {
+            return unsupported("YAML with a tuple as a key");
+        }
         let inner = outer.unwrap_or_default() + self.step;
         let (all, address): (Vec<(Option<Value>, Value)>, _) = match value.valid()? {
             Value::Map(map) => {
@@ -137,8 +145,11 @@ impl Writer {
                 value.items()?.into_iter().map(|it| (None, it)).collect(),
                 Rc::as_ptr(items).addr(),
             ),
+            Value::Tuple(items) => {
+                (items.iter().map(|it| (None, it.clone())).collect(), Rc::as_ptr(items).addr())
+            }
             Value::Str(text) => {
-                return self.string(text, place == Place::Key, place == Place::Flow, inner);
+                return self.string(text, place, inner);
             }
             Value::Float(_) if value.repr()?.contains('e') => {
                 return unsupported("this number in YAML");
@@ -181,10 +192,7 @@ impl Writer {
                 self.indent(column);
             }
             if let Some(key) = key {
-                match key {
-                    Value::Str(text) => self.string(text, true, true, column)?,
-                    other => self.value(other, Place::Key, None)?,
-                }
+                self.value(key, Place::FlowKey, None)?;
                 self.out.push(':');
             }
             self.value(item, Place::Flow, Some(column))?;
@@ -193,15 +201,39 @@ impl Writer {
         Ok(())
     }
 
+    /// A string in double quotes. With a column to go on at, a long one is folded at spaces.
+    fn escaped(&mut self, text: &str, column: Option<usize>) {
+        self.token("\"");
+        for (at, c) in text.char_indices() {
+            let may_fold = c == ' ' && at > 0 && at + 1 < text.len() && !text[..at].ends_with(' ');
+            match column.filter(|_| may_fold && self.column() > self.width) {
+                Some(column) => {
+                    let mark = if text[at + 1..].starts_with(' ') { "\\" } else { "" };
+                    self.out.extend(["\n", &" ".repeat(column), mark]);
+                }
+                None if "\n\r\t\"\\".contains(c) => self.out.extend(c.escape_default()),
+                None => self.out.push(c),
+            }
+        }
+        self.out.push('"');
+    }
+
     /// A long one is folded at single spaces, and goes on at `column`.
-    fn string(&mut self, text: &str, is_key: bool, is_in_flow: bool, column: usize) -> Result<()> {
+    fn string(&mut self, text: &str, place: Place, column: usize) -> Result<()> {
+        let is_key = matches!(place, Place::Key | Place::FlowKey);
+        let is_in_flow = matches!(place, Place::Flow | Place::FlowKey);
         let is_special = |c: char| {
-            c != '\n' && (c.is_control() || c > '\u{d7ff}' || "\u{2028}\u{2029}".contains(c))
+            !"\n\r\t".contains(c)
+                && (c.is_control() || c > '\u{d7ff}' || "\u{2028}\u{2029}".contains(c))
         };
-        let is_complex =
-            is_key && (text.is_empty() || text.len() > KEY_BYTES_MAX || text.contains('\n'));
-        if is_complex || text.contains(is_special) || text.contains(" \n") || text.contains("\n ") {
-            return unsupported("YAML for a string with such white space or characters");
+        let is_complex = is_key
+            && (text.is_empty() || text.len() > KEY_BYTES_MAX || text.contains(['\n', '\r']));
+        if is_complex || text.contains(is_special) {
+            return unsupported("YAML for such a key or such characters");
+        }
+        if ["\t", "\r", " \n", "\n "].iter().any(|it| text.contains(it)) {
+            self.escaped(text, (!is_key).then_some(column));
+            return Ok(());
         }
         let quote = if is_plain(text, is_in_flow) { "" } else { "'" };
         self.token(quote);

@@ -6,9 +6,7 @@ use super::{Table, selection::attribute};
 use crate::{
     arguments::{Arguments, Given},
     error::{Result, fail, unsupported},
-    evaluator::Evaluator,
-    methods,
-    operators::binary,
+    evaluator::{Evaluator, methods, operators::binary},
     value::{ITEMS_MAX, Value, check_size},
 };
 
@@ -29,6 +27,9 @@ pub(super) const FILTERS: Table = &[
     }),
     ("sum", |evaluator, it, arguments| {
         let [path, start] = arguments.bind(["attribute", "start"])?;
+        if matches!(start.0, Some(Value::Str(_))) {
+            return fail("sum does not join strings; use join");
+        }
         let all = keyed(evaluator, it.items()?, path, true)?;
         all.iter().try_fold(start.0.unwrap_or(Value::Int(0)), |sum, it| binary("+", &sum, &it.0))
     }),
@@ -106,6 +107,7 @@ fn keyed(
     let mut pair = |item: Value| {
         let key =
             path.as_ref().map_or_else(|| Ok(item.clone()), |it| attribute(evaluator, &item, it))?;
+        key.valid()?;
         Ok((if has_case { key } else { without_case(key) }, item))
     };
     items.into_iter().map(&mut pair).collect()
@@ -146,13 +148,14 @@ fn sort(evaluator: &mut Evaluator, input: Value, arguments: Arguments) -> Result
     for item in items {
         let mut keys =
             paths.iter().map(|it| attribute(evaluator, &item, it)).collect::<Result<Vec<_>>>()?;
+        keys.iter().try_for_each(|it| it.valid().map(drop))?;
         keys.extend(paths.is_empty().then(|| item.clone()));
         all.push((
             keys.into_iter().map(|it| if has_case { it } else { without_case(it) }).collect(),
             item,
         ));
     }
-    sort_by_keys(all, is_reversed.flag(false)?).map(Value::from_iter)
+    sort_by_keys(all, is_reversed.int(0)? != 0).map(Value::from_iter)
 }
 
 fn extreme(
@@ -173,7 +176,7 @@ fn extreme(
 
 fn group(evaluator: &mut Evaluator, input: Value, arguments: Arguments) -> Result<Value> {
     let [path] = arguments.bind(["attribute"])?;
-    let all = keyed(evaluator, input.items()?, path, true)?.into_iter();
+    let all = keyed(evaluator, input.items()?, path.needed()?, true)?.into_iter();
     let all = all.map(|(key, item)| (without_case(key.clone()), Value::pair(key, item)));
     let mut groups: Vec<(Value, Vec<Value>)> = Vec::new();
     for pair in sort_by_keys(all.collect(), false)? {
@@ -185,7 +188,10 @@ fn group(evaluator: &mut Evaluator, input: Value, arguments: Arguments) -> Resul
             _ => groups.push((key.clone(), vec![item.clone()])),
         }
     }
-    Ok(groups.into_iter().map(|(key, items)| Value::pair(key, Value::from_iter(items))).collect())
+    Ok(groups
+        .into_iter()
+        .map(|(key, items)| Value::Group([key, Value::from_iter(items)].into()))
+        .collect())
 }
 
 /// The first item of each key.

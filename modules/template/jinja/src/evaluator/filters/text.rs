@@ -9,15 +9,25 @@ use super::Table;
 use crate::{
     arguments::{Arguments, Given},
     error::{Result, fail, unsupported},
-    format::percent,
+    evaluator::{
+        format::percent,
+        methods::{self, dictionary, justify, lines, recase},
+    },
     lexer::is_space,
-    methods::{self, dictionary, justify, lines, recase},
     regex::Search,
     value::{TEXT_BYTES_MAX, Value, check_size},
 };
 
 pub(super) const FILTERS: Table = &[
     ("string", |_, it, _| it.text().map(Value::from)),
+    ("safe", |_, it, _| Ok(Value::Markup(it.text()?.into()))),
+    ("e escape", |_, it, _| {
+        let entities =
+            [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('\'', "&#39;"), ('"', "&#34;")];
+        Ok(Value::Markup(
+            entities.iter().fold(it.text()?, |text, it| text.replace(it.0, it.1)).into(),
+        ))
+    }),
     ("lower", |_, it, _| Ok(it.text()?.to_lowercase().into())),
     ("upper", |_, it, _| Ok(it.text()?.to_uppercase().into())),
     ("capitalize", |_, it, _| recase(&it.text()?, |_| false)),
@@ -132,7 +142,9 @@ fn hash(text: &str, kind: &str) -> Result<Value> {
         _ => return unsupported(format!("the hash {kind}")),
     };
     let mut digits = String::new();
-    bytes.iter().for_each(|it| write!(digits, "{it:02x}").unwrap_or_default());
+    for byte in bytes {
+        write!(digits, "{byte:02x}").unwrap_or_default();
+    }
     Ok(digits.into())
 }
 

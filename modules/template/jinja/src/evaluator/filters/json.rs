@@ -15,13 +15,23 @@ pub(super) const FILTERS: Table = &[
     ("to_json", |_, it, arguments| {
         Writer::new(arguments, None, false)?.finish(&it).map(Value::from)
     }),
-    ("to_nice_json", |_, it, arguments| {
+    ("to_nice_json", |_, it, mut arguments| {
+        if let [indent] = &arguments.positional[..] {
+            arguments.named.push(("indent".to_owned(), indent.clone()));
+            arguments.positional.clear();
+        }
+        if arguments.take("separators").0.is_some() {
+            return fail("to_nice_json takes no separators");
+        }
         Writer::new(arguments, Some(4), true)?.finish(&it).map(Value::from)
     }),
     ("tojson", |_, it, arguments| {
-        let json = Writer::new(arguments, None, true)?.finish(&it)?;
+        let [indent] = arguments.bind(["indent"])?;
+        let named = Vec::from_iter(indent.0.map(|it| ("indent".to_owned(), it)));
+        let json =
+            Writer::new(Arguments { named, ..Arguments::default() }, None, true)?.finish(&it)?;
         let escape = |text: String, c: char| text.replace(c, &format!("\\u{:04x}", u32::from(c)));
-        Ok("<>&'".chars().fold(json, escape).into())
+        Ok(Value::Markup("<>&'".chars().fold(json, escape).into()))
     }),
     ("from_json", |_, it, arguments| {
         arguments.none()?;
@@ -43,20 +53,29 @@ pub(super) fn entries(map: &Map, is_sorted: bool) -> Result<Vec<(Value, Value)>>
 struct Writer {
     out: String,
     indent: Option<usize>,
+    /// What follows an item, and what follows a key.
+    separators: [String; 2],
     is_sorted: bool,
     is_ascii: bool,
 }
 
 impl Writer {
-    fn new(arguments: Arguments, indent: Option<usize>, is_sorted: bool) -> Result<Self> {
-        let [width, sorts, is_ascii] = arguments.bind(["indent", "sort_keys", "ensure_ascii"])?;
+    fn new(mut arguments: Arguments, indent: Option<usize>, is_sorted: bool) -> Result<Self> {
+        let [width, sorts, is_ascii, separators] =
+            ["indent", "sort_keys", "ensure_ascii", "separators"].map(|it| arguments.take(it));
+        arguments.none()?;
         let indent = match &width.0 {
             Some(Value::None) => None,
             Some(_) => Some(width.count(0)?),
             None => indent,
         };
         let (is_sorted, is_ascii) = (sorts.flag(is_sorted)?, is_ascii.flag(true)?);
-        Ok(Self { out: String::new(), indent, is_sorted, is_ascii })
+        let separators = match separators.some().map(|it| it.items()).transpose()?.as_deref() {
+            Some([item, key]) => [item.as_str()?, key.as_str()?].map(str::to_owned),
+            Some(_) => return fail("expected two separators"),
+            None => [if indent.is_some() { "," } else { ", " }, ": "].map(str::to_owned),
+        };
+        Ok(Self { out: String::new(), separators, indent, is_sorted, is_ascii })
     }
 
     fn finish(mut self, value: &Value) -> Result<String> {
@@ -67,7 +86,7 @@ impl Writer {
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
         match value.valid()? {
             Value::Str(text) => self.string(text),
-            Value::List(_) | Value::Tuple(_) => {
+            Value::List(_) | Value::Tuple(_) | Value::Group(_) => {
                 let items = value.items()?.into_iter().map(|it| (None, it));
                 self.collection(items.collect(), ['[', ']'], depth)?;
             }
@@ -95,12 +114,12 @@ impl Writer {
         self.out.push(open);
         for (index, (key, value)) in all.iter().enumerate() {
             if index > 0 {
-                self.out.push_str(if self.indent.is_some() { "," } else { ", " });
+                self.out.push_str(&self.separators[0]);
             }
             self.line_break(depth + 1);
             if let Some(key) = key {
                 self.string(&key.as_str().map(str::to_owned).or_else(|_| scalar(key))?);
-                self.out.push_str(": ");
+                self.out.push_str(&self.separators[1]);
             }
             self.value(value, depth + 1)?;
         }

@@ -3,7 +3,7 @@
 use crate::{
     arguments::Arguments,
     error::{Error, Result, fail, unsupported},
-    filters::numbers::truncate,
+    evaluator::filters::numbers::truncate,
     value::{TEXT_BYTES_MAX, Value, check_size},
 };
 
@@ -88,7 +88,11 @@ impl Spec {
 
 /// `pattern % values`.
 pub(crate) fn percent(pattern: &str, values: &Value) -> Result<String> {
-    let all = if let Value::Tuple(all) = values { all.to_vec() } else { vec![values.clone()] };
+    let all = if let Value::Tuple(all) | Value::Group(all) = values {
+        all.to_vec()
+    } else {
+        vec![values.clone()]
+    };
     let (mut unused, mut out, mut rest) = (all.into_iter(), String::new(), pattern);
     while let Some((before, after)) = rest.split_once('%') {
         out.push_str(before);
@@ -126,6 +130,7 @@ pub(crate) fn percent(pattern: &str, values: &Value) -> Result<String> {
 /// `pattern.format(..)`.
 pub(crate) fn braces(pattern: &str, arguments: &Arguments) -> Result<String> {
     let (mut unused, mut out, mut rest) = (arguments.positional.iter(), String::new(), pattern);
+    let mut is_numbered = None;
     while let Some(at) = rest.find(['{', '}']) {
         let brace = &rest[at..=at];
         out.push_str(&rest[..at]);
@@ -138,6 +143,11 @@ pub(crate) fn braces(pattern: &str, arguments: &Arguments) -> Result<String> {
         let found = rest.split_once('}').filter(|_| brace == "{");
         let (field, after) = found.ok_or_else(|| Error::new("the format has a single brace"))?;
         let (name, spec) = field.split_once(':').unwrap_or((field, ""));
+        if name.bytes().all(|it| it.is_ascii_digit())
+            && *is_numbered.get_or_insert(!name.is_empty()) == name.is_empty()
+        {
+            return fail("the format has fields with and without numbers");
+        }
         let value = match name.parse::<usize>() {
             _ if name.is_empty() => unused.next(),
             Ok(index) => arguments.positional.get(index),
@@ -161,13 +171,13 @@ fn field_of(typed: &str, value: &Value) -> Result<String> {
     let spec = spec.read(&mut rest)?;
     match (rest.parse::<char>(), value) {
         _ if spec.has_zeros && spec.align.is_some() => {}
-        (_, Value::Str(text)) if matches!(rest, "" | "s") => {
-            if !spec.has_zeros {
-                return Ok(spec.text(text, '<'));
-            }
+        (_, Value::Str(text)) if matches!(rest, "" | "s") && !spec.has_zeros && !spec.has_plus => {
+            return Ok(spec.text(text, '<'));
         }
         (_, Value::Int(_)) if rest.is_empty() => return spec.number('d', value),
-        (Ok(kind), Value::Int(_) | Value::Float(_)) => return spec.number(kind, value),
+        (Ok(kind), Value::Int(_) | Value::Float(_)) if kind != 'i' => {
+            return spec.number(kind, value);
+        }
         _ => {}
     }
     unsupported(format!("the format {typed:?} for a {}", value.valid()?.type_name()))

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::{
     error::{Error, Result, fail, unsupported},
-    format,
+    evaluator::format,
     value::{ITEMS_MAX, TEXT_BYTES_MAX, Value, check_size},
 };
 
@@ -32,10 +32,11 @@ impl Value {
                 }
                 Ok(true)
             }
-            (Self::Host(_) | Self::Object(_) | Self::Macro(..), _)
-            | (_, Self::Host(_) | Self::Object(_) | Self::Macro(..)) => {
+            (Self::Host(_) | Self::Object(_) | Self::Macro(..) | Self::Markup(_), _)
+            | (_, Self::Host(_) | Self::Object(_) | Self::Macro(..) | Self::Markup(_)) => {
                 unsupported(format!("comparing a {} and a {}", self.type_name(), other.type_name()))
             }
+            (Self::Group(_), _) | (_, Self::Group(_)) => unsupported("comparing a group"),
             _ => Ok(false),
         }
     }
@@ -94,9 +95,9 @@ impl Value {
     fn with_items(&self, items: Vec<Self>) -> Result<Self> {
         Ok(match self {
             Self::Str(_) => items.iter().map(Self::as_str).collect::<Result<String>>()?.into(),
-            Self::Tuple(_) => Self::Tuple(items.into()),
+            Self::Tuple(_) | Self::Group(_) => Self::Tuple(items.into()),
             Self::Range(_) => Self::Range(items.into()),
-            _ => Self::from_iter(items),
+            _ => Self::from_iter(items).with_literal(self.is_literal()),
         })
     }
 
@@ -147,7 +148,8 @@ pub(crate) fn binary(operator: &str, left: &Value, right: &Value) -> Result<Valu
         }
         ("+", List(_), List(_)) | ("+", Tuple(_), Tuple(_)) => {
             check_size(left.length()? + right.length()?, ITEMS_MAX)?;
-            left.with_items([left.items()?, right.items()?].concat())
+            let sum = left.with_items([left.items()?, right.items()?].concat())?;
+            Ok(sum.with_literal(left.is_literal() && right.is_literal()))
         }
         ("*", Str(_) | List(_) | Tuple(_), Int(_) | Bool(_)) => {
             let (items, times) = (left.items()?, usize::try_from(right.as_int()?).unwrap_or(0));

@@ -3,9 +3,11 @@
 use crate::{
     arguments::Arguments,
     error::{Result, fail, unsupported},
-    filters::{builtin_name, numbers::boolean},
-    methods::has_only_case,
-    operators::{binary, compare},
+    evaluator::{
+        filters::{builtin_name, numbers::boolean},
+        methods::has_only_case,
+        operators::{binary, compare},
+    },
     regex::Search,
     value::Value,
 };
@@ -16,9 +18,10 @@ type Test = fn(&Value, Arguments) -> Result<bool>;
 const COMPARISONS: [&str; 7] =
     ["== eq equalto =", "!= ne <>", "< lt lessthan", "<= le", "> gt greaterthan", ">= ge", "in"];
 
+const WITHOUT_ARGUMENTS: &str = "abs all any boolean even false float integer is_abs iterable \
+    lower mapping none number odd sequence string true upper";
+
 const TESTS: &[(&str, Test)] = &[
-    ("defined", |it, _| Ok(!it.is_undefined())),
-    ("undefined", |it, _| Ok(it.is_undefined())),
     ("none", |it, _| Ok(matches!(it, Value::None))),
     ("boolean", |it, _| Ok(matches!(it, Value::Bool(_)))),
     ("true", |it, _| Ok(matches!(it, Value::Bool(true)))),
@@ -44,7 +47,9 @@ const TESTS: &[(&str, Test)] = &[
         }
         _ => unsupported("sameas for other values than true, false and none"),
     }),
-    ("contains", |it, arguments| it.contains(&arguments.one("value")?)),
+    ("contains", |it, arguments| {
+        it.check_items().and_then(|()| it.contains(&arguments.one("value")?))
+    }),
     ("subset issubset", |it, arguments| has_all(&arguments.one("b")?, it)),
     ("superset issuperset", |it, arguments| has_all(it, &arguments.one("b")?)),
     ("any", |it, _| Ok(truths(it)?.contains(&true))),
@@ -66,16 +71,24 @@ fn find(name: &str) -> Option<Test> {
 }
 
 pub(crate) fn exists(name: &str) -> bool {
-    find(builtin_name(name)).is_some() || operator(builtin_name(name)).is_some()
+    let name = builtin_name(name);
+    matches!(name, "defined" | "undefined") || find(name).is_some() || operator(name).is_some()
 }
 
 pub(crate) fn test(name: &str, subject: &Value, arguments: Arguments) -> Result<bool> {
     let (name, subject) = (builtin_name(name), &subject.clone().known()?);
-    if !exists(name) || matches!(subject, Value::Blank) {
+    if matches!(name, "defined" | "undefined") {
+        arguments.none()?;
+        return Ok(
+            (subject.is_undefined() || matches!(subject, Value::Blank)) == (name == "undefined")
+        );
+    }
+    if !exists(name) || matches!(subject, Value::Blank | Value::Markup(_)) {
         return unsupported(format!("the test {name} here"));
     }
-    if !matches!(name, "defined" | "undefined") {
-        arguments.all().chain([subject]).try_for_each(|it| it.valid().map(drop))?;
+    arguments.all().chain([subject]).try_for_each(|it| it.valid().map(drop))?;
+    if WITHOUT_ARGUMENTS.split(' ').any(|it| it == name) {
+        arguments.clone().none()?;
     }
     match find(name) {
         Some(test) => test(subject, arguments),
@@ -84,6 +97,7 @@ pub(crate) fn test(name: &str, subject: &Value, arguments: Arguments) -> Result<
 }
 
 fn has_all(whole: &Value, part: &Value) -> Result<bool> {
+    whole.check_items().and_then(|()| part.check_items())?;
     let whole = whole.items()?;
     part.items()?.iter().try_fold(true, |all, it| Ok(all && it.position_in(&whole)?.is_some()))
 }
@@ -125,13 +139,27 @@ fn version_parts(version: &Value) -> Result<Value> {
 fn version(subject: &Value, arguments: Arguments) -> Result<bool> {
     let [other, name, is_strict, kind] =
         arguments.bind(["version", "operator", "strict", "version_type"])?;
-    if is_strict.flag(false)? || kind.string("loose")? != "loose" {
-        return unsupported("other versions than loose ones");
+    let other = other.required()?;
+    // All kinds agree on versions of three plain numbers.
+    let is_plain = |it: &Value| {
+        let is_number = |it: &str| it.parse::<u32>().is_ok_and(|number| number.to_string() == it);
+        it.as_str().is_ok_and(|it| it.split('.').count() == 3 && it.split('.').all(is_number))
+    };
+    let is_supported =
+        match (is_strict.some(), kind.some().map(|it| it.text()).transpose()?.as_deref()) {
+            (None | Some(Value::Bool(false)), None) | (None, Some("loose")) => true,
+            (Some(_), None) | (None, Some("strict" | "semver" | "semantic" | "pep440")) => {
+                is_plain(subject) && is_plain(&other)
+            }
+            _ => false,
+        };
+    if !is_supported {
+        return unsupported("this kind of version");
     }
     let Some(operator) = operator(&name.string("eq")?).filter(|it| *it != "in") else {
         return fail("the operator of the version test is unknown");
     };
-    let [one, other] = [version_parts(subject)?, version_parts(&other.required()?)?];
+    let [one, other] = [version_parts(subject)?, version_parts(&other)?];
     // Python fails on a number and a word, whatever the operator.
     one.order(&other)?;
     compare(operator, &one, &other)
