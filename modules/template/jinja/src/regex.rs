@@ -13,7 +13,12 @@ const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// Compiles an expression. Its `$` does not match before a last line break, as Python's does.
 pub fn compile(pattern: &str) -> Result<Regex> {
-    build(&translate(pattern)?).or_else(|error| {
+    compile_with(pattern, "$")
+}
+
+/// `end` is what `$` becomes.
+fn compile_with(pattern: &str, end: &str) -> Result<Regex> {
+    build(&translate(pattern, end)?).or_else(|error| {
         let error = error.to_string();
         let cause = error.rsplit("error: ").next().unwrap_or_default();
         fail(format!("Kraken cannot use the regular expression {pattern:?}: {cause}"))
@@ -56,7 +61,7 @@ fn build(translated: &str) -> std::result::Result<Regex, regex::Error> {
     RegexBuilder::new(translated).unicode(false).size_limit(COMPILED_BYTES_MAX).build()
 }
 
-fn translate(pattern: &str) -> Result<String> {
+fn translate(pattern: &str, end: &str) -> Result<String> {
     let (mut out, mut chars) = (String::new(), pattern.chars());
     // The length of `out` where the open class has its first member.
     let (mut class, mut is_repeated, mut is_counting) = (None, false, false);
@@ -68,7 +73,7 @@ fn translate(pattern: &str) -> Result<String> {
         }
         match (c, class) {
             ('\\', _) => match chars.next() {
-                Some('A' | 'b' | 'B' | 'Z') if chars.as_str().starts_with(['*', '+', '?']) => {
+                Some('A' | 'b' | 'B' | 'Z') if chars.as_str().starts_with(['*', '+', '?', '{']) => {
                     return fail("a position cannot be repeated");
                 }
                 Some('Z') => out.push_str("\\z"),
@@ -80,6 +85,7 @@ fn translate(pattern: &str) -> Result<String> {
                     return unsupported(format!("an escape in the regular expression {pattern:?}"));
                 }
             },
+            ('$', None) => out.push_str(end),
             ('[', None) => {
                 out.push(c);
                 out.extend(rest.starts_with('^').then(|| chars.next()).flatten());
@@ -94,6 +100,9 @@ fn translate(pattern: &str) -> Result<String> {
             }
             ('[' | ']' | '&' | '~', Some(_)) => out.extend(['\\', c]),
             ('{', None) if is_repetition(rest) => {
+                if was_repeated {
+                    return fail("a repetition cannot be repeated");
+                }
                 out.push_str(if rest.starts_with(',') { "{0" } else { "{" });
                 is_counting = true;
             }
@@ -131,12 +140,22 @@ impl<'a> Search<'a> {
             return unsupported("\\B on an empty string");
         }
         let has_lines = is_multiline || pattern.starts_with("(?m)");
-        if text.ends_with('\n') && !has_lines && pattern.replace("\\$", "").contains('$') {
-            return unsupported("$ on a string that ends with a line break; add `| trim`");
+        // In a single line, `$` matches where it does in a string of many lines.
+        let is_one_line = text.find('\n').is_some_and(|at| at + 1 == text.len());
+        if text.ends_with('\n')
+            && !has_lines
+            && !is_one_line
+            && pattern.replace("\\$", "").contains('$')
+        {
+            return unsupported("$ on several lines that end with a line break; add `| trim`");
         }
         let flags = [(ignores_case, "(?i)"), (is_multiline, "(?m)"), (true, pattern)];
         let whole: String = flags.into_iter().filter(|it| it.0).map(|it| it.1).collect();
-        Ok(Self { regex: compile(&whole)?, pattern, text })
+        Ok(Self {
+            regex: compile_with(&whole, if is_one_line { "(?m:$)" } else { "$" })?,
+            pattern,
+            text,
+        })
     }
 
     pub(crate) fn first(&self) -> Option<Captures<'a>> {

@@ -88,12 +88,15 @@ pub(crate) fn apply(
     if is_among(WITHOUT_ARGUMENTS) {
         arguments.clone().none()?;
     }
-    [&input].into_iter().chain(arguments.all()).for_each(Value::prepare_reading);
+
     evaluator.spend(if input.is_sequence() { input.length()? / 16 } else { 0 })?;
     if find_in(TOLERANT, name).is_some() {
         return filter(evaluator, input, arguments);
     }
     for value in [&input].into_iter().chain(arguments.all()) {
+        if !is_among("count length") {
+            value.prepare_reading();
+        }
         match name {
             "combine" | "dict2items" | "dictsort" | "items" => value.check_values()?,
             _ if is_among(SELECTIVE) => drop(value.valid()?),

@@ -35,6 +35,9 @@ pub(super) const FILTERS: Table = &[
     ("items2dict", |_, it, arguments| {
         let [key, value] = arguments.bind(["key_name", "value_name"])?;
         let (key, value) = (key.string("key")?, value.string("value")?);
+        if !it.is_sequence() {
+            return it.is_no("a list");
+        }
         let entry = |it: &Value| Ok((field(it, &key)?, field(it, &value)?));
         Map::of(it.items()?.iter().map(entry).collect::<Result<Vec<_>>>()?).map(Value::from)
     }),

@@ -65,6 +65,7 @@ pub(super) const FILTERS: Table = &[
         let byte = |it| if is_kept(it) { char::from(it).to_string() } else { format!("%{it:02X}") };
         Ok(it.as_str()?.bytes().map(byte).collect::<String>().into())
     }),
+    ("urlsplit", |_, it, arguments| url_part(it.as_str()?, arguments.one("query")?.as_str()?)),
     ("b64encode", |_, it, arguments| {
         let text = arguments.none().and_then(|()| it.text())?;
         check_size(text.len(), TEXT_BYTES_MAX).map(|()| STANDARD.encode(text).into())
@@ -94,6 +95,9 @@ pub(super) const FILTERS: Table = &[
     ("path_join", |_, it, _| {
         let (parts, mut path) =
             (if it.is_sequence() { it.items()? } else { vec![it] }, String::new());
+        if parts.is_empty() {
+            return fail("there is nothing to join");
+        }
         for part in &parts {
             match part.as_str()? {
                 part if part.starts_with('/') => part.clone_into(&mut path),
@@ -132,6 +136,33 @@ fn quote(text: &str) -> Value {
         return text.into();
     }
     format!("'{}'", text.replace('\'', "'\"'\"'")).into()
+}
+
+/// A part of a URL that has a scheme and a host, and neither a user nor an IPv6 address.
+fn url_part(url: &str, name: &str) -> Result<Value> {
+    let is_plain = url.bytes().all(|it| it.is_ascii_graphic() && !b"@[]".contains(&it));
+    let found = url.split_once("://").filter(|it| {
+        is_plain && !it.0.is_empty() && it.0.bytes().all(|it| it.is_ascii_lowercase())
+    });
+    let Some((scheme, rest)) = found else { return unsupported("urlsplit for such a URL") };
+    let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (location, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (host, port) = location.split_once(':').unwrap_or((location, ""));
+    let number = port.parse::<u16>().ok().filter(|_| !port.starts_with('+'));
+    if host.is_empty() || host.contains('%') || number.is_none() && !port.is_empty() {
+        return unsupported("urlsplit for such a host or port");
+    }
+    Ok(match name {
+        "scheme" => scheme.into(),
+        "netloc" => location.into(),
+        "hostname" => host.to_lowercase().into(),
+        "port" => number.map_or(Value::None, |it| Value::Int(it.into())),
+        "path" => path.into(),
+        "query" => query.into(),
+        "fragment" => fragment.into(),
+        _ => return unsupported(format!("the part {name} of a URL")),
+    })
 }
 
 fn hash(text: &str, kind: &str) -> Result<Value> {
