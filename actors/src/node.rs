@@ -57,6 +57,9 @@ const CFG_FOLDER: &str = "sync";
 /// Where a member keeps what was seen last, below its data folder.
 const DSC_FOLDER: &str = "dsc";
 
+/// Where a member keeps images and large sources, below its data folder.
+pub const BLOBS_FOLDER: &str = "blobs";
+
 /// Shows all actors of a node as they are.
 pub type Observer = Arc<dyn Fn() -> BoxFuture<'static, serde_json::Value> + Send + Sync>;
 
@@ -306,6 +309,7 @@ fn upstream(options: &NodeOptions, state: &StateHandle) -> (Upstream, Option<Cal
             quorum: quorum.clone(),
             state: state.clone(),
             inventory: Inventory::new(quorum.clone(), &options.data.join(DSC_FOLDER), clock.wall()),
+            blobs: options.data.join(BLOBS_FOLDER),
             clock,
             compiled,
         }

@@ -1,11 +1,14 @@
 //! The way from the modules of a node to the quorum: directly on a member, else through the sync
 //! connection and each relay on the way.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+mod blobs;
+
+use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use kraken_engine::{
     model::{
+        blob::BlobRef,
         command::{Outcome, Proposal, Refusal},
         event::{EventKind, Happening},
         id::Name,
@@ -112,6 +115,8 @@ pub(crate) struct Server {
     /// The reach of the modules that are compiled in.
     pub(crate) compiled: BTreeMap<String, Reach>,
     pub(crate) inventory: Inventory,
+    /// The folder of the blob store.
+    pub(crate) blobs: PathBuf,
 }
 
 impl Server {
@@ -137,6 +142,9 @@ impl Server {
     async fn serve(self: Arc<Self>, call: Arc<Call>) -> Answer {
         if let Request::Nodes { file, template, known } = &call.request {
             return self.inventory.serve(&self.state, (&call.node, file), *template, *known).await;
+        }
+        if let Some(piece) = BlobRef::requested(&call.request) {
+            return self.blob(&call.node, piece).await;
         }
         if matches!(call.request, Request::Package(..) | Request::Changes(..))
             && let Ok(Served::Answer(response)) =

@@ -4,6 +4,7 @@
 
 pub mod attempt;
 pub mod batch;
+pub mod blob;
 pub mod boot;
 pub mod command;
 pub mod confirmation;

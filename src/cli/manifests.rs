@@ -6,7 +6,7 @@ use kraken_client::{ApplyQuery, Client, Error};
 use kraken_engine::model::id::Name;
 use kraken_manifest::folder::{Bundle, ManifestFile, find_manifests};
 
-use crate::{exit::Failure, package::Package, paths, terminal::console::Console};
+use crate::{exit::Failure, package::Package, paths, remote::images, terminal::console::Console};
 
 /// What to do with manifests that are too large for one write.
 pub(super) const SPLIT_ADVICE: &str = "`kraken apply --parts` splits it into several writes, but \
@@ -39,6 +39,11 @@ pub(super) struct Manifests {
 
 impl Manifests {
     pub(super) fn read(named: &[PathBuf]) -> Result<Self, Failure> {
+        Self::read_for(named, false)
+    }
+
+    /// The same; with `in_parts` they need not fit one write.
+    pub(super) fn read_for(named: &[PathBuf], in_parts: bool) -> Result<Self, Failure> {
         let mut files = Vec::new();
         for path in named {
             if path.is_dir() {
@@ -47,15 +52,22 @@ impl Manifests {
                 files.push(ManifestFile { path: path.clone(), text: read_text(path)? });
             }
         }
-        let (mut bundle, mut packages) = (Bundle::default(), Vec::new());
+        let (mut bodies, mut packages) = (Vec::new(), Vec::new());
         for ManifestFile { path, text } in files {
             let package = Package::among(text, &path);
-            bundle
-                .add(&ManifestFile { path, text: package.body(None)? })
-                .map_err(Failure::failed)?;
+            bodies.push(ManifestFile { path, text: package.body(None)? });
             packages.push(package);
         }
-        Ok(Self { bundle, packages })
+        Ok(Self { bundle: Bundle::of(&bodies, in_parts).map_err(Failure::failed)?, packages })
+    }
+
+    /// Uploads the sources that are blobs, unless the member has them.
+    pub(super) async fn upload(&self, client: &Client, console: &Console) -> Result<(), Failure> {
+        for (path, blob) in self.bundle.blobs() {
+            let sent = images::send(client, path, blob, console).await;
+            sent.map_err(|it| it.within(format!("cannot upload {}", path.display())))?;
+        }
+        Ok(())
     }
 
     /// Prints the warnings about their sources.

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_actors::{
-    node::{Node, Role},
+    node::{BLOBS_FOLDER, Node, Role},
     registrar::{self, Registrar, RegistrarOptions},
     spans::Spans,
     task,
@@ -39,8 +39,6 @@ use crate::{
 const COME_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The folder of Raft below the data folder.
 pub(crate) const RAFT_FOLDER: &str = "raft";
-/// The folder of the files of images there.
-const BLOBS_FOLDER: &str = "blobs";
 /// The Unix socket there.
 const SOCKET: &str = "kraken.sock";
 

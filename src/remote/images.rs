@@ -52,17 +52,29 @@ pub(crate) async fn publish(
     Ok(name)
 }
 
-/// Brings a file to whichever member takes it, from where that has it already.
+/// Uploads a file of an image.
 async fn upload(client: &Client, path: &Path, console: &Console) -> Result<Blob, Failure> {
     let named = || format!("cannot read {}", path.display());
-    let mut file = File::open(path).with_context(named)?;
+    let file = File::open(path).with_context(named)?;
     let bytes = file.metadata().with_context(named)?.len();
     if bytes > BLOB_BYTES_MAX {
         let words = format!("the file system has {} MiB", bytes >> 20);
         return Err(Failure::failed(format!("{words}; the limit is {}", BLOB_BYTES_MAX >> 20)));
     }
     let blob = Blob { digest: Digest::of(&file).with_context(named)?, bytes };
-    let (mut held, mut tries) = (client.add_to_blob(&blob, 0, <_>::default()).await?, 0);
+    send(client, path, &blob, console).await.map(|()| blob)
+}
+
+/// Brings a file to whichever member takes it, from where that has it already.
+pub(crate) async fn send(
+    client: &Client,
+    path: &Path,
+    blob: &Blob,
+    console: &Console,
+) -> Result<(), Failure> {
+    let named = || format!("cannot read {}", path.display());
+    let (mut file, bytes) = (File::open(path).with_context(named)?, blob.bytes);
+    let (mut held, mut tries) = (client.add_to_blob(blob, 0, <_>::default()).await?, 0);
     let name = path.file_name().unwrap_or_default().display();
     let what = format!("percent of the {name} are uploaded");
     // In tenths, so that a log has a few lines of it.
@@ -73,7 +85,7 @@ async fn upload(client: &Client, path: &Path, console: &Console) -> Result<Blob,
         file.seek(SeekFrom::Start(held)).with_context(named)?;
         let read = (&file).take(PIECE_BYTES_MAX as u64).read_to_end(&mut piece);
         read.with_context(named)?;
-        let now = client.add_to_blob(&blob, held, piece.into()).await?;
+        let now = client.add_to_blob(blob, held, piece.into()).await?;
         // Another member has answered, which may have less of it.
         tries += u32::from(now <= held);
         if tries > TRIES_MAX {
@@ -86,7 +98,7 @@ async fn upload(client: &Client, path: &Path, console: &Console) -> Result<Blob,
             progress.set(&what, percent(held), 100);
         }
     }
-    Ok(blob)
+    Ok(())
 }
 
 /// Creates the object under the next number; one that was ever used means what it meant.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub use kraken_engine::model::reach::{Reach, ReachError, Write};
 use kraken_engine::model::{
+    blob::BlobRef,
     id::{Name, Revision, Uid},
     object::Object,
     path::Path,
@@ -82,6 +83,20 @@ impl Members {
         self.upstream
             .ask(&self.module, Request::Nodes { file: file.to_owned(), template, known })
             .await
+    }
+
+    /// Fetches a piece of the blob that a file of this node names. It is empty at the end.
+    #[doc(hidden)]
+    pub async fn blob(
+        &self,
+        file: &str,
+        blob: &BlobRef,
+        from: usize,
+    ) -> Result<Vec<u8>, ReachError> {
+        match self.upstream.ask(&self.module, blob.request(file, from)).await? {
+            Response::Package(_, piece) => Ok(piece.into_vec()),
+            _ => Err(ReachError::Unavailable("a member sent an unexpected response".to_owned())),
+        }
     }
 
     async fn written(&self, request: Request) -> Result<Revision, ReachError> {

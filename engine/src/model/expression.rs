@@ -54,8 +54,8 @@ pub const PENDING: &str = "/effective/pendingExpressions";
 pub const WITHHELD: &str = "/effective/withheld";
 
 /// The keys that are read as they are written.
-const LITERAL_KEYS: [&str; 7] =
-    [WHEN, FOR_EACH, DIALECT, INCLUDES, "secret", "source", "templateFile"];
+const LITERAL_KEYS: [&str; 8] =
+    [WHEN, FOR_EACH, DIALECT, INCLUDES, "blob", "secret", "source", "templateFile"];
 
 /// What the expressions of a prototype give for one item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

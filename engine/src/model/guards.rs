@@ -2,8 +2,8 @@
 //! This release removes the guards again, also after they have passed an older relay or the cache.
 //!
 //! * A file without content, which it would empty, gets `onDrift: REPORT`.
-//! * Resources that are only observed, prototypes, templates that it would get wrong, and tombstones
-//!   that it would take for `state: ABSENT`, are moved to paths that it ignores.
+//! * Resources that are only observed, prototypes, files with a blob, templates that it would get
+//!   wrong, and tombstones that it would take for `state: ABSENT`, are moved to paths that it ignores.
 //! * A node in observe mode is frozen.
 
 use std::{
@@ -12,6 +12,7 @@ use std::{
 };
 
 use crate::model::{
+    blob::BLOB,
     data, expression, inherit,
     object::{Frozen, Object},
     path::Path,
@@ -66,7 +67,10 @@ fn hide(cfg: &State) -> (Option<State>, BTreeSet<&str>) {
         .collect();
     let with = |key| marks.iter().filter(move |it| it.1 == key).map(|it| it.0);
     let unknown = [resource::OBSERVED, expression::PROTOTYPE, template::READS].into_iter();
-    let observed: BTreeSet<&str> = unknown.flat_map(with).chain(misreading(cfg)).collect();
+    let files = cfg.starting_with("/files/").filter_map(|it| resource::split(it.0.as_str()));
+    let blobs = files.filter(|it| it.1 == BLOB).map(|it| it.0);
+    let observed: BTreeSet<&str> =
+        unknown.flat_map(with).chain(misreading(cfg)).chain(blobs).collect();
     let is_new = |it: &&str| fixed::type_of(it).is_none_or(|it| it.on_leave == OnLeave::Keep);
     let leaving: BTreeSet<&str> = with(resource::LEAVING).filter(is_new).collect();
     let hidden = |path: &str| {

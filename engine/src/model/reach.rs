@@ -105,7 +105,8 @@ pub struct Call {
 /// What may be asked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// A piece of a release of the module's program, from an offset in its archive.
+    /// A piece of a release of the module's program, from an offset in its archive. Or a piece of
+    /// a blob: see [`BlobRef::request`](super::blob::BlobRef::request).
     Package(String, usize),
     /// The objects of a kind that have changed after a revision.
     Changes(Name, Option<Selector>, Revision),

@@ -22,6 +22,7 @@ pub use self::{
     order::{Followers, Order, Wait, followers, order},
 };
 use crate::model::{
+    blob::BLOB,
     expression::is_prototype,
     id::Revision,
     manifest::{Extension, PathSpec, Type},
@@ -44,8 +45,8 @@ pub const TREE_SEPARATOR: &str = "--";
 pub const DISPLACED: &str = "/engine/displaced";
 
 /// The keys that say what a file is. A file has at most one of them.
-pub const FILE_CONTENTS: [&str; 6] =
-    ["content", "secret", "template", "base64", "link", "directory"];
+pub const FILE_CONTENTS: [&str; 7] =
+    ["content", "secret", "template", "base64", BLOB, "link", "directory"];
 
 /// In the actual state that a module is given: the revision of the node's Cfg.
 pub const REVISION: &str = "/engine/revision";
@@ -224,7 +225,7 @@ pub fn check(schema: &Schema, cfg: &State) -> Result<(), (String, String)> {
             "source" | "templateFile" if contents().is_empty() => "the server reads no local \
                 files; use `kraken apply -f`, or send content, base64 or template"
                 .to_owned(),
-            "template" | "base64" | "link" | "directory" if contents().len() > 1 => {
+            "template" | "base64" | BLOB | "link" | "directory" if contents().len() > 1 => {
                 format!("the file has {}; keep one of them", contents().join(" and "))
             }
             _ => continue,
@@ -238,7 +239,7 @@ pub fn check(schema: &Schema, cfg: &State) -> Result<(), (String, String)> {
 /// keys, and write an empty file in place of a template.
 pub fn needing_upgrade<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str> {
     let is_new = |(prefix, key): &(&str, &str)| {
-        let keys = ["after", "template", "base64", "link", "directory", "check", "released"];
+        let keys = ["after", "template", "base64", BLOB, "link", "directory", "check", "released"];
         schema.resource_type(prefix).is_some_and(|it| {
             !it.explicit_state || *key == "after" || it.name == "files" && keys.contains(key)
         })

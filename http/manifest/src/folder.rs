@@ -12,13 +12,22 @@ use std::{
 };
 
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, text};
-use kraken_types::problem::{FAULTS_MAX, Fault};
+use kraken_types::{
+    blob::Blob,
+    problem::{FAULTS_MAX, Fault},
+};
 use walkdir::WalkDir;
 
-use self::{ignored::Ignored, sources::Reference};
+use self::{
+    ignored::Ignored,
+    sources::{BUNDLE_BYTES_MAX, Contents, INLINE_BYTES_MAX, Reference},
+};
 
 /// Most entries of one folder, with all below it.
 const FOLDER_ENTRIES_MAX: usize = 100_000;
+/// The sizes above which sources become blobs, tried in turn until a site fits one write. With
+/// fixed steps, an edit of one source seldom changes how the others are stored.
+const INLINE_STEPS: [u64; 5] = [INLINE_BYTES_MAX, 512 << 10, 64 << 10, 4 << 10, 128];
 /// The manifest of a module program. The other files of its folder belong to the program.
 const MODULE_FILE: &str = "module.yaml";
 
@@ -118,6 +127,9 @@ pub struct Bundle {
     /// For each file: the number of lines before it, its own number of lines, and its path.
     files: Vec<(u64, u64, PathBuf)>,
     lines: u64,
+    contents: Contents,
+    /// The size of the largest document that was made for a source.
+    largest: usize,
 }
 
 fn count_lines(text: &str) -> u64 {
@@ -125,19 +137,51 @@ fn count_lines(text: &str) -> u64 {
 }
 
 impl Bundle {
+    /// Joins files. If all their sources do not fit one write, the larger ones become blobs.
+    /// `in_parts` says that the caller can split the stream into several writes.
+    pub fn of(files: &[ManifestFile], in_parts: bool) -> Result<Self, String> {
+        let mut bundle = Self::default();
+        for inline_max in INLINE_STEPS {
+            let contents = Contents { inline_max, inlined: 0, blobs: bundle.contents.blobs };
+            bundle = Self { contents, ..Self::default() };
+            files.iter().try_for_each(|file| bundle.add(file))?;
+            let can_split = in_parts
+                && bundle.contents.blobs.is_empty()
+                && bundle.largest <= PROPOSAL_BYTES_MAX;
+            if !bundle.is_cut() && (can_split || bundle.text.len() <= PROPOSAL_BYTES_MAX) {
+                break;
+            }
+        }
+        if bundle.is_cut() {
+            return Err(format!("the sources exceed the {PROPOSAL_BYTES_MAX} bytes of one write"));
+        }
+        Ok(bundle)
+    }
+
+    /// The local files that the stream names as blobs, which must be uploaded before it is applied.
+    pub fn blobs(&self) -> impl Iterator<Item = (&PathBuf, &Blob)> {
+        self.contents.blobs.iter()
+    }
+
+    /// Whether sources were left out, to bound the memory.
+    fn is_cut(&self) -> bool {
+        self.largest > 0 && self.text.len() > BUNDLE_BYTES_MAX
+            || self.contents.inlined > BUNDLE_BYTES_MAX as u64
+    }
+
     /// Appends a file. The content of each source follows as another document about its object.
-    pub fn add(&mut self, file: &ManifestFile) -> Result<(), String> {
+    fn add(&mut self, file: &ManifestFile) -> Result<(), String> {
         let start = self.append(&file.text);
         self.files.push((start, count_lines(&file.text) + 1, file.path.clone()));
         for reference in Reference::all(&file.path, &file.text) {
-            let document = reference.resolve(&mut self.warnings).map_err(|why| {
-                format!("{}, line {}: {why}", file.path.display(), reference.line)
-            })?;
+            let document =
+                reference.resolve(&mut self.contents, &mut self.warnings).map_err(|why| {
+                    format!("{}, line {}: {why}", file.path.display(), reference.line)
+                })?;
             self.append(&document);
-            if self.text.len() > PROPOSAL_BYTES_MAX * 4 {
-                return Err(format!(
-                    "the sources exceed the {PROPOSAL_BYTES_MAX} bytes of one write"
-                ));
+            self.largest = self.largest.max(document.len());
+            if self.is_cut() {
+                break;
             }
         }
         Ok(())

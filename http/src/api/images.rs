@@ -1,6 +1,7 @@
 //! Images as objects: each names its files, which all members are to hold. What a member lacks it
 //! fetches from the others, piece by piece; what neither Cfg nor the history names it removes. So
-//! whoever goes back to an older revision finds the image that it names.
+//! whoever goes back to an older revision finds the image that it names. The same holds for the
+//! blobs that the files of nodes and profiles name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +16,10 @@ use std::{
 use kraken_actors::quorum::{Consistency, Quorum, QuorumError, Records, read};
 use kraken_engine::{
     model::{
+        blob::BlobRef,
         id::{Name, Revision},
+        inherit::PROFILE_KIND,
+        manifest::NODE_KIND,
         object::{Object, ObjectRef},
     },
     store::Store,
@@ -77,6 +81,8 @@ impl Images {
 
     async fn keep_on(&self, api: &Api) {
         let (mut seen, mut collect_at) = (None, Instant::now());
+        // The blobs of files, and those of them that this member may lack.
+        let (mut sources, mut lacking) = (BTreeSet::new(), BTreeSet::new());
         loop {
             sleep(LOOK_INTERVAL).await;
             if Instant::now() >= collect_at {
@@ -84,6 +90,9 @@ impl Images {
                 // Without a quorum nobody knows what is named.
                 let after = if collected.is_ok() { COLLECT_INTERVAL } else { AGAIN_AFTER };
                 collect_at = Instant::now() + after;
+                if let Ok(all) = collected {
+                    (lacking, sources, seen) = (all.clone(), all, None);
+                }
             }
             let revision = api.quorum.status().revision;
             if self.is_damaged.swap(false, Ordering::AcqRel) {
@@ -92,11 +101,21 @@ impl Images {
             if seen == Some(revision) {
                 continue;
             }
-            let Ok(images) = named(&*api.quorum, Consistency::Stale).await else { continue };
+            let Ok((images, blobs)) = named(&*api.quorum, Consistency::Stale, false).await else {
+                continue;
+            };
             self.known().extend(images);
+            lacking.extend(blobs.into_iter().filter(|it| sources.insert(it.clone())));
+            // Nodes are waiting for these, and an image may take minutes.
+            for source in std::mem::take(&mut lacking) {
+                if !self.fetch_all(blob_of(&source).iter(), api).await {
+                    lacking.insert(source);
+                }
+            }
             // Also those that only the history names: a rollback needs them.
             let images = self.known().clone();
-            if self.fetch_all(images.values(), api).await {
+            let files: Vec<&Blob> = images.values().flat_map(Image::files).collect();
+            if self.fetch_all(files.into_iter(), api).await && lacking.is_empty() {
                 seen = Some(revision);
             } else {
                 sleep(AGAIN_AFTER).await;
@@ -105,35 +124,38 @@ impl Images {
     }
 
     /// Learns which images are named by anything that is remembered, and removes all other files.
-    async fn collect(&self, quorum: &dyn Quorum) -> Result<(), QuorumError> {
+    /// Returns the blobs that files name.
+    async fn collect(&self, quorum: &dyn Quorum) -> Result<BTreeSet<BlobRef>, QuorumError> {
         // The objects first: what is removed meanwhile is then in the history.
-        let now = named(quorum, Consistency::Linearizable).await?;
+        let (now, mut sources) = named(quorum, Consistency::Linearizable, true).await?;
         let (history, images) = (history(quorum).await?, self.clone());
         let collected = offload(move || {
             let mut known = BTreeMap::new();
             history.each(&mut |record| {
                 let before = record.changes.iter().filter_map(|change| change.before.as_ref());
+                sources.extend(before.clone().flat_map(|it| BlobRef::all(&it.cfg)));
                 known.extend(before.filter_map(image_of));
                 ControlFlow::Continue(())
             })?;
             known.extend(now);
             let files = known.values().flat_map(Image::files);
-            let files: BTreeSet<Digest> = files.map(|blob| blob.digest.clone()).collect();
+            let mut files: BTreeSet<Digest> = files.map(|blob| blob.digest.clone()).collect();
+            files.extend(sources.iter().filter_map(|it| Digest::new(&it.sha256)));
             *images.known() = known;
             match images.blobs.collect(&files) {
                 Ok(0) => {}
-                Ok(gone) => tracing::info!(gone, "removed files that no image uses"),
+                Ok(gone) => tracing::info!(gone, "removed files that nothing names"),
                 Err(error) => tracing::warn!(%error, "cannot remove image files"),
             }
-            Ok::<_, QuorumError>(())
+            Ok::<_, QuorumError>(sources)
         });
         collected.await.map_err(|problem| QuorumError::Unavailable(problem.to_string()))?
     }
 
     /// Fetches what this member lacks; tells whether it then holds everything.
-    async fn fetch_all(&self, images: impl Iterator<Item = &Image>, api: &Api) -> bool {
+    async fn fetch_all(&self, blobs: impl Iterator<Item = &Blob>, api: &Api) -> bool {
         let mut has_all = true;
-        for blob in images.flat_map(Image::files) {
+        for blob in blobs {
             if self.blobs.holds(blob) {
                 continue;
             }
@@ -191,13 +213,28 @@ pub(crate) fn newest(store: &Store) -> Option<(Name, Image)> {
     store.of_kind(IMAGE_KIND).max_by_key(|image| image.uid).and_then(image_of)
 }
 
-/// The images that Cfg has.
+/// The blob of a file, as the store has it.
+pub(crate) fn blob_of(named: &BlobRef) -> Option<Blob> {
+    Some(Blob { digest: Digest::new(&named.sha256)?, bytes: named.bytes })
+}
+
+/// The images that Cfg has, and the blobs of its files. `with_held` adds those of the earlier Cfg
+/// on which a rollout holds nodes, which may be older than the history.
 async fn named(
     quorum: &dyn Quorum,
     consistency: Consistency,
-) -> Result<BTreeMap<Name, Image>, QuorumError> {
-    read(quorum, consistency, |store| store.of_kind(IMAGE_KIND).filter_map(image_of).collect())
-        .await
+    with_held: bool,
+) -> Result<(BTreeMap<Name, Image>, BTreeSet<BlobRef>), QuorumError> {
+    let store = read(quorum, consistency, |store| Box::new(store.clone())).await?;
+    let named = offload(move || {
+        let objects = store.of_kind(PROFILE_KIND).chain(store.of_kind(NODE_KIND));
+        let mut blobs: BTreeSet<_> = objects.flat_map(|it| BlobRef::all(&it.cfg)).collect();
+        for node in store.of_kind(NODE_KIND).take_while(|_| with_held) {
+            blobs.extend(BlobRef::all(&store.enforced(node).cfg));
+        }
+        (store.of_kind(IMAGE_KIND).filter_map(image_of).collect(), blobs)
+    });
+    named.await.map_err(|problem| QuorumError::Unavailable(problem.to_string()))
 }
 
 /// All that is remembered.

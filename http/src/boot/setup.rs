@@ -4,6 +4,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     fleet::Fleet,
     model::{
+        blob::BLOB,
         expression,
         guards::guarded,
         object::Object,
@@ -30,10 +31,12 @@ impl Boot {
         let Some(schema) = catalog.node_schema().filter(|_| node.frozen.is_none()) else {
             return Ok(json!({}));
         };
-        // The agent evaluates expressions, and renders Ansible's dialect.
+        // The agent evaluates expressions, renders Ansible's dialect, and fetches blobs.
         let is_left_alone = |it: &str| {
             schema.resource_type(it).is_some()
-                && (!resource::is_enforced(&node.cfg, it) || expression::is_ansible(&node.cfg, it))
+                && (!resource::is_enforced(&node.cfg, it)
+                    || expression::is_ansible(&node.cfg, it)
+                    || node.cfg.get(&[it, BLOB].concat()).is_some())
         };
         let node = &node.with_cfg(resource::without(&node.cfg, is_left_alone));
         if !wants_setup {

@@ -3,6 +3,7 @@
 //! metrics.
 
 mod apply;
+mod blobs;
 mod cluster;
 mod console;
 mod debug;

@@ -23,6 +23,7 @@
 //! then only the memory of which drift was told is lost, and it is told again.
 
 mod attributes;
+mod blobs;
 mod disk;
 mod inspection;
 mod observation;
@@ -50,6 +51,7 @@ use kraken_actors::module::{
     },
 };
 use kraken_engine::model::{
+    blob::BLOB,
     expression::INCLUDES,
     id::Name,
     manifest::{Extension, From, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To, Type},
@@ -60,8 +62,8 @@ use serde::Deserialize;
 
 pub(crate) use self::disk::{digest_in_place, has_changed_since};
 use self::{
-    changes::Change, content::Rendering, disk::Folder, observation::State as FileState,
-    polling::Index,
+    blobs::Blobs, changes::Change, content::Rendering, disk::Folder,
+    observation::State as FileState, polling::Index,
 };
 use crate::runtime::{mounts::Mounts, spec_reader::names};
 
@@ -73,7 +75,7 @@ const LOOK_MAX: Duration = Duration::from_secs(3);
 /// How long each step of writing or removing a file is waited for.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 /// What a file is written from, below `/files/*`: the inputs of `spec`.
-const SPEC_INPUTS: [&str; 10] = [
+const SPEC_INPUTS: [&str; 11] = [
     "path",
     "content",
     "mode",
@@ -84,6 +86,7 @@ const SPEC_INPUTS: [&str; 10] = [
     "base64",
     "link",
     "directory",
+    BLOB,
 ];
 const TOP: &str = "/files";
 /// Where an opened secret is passed along as base64, in a copy of Cfg private to this module.
@@ -137,6 +140,7 @@ pub struct Config {
 struct Keeper {
     node: Name,
     folder: Folder,
+    blobs: Arc<Blobs>,
     mounts: Mounts,
     reporter: Reporter,
     /// The drift of each file that was told last.
@@ -177,7 +181,9 @@ impl Module for Files {
             .doc("Whether it is saved before a change; true by default.");
         let includes = PathSpec::input(&format!("/files/*/{INCLUDES}"), Type::Text)
             .doc("The files that its template includes, by name; apply reads them.");
-        shared.paths.push(includes);
+        let blob = PathSpec::input(&format!("/files/*/{BLOB}"), Type::Text)
+            .doc("SHA256:SIZE of a large source, which apply has uploaded.");
+        shared.paths.extend([includes, blob]);
         ["state", "spec", "drift", "at", "error", resource::UNDONE]
             .iter()
             .fold(Manifest::new("file"), |manifest, fact| {
@@ -222,10 +228,10 @@ impl Module for Files {
         let root = config.root.map_or_else(|| Ok(data.join("files")), std::path::absolute);
         let folder = Folder::open(&data, root.map_err(start)?).map_err(start)?;
         let (node, reporter) = (kit.node, kit.reporter);
-        let mounts = Mounts::of_process();
+        let (mounts, blobs) = (Mounts::of_process(), Arc::new(Blobs::new(&data)));
         let (told, held, renderings, index, latest) = <_>::default();
         let keeper =
-            Keeper { node, folder, mounts, reporter, told, held, renderings, index, latest };
+            Keeper { node, folder, blobs, mounts, reporter, told, held, renderings, index, latest };
         Ok(Self { keeper: Arc::new(keeper), batcher: None })
     }
 }

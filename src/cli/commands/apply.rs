@@ -69,7 +69,7 @@ impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let client = &client.urgent(self.now);
-        let (manifests, mut how) = (Manifests::read(&self.file)?, self.set.query());
+        let (manifests, mut how) = (Manifests::read_for(&self.file, self.parts)?, self.set.query());
         manifests.warn(console);
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
@@ -91,6 +91,7 @@ impl Args {
             let plan = async || side_effects::whole(planner.plan_set(text, &how).await).await;
             side_effects::confirm(plan, console).await?;
         }
+        manifests.upload(client, console).await?;
         let versions = manifests.versions(client).await;
         let written = client.apply_set(text, &how).await.map_err(named)?;
         versions.iter().try_for_each(|line| console.print(line))?;
@@ -104,6 +105,7 @@ impl Args {
     ) -> Result<(), Failure> {
         let parts = state_file::parts(&manifests.bundle.text);
         let parts = parts.map_err(|why| manifests.within(Failure::usage(why)))?;
+        manifests.upload(client, console).await?;
         let of = parts.len();
         for (number, part) in (1..).zip(parts) {
             let named = |error: Error| {

@@ -1,6 +1,7 @@
 //! Resolves `source` and `templateFile` into the content that the server stores.
 
 use std::{
+    collections::BTreeMap,
     fmt::Write as _,
     fs,
     os::unix::fs::MetadataExt as _,
@@ -10,6 +11,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_engine::model::{
+    blob::{BLOB, BlobRef, CONTENT_BYTES_MAX},
     command::PROPOSAL_BYTES_MAX,
     expression::{self, DIALECT, INCLUDES},
     footprint::EXPANDED_BYTES_MAX,
@@ -20,7 +22,10 @@ use kraken_engine::model::{
     resource::{FILE_CONTENTS, TREE_SEPARATOR},
     value::STRING_BYTES_MAX,
 };
-use kraken_types::json::to_json;
+use kraken_types::{
+    blob::{Blob, Digest},
+    json::to_json,
+};
 use serde_json::{Value as Json, json};
 use walkdir::WalkDir;
 use xxhash_rust::xxh3::xxh3_64;
@@ -34,8 +39,10 @@ use crate::{
     parse,
 };
 
-/// The largest local file, in bytes.
-const SOURCE_BYTES_MAX: u64 = 4 << 20;
+/// The largest local file whose content goes into Cfg, in bytes.
+pub(super) const INLINE_BYTES_MAX: u64 = 4 << 20;
+/// Most bytes of manifests and sources that are kept in memory.
+pub(super) const BUNDLE_BYTES_MAX: usize = PROPOSAL_BYTES_MAX * 4;
 /// Most entries of one directory tree.
 const TREE_ENTRIES_MAX: usize = 10_000;
 /// The settings of a tree that each of its entries gets.
@@ -51,6 +58,46 @@ const ENTRY_KEYS: [&str; 10] = [
     "when",
     "dialect",
 ];
+
+/// Decides which local files go into Cfg, and collects the others.
+#[derive(Debug)]
+pub(super) struct Contents {
+    /// A larger file becomes a blob.
+    pub(super) inline_max: u64,
+    /// The bytes of all smaller ones. Those past [`BUNDLE_BYTES_MAX`] are left out.
+    pub(super) inlined: u64,
+    pub(super) blobs: BTreeMap<PathBuf, Blob>,
+}
+
+impl Default for Contents {
+    fn default() -> Self {
+        Self { inline_max: INLINE_BYTES_MAX, inlined: 0, blobs: BTreeMap::new() }
+    }
+}
+
+impl Contents {
+    /// The key that gives a file resource the content of a local file.
+    fn of(&mut self, path: &Path) -> Result<Json, String> {
+        let bytes = check_size(path, CONTENT_BYTES_MAX)?;
+        if bytes <= self.inline_max {
+            self.inlined += bytes;
+            return if self.inlined > BUNDLE_BYTES_MAX as u64 {
+                Ok(json!({}))
+            } else {
+                inline(path)
+            };
+        }
+        let blob = if let Some(known) = self.blobs.get(path) {
+            known.clone()
+        } else {
+            let digest = fs::File::open(path).and_then(Digest::of);
+            Blob { digest: digest.map_err(|error| unreadable(path, error))?, bytes }
+        };
+        let named = BlobRef { sha256: blob.digest.to_string(), bytes: blob.bytes };
+        self.blobs.insert(path.to_owned(), blob);
+        Ok(json!({ BLOB: named.to_string() }))
+    }
+}
 
 /// A file resource that names a local file or directory.
 pub(super) struct Reference {
@@ -109,7 +156,11 @@ impl Reference {
     }
 
     /// A document that adds the content to the same objects.
-    pub(super) fn resolve(&self, warnings: &mut Vec<String>) -> Result<String, String> {
+    pub(super) fn resolve(
+        &self,
+        contents: &mut Contents,
+        warnings: &mut Vec<String>,
+    ) -> Result<String, String> {
         // The output of `kraken get` has both the name of the source and its content.
         let is_resolved = FILE_CONTENTS.iter().any(|key| self.value(key).is_some());
         let files = if is_resolved && !self.local.exists() {
@@ -125,9 +176,9 @@ impl Reference {
             }
             json!({ &self.name: file })
         } else if self.local.is_dir() {
-            self.tree(warnings)?
+            self.tree(contents, warnings)?
         } else {
-            json!({ &self.name: content(&self.local)? })
+            json!({ &self.name: contents.of(&self.local)? })
         };
         let (kind, files) = (&self.document.kind, json!({ "files": files }));
         let cfg = if kind.as_str() == NODE_KIND { files } else { json!({ "node": files }) };
@@ -136,12 +187,12 @@ impl Reference {
     }
 
     /// A directory, and a resource for each entry below it.
-    fn tree(&self, warnings: &mut Vec<String>) -> Result<Json, String> {
+    fn tree(&self, contents: &mut Contents, warnings: &mut Vec<String>) -> Result<Json, String> {
         if self.value(expression::FOR_EACH).is_some() {
             return Err("a directory as source cannot have forEach".to_owned());
         }
         let root = self.document.cfg.text(&format!("{}path", self.prefix)).unwrap_or(&self.name);
-        let (mut files, mut bytes) = (json!({ &self.name: { "directory": true } }), 0);
+        let mut files = json!({ &self.name: { "directory": true } });
         let mut ignored = Ignored::default();
         let walk = WalkDir::new(&self.local).min_depth(1).into_iter().filter_entry(|it| {
             let is_own = [".git", IGNORE_FILE].iter().any(|name| it.file_name() == *name);
@@ -151,11 +202,8 @@ impl Reference {
             let entry = entry.map_err(|error| error.to_string())?;
             let (path, metadata) =
                 (entry.path(), entry.metadata().map_err(|error| error.to_string())?);
-            bytes += if metadata.is_file() { metadata.len() } else { 0 };
-            if count > TREE_ENTRIES_MAX || bytes > PROPOSAL_BYTES_MAX as u64 {
-                let why = format!(
-                    "a tree is limited to {TREE_ENTRIES_MAX} entries and {PROPOSAL_BYTES_MAX} bytes"
-                );
+            if count > TREE_ENTRIES_MAX {
+                let why = format!("a tree is limited to {TREE_ENTRIES_MAX} entries");
                 return Err(unreadable(&self.local, why));
             }
             let utf8 = |it: &Path| {
@@ -169,7 +217,7 @@ impl Reference {
             } else if metadata.is_symlink() {
                 json!({ "link": utf8(&fs::read_link(path).map_err(|it| unreadable(path, it))?)? })
             } else {
-                content(path)?
+                contents.of(path)?
             };
             file["path"] = format!("{}/{relative}", root.trim_end_matches('/')).into();
             let keys = ENTRY_KEYS.into_iter().chain(metadata.is_file().then_some("check"));
@@ -205,14 +253,14 @@ fn editor_file(path: &Path) -> Option<String> {
     })
 }
 
-fn check_size(path: &Path, limit: u64) -> Result<(), String> {
+fn check_size(path: &Path, limit: u64) -> Result<u64, String> {
     match fs::metadata(path).map_err(|error| unreadable(path, error))? {
         it if !it.is_file() => Err(unreadable(path, "it is not a regular file")),
         it if it.len() > limit => Err(unreadable(
             path,
             format!("it has over {limit} bytes; ship it in a package or an image"),
         )),
-        _ => Ok(()),
+        it => Ok(it.len()),
     }
 }
 
@@ -224,8 +272,8 @@ fn template(path: &Path) -> Result<String, String> {
 }
 
 /// The files that a template names literally, and those that they name. They are searched beside
-/// it, and in the folders `templates` and `files` of its role. One that is missing fails on the node,
-/// if the template gets to it.
+/// it, and in the folders `templates` and `files` of its role. One that is missing fails on
+/// the node, if the template gets to it.
 fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, String> {
     let templates = path.ancestors().find(|it| it.ends_with("templates"));
     let of_role = templates
@@ -245,8 +293,7 @@ fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, 
 }
 
 /// The bytes of a file, unchanged.
-fn content(path: &Path) -> Result<Json, String> {
-    check_size(path, SOURCE_BYTES_MAX)?;
+fn inline(path: &Path) -> Result<Json, String> {
     let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
     Ok(match str::from_utf8(&bytes) {
         Ok(text) if text.len() <= STRING_BYTES_MAX && !text.contains('\0') => {

@@ -3,6 +3,7 @@
 use std::fs;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kraken_engine::model::blob::{BlobRef, CONTENT_BYTES_MAX};
 use serde_json::json;
 
 use super::{Bundle, find_manifests};
@@ -18,8 +19,7 @@ fn read(files: &[(&str, &[u8])]) -> Result<Vec<Document>, String> {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     }
-    let mut bundle = Bundle::default();
-    find_manifests(folder.path())?.iter().try_for_each(|file| bundle.add(file))?;
+    let bundle = Bundle::of(&find_manifests(folder.path())?, false)?;
     document::read(bundle.text.as_bytes(), &Defaults::default()).map_err(|error| match error {
         ReadError::BadBody(faults) => bundle.describe(&faults),
         other => other.to_string(),
@@ -37,8 +37,38 @@ fn a_source_arrives_byte_for_byte() {
         let binary = || STANDARD.decode(cfg.texts("/files/f/base64").collect::<String>()).unwrap();
         assert!(cfg.text("/files/f/content").map_or_else(binary, Vec::from) == bytes);
     }
-    let error = read(&[("a/n.yaml", NODE), ("data", &vec![0; (4 << 20) + 1])]).unwrap_err();
-    assert!(error.contains("n.yaml, line 3") && error.contains("over 4194304 bytes"), "{error}");
+}
+
+#[test]
+fn only_the_sources_that_do_not_fit_become_blobs() {
+    let blobs = |sizes: &[usize]| {
+        let names: Vec<String> = (0..sizes.len()).map(|it| format!("data/{it}")).collect();
+        let bytes = vec![b'x'; 5 << 20];
+        let files = names.iter().zip(sizes).map(|(name, size)| (name.as_str(), &bytes[..*size]));
+        let cfg =
+            read(&files.chain([("a/n.yaml", NODE)]).collect::<Vec<_>>()).unwrap().remove(0).cfg;
+        BlobRef::all(&cfg).count()
+    };
+    assert_eq!(blobs(&[4 << 20, 1 << 20, 0]), 0);
+    assert_eq!(blobs(&[(4 << 20) + 1, 1 << 20, 0]), 1);
+    assert_eq!(blobs(&[4 << 20, 3 << 20, 512 << 10]), 2);
+    assert_eq!(blobs(&[1 << 20; 33]), 33);
+}
+
+#[test]
+fn a_source_has_a_size_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("a")).unwrap();
+    fs::write(folder.path().join("a/n.yaml"), NODE).unwrap();
+    let (data, files) =
+        (fs::File::create(folder.path().join("data")).unwrap(), folder.path().join("a"));
+    let bundle = |bytes| {
+        data.set_len(bytes).unwrap();
+        Bundle::of(&find_manifests(&files).unwrap(), false)
+    };
+    assert_eq!(bundle(CONTENT_BYTES_MAX).unwrap().blobs().count(), 1);
+    let error = bundle(CONTENT_BYTES_MAX + 1).unwrap_err();
+    assert!(error.contains("n.yaml, line 3") && error.contains("over 268435456 bytes"), "{error}");
 }
 
 #[test]

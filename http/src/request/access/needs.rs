@@ -1,7 +1,10 @@
 //! What each route needs of who asks. One that is not named here needs an admin.
 
 use hyper::Method;
-use kraken_engine::model::security::{Class, Proof, Verb, View};
+use kraken_engine::model::{
+    inherit::PROFILE_KIND,
+    security::{Class, Grant, Proof, Verb, View},
+};
 
 use super::Caller;
 use crate::{problem::Problem, request::Shared};
@@ -24,6 +27,8 @@ pub(crate) enum Need {
     All(Verb),
     /// `manage`, or the key of a member.
     Files,
+    /// `manage`, or the permission to write the files of a profile.
+    Upload,
     /// The old surface knows nothing of views, so it needs `read` on everything.
     Old,
     /// `audit` or `grant`, in every mode.
@@ -55,6 +60,7 @@ impl Need {
             | ("cluster", "show") => Self::AnyRole,
             ("metrics", _) | ("graph", "check") => Self::All(Verb::Read),
             ("blobs", "list" | "read") => Self::Files,
+            ("blobs", "add") => Self::Upload,
             ("blobs" | "cluster" | "debug" | "modules", _) => Self::All(Verb::Manage),
             ("roles" | "bindings" | "issuers" | "keys", "list") => Self::Definitions,
             ("audit", _) | ("security", "status") => Self::Audit,
@@ -71,6 +77,10 @@ impl Need {
             Self::Objects | Self::AnyRole => view.grants.is_empty().then(|| "a role".to_owned()),
             Self::All(verb) => all(verb),
             Self::Files => all(Verb::Manage),
+            Self::Upload if view.grants.iter().any(writes_profiles) => None,
+            Self::Upload => {
+                all(Verb::Manage).map(|it| format!("create or update on profiles, or {it}"))
+            }
             Self::Old => all(Verb::Read),
             Self::Definitions => all(Verb::Grant).and(all(Verb::Audit)),
             Self::Audit => all(Verb::Audit),
@@ -99,6 +109,16 @@ impl Need {
         }
         Err(Problem::Forbidden(format!("{} may not {}: that needs {lacks}", view.subject, line())))
     }
+}
+
+/// Whether a grant allows writing the files of some profile.
+fn writes_profiles(grant: &Grant) -> bool {
+    let rule = &grant.rule;
+    grant.namespace.is_none()
+        && [Verb::Create, Verb::Update].iter().any(|it| rule.verbs.contains(it))
+        && (rule.kinds.is_empty() || rule.kinds.iter().any(|it| it.as_str() == PROFILE_KIND))
+        && (grant.has_path("/node/files/*/blob")
+            || rule.paths.iter().any(|it| it.as_str().starts_with("/node/files/")))
 }
 
 /// Whether the audit notes a route's success. Changes of objects are in their history.

@@ -158,6 +158,7 @@ impl WriteOptions {
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;
         }
+        self.warnings.extend(super::blobs::missing(call, &txn).await?);
         txn.note = txn.note.take().or_else(|| self.note.clone());
         self.mark_urgent(call, &mut txn).await?;
         if self.expect.is_some()

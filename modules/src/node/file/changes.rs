@@ -10,7 +10,7 @@ use std::{
 };
 
 use kraken_actors::module::{Mutate, MutateError, ObjectView, resource::batcher::Batcher};
-use kraken_engine::model::{id::Name, resource, value::Value};
+use kraken_engine::model::{blob::BlobRef, id::Name, resource, value::Value};
 
 use super::{
     Keeper, TOP, Target, WRITE_MAX,
@@ -97,6 +97,12 @@ impl Keeper {
                     return error.map_or(Ok(()), Err);
                 }
             };
+        if let Some(blob) = BlobRef::of_file(&target.cfg, name.as_str())
+            && action == Action::Write
+        {
+            let fetched = self.blobs.fetch(self.reporter.reach(), name.to_string(), blob);
+            fetched.await.map_err(MutateError::transient)?;
+        }
         let is_checked = action == Action::Write && !check_command(&target).is_empty();
         let change = Change { action, target, object: ask.object.clone(), _busy: busy };
         // A slow check must not hold up other files.

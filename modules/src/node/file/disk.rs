@@ -30,6 +30,7 @@ pub(super) use self::{
 };
 use super::{
     attributes::{Access, Attributes, Extended},
+    blobs,
     observation::{self, Observation, State as Seen},
     wanted::{self, Wanted, only_reports, place, wanted},
 };
@@ -57,6 +58,8 @@ pub(super) struct Contents {
     pub(super) bytes: Vec<u8>,
     /// How long it is.
     pub(super) length: u64,
+    /// Its SHA-256, if it is compared with a blob of its length.
+    pub(super) sha256: Option<String>,
     /// Its owner and permissions.
     pub(super) access: Access,
 }
@@ -123,6 +126,7 @@ pub(super) struct Folder {
     ledger: Ledger,
     refreshes: Refreshes,
     records: PathBuf,
+    blobs: PathBuf,
     root: PathBuf,
 }
 
@@ -157,7 +161,8 @@ impl Folder {
         let records = data.join(RECORDS);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
         fs::create_dir_all(&root)?;
-        Ok(Self { ledger: Ledger::open(data)?, refreshes: Refreshes::beside(data), records, root })
+        let (ledger, blobs) = (Ledger::open(data)?, data.join(blobs::FOLDER));
+        Ok(Self { ledger, refreshes: Refreshes::beside(data), records, blobs, root })
     }
 
     pub(super) fn ledger(&self) -> &Ledger {
@@ -187,9 +192,7 @@ impl Folder {
 
     fn compare(&self, name: &Name, wanted: Wanted, records: bool) -> Observation {
         let record = self.record(name).filter(|record| record.written.at == wanted.at);
-        let needs_bytes =
-            !wanted.keeps_content || record.as_ref().is_some_and(|it| !it.written.keeps_content);
-        let found = match look(&wanted.at, needs_bytes) {
+        let found = match look_for(&wanted, record.as_ref().map(|it| &it.written)) {
             Ok(found) => found,
             Err(error) => Found::Other(format!("unreadable: {error}")),
         };
@@ -342,7 +345,19 @@ pub(super) fn look(path: &Path, needs_bytes: bool) -> io::Result<Found> {
     read_up_to(path, if needs_bytes { PROPOSAL_BYTES_MAX as u64 + 1 } else { 0 })
 }
 
-/// The same with at most `limit` bytes of a regular file.
+/// The same with what it takes to compare the file with `wanted`, and with what was written.
+fn look_for(wanted: &Wanted, written: Option<&Wanted>) -> io::Result<Found> {
+    let all = || [wanted].into_iter().chain(written);
+    let mut found = look(&wanted.at, all().any(|it| !it.keeps_content && it.form != Form::Blob))?;
+    if let Found::File(file) = &mut found
+        && all().filter_map(Wanted::blob).any(|it| it.bytes == file.length)
+    {
+        file.sha256 = Some(blobs::digest(&wanted.at)?);
+    }
+    Ok(found)
+}
+
+/// Inspects a path, with at most `limit` bytes of a regular file.
 pub(super) fn read_up_to(path: &Path, limit: u64) -> io::Result<Found> {
     let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
     let file = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
@@ -353,6 +368,7 @@ pub(super) fn read_up_to(path: &Path, limit: u64) -> io::Result<Found> {
             return Ok(Found::Link(Contents {
                 bytes,
                 length: 0,
+                sha256: None,
                 access: Access::of(&fs::symlink_metadata(path)?),
             }));
         }
@@ -363,6 +379,7 @@ pub(super) fn read_up_to(path: &Path, limit: u64) -> io::Result<Found> {
         return Ok(Found::Directory(Contents {
             bytes: Vec::new(),
             length: 0,
+            sha256: None,
             access: Access::of(&metadata),
         }));
     }
@@ -371,7 +388,12 @@ pub(super) fn read_up_to(path: &Path, limit: u64) -> io::Result<Found> {
     }
     let mut bytes = Vec::new();
     file.take(limit).read_to_end(&mut bytes)?;
-    Ok(Found::File(Contents { bytes, length: metadata.len(), access: Access::of(&metadata) }))
+    Ok(Found::File(Contents {
+        bytes,
+        length: metadata.len(),
+        sha256: None,
+        access: Access::of(&metadata),
+    }))
 }
 
 fn is_nothing(error: &io::Error) -> bool {
@@ -379,6 +401,10 @@ fn is_nothing(error: &io::Error) -> bool {
 }
 
 fn is_unchanged(written: &Wanted) -> bool {
-    look(&written.at, !written.keeps_content)
-        .is_ok_and(|it| observation::difference(&it, written).is_none())
+    look_for(written, None).is_ok_and(|it| observation::difference(&it, written).is_none())
+}
+
+/// Whether the file has this content, whatever its owner and mode are.
+pub(super) fn has_content(wanted: &Wanted) -> bool {
+    is_unchanged(&Wanted { mode_asked: false, uid: None, gid: None, ..wanted.clone() })
 }

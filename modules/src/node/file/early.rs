@@ -6,7 +6,9 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kraken_engine::model::{id::Name, resource, state::State, template::NodeEntry, value::Value};
+use kraken_engine::model::{
+    blob::BLOB, id::Name, resource, state::State, template::NodeEntry, value::Value,
+};
 use kraken_template::Job;
 
 use super::{OPENED, TOP, content::base64_of};
@@ -29,8 +31,9 @@ impl Sources {
         let facts = std::cell::LazyCell::new(crate::node::host::inventory);
         for name in names(cfg, TOP).into_iter().flat_map(Name::new) {
             let prefix = format!("{TOP}/{name}/");
-            let must_wait =
-                ["after", "check"].iter().any(|key| cfg.get(&format!("{prefix}{key}")).is_some());
+            let must_wait = ["after", "check", BLOB]
+                .iter()
+                .any(|key| cfg.get(&format!("{prefix}{key}")).is_some());
             let content = if let Some(secret) = cfg.text(&format!("{prefix}secret")) {
                 Name::new(secret)
                     .ok()

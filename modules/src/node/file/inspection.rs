@@ -14,8 +14,8 @@ use kraken_engine::model::{
 
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
-    disk::{Error, unreachable},
-    snapshot::{self, Item, SHOWN_BYTES_MAX},
+    disk::{Error, has_content, unreachable},
+    snapshot::{self, Body, Item, SHOWN_BYTES_MAX},
     wanted::{self, has_secrets, wanted},
 };
 use crate::runtime::secrets::AGE_FOR_LOOKS;
@@ -183,7 +183,8 @@ impl Keeper {
             wanted(&self.node, name, &cfg, self.folder.root())
         })?;
         let is_present = !DECLARATION.is_absent(&cfg, &prefix);
-        let read = Item::read(at, is_present && !wanted.keeps_content);
+        let is_blob = is_present && wanted.blob().is_some();
+        let read = Item::read(at, is_present && !wanted.keeps_content && !is_blob);
         let found =
             read.map_err(|source| Error::Io { what: "read", path: at.to_path_buf(), source })?;
         fs::symlink_metadata(at)
@@ -198,6 +199,11 @@ impl Keeper {
             new.as_ref(),
             (!is_secret).then(|| prefix.trim_matches('/')),
         );
+        let is_file = found.as_ref().is_some_and(|it| matches!(it.body, Body::File(_)));
+        if is_blob && is_file && !has_content(&wanted) {
+            result.differences.insert(0, "content differs".to_owned());
+            result.refreshes = true;
+        }
         if snapshot::is_special(at) {
             result.differences = vec![snapshot::SPECIAL.to_owned()];
             result

@@ -93,7 +93,9 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
     let file = match found {
         Found::Nothing => return Some("it was removed".to_owned()),
         Found::Other(what) => return Some(format!("it is {what}")),
-        Found::File(file) if matches!(wanted.form, Form::Literal | Form::Derived) => file,
+        Found::File(file) if matches!(wanted.form, Form::Literal | Form::Derived | Form::Blob) => {
+            file
+        }
         Found::Directory(file) if wanted.form == Form::Directory => file,
         Found::Link(file) if wanted.form == Form::Link => file,
         Found::File(_) => return Some("it is a regular file".to_owned()),
@@ -101,10 +103,13 @@ pub(super) fn difference(found: &Found, wanted: &Wanted) -> Option<String> {
         Found::Link(_) => return Some("it is a symbolic link".to_owned()),
     };
     let mut differences = Vec::new();
-    let differs = !wanted.keeps_content && !wanted.is_content(&file.bytes);
+    let differs = match wanted.blob() {
+        Some(blob) => file.length != blob.bytes || file.sha256 != Some(blob.sha256),
+        None => !wanted.keeps_content && !wanted.is_content(&file.bytes),
+    };
     if differs && wanted.form == Form::Link {
         differences.push(format!("it points to {:?}", String::from_utf8_lossy(&file.bytes)));
-    } else if differs && wanted.form == Form::Derived {
+    } else if differs && matches!(wanted.form, Form::Derived | Form::Blob) {
         differences.push("its content differs".to_owned());
     } else if differs && wanted.secret.is_some() {
         differences.push("its content differs from its secret".to_owned());
@@ -149,7 +154,7 @@ mod tests {
         let bytes = content.as_bytes().to_vec();
         let length = bytes.len() as u64;
         let access = Access { mode: 0o644, uid: 7, gid: 0 };
-        Found::File(Contents { bytes, length, access })
+        Found::File(Contents { bytes, length, sha256: None, access })
     }
 
     #[test]

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{
     Keeper, LOOK_MAX, TOP,
     attributes::Access,
+    blobs::TIMESTAMP_GRANULARITY,
     disk::{Found, look},
     wanted::place,
 };
@@ -27,8 +28,6 @@ use crate::runtime::{secrets::AGE_FOR_LOOKS, spec_reader::names};
 const VERIFIED_PER_POLL: usize = 64;
 /// A file whose checksum is unchanged is compared with its Cfg in one of this many turns.
 const TURNS_PER_COMPARISON: u64 = 12;
-/// A file that changed more recently could change again without getting another timestamp.
-const TIMESTAMP_GRANULARITY: Duration = Duration::from_millis(20);
 
 /// Inode, size and time of the last change. All zero for a missing file.
 type Fingerprint = (u64, u64, Duration);
@@ -42,7 +41,7 @@ struct Entry {
     fingerprint: Option<Fingerprint>,
     /// Of its content and permissions, taken before that report.
     checksum: Option<u64>,
-    /// Whether its content is managed.
+    /// Whether its content is in Cfg. That of a blob is not read while its metadata is unchanged.
     has_content: bool,
     /// Whether it has an owner, whose name may come to mean another id while the file is unchanged.
     has_owner: bool,
@@ -107,6 +106,7 @@ fn checksum(path: &Path, has_content: bool) -> Option<u64> {
 impl Keeper {
     pub(super) async fn poll(self: &Arc<Self>, object: Arc<ObjectView>) {
         let (look, roster) = (self.reporter.look(), self.roster(&object));
+        self.blobs.collect(&object);
         let last = lock(&self.index).object.take().filter(|last| last.uid == object.uid);
         let is_same =
             last.as_ref().is_some_and(|it| Arc::ptr_eq(it, &object) || it.cfg == object.cfg);

@@ -95,6 +95,8 @@ impl Item {
         let body = match wanted.form {
             Form::Directory => Body::Directory,
             Form::Link => Body::Link(wanted.content.clone()),
+            // A blob is compared by its digest.
+            Form::Blob => Body::File(None),
             Form::Literal | Form::Derived => {
                 Body::File((!wanted.keeps_content).then(|| wanted.bytes().into_owned()))
             }
@@ -160,7 +162,7 @@ impl Item {
                         .ok_or(error)?;
                     writing::overwrite(
                         &mut file,
-                        bytes,
+                        (bytes.as_slice(), bytes.len() as u64),
                         Ownership { mode: Some(mode), owner: (uid, gid) },
                     )
                 })

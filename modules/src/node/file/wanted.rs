@@ -7,7 +7,13 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kraken_engine::model::{id::Name, path::Pattern, schema::digest_of, state::State};
+use kraken_engine::model::{
+    blob::{BLOB, BlobRef, CONTENT_BYTES_MAX},
+    id::Name,
+    path::Pattern,
+    schema::digest_of,
+    state::State,
+};
 use nix::unistd::{Gid, Group, Uid, User};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -33,6 +39,9 @@ pub(super) enum Error {
     /// Two sources of one content.
     #[error("it has both content and secret; unset one of them")]
     Both,
+    /// The reference to a blob.
+    #[error("blob must be SHA256:SIZE, with a size from 1 to {CONTENT_BYTES_MAX} bytes")]
+    Blob,
     /// Only the agent opens secrets.
     #[error("its secret has not been opened")]
     Sealed,
@@ -106,6 +115,8 @@ pub(super) enum Form {
     Literal,
     /// A regular file with `template` or `base64`. As with a secret, only its hash is recorded.
     Derived,
+    /// A regular file with `blob`. The content is that reference.
+    Blob,
     Directory,
     /// A symbolic link. The content is its target.
     Link,
@@ -122,6 +133,7 @@ impl Form {
         let forms = [
             ("template", Self::Derived),
             ("base64", Self::Derived),
+            (BLOB, Self::Blob),
             ("directory", Self::Directory),
             ("link", Self::Link),
         ];
@@ -139,7 +151,12 @@ pub(super) enum SecretAs {
 }
 
 impl Wanted {
-    /// The bytes to write.
+    /// The blob that has its bytes.
+    pub(super) fn blob(&self) -> Option<BlobRef> {
+        (self.form == Form::Blob).then(|| BlobRef::parse(&self.content))?
+    }
+
+    /// The bytes to write, unless a blob has them.
     pub(super) fn bytes(&self) -> Cow<'_, [u8]> {
         match self.secret {
             Some(SecretAs::Base64) => STANDARD.decode(&self.content).unwrap_or_default().into(),
@@ -197,6 +214,7 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
         _ => MODE_DEFAULT,
     };
     let content = match (secret, asked.text("content")) {
+        (None, _) if form == Form::Blob => blob(name, cfg)?.unwrap_or_default(),
         (None, content) => content.or(asked.text("link")).unwrap_or_default(),
         (Some(_), None) => asked.text(OPENED).ok_or(Error::Sealed)?,
         (Some(_), Some(_)) => return Err(Error::Both),
@@ -231,12 +249,18 @@ pub(super) fn place(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resul
 pub(super) fn check(name: &Name, cfg: &State) -> Result<(), Error> {
     let asked = asked(name, cfg);
     asked.text("mode").map(mode).transpose()?;
+    blob(name, cfg)?;
     let path = asked.text("path").unwrap_or_default();
     let first = path.split('/').next().unwrap_or_default();
     if first.starts_with('~') && (path.contains('/') || path == "~") {
         return Err(Error::Home(path.to_owned()));
     }
     place(name, name, cfg, Path::new("/")).map(drop)
+}
+
+fn blob<'a>(name: &Name, cfg: &'a State) -> Result<Option<&'a str>, Error> {
+    let text = cfg.text(&format!("{TOP}/{name}/{BLOB}"));
+    text.map(|it| BlobRef::parse(it).map(|_| it).ok_or(Error::Blob)).transpose()
 }
 
 /// Whether a file is a secret, or its template names one.

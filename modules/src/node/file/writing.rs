@@ -8,7 +8,7 @@
 
 use std::{
     fs::{self, File, OpenOptions, Permissions},
-    io::{self, Write},
+    io::{self, Read},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt, PermissionsExt},
     path::Path,
 };
@@ -87,8 +87,11 @@ pub(super) fn open(path: &Path) -> Option<File> {
 }
 
 /// Writes bytes over those of a file, durably.
-pub(super) fn overwrite(file: &mut File, bytes: &[u8], asked: Ownership) -> io::Result<()> {
-    let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+pub(super) fn overwrite(
+    file: &mut File,
+    (mut bytes, length): (impl Read, u64),
+    asked: Ownership,
+) -> io::Result<()> {
     reserve(file, length)?;
     let has = Access::of(&file.metadata()?);
     let mode = asked.mode.unwrap_or(has.mode);
@@ -97,7 +100,7 @@ pub(super) fn overwrite(file: &mut File, bytes: &[u8], asked: Ownership) -> io::
         file.set_permissions(Permissions::from_mode(mode & has.mode))?;
     }
     give_owner(file, asked.owner, has)?;
-    file.write_all(bytes)?;
+    io::copy(&mut bytes, file)?;
     file.set_len(length)?;
     if Access::of(&file.metadata()?).mode != mode {
         file.set_permissions(Permissions::from_mode(mode))?;

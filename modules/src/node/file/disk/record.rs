@@ -9,7 +9,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::is_unchanged;
+use super::{has_content, is_unchanged};
 use crate::{
     node::file::{
         attributes::Access,
@@ -92,6 +92,9 @@ impl Record {
         let has_same_bytes = |old: &&Self| match (&old.written, wanted.keeps_content) {
             (_, true) => true,
             (old, _) if old.keeps_content => !changes_bytes,
+            (old, _) if old.form == Form::Blob || wanted.form == Form::Blob => {
+                old.content == written.content || !changes_bytes && has_content(old)
+            }
             (old, _) => old.content == written.content || old.is_content(&wanted.bytes()),
         };
         let digest =

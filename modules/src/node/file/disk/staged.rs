@@ -2,7 +2,8 @@
 //! Everything here blocks.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Read},
     os::unix::fs::{FileTypeExt as _, MetadataExt as _, lchown},
     path::Path,
 };
@@ -11,7 +12,7 @@ use kraken_engine::model::{id::Name, state::State};
 use kraken_os::atomic_file::{Fresh, Temporary};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Error, Folder, Origin, Record, attributes, is_unchanged, record};
+use super::{Error, Folder, Origin, Record, attributes, has_content, record};
 use crate::node::file::{
     attributes::Access,
     parents,
@@ -123,17 +124,16 @@ impl Folder {
     ) -> Result<Staged, Error> {
         let (before, record_path) = (self.record(name), self.record_path(name));
         let exists = origin != Origin::Created;
-        let changes_content = !exists
-            || !is_unchanged(&Wanted { mode_asked: false, uid: None, gid: None, ..wanted.clone() });
+        let changes_content = !exists || !has_content(&wanted);
         let mut next = Record::after(before.as_ref(), wanted.clone(), origin, changes_content);
         if !wanted.keeps_content {
             next.origin = next.origin.max(Origin::Replaced);
         }
         let tag = format!("{:016x}", xxh3_64(record_path.as_os_str().as_encoded_bytes()));
         let regular =
-            before.as_ref().filter(|it| matches!(it.written.form, Form::Literal | Form::Derived));
+            before.as_ref().filter(|it| !matches!(it.written.form, Form::Directory | Form::Link));
         let failed = |what, source| Error::Io { what, path: wanted.at.clone(), source };
-        let file = match create(&wanted, &tag, regular.and_then(|it| it.had), syncs) {
+        let file = match create(&wanted, &self.blobs, &tag, regular.and_then(|it| it.had), syncs) {
             // It must never reach the step that overwrites a file in place.
             Err(error) if wanted.keeps_content => {
                 return Err(failed(
@@ -179,13 +179,14 @@ impl Folder {
             let may_overwrite = wanted.form != Form::Link && writing::is_only_in_the_way(&error);
             let mut file =
                 may_overwrite.then(|| writing::open(&wanted.at)).flatten().ok_or(error)?;
+            let content = open_content(&wanted, &self.blobs)?;
             // If this does not come to its end, what is then found there is nobody's change.
             next.unfinished = true;
             self.put_record(&name, &next, true);
             let mode = wanted.mode_asked.then_some(wanted.mode);
             writing::overwrite(
                 &mut file,
-                &wanted.bytes(),
+                content,
                 Ownership { mode, owner: (wanted.uid, wanted.gid) },
             )
         });
@@ -218,9 +219,21 @@ fn check_type(found: &fs::Metadata, wanted: &Wanted) -> Result<(), Error> {
     Ok(())
 }
 
+/// The bytes to write, and their number. A blob has been fetched into the folder `blobs`.
+fn open_content<'a>(wanted: &'a Wanted, blobs: &Path) -> io::Result<(Box<dyn Read + 'a>, u64)> {
+    if let Some(blob) = wanted.blob() {
+        let file = fs::File::open(blobs.join(blob.sha256))?;
+        return Ok((Box::new(file), blob.bytes));
+    }
+    let bytes = wanted.bytes();
+    let length = bytes.len() as u64;
+    Ok((Box::new(io::Cursor::new(bytes)), length))
+}
+
 /// `had` is the owner and mode of the file before it was removed or moved.
 fn create(
     wanted: &Wanted,
+    blobs: &Path,
     tag: &str,
     had: Option<Access>,
     syncs: bool,
@@ -234,9 +247,10 @@ fn create(
         Form::Literal if wanted.keeps_content => {
             writing::touch(wanted, &attributes(wanted, had)?).map(|()| None)
         }
-        Form::Literal | Form::Derived => {
+        Form::Literal | Form::Derived | Form::Blob => {
             let has = attributes(wanted, had)?;
-            let fresh = Fresh::tagged(&wanted.at, tag, &wanted.bytes())?;
+            let fresh = Fresh::tagged(&wanted.at, tag, &[])?;
+            io::copy(&mut open_content(wanted, blobs)?.0, &mut fresh.file())?;
             has.give(fresh.file())?;
             fresh.close(syncs).map(Some)
         }
