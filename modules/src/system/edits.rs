@@ -1,0 +1,319 @@
+//! The modules `lines`, `blocks` and `iniKeys`, which manage a part of a file and leave the rest.
+
+mod block;
+mod document;
+mod ini_key;
+mod line;
+mod original;
+mod part;
+mod rewrite;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    marker::PhantomData,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use kraken_actors::module::{
+    Kit, Resource,
+    resource::{
+        Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values,
+        roster::names,
+    },
+};
+use kraken_engine::model::{
+    manifest::Type,
+    resource::{self, FILE_CONTENTS},
+};
+use tokio::sync::Mutex;
+
+pub(super) use self::{block::Block, ini_key::IniKey, line::Line};
+use self::{
+    document::Document,
+    original::{Changes, Original},
+    part::Part,
+    rewrite::Rewrite,
+};
+use super::{
+    config_file,
+    target::{aside, check_path, digest},
+    values,
+};
+use crate::runtime::tool;
+
+/// How long a file system may take to read or write a file.
+const FILE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long `check` may take.
+const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Held from reading a file to writing it. Each module has a thread of its own.
+static EDITING: Mutex<()> = Mutex::const_new(());
+
+pub(super) struct Edits<P> {
+    data: PathBuf,
+    part: PhantomData<P>,
+}
+
+/// A resource with its file as it is now.
+struct Edit<P> {
+    part: P,
+    changes: Changes,
+    resolved: PathBuf,
+    exists: bool,
+    file: Document,
+}
+
+fn path(instance: &Instance) -> Result<&Path> {
+    Ok(check_path(instance.text("path").unwrap_or(&instance.name))?)
+}
+
+fn is_leaving(instance: &Instance) -> bool {
+    resource::is_leaving(&instance.node.cfg, instance.prefix())
+}
+
+fn has_secrets(instance: &Instance) -> bool {
+    resource::exists(&instance.node.cfg, &format!("{}secrets/", instance.prefix()))
+}
+
+/// Refuses a file that a resource of the type `files` would change back.
+fn check_owner(instance: &Instance, paths: [&Path; 2]) -> Result {
+    let cfg = &instance.node.cfg;
+    for name in names(&instance.node, "files") {
+        let prefix = format!("/files/{name}/");
+        let get = |key: &str| cfg.get(&[&prefix, key].concat());
+        let declared = get("path").map(|it| it.to_string().replace("${file.name}", name));
+        if !declared.is_some_and(|it| paths.contains(&Path::new(&it))) {
+            continue;
+        }
+        let is_whole = if get("state") == Some(&"ABSENT".into()) {
+            instance.is_present
+        } else {
+            FILE_CONTENTS.iter().any(|key| *key != "link" && get(key).is_some())
+        };
+        if is_whole && resource::is_enforced(cfg, &prefix) && !is_leaving(instance) {
+            let path = paths[0].display();
+            return Err(format!("files/{name} declares all of {path}; change it there").into());
+        }
+    }
+    Ok(())
+}
+
+fn missing(path: &Path) -> String {
+    format!("{} does not exist; to create it, set create: true", path.display())
+}
+
+impl<P: Part> Edits<P> {
+    pub(super) fn new(kit: &Kit) -> Self {
+        let data = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
+        Self { data, part: PhantomData }
+    }
+
+    pub(super) fn declaration() -> ResourceType {
+        let create = Setting::new(Type::Bool, "Whether a missing file is created.");
+        let check = "A command that must accept the new content, which is in ${file}.";
+        P::declaration()
+            .batch()
+            .on_leave(OnLeave::Keep)
+            .setting("path", Setting::text("The file.").identity().required().place(Place::Source))
+            .setting("create", create.parameter())
+            .setting("check", Setting::new(Type::Texts, check).parameter())
+    }
+
+    fn changes_path(&self, instance: &Instance) -> PathBuf {
+        self.data.join(format!("{}.json", digest(&instance.identity)))
+    }
+
+    /// A file that says that Kraken has created a file, or a section of it. The three modules
+    /// share these, so that the last resource to go removes what the first has created.
+    fn marker(&self, file: &Path, section: Option<&str>) -> PathBuf {
+        let name = digest(format!("{}\n{section:?}", file.display()));
+        self.data.with_file_name("lines").join(format!("{name}.created"))
+    }
+
+    /// A file that says that this content was a secret, so that a later diff does not show it.
+    fn secret_marker(&self, instance: &Instance, content: &[u8]) -> PathBuf {
+        let lines = content.split(u8::is_ascii_whitespace).flatten();
+        let bytes: Vec<u8> = instance.identity.bytes().chain(lines.copied()).collect();
+        self.data.join(format!("{}.secret", digest(bytes)))
+    }
+
+    async fn read(&self, instance: &Instance) -> Result<Edit<P>> {
+        let (mut part, path) = (P::new(&instance.name, &instance.settings)?, path(instance)?);
+        let (resolved, bytes) = aside(path, FILE_TIMEOUT, rewrite::read).await?;
+        check_owner(instance, [path, &resolved])?;
+        let changes = config_file::read(self.changes_path(instance))?;
+        let changes = changes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        part.remember(&changes);
+        let file = Document::new(bytes.as_deref().unwrap_or_default());
+        Ok(Edit { part, changes, resolved, exists: bytes.is_some(), file })
+    }
+
+    async fn write(&self, instance: &Instance, edit: &Edit<P>, new: &Document) -> Result {
+        if *new == edit.file {
+            return Ok(());
+        }
+        let (path, spare) = (path(instance)?, self.data.clone());
+        let contents = (edit.exists.then(|| edit.file.bytes()), new.bytes());
+        let mode = if has_secrets(instance) { 0o600 } else { 0o644 };
+        let stage = move |path: &Path| Rewrite::stage(path, contents, mode, &spare);
+        let staged = aside(path, FILE_TIMEOUT, stage).await?;
+        let file = staged.checked.to_string_lossy();
+        let words = instance.list("check").unwrap_or_default();
+        let words: Vec<String> = words.iter().map(|it| it.replace("${file}", &file)).collect();
+        if !words.is_empty()
+            && let Err(mut why) = tool::run_within(&words, CHECK_TIMEOUT).await
+        {
+            if may_have_secrets(instance) {
+                "its output is hidden because the file contains a secret".clone_into(&mut why);
+            }
+            return Err(format!("the check failed, so the file is unchanged: {why}").into());
+        }
+        let section = edit.part.section(&edit.file).filter(|it| !it.1).map(|it| Some(it.0));
+        for created in section.into_iter().chain((!edit.exists).then_some(None)) {
+            config_file::write(self.marker(&edit.resolved, created), Some(""))?;
+        }
+        Ok(aside(path, FILE_TIMEOUT, |_| staged.commit()).await?)
+    }
+
+    /// Returns to an original, and removes the section and the file if Kraken has created them and
+    /// they are now empty.
+    async fn go_back(&self, instance: &Instance, original: &Original) -> Result {
+        let _lock = EDITING.lock().await;
+        let edit = self.read(instance).await?;
+        // What was in a file that somebody has removed does not bring the file back.
+        if !edit.exists {
+            return Ok(());
+        }
+        let mut new = edit.file.clone();
+        original.restore(&edit.part, &edit.changes, &mut new)?;
+        let section = edit.part.section(&new).map(|it| self.marker(&edit.resolved, Some(it.0)));
+        if section.as_ref().is_some_and(|it| it.exists()) {
+            edit.part.remove_section(&mut new);
+        }
+        original.restore_end(&mut new);
+        let marker = self.marker(&edit.resolved, None);
+        if new.len() == 0 && marker.exists() {
+            let old = edit.file.bytes();
+            aside(path(instance)?, FILE_TIMEOUT, move |it| rewrite::remove(it, &old)).await?;
+            config_file::write(marker, None::<&str>)?;
+        } else {
+            self.write(instance, &edit, &new).await?;
+        }
+        let gone = section.filter(|_| edit.part.section(&new).is_some_and(|it| !it.1));
+        Ok(gone.map_or(Ok(()), |it| config_file::write(it, None::<&str>))?)
+    }
+}
+
+/// Whether any resource puts a secret into the file of this one.
+fn may_have_secrets(instance: &Instance) -> bool {
+    let (cfg, own) = (&instance.node.cfg, instance.text("path").map(Path::new));
+    ["lines", "blocks", "iniKeys"].into_iter().any(|top| {
+        names(&instance.node, top).into_iter().any(|name| {
+            cfg.text(&format!("/{top}/{name}/path")).map(Path::new) == own
+                && resource::exists(cfg, &format!("/{top}/{name}/secrets/"))
+        })
+    })
+}
+
+impl<P: Part> Resource for Edits<P> {
+    type Settings = Values;
+
+    fn check(&self, instance: &Instance) -> Result {
+        path(instance)?;
+        let words = instance.list("check").unwrap_or_default();
+        if !words.is_empty() && !words.iter().any(|it| it.contains("${file}")) {
+            return Err("check would not see the new content; pass it \"${file}\"".into());
+        }
+        let part = P::new(&instance.name, &instance.settings)?;
+        if let Some(content) = instance.text(P::CONTENT).filter(|_| instance.is_present) {
+            part.set(&mut Document::default(), content)?;
+        }
+        Ok(P::check(instance)?)
+    }
+
+    async fn observe(&self, instance: &Instance) -> Result<Actual> {
+        let Edit { part, changes, file, resolved, .. } = self.read(instance).await?;
+        let located = |why| format!("{}: {why}", resolved.display());
+        let declared = instance.text(P::CONTENT);
+        let present = |it: &str| Actual::present(values([(P::CONTENT, Some(it.into()))]));
+        let mut found = part.get(&file).map_err(located)?;
+        if let Some(content) = declared.filter(|_| instance.is_present) {
+            let mut new = file.clone();
+            part.set(&mut new, content).map_err(located)?;
+            if new == file {
+                return Ok(present(content));
+            }
+        } else if part.is_shared() && !instance.is_present && is_leaving(instance) {
+            // Matching lines that others have added do not keep it from leaving.
+            let is_own = |it: &[u8]| {
+                declared.map_or_else(
+                    || changes.has_written(it),
+                    |line| {
+                        line.trim_end_matches(['\r', '\n']).as_bytes() == it
+                            || changes.has_written(it)
+                    },
+                )
+            };
+            found = file.find(is_own).pop().map(|it| file.line(it).to_vec());
+        }
+        let Some(found) = found else { return Ok(Actual::absent()) };
+        if !has_secrets(instance) && self.secret_marker(instance, &found).exists() {
+            return Ok(present("(secret)"));
+        }
+        let found = String::from_utf8_lossy(&found);
+        let is_hidden = instance.is_present && declared == Some(&found);
+        Ok(present(&found).drift(is_hidden.then(|| "it is repeated or written differently".into())))
+    }
+
+    async fn apply(&self, instance: &Instance) -> Result {
+        if !instance.is_present && is_leaving(instance) {
+            return self.go_back(instance, &Original::default()).await;
+        }
+        let _lock = EDITING.lock().await;
+        let edit = self.read(instance).await?;
+        let content = instance.is_present.then(|| instance.required(P::CONTENT)).transpose()?;
+        let mut new = edit.file.clone();
+        match content {
+            Some(content) => edit.part.set(&mut new, content)?,
+            None => edit.part.remove(&mut new)?,
+        }
+        if new != edit.file && !edit.exists && instance.flag("create") != Some(true) {
+            return Err(missing(path(instance)?).into());
+        }
+        if let Some(content) = content.filter(|_| has_secrets(instance)) {
+            config_file::write(self.secret_marker(instance, content.as_bytes()), Some(""))?;
+        }
+        if new != edit.file && edit.part.is_shared() {
+            let mut changes = edit.changes.clone();
+            changes.note(content, &edit.file, &new);
+            config_file::write(self.changes_path(instance), Some(serde_json::to_vec(&changes)?))?;
+        }
+        self.write(instance, &edit, &new).await
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        let mut remarks = BTreeMap::new();
+        for it in differing.iter().filter(|it| it.is_present && it.flag("create") != Some(true)) {
+            if let Some(edit) = self.read(it).await.ok().filter(|it| !it.exists) {
+                remarks.insert(it.name.clone(), missing(&edit.resolved));
+            }
+        }
+        remarks
+    }
+
+    async fn save(&self, instance: &Instance) -> Result<Saved> {
+        let edit = self.read(instance).await?;
+        let original = serde_json::to_string(&Original::of(&edit.part, &edit.file)?)?;
+        Ok(["state", P::CONTENT].map(|key| (key.to_owned(), original.clone())).into())
+    }
+
+    async fn restore(&self, instance: &Instance, saved: &Saved) -> Result {
+        match saved.get("state").or(saved.get(P::CONTENT)) {
+            Some(original) => self.go_back(instance, &serde_json::from_str(original)?).await,
+            None => self.apply(instance).await,
+        }
+    }
+}

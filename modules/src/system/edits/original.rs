@@ -1,0 +1,151 @@
+//! The lines of one resource before a change, and how they return to a file that others have
+//! edited since. Pure.
+
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    document::{Document, bare},
+    part::Part,
+};
+use crate::system::target::digest;
+
+/// How many of the lines that it has written a resource recognises.
+const REMEMBERED: usize = 256;
+
+/// What the module has done to lines that a resource shares with others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::system) struct Changes {
+    /// Digests, as a line may be a secret.
+    written: Vec<String>,
+    /// Whether it has taken away more lines than the last matching one.
+    has_cleared: bool,
+}
+
+impl Changes {
+    pub(super) fn has_written(&self, line: &[u8]) -> bool {
+        !self.written.is_empty() && self.written.contains(&digest(bare(line)))
+    }
+
+    /// Notes an edit. `line` is `None` for a removal.
+    pub(super) fn note(&mut self, line: Option<&str>, before: &Document, after: &Document) {
+        let Some(line) = line.map(|it| it.trim_end_matches(['\r', '\n']).as_bytes()) else {
+            self.has_cleared = true;
+            return;
+        };
+        let count = |file: &Document| file.find(|it| it == line).len();
+        self.has_cleared |= count(after) > count(before) + 1;
+        if !self.has_written(line) {
+            self.written.insert(0, digest(line));
+            self.written.truncate(REMEMBERED);
+        }
+    }
+}
+
+/// A line or a block, and where it was.
+#[derive(Serialize, Deserialize)]
+struct Piece {
+    base64: String,
+    index: usize,
+    /// Whether it is the one that a change replaces.
+    is_content: bool,
+    /// The checksums of the line before it, and of the next one that belongs to no piece.
+    neighbours: [Option<u64>; 2],
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Original {
+    pieces: Vec<Piece>,
+    /// The checksum of the file's last line, if that had no ending.
+    open_end: Option<u64>,
+}
+
+fn checksum(file: &Document, index: Option<usize>) -> Option<u64> {
+    index.filter(|it| *it < file.len()).map(|it| xxh3_64(file.line(it)))
+}
+
+impl Piece {
+    /// The place with most of its neighbours, and of several the nearest to where it was.
+    fn place(&self, file: &Document, room: Range<usize>) -> usize {
+        let score = |at: usize| {
+            let has = [checksum(file, at.checked_sub(1)), checksum(file, Some(at))];
+            let [before, after] = [0, 1].map(|it| has[it] == self.neighbours[it]);
+            (before && after, before || after, Reverse(at.abs_diff(self.index)))
+        };
+        let near = self.index.clamp(room.start, room.end);
+        if score(near).0 {
+            return near;
+        }
+        (room.start..=room.end).max_by_key(|it| score(*it)).unwrap_or(near)
+    }
+}
+
+impl Original {
+    pub(super) fn of(part: &impl Part, file: &Document) -> Result<Self, String> {
+        let (mut pieces, mut run, mut content) = (Vec::new(), 0..0, part.get(file)?);
+        for range in part.pieces(file)?.into_iter().rev() {
+            run = range.start..if range.end == run.start { run.end } else { range.end };
+            let neighbours = [range.start.checked_sub(1), Some(run.end)];
+            let (index, neighbours) = (range.start, neighbours.map(|it| checksum(file, it)));
+            let is_content = content.take_if(|it| it == file.line(index)).is_some();
+            let base64 = STANDARD.encode(file.slice(range));
+            pieces.push(Piece { base64, index, is_content, neighbours });
+        }
+        pieces.reverse();
+        let open_end = checksum(file, file.len().checked_sub(1)).filter(|_| file.is_open());
+        Ok(Self { pieces, open_end })
+    }
+
+    /// Takes away the lines that have come since, and brings back those that have gone.
+    pub(super) fn restore(
+        &self,
+        part: &impl Part,
+        changes: &Changes,
+        file: &mut Document,
+    ) -> Result<(), String> {
+        let now = part.pieces(file)?;
+        let mut unclaimed = BTreeMap::<Vec<u8>, Vec<Range<usize>>>::new();
+        for range in now.iter().rev() {
+            let lines = bare(&file.slice(range.clone())).to_vec();
+            unclaimed.entry(lines).or_default().push(range.clone());
+        }
+        let mut missing = Vec::new();
+        for piece in &self.pieces {
+            let bytes = STANDARD.decode(&piece.base64).map_err(|it| it.to_string())?;
+            let is_own = !part.is_shared() || changes.has_cleared || piece.is_content;
+            if unclaimed.get_mut(bare(&bytes)).and_then(Vec::pop).is_none() && is_own {
+                missing.push((piece, bytes));
+            }
+        }
+        let mut extra: Vec<Range<usize>> = unclaimed.into_values().flatten().collect();
+        extra.sort_by_key(|it| it.start);
+        extra.retain(|it| {
+            !part.is_shared()
+                || changes.has_written(file.line(it.start))
+                || !missing.is_empty() && now.last() == Some(it)
+        });
+        if extra.len() == missing.len() {
+            for (range, (_, bytes)) in extra.into_iter().zip(missing).rev() {
+                file.splice(range, &bytes);
+            }
+        } else {
+            file.remove(&extra.into_iter().flatten().collect::<Vec<_>>());
+            for (piece, bytes) in missing {
+                let room = part.make_room(file);
+                let at = piece.place(file, room);
+                file.splice(at..at, &bytes);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes back the ending that the last line got when others were added after it.
+    pub(super) fn restore_end(&self, file: &mut Document) {
+        if self.open_end.is_some() && self.open_end == checksum(file, file.len().checked_sub(1)) {
+            file.open();
+        }
+    }
+}
