@@ -84,7 +84,7 @@ pub(super) struct Packages {
     listing: RefCell<Option<Listing>>,
 }
 
-fn uses_apt() -> bool {
+pub(super) fn uses_apt() -> bool {
     Path::new("/usr/bin/apt-get").exists()
         && fs::metadata(DPKG_DATABASE[0]).is_ok_and(|it| it.len() > 0)
 }
@@ -100,11 +100,11 @@ async fn transaction(parts: &[&[&str]]) -> Result {
 
 /// Repeats work while the package manager is locked, unless one of its packages is changed or
 /// withdrawn meanwhile. If the manager waited itself, it would still make that change.
-async fn when_unlocked(packages: &[&Instance], work: impl AsyncFn() -> Result) -> Result {
+pub(super) async fn when_unlocked(all: &[&Instance], work: impl AsyncFn() -> Result) -> Result {
     let until = Instant::now() + LOCK_TIMEOUT;
     loop {
-        for package in packages {
-            package.unless_outdated(async { Ok(()) }).await?;
+        for one in all {
+            one.unless_outdated(async { Ok(()) }).await?;
         }
         match Box::pin(work()).await {
             Err(error) if is_locked(&error.to_string()) && Instant::now() < until => {
