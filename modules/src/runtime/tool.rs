@@ -21,7 +21,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How much of the end of a tool's output an error quotes, in bytes.
 const QUOTED_BYTES_MAX: usize = 600;
 
-fn call(words: &[impl AsRef<str>]) -> Call {
+/// A command with the environment that tools get.
+pub(crate) fn call(words: &[impl AsRef<str>]) -> Call {
     let words: Vec<String> = words.iter().map(|word| word.as_ref().to_owned()).collect();
     let fixed = [("PATH", PATH_DEFAULT), ("LC_ALL", "C"), ("DEBIAN_FRONTEND", "noninteractive")];
     let proxies = ["http_proxy", "https_proxy", "no_proxy"].into_iter();
@@ -47,10 +48,14 @@ pub(crate) async fn run(words: &[impl AsRef<str>]) -> Result<(), String> {
 
 /// The same with another time limit.
 pub(crate) async fn run_within(words: &[impl AsRef<str>], limit: Duration) -> Result<(), String> {
-    let call = call(words);
+    run_call(&call(words), limit).await
+}
+
+/// The same for a command with its own environment or directory.
+pub(crate) async fn run_call(call: &Call, limit: Duration) -> Result<(), String> {
     let finished =
-        Box::pin(command::run(&call, None, limit)).await.map_err(|error| error.to_string())?;
-    if finished.status.success() { Ok(()) } else { Err(failure(&call, &finished)) }
+        Box::pin(command::run(call, None, limit)).await.map_err(|error| error.to_string())?;
+    if finished.status.success() { Ok(()) } else { Err(failure(call, &finished)) }
 }
 
 /// The standard output of a command that must succeed.
