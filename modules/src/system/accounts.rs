@@ -1,5 +1,6 @@
 //! The modules `users` and `userGroups`. They change local accounts only, with the shadow tools.
 
+mod added_groups;
 mod authorized_keys;
 mod creation;
 mod groups;
@@ -8,9 +9,11 @@ pub(super) mod key_line;
 mod key_list;
 mod key_origins;
 mod keys;
+mod logins;
 mod memberships;
 mod obstacles;
 mod owners;
+mod password;
 mod renamed;
 mod shadow;
 mod sshd;
@@ -27,7 +30,7 @@ use std::{
 use kraken_actors::module::resource::{Actual, Instance, Result};
 use kraken_engine::model::manifest::Type;
 
-pub(super) use self::{groups::UserGroups, users::Users};
+pub(super) use self::{groups::UserGroups, logins::Logins, users::Users};
 use super::config_file;
 use crate::runtime::{
     mounts::{Mounts, ask_names},
