@@ -1479,6 +1479,20 @@ conformance() {
   # Apart, because the keys that Kraken has added are revoked when none are declared.
   conforms users probe 'authorizedKeys: [ssh-rsa AAAAa]' 'authorizedKeys: [ssh-rsa AAAAb]' \
     'id probe && cat /home/probe/.ssh/authorized_keys'
+  conforms users probe "password: '!', addGroups: [adm]" "password: '*', addGroups: [adm]" \
+    'getent shadow probe | cut -d: -f2,3 && id probe'
+  printf '[s]\r\n;k=0\r\nlast' >m1/edited
+  conforms lines l 'path: /edited, match: ^a=, line: a=1' 'path: /edited, match: ^a=, line: a=2' 'cat -A /edited'
+  conforms blocks b 'path: /new, marker: m, create: true, block: one' 'path: /new, marker: m, create: true, block: two' 'cat /new'
+  conforms iniKeys i 'path: /edited, section: s, key: k, value: one' 'path: /edited, section: s, key: k, value: two' 'cat -A /edited'
+  serve 10.77.0.100 m1/srv/apt
+  local fetched
+  fetched="path: /d, url: '$SERVED/Packages', sha256: '$(checksum m1/srv/apt/Packages)'"
+  conforms downloads d "$fetched, mode: '0600', owner: '1:2'" "$fetched, mode: '0755', owner: '3:4'" 'stat -c "%a %u %g %s" /d'
+  echo 'Acquire::AllowInsecureRepositories true;' >m1/etc/apt/apt.conf.d/unsigned
+  cp -r m1/srv/apt m1/srv/copy
+  conforms repositories r "name: r, url: '$SERVED', suites: [./]" "name: r, url: 'file:/srv/copy', suites: [./]" \
+    'cat /etc/apt/sources.list.d/r.sources'
   conforms mounts m 'path: /m, device: tmpfs, type: tmpfs, options: "size=1m,noatime"' \
     'path: /m, device: tmpfs, type: tmpfs, options: "size=2m,nosuid"' 'findmnt /m; cat /etc/fstab'
   conforms sysctl s 'name: net.ipv4.ip_default_ttl, value: "70"' 'name: net.ipv4.ip_default_ttl, value: "71"' \

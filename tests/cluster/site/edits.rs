@@ -1,0 +1,27 @@
+//! The types that edit files, download, add repositories and run hooks. See `edits.sh`.
+
+use anyhow::Result;
+use kraken_testkit::cluster::Shape;
+
+use super::{on_a_fleet, on_machines};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parts_of_a_file_are_edited_and_an_undo_keeps_the_rest() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "edited_files").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hook_runs_once_after_changes_and_is_retried() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "hooks").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn downloads_are_verified_and_remove_only_their_own_files() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "downloads").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long site"]
+async fn passwords_added_groups_and_repositories_are_set_and_undone() -> Result<()> {
+    on_machines("logins_and_sources").await
+}

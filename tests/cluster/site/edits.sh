@@ -1,0 +1,165 @@
+# shellcheck shell=bash disable=SC2016
+# Scenarios of fleet.sh and machines.sh with lines, blocks, iniKeys, hooks, downloads and repositories.
+
+checksum() { sha256sum <"$1" | cut -d' ' -f1; }
+
+# serve ADDRESS FOLDER: serves a folder at $SERVED until the scenario ends.
+serve() {
+  python3 -uc 'import functools, http.server as h, os, socketserver, sys
+server = socketserver.TCPServer((sys.argv[1], 0), functools.partial(h.SimpleHTTPRequestHandler, directory=sys.argv[2]))
+print(server.server_address[1])
+server.timeout, parent = 0.2, os.getppid()
+while os.getppid() == parent: server.handle_request()' "$1" "$2" >port 2>requests &
+  soon test -s port
+  SERVED=http://$1:$(<port)
+}
+
+# declares PATHS: makes them the profile of n1. settles also waits for them.
+declares() { profile edits role=web "$1"; }
+settles() { declares "$1" && converged n1; }
+
+edited_files() {
+  local before at="path: $PWD/link" new="path: $PWD/sub/new, create: true" all
+  kraken label n1 role=web
+  printf 'top=0\r\n#Port 22\r\n\xff\r\n[s]\r\n;k=0\r\nlast' | tee original >conf
+  chmod 640 conf
+  ln -s conf link
+  printf hunter2 | kraken secret set db
+  before=$(revision)
+  all="lines: {port: {$at, match: '^#?Port ', line: Port 2222, check: [grep, -q, last, '\${file}']}},
+    blocks: {b: {$at, block: \"one\\ntwo\\n\", insertBefore: BOF}},
+    iniKeys: {k: {$at, section: s, value: '{{ secret(\"db\") }}'}, top: {$at, section: '', value: '1'},
+      x: {$new, section: t, value: '1'}, y: {$new, section: t, value: '2'}}"
+  settles "$all"
+  printf '%b\r\n' '# BEGIN KRAKEN b' one two '# END KRAKEN b' 'top = 1' 'Port 2222' '\xff' '[s]' 'k = hunter2' |
+    cat - <(printf last) | cmp - conf
+  [[ -L link && $(stat -c %a conf) = 640 && $(wc -l <sub/new) = 3 ]]
+  kraken drift n1 --exit-code
+  says 'value is (secret), should be plain' kraken set profile/edits node/iniKeys/k/value=plain --plan
+  sed -i 's/^Port 2222/Port 1/; s/^\[s\]/theirs\r\n&/' conf
+  soon grep -q 'Port 2222' conf
+  kraken rollback "$before" --all
+  converged n1
+  sed 's/^\[s\]/theirs\r\n&/' original | cmp - conf
+  [[ ! -e sub/new ]]
+
+  echo '# BEGIN KRAKEN b' >lone
+  cp conf original
+  declares "blocks: {b: {path: $PWD/lone, state: ABSENT}}"
+  soon says 'correct the markers' kraken why n1
+  declares "lines: {l: {path: $PWD/none, match: a, line: a}}"
+  soon says 'set create: true' kraken why n1
+  declares "lines: {l: {$at, match: ^a, line: a, check: [test, '!', -s, '\${file}']}}"
+  soon says 'check failed' kraken why n1
+  cmp original conf
+  declares "files: {f: {path: $PWD/conf, content: all}}, lines: {l: {$at, match: ^a, line: a, after: [files/f]}}"
+  soon says 'files/f declares all' kraken why n1
+}
+
+hooks() {
+  kraken label n1 role=web
+  # hooked FIRST SECOND WORD
+  hooked() {
+    declares "files: {f: {path: $PWD/f, content: $1, notify: [hooks/h]}},
+      lines: {l: {path: $PWD/l, create: true, match: ., line: $2}},
+      hooks: {idle: {command: [touch, $PWD/idle]}, h: {restartOn: [lines/l], folder: $PWD, env: {WORD: $3},
+        command: [sh, -c, 'test ! -e broken && echo \$WORD \$(cat f l) >>runs']}}"
+  }
+  hooked a b first
+  converged n1
+  [[ $(<runs) = 'first ab' ]]
+  hooked a b second
+  converged n1
+  kraken drift n1 --exit-code
+  says 'hooks/h' kraken set profile/edits node/lines/l/line=c --plan
+  touch broken
+  hooked c d second
+  soon says 'hooks/Apply(h)*sh failed' kraken why n1
+  rm broken
+  converged n1
+  [[ $(<runs) = $'first ab\nsecond cd' && ! -e idle ]]
+}
+
+downloads() {
+  kraken label n1 role=web
+  mkdir -p www v/bin
+  install /dev/null v/bin/old
+  tar czf www/1.tgz v
+  mv v/bin/old v/bin/new
+  ln v/bin/new v/hard
+  ln -s bin/new v/soft
+  tar cJf www/2.txz v
+  serve 127.0.0.1 www
+  # fetches NAME CHECKSUM-OF
+  fetches() {
+    local from
+    from="url: '$SERVED/$1', sha256: '$(checksum "www/$2")'"
+    declares "downloads: {file: {path: $PWD/file, $from, mode: '0600'},
+      tree: {path: $PWD/opt/tree, $from, unpack: true, stripComponents: 1}}"
+  }
+  fetches 1.tgz 1.tgz
+  converged n1
+  [[ -x opt/tree/bin/old && $(stat -c %a file) = 600 ]]
+  touch opt/tree/bin/mine
+  fetches 1.tgz 2.txz
+  soon says 'has the SHA-256' kraken why n1
+  cmp www/1.tgz file
+  fetches 2.txz 2.txz
+  converged n1
+  [[ ! -e opt/tree/bin/old && -L opt/tree/soft && opt/tree/hard -ef opt/tree/bin/new ]]
+  echo drift >file
+  rm opt/tree/hard
+  soon cmp www/2.txz file
+  soon test -e opt/tree/hard
+  settles "downloads: {file: {path: $PWD/file, state: ABSENT}, tree: {path: $PWD/opt/tree, state: ABSENT}}"
+  [[ ! -e file && $(find opt/tree ! -type d) = opt/tree/bin/mine ]]
+}
+
+logins_and_sources() {
+  local before key hash='$6$salt$0123456789abcdefghijklmnopqrstuv'
+  boot_member
+  boot_leaf 1
+  on n1 sh -ec 'useradd -p earlier -G adm ops; chage --lastday 100 ops; touch /hosts /etc/hosts; mount --bind /hosts /etc/hosts'
+  grep ^ops: n1/etc/shadow >original
+  before=$(revision)
+  settles "vars: {hash: '$hash'}, users: {ops: {password: '{{ vars.hash }}', addGroups: [sudo]}, neo: {password: '$hash', addGroups: [adm]}},
+    lines: {hosts: {path: /etc/hosts, match: db, line: 10.77.0.9 db}}"
+  [[ $(grep -cF ":$hash:" n1/etc/shadow) = 2 ]]
+  grep -q db n1/hosts
+  says 'password differs' kraken set profile/edits 'node/users/ops/password=!' --plan
+  on n1 gpasswd --add ops users
+  kraken set profile/edits 'node/users/ops/addGroups=["sudo","adm","staff"]'
+  converged n1
+  says 'ops adm sudo staff users' on n1 id -Gn ops
+  undo_to "$before"
+  says 'ops adm users' on n1 id -Gn ops
+  grep ^ops: n1/etc/shadow | diff original -
+  not on n1 id neo
+  [[ ! -s n1/hosts ]]
+  declares 'users: {ops: {password: plain}}'
+  soon says 'password must be a hash' kraken why n1
+
+  cp -r n1/srv/apt signed
+  mkdir -m 700 gnupg
+  sign() { gpg --homedir gnupg --batch --quiet "$@"; }
+  sign --passphrase '' --quick-generate-key lab ed25519
+  printf 'Date: %s\nSHA256:\n %s %s Packages\n' "$(date -Ru)" "$(checksum signed/Packages)" "$(stat -c %s signed/Packages)" |
+    sign --clearsign >signed/InRelease
+  key=$(sign --export --armor | jq -Rs .)
+  gpgconf --homedir gnupg --kill gpg-agent
+  serve 10.77.0.100 signed
+  settles "repositories: {lab: {url: '$SERVED', suites: [./], key: $key}}"
+  says "$SERVED" on n1 apt-cache policy probe-tool
+  declares "repositories: {lab: {url: '$SERVED/typo', suites: [./], key: $key}}"
+  soon says 'taken back' kraken why n1
+  soon not grep typo n1/etc/apt/sources.list.d/lab.sources
+  undo_to "$before"
+  [[ ! -e n1/etc/apt/sources.list.d/lab.sources && ! -e n1/etc/apt/keyrings/lab.asc ]]
+
+  # Without apt, the node uses dnf.
+  mv n1/usr/bin/apt-get{,.aside}
+  settles "repositories: {rpms: {url: '$SERVED', key: $key}}"
+  says "Repo-baseurl*$SERVED" on n1 dnf --releasever 9 --cacheonly repoinfo rpms
+  undo_to "$before"
+  [[ ! -e n1/etc/yum.repos.d/rpms.repo ]]
+}
