@@ -23,7 +23,7 @@ use kraken_engine::model::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::{server::Request, worker::Worker};
-use crate::{Job, environment, expressions::Prototype};
+use crate::{Job, environment, job::expressions::Prototype};
 
 /// The argument that makes the program a rendering process.
 const ARGUMENT: &str = "__render";

@@ -1,5 +1,9 @@
 //! One template with all that it may read.
 
+pub(crate) mod ansible;
+mod context;
+pub(crate) mod expressions;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -23,7 +27,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{ansible::Own, environment::describe, expressions::Evaluator};
+use self::{ansible::Own, expressions::Evaluator};
+use crate::environment::describe;
 
 /// The largest result of a template, in bytes.
 pub const RENDERED_BYTES_MAX: usize = 4 << 20;

@@ -1,10 +1,7 @@
-//! Jinja templates and expressions. Agents render them, and so do members for plans and for templates
-//! that are the same on all nodes. The Raft state machine never does.
+//! Jinja templates and expressions. Agents render them, and so do members for plans and for
+//! templates that are the same on all nodes. The Raft state machine never does.
 
-mod ansible;
-mod context;
 mod environment;
-mod expressions;
 mod filters;
 pub mod isolated;
 mod job;
@@ -15,7 +12,6 @@ mod tests;
 pub use kraken_jinja as jinja;
 
 pub use self::{
-    expressions::Expressions,
     isolated::check,
-    job::{Job, RENDERED_BYTES_MAX},
+    job::{Job, RENDERED_BYTES_MAX, ansible::sample_variable, expressions::Expressions},
 };

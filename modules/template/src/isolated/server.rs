@@ -13,7 +13,7 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Job, environment, expressions::Prototype};
+use crate::{Job, environment, job::expressions::Prototype};
 
 /// Its address space, of which the allocator reserves 1 GiB at its start.
 const MEMORY_BYTES_MAX: u64 = 1_536 << 20;

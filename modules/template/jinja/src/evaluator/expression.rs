@@ -64,8 +64,18 @@ impl Evaluator {
             Expr::Call(callee, arguments) => self.call(callee, arguments, frame).map(Value::passed),
             Expr::Caller(it) => Ok(self.define(it, frame)),
             Expr::Filter(input, name, arguments) | Expr::Test(input, name, arguments) => {
-                let (input, arguments) =
-                    (self.evaluate(input, frame)?.passed(), self.arguments(arguments, frame)?);
+                let input = self.evaluate(input, frame)?.passed();
+                // A default that is not needed may name a fact that Kraken does not know.
+                let is_default =
+                    matches!(expr, Expr::Filter(..)) && ["default", "d"].contains(&&**name);
+                if is_default
+                    && matches!(arguments[..], [Argument::Positional(Expr::Name(_))])
+                    && input.is_true().is_ok()
+                    && !matches!(input, Value::Blank)
+                {
+                    return Ok(input);
+                }
+                let arguments = self.arguments(arguments, frame)?;
                 or_undefined(match expr {
                     Expr::Filter(..) => {
                         filters::apply(self, name, input, arguments).map(Value::passed)

@@ -3,11 +3,12 @@
 
 mod facts;
 
-use std::{collections::BTreeMap, rc::Rc, sync::Arc};
+use std::{collections::BTreeMap, net::Ipv4Addr, rc::Rc, sync::Arc};
 
 use kraken_engine::model::{
     data::{self, ORDER, Tag},
     object::Labels,
+    state::State,
     template::{NodeEntry, mentions},
     value::Value,
 };
@@ -52,6 +53,7 @@ fn groups_of(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
 fn of_inventory(name: &str, node: &str, labels: &Labels) -> Option<Data> {
     Some(match name {
         "inventory_hostname" => text(node),
+        "inventory_hostname_short" if node.parse::<Ipv4Addr>().is_ok() => text(node),
         "inventory_hostname_short" => text(node.split('.').next()?),
         "group_names" => {
             let names = groups_of(labels).filter(|it| it.0 != "all").map(|it| text(it.0));
@@ -127,6 +129,9 @@ pub(crate) fn from_json(json: &Json, origin: Origin<'_>) -> Data {
     match (json, origin) {
         (Json::Null, _) => Data::Null,
         (Json::Bool(it), _) => Data::Bool(*it),
+        (Json::Number(it), _) if it.is_u64() && !it.is_i64() => {
+            Data::Refused(format!("{it} is too large; write it in quotes"))
+        }
         (Json::Number(it), _) => {
             it.as_i64().map_or_else(|| Data::Float(it.as_f64().unwrap_or_default()), Data::Int)
         }
@@ -246,15 +251,7 @@ impl Scope for Own {
             "groups" if !job.has_nodes => Some(Data::Refused(NEEDS_FILE.to_owned())),
             "groups" => Some(self.tracked(name, "nodes()", || groups(&self.nodes))),
             "hostvars" => Some(self.tracked(name, "nodes()", || self.hostvars())),
-            "ansible_managed" => Some(text("Ansible managed")),
-            "ansible_port" | "ansible_ssh_port" => None,
-            _ if name.starts_with("ansible_") && mentions(&job.reads, "facts") => {
-                Some(facts::variable(name, &job.facts))
-            }
-            _ if name.starts_with("ansible_") || OF_A_RUN.iter().any(|it| is_of_run(name, it)) => {
-                Some(facts::unknown(name))
-            }
-            _ => None,
+            _ => of_ansible(name, Some(&job.facts).filter(|_| mentions(&job.reads, "facts"))),
         })
     }
 
@@ -265,6 +262,38 @@ impl Scope for Own {
     fn secret(&self, name: &str) -> Result<String, String> {
         self.job.secret(name)
     }
+}
+
+/// A variable that Ansible itself defines.
+fn of_ansible(name: &str, facts: Option<&State>) -> Option<Data> {
+    match (name, facts) {
+        ("ansible_managed", _) => Some(text("Ansible managed")),
+        ("ansible_port" | "ansible_ssh_port", _) => None,
+        (_, Some(facts)) if name.starts_with("ansible_") => Some(facts::variable(name, facts)),
+        _ if name.starts_with("ansible_") || OF_A_RUN.iter().any(|it| is_of_run(name, it)) => {
+            Some(facts::unknown(name))
+        }
+        _ => None,
+    }
+}
+
+/// Such a variable on a typical machine, given the id, version and code name of its distribution.
+pub fn sample_variable(name: &str, [id, version, codename]: [&str; 3]) -> Option<Data> {
+    let mut facts = State::new();
+    for (path, value) in [
+        ("/distribution/id", Value::from(id)),
+        ("/distribution/version", version.into()),
+        ("/distribution/codename", codename.into()),
+        ("/arch", "x86_64".into()),
+        ("/name", "host".into()),
+        ("/kernel", "6.1.0".into()),
+        ("/cpu/count", Value::Int(2)),
+        ("/memory/totalBytes", Value::Int(4 << 30)),
+        ("/addresses", Value::from_iter([Value::from("192.0.2.1")])),
+    ] {
+        facts.put(path, Some(value));
+    }
+    of_ansible(name, Some(&facts))
 }
 
 fn is_of_run(name: &str, known: &str) -> bool {

@@ -15,11 +15,12 @@ use minijinja::Environment;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::{
+use super::{
     Job,
     ansible::{self, Origin, Own},
-    context, pattern,
+    context,
 };
+use crate::pattern;
 
 /// The facts that change all the time. Expressions that do not name them are not evaluated again.
 const MEASUREMENTS: [&str; 5] = ["load", "availableBytes", "mounts", "temperatures", "thermal"];
