@@ -3,7 +3,8 @@
 //!
 //! * A file without content, which it would empty, gets `onDrift: REPORT`.
 //! * Resources that are only observed, prototypes, files with a blob, templates that it would get
-//!   wrong, and tombstones that it would take for `state: ABSENT`, are moved to paths that it ignores.
+//!   wrong, and tombstones that it would take for `state: ABSENT`, are moved to paths that it
+//!   ignores.
 //! * A node in observe mode is frozen.
 
 use std::{

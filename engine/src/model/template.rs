@@ -223,8 +223,8 @@ pub fn scanned<'a>(cfg: &'a State, prefix: &str, source: &'a str) -> &'a str {
     cfg.text(&[prefix, READS].concat()).unwrap_or(source)
 }
 
-/// The sources by which one profile, or a node's own Cfg, may call `nodes()`. Ansible's `groups` and
-/// `hostvars` count as such a call, also in a variable.
+/// The sources by which one profile, or a node's own Cfg, may call `nodes()`. Ansible's `groups`
+/// and `hostvars` count as such a call, also in a variable.
 pub(crate) fn of_layer(cfg: &State) -> impl Iterator<Item = &str> {
     let of_files = cfg.below("/files/").filter(|it| it.0.ends_with("/dialect")).map(|it| it.1);
     let has_ansible = of_files.into_iter().any(|it| it.as_str() == Some(expression::ANSIBLE));

@@ -116,7 +116,7 @@ downloads() {
 }
 
 logins_and_sources() {
-  local before key hash='$6$salt$0123456789abcdefghijklmnopqrstuv'
+  local before shorter key hash='$6$salt$0123456789abcdefghijklmnopqrstuv'
   boot_member
   boot_leaf 1
   on n1 sh -ec 'useradd -p earlier -G adm ops; chage --lastday 100 ops; touch /hosts /etc/hosts; mount --bind /hosts /etc/hosts'
@@ -128,9 +128,12 @@ logins_and_sources() {
   grep -q db n1/hosts
   says 'password differs' kraken set profile/edits 'node/users/ops/password=!' --plan
   on n1 gpasswd --add ops users
+  shorter=$(revision)
   kraken set profile/edits 'node/users/ops/addGroups=["sudo","adm","staff"]'
   converged n1
   says 'ops adm sudo staff users' on n1 id -Gn ops
+  undo_to "$shorter"
+  says 'ops adm sudo users' on n1 id -Gn ops
   undo_to "$before"
   says 'ops adm users' on n1 id -Gn ops
   grep ^ops: n1/etc/shadow | diff original -

@@ -1,5 +1,6 @@
 //! Gives each variant of a change a canary of its own. Nodes have different variants if the write
-//! gives them different values, or if a template or an expression of the change may take different branches on them.
+//! gives them different values, or if a template or an expression of the change may take
+//! different branches on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@
 //! | a prototype | its instances |
 //! |---|---|
 //! | has outcomes | are those; earlier ones leave as resources of a profile do |
-//! | has failed, or waits for facts | stay as they were, and nothing changes them or their followers |
+//! | has failed, or waits for facts | stay as they were, and their followers wait |
 //! | is only observed | are only observed, and none leaves |
 //! | is gone | leave |
 

@@ -148,7 +148,8 @@ mod properties {
             let (mut node, mut wanted, mut had) = (Node::default(), Vec::new(), Vec::new());
             for step in steps {
                 let listed = ["a", "b", "c"].into_iter().enumerate();
-                let items: Vec<&str> = listed.filter(|it| step >> it.0 & 1 == 1).map(|it| it.1).collect();
+                let chosen = listed.filter(|it| step >> it.0 & 1 == 1);
+                let items: Vec<&str> = chosen.map(|it| it.1).collect();
                 let result = match step {
                     8 => Err(Unknown::Pending),
                     9 => Err(Unknown::Failed("no".to_owned())),
@@ -162,7 +163,8 @@ mod properties {
                 prop_assert_eq!(&names(&evaluated, resource::is_enforced), &wanted);
                 for name in &had {
                     let prefix = format!("/{name}/");
-                    prop_assert_eq!(resource::is_leaving(&evaluated, &prefix), !wanted.contains(name));
+                    let is_leaving = resource::is_leaving(&evaluated, &prefix);
+                    prop_assert_eq!(is_leaving, !wanted.contains(name));
                     prop_assert_eq!(evaluated.texts(WITHHELD).any(|it| it == prefix), step >= 8);
                 }
             }

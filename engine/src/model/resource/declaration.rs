@@ -84,6 +84,9 @@ pub struct Setting {
     /// The type of the resources that its value names, which come first. With several types, the
     /// value has one name for each, separated by colons.
     pub refers_to: Vec<String>,
+    /// Whether such a list only adds to what the thing has, so that an undo must take items back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub additive: bool,
     /// Whether it is a path on the node. Resources at the paths above it come first.
     pub place: Option<Place>,
     /// Where it usually is if it is not set: in this directory, under the key of its resource.
@@ -290,6 +293,7 @@ impl Setting {
             parameter: false,
             irreversible: false,
             refers_to: Vec::new(),
+            additive: false,
             place: None,
             usual_parent: None,
         }
@@ -344,6 +348,11 @@ impl Setting {
     pub fn refers_to(mut self, name: &str) -> Self {
         self.refers_to.push(name.to_owned());
         self
+    }
+
+    /// Has a list of references only add to what the thing has.
+    pub fn additive(self) -> Self {
+        Self { additive: true, ..self }
     }
 
     /// Makes an instance without this setting wait for the mounts of `directory/KEY`.

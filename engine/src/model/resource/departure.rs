@@ -281,11 +281,11 @@ impl Transition<'_> {
     }
 
     /// The entries of a mark for the items that an undo takes from the lists of a resource. A list
-    /// of references is declared whole, and so has nothing to restore.
+    /// of references is usually declared whole, and then has nothing to restore.
     fn dropped(&self, of: &ResourceType, prefix: &str) -> Vec<String> {
         let lists = of.settings.iter().filter(|(_, it)| {
             it.value_type == Type::Texts
-                && it.refers_to.is_empty()
+                && (it.refers_to.is_empty() || it.additive)
                 && !(it.parameter || it.irreversible || it.secret)
         });
         let mut entries = Vec::new();

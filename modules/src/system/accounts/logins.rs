@@ -31,7 +31,7 @@ impl Logins {
         let groups = Setting::new(Type::Texts, "Groups that it joins. It stays in all others.");
         Users::declaration()
             .setting(PASSWORD, password.template().secret())
-            .setting(ADD_GROUPS, groups.refers_to("userGroups"))
+            .setting(ADD_GROUPS, groups.refers_to("userGroups").additive())
     }
 
     /// The part of [`recover`](Resource::recover) that [`Users`] does not do.
