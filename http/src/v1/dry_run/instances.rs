@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use kraken_engine::{
     explain::change::ChangePlan,
     model::{
+        dsc::Dsc,
         expression::{self, FAILED, PENDING},
         id::Uid,
         nodeset,
         object::Object,
+        resource::{self, OnLeave, TREE_SEPARATOR},
+        state::State,
     },
     store::Store,
 };
@@ -21,6 +24,32 @@ const EVALUATED_NODES_MAX: usize = 256;
 
 /// The nodes that have prototypes, evaluated before and after the write.
 pub(super) type Evaluated = BTreeMap<Uid, (Option<Arc<Object>>, Arc<Object>)>;
+
+/// Names the instances that leave after their prototype has failed. A member cannot compute those,
+/// but the node still reports them.
+fn leaving(store: &Store, (old, new): (&State, &State), dsc: &Dsc) -> Vec<String> {
+    let is_mended = |name: &&str| expression::unknowns(new).all(|it| it.0 != *name);
+    let mut lines = Vec::new();
+    for name in expression::unknowns(old).map(|it| it.0).filter(is_mended) {
+        let start = format!("/{name}");
+        let of = store.catalog().node_schema().and_then(|it| it.resource_type(&start));
+        let fate = match of.map(|it| it.on_leave) {
+            Some(OnLeave::Remove) => "it is removed if Kraken created it, unless it has an onLeave",
+            _ => "it stays as it is, unless it has an onLeave",
+        };
+        let reported = dsc.section(&start).filter(|it| it.1.value.is_some());
+        let reported = reported.filter_map(|it| it.0.as_str().strip_suffix("/state"));
+        for instance in reported {
+            let rest = &instance[start.len()..];
+            if (rest.is_empty() || rest.starts_with(TREE_SEPARATOR))
+                && !resource::exists(new, &format!("{instance}/"))
+            {
+                lines.push(format!("{} is no longer managed: {fate}", &instance[1..]));
+            }
+        }
+    }
+    lines
+}
 
 /// Returns those nodes, and the expressions that the write would break, each for its first node.
 pub(super) fn add(
@@ -65,7 +94,9 @@ pub(super) fn add(
         let skipped = expression::prototypes(&new.cfg)
             .take(1)
             .map(|_| "there was no time to evaluate expressions".to_owned());
-        for text in failed.chain(pending).chain(skipped) {
+        let dsc = plan.scene.dsc(uid);
+        let left = old.iter().flat_map(|old| leaving(store, (&old.cfg, &new.cfg), dsc));
+        for text in failed.chain(pending).chain(skipped).chain(left) {
             remarks.entry(text).or_default().push(name.as_str());
         }
         all.insert(uid, (old, new));

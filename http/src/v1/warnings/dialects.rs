@@ -104,7 +104,10 @@ fn of_template(cfg: &State, source: &str) -> Vec<String> {
         let word =
             value.as_str().filter(|it| ["no", "off"].iter().any(|no| it.eq_ignore_ascii_case(no)));
         if let Some(word) = word.filter(|_| is_tested(&code, &written)) {
-            found.insert(format!("takes {written} for true, as {word} is a string; write false, add `| bool`, {REMEDY}"));
+            found.insert(format!(
+                "takes {written} for true, as {word} is a string; write false, add `| bool`, \
+                 {REMEDY}"
+            ));
         }
     }
     found.into_iter().collect()
@@ -175,7 +178,8 @@ mod tests {
             ),
             ("{% for port in vars.all %}{{ port }}{% endfor %}", None),
             (
-                "{% set port = 1 %}{{ port }}{% if vars.root == 'no' or vars.root | bool %}{% endif %}",
+                "{% set port = 1 %}{{ port }}\
+                 {% if vars.root == 'no' or vars.root | bool %}{% endif %}",
                 None,
             ),
         ] {
