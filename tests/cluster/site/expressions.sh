@@ -139,6 +139,7 @@ cfg:
        nothing: null, perms: 0640, password: '{{ secret("db") }}'}
     files:
       conf: {templateFile: templates/conf.j2, mode: "{{ perms }}"}
+      copy: {source: templates/tail.j2}
       key: {template: "{{ password }} {{ item }}", forEach: "{{ rules | list }}", when: "'web' in group_names"}
 END
   echo 'not: a manifest' >site/notes.yaml
@@ -148,8 +149,9 @@ END
   holds n1 conf "$(printf '%s\n' '#' '# Ansible managed' '#' 'PermitRootLogin no' 'Port 2222' \
     'ssh accept /sw/bin' 'all drop /sw/bin' 'n1,n2 n1 True Linux')"
   [[ $(stat -c %a "n1/$FILES/conf") = 640 ]]
+  cmp site/templates/tail.j2 "n1/$FILES/copy"
   holds n2 key--ssh 'hunter2 ssh'
-  says '(secret db) all' kraken render n2 files/key--all
+  says 'secret db) all' kraken render n2 files/key--all
   says 'nothing to change' kraken apply -f site
   kraken get -k profile web -o yaml >web.yaml
   says 'nothing to change' kraken apply -f web.yaml

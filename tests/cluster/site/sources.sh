@@ -75,6 +75,8 @@ unavailable_source() {
 
 source_permissions() {
   local deployer viewer
+  # Only an admin may write the files of a member.
+  kraken label m2 role-
   kraken role set deployer -f - <<<'rules: [{verbs: [read, create, update, run], kinds: [node, profile]}]'
   deployer=$(kraken token create --for program --name deployer --role deployer)
   viewer=$(kraken token create --for program --name viewer --role viewer)

@@ -20,6 +20,7 @@ use kraken_engine::model::{
     manifest::NODE_KIND,
     nodeset,
     resource::{FILE_CONTENTS, TREE_SEPARATOR},
+    template::has_markup,
     value::STRING_BYTES_MAX,
 };
 use kraken_types::{
@@ -77,14 +78,14 @@ impl Default for Contents {
 
 impl Contents {
     /// The key that gives a file resource the content of a local file.
-    fn of(&mut self, path: &Path) -> Result<Json, String> {
+    fn of(&mut self, path: &Path, has_expressions: bool) -> Result<Json, String> {
         let bytes = check_size(path, CONTENT_BYTES_MAX)?;
         if bytes <= self.inline_max {
             self.inlined += bytes;
             return if self.inlined > BUNDLE_BYTES_MAX as u64 {
                 Ok(json!({}))
             } else {
-                inline(path)
+                inline(path, has_expressions)
             };
         }
         let blob = if let Some(known) = self.blobs.get(path) {
@@ -150,6 +151,10 @@ impl Reference {
         self.document.cfg.get(&format!("{}{key}", self.prefix)).map(to_json)
     }
 
+    fn has_expressions(&self) -> bool {
+        expression::is_enabled(&self.document.cfg)
+    }
+
     fn is_ansible(&self) -> bool {
         let cfg = &self.document.cfg;
         self.value(DIALECT).map_or(expression::is_ansible(cfg, "/"), |it| it == expression::ANSIBLE)
@@ -178,7 +183,7 @@ impl Reference {
         } else if self.local.is_dir() {
             self.tree(contents, warnings)?
         } else {
-            json!({ &self.name: contents.of(&self.local)? })
+            json!({ &self.name: contents.of(&self.local, self.has_expressions())? })
         };
         let (kind, files) = (&self.document.kind, json!({ "files": files }));
         let cfg = if kind.as_str() == NODE_KIND { files } else { json!({ "node": files }) };
@@ -217,7 +222,7 @@ impl Reference {
             } else if metadata.is_symlink() {
                 json!({ "link": utf8(&fs::read_link(path).map_err(|it| unreadable(path, it))?)? })
             } else {
-                contents.of(path)?
+                contents.of(path, self.has_expressions())?
             };
             file["path"] = format!("{}/{relative}", root.trim_end_matches('/')).into();
             let keys = ENTRY_KEYS.into_iter().chain(metadata.is_file().then_some("check"));
@@ -282,21 +287,28 @@ fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, 
     let folders: Vec<PathBuf> = [path.with_file_name("")].into_iter().chain(of_role).collect();
     let (mut found, mut open) = (serde_json::Map::new(), kraken_template::jinja::files(source));
     while let Some(name) = open.pop() {
-        let local = folders.iter().map(|it| it.join(&name)).find(|it| it.is_file());
-        let Some(local) = local.filter(|_| !found.contains_key(&name)) else { continue };
+        let mut all = folders.iter().map(|it| it.join(&name)).filter(|it| it.is_file());
+        let Some(local) = all.next().filter(|_| !found.contains_key(&name)) else { continue };
         check_size(&local, STRING_BYTES_MAX as u64)?;
         let text = read_text(&local)?;
+        // Ansible's choice depends on the task and on the kind of lookup.
+        if let Some(other) = all.find(|it| read_text(it).as_ref() != Ok(&text)) {
+            let (local, other) = (local.display(), other.display());
+            return Err(format!("{name} may mean {local} or {other}; rename one of them"));
+        }
         open.extend(kraken_template::jinja::files(&text));
         found.insert(name, text.into());
     }
     Ok(found)
 }
 
-/// The bytes of a file, unchanged.
-fn inline(path: &Path) -> Result<Json, String> {
+/// The bytes of a file, unchanged. In a profile with expressions, braces in `content` would be
+/// evaluated.
+fn inline(path: &Path, has_expressions: bool) -> Result<Json, String> {
+    let is_literal = |text: &str| !(text.contains('\0') || has_expressions && has_markup(text));
     let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
     Ok(match str::from_utf8(&bytes) {
-        Ok(text) if text.len() <= STRING_BYTES_MAX && !text.contains('\0') => {
+        Ok(text) if text.len() <= STRING_BYTES_MAX && is_literal(text) => {
             json!({ "content": text })
         }
         _ => {
