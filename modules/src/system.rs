@@ -1,11 +1,17 @@
 //! The operating system modules. Each is a [`Resource`], as a user's resource type is.
 
 mod accounts;
+mod ansible;
 mod config_file;
+mod downloads;
 mod early;
+mod edits;
+mod hooks;
 mod kernel;
 mod mounts;
 mod packages;
+mod repositories;
+mod target;
 mod units;
 mod validation;
 
@@ -18,16 +24,21 @@ use kraken_engine::model::{manifest::Manifest, resource::SITE_EXTENSION, value::
 pub use self::early::{after_disks, before_init};
 pub(crate) use self::validation::check;
 use self::{
-    accounts::{UserGroups, Users},
+    accounts::{Logins, UserGroups},
+    ansible::Ansible,
+    downloads::Downloads,
+    edits::{Block, Edits, IniKey, Line},
+    hooks::Hooks,
     kernel::{KernelModules, Sysctl},
     mounts::MountPoints,
     packages::Packages,
+    repositories::Repositories,
     units::Units,
 };
 use crate::runtime::NoConfig;
 
-pub(crate) fn factories() -> [Factory; 7] {
-    [
+pub(crate) fn factories() -> Vec<Factory> {
+    vec![
         factory(Packages::declaration(), "Installs and removes packages with apt or dnf.", |kit| {
             Packages::new(kit.data.clone())
         }),
@@ -36,9 +47,7 @@ pub(crate) fn factories() -> [Factory; 7] {
             "Keeps systemd units running, stopped, enabled or masked.",
             |kit| Units::new(kit.data.clone()),
         ),
-        factory(Users::declaration(), "Manages local users and their SSH keys.", |kit| {
-            Users::new(kit.data.clone(), Some(kit.reporter.clone()))
-        }),
+        factory(Logins::declaration(), "Manages local users and their SSH keys.", Logins::new),
         factory(UserGroups::declaration(), "Manages local groups of users.", |kit| {
             UserGroups(kit.data.clone())
         }),
@@ -53,6 +62,26 @@ pub(crate) fn factories() -> [Factory; 7] {
             "Loads kernel modules, now and at each boot.",
             |_| KernelModules,
         ),
+        newer_factory(Edits::<Line>::declaration(), "Keeps lines in files.", Edits::<Line>::new),
+        newer_factory(
+            Edits::<Block>::declaration(),
+            "Keeps marked blocks of lines in files.",
+            Edits::<Block>::new,
+        ),
+        newer_factory(
+            Edits::<IniKey>::declaration(),
+            "Sets keys in INI files.",
+            Edits::<IniKey>::new,
+        ),
+        newer_factory(Downloads::declaration(), "Downloads files and archives.", Downloads::new),
+        newer_factory(Repositories::declaration(), "Adds sources for apt or dnf.", |kit| {
+            Repositories(kit.data.clone())
+        }),
+        newer_factory(Hooks::declaration(), "Runs commands after other changes.", |_| Hooks),
+        Factory::resource(
+            newer_manifest(Ansible::declaration(), "Runs Ansible's modules."),
+            Ansible::new,
+        ),
     ]
 }
 
@@ -62,6 +91,21 @@ fn factory<R: Resource>(of: ResourceType, doc: &str, new: fn(&Kit) -> R) -> Fact
     SITE_EXTENSION.clone_into(&mut manifest.extensions[0].name);
     keep_released_order(&mut manifest);
     Factory::resource(manifest, move |_: NoConfig, kit| new(kit))
+}
+
+fn newer_factory<R: Resource>(of: ResourceType, doc: &str, new: fn(&Kit) -> R) -> Factory {
+    Factory::resource(newer_manifest(of, doc), move |_: NoConfig, kit| new(kit))
+}
+
+/// The manifest of a type that needs feature level 4. One path stays at level 3, by which the type
+/// gives way to a user's module that has paths of the same name.
+fn newer_manifest(of: ResourceType, doc: &str) -> Manifest {
+    let mut manifest = of.manifest().doc(doc);
+    if let [own, shared] = &mut manifest.extensions[..] {
+        SITE_EXTENSION.clone_into(&mut own.name);
+        shared.paths.splice(..0, own.paths.drain(1..));
+    }
+    manifest
 }
 
 /// Lists the paths of feature level 3 as clients know them. Later ones need level 4.

@@ -157,10 +157,10 @@ large_site() {
     head -c 3200000 /dev/urandom >"large/$name/blob"
     echo "{kind: profile, name: $name, cfg: {selector: a=b, node: {files: {$name: {source: blob}}}}}" >"large/$name/p.yaml"
   done
-  says 'warning: *one write*are valid' kraken validate large
-  fails 'a new set name' kraken apply -f large --set-name large
-  kraken apply -f large/a --set-name a
+  [[ $(kraken validate large 2>&1) = '2 objects are valid' ]]
   kraken apply -f large --parts
+  [[ -z $(ls m1/data/blobs 2>/dev/null) ]]
+  kraken apply -f large --set-name large
 }
 
 existing_files() {
@@ -528,6 +528,8 @@ unchecked_files() {
   [[ $(converged n1 2>&1) != *'not running'* ]]
 }
 
+source "$(dirname "$0")/edits.sh"
 source "$(dirname "$0")/expressions.sh"
 source "$(dirname "$0")/rollouts.sh"
+source "$(dirname "$0")/sources.sh"
 "$@"

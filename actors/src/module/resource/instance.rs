@@ -25,6 +25,9 @@ pub struct Instance<S = Values> {
     /// Whether Cfg enforces it. It does not in a preview, in observe mode, or while it is removed
     /// or restored after it has left.
     pub is_enforced: bool,
+    /// Whether it is observed for a routine poll, which a type with a costly check may answer from
+    /// memory. A step, a preview and a drift report need the current state.
+    pub is_polled: bool,
     /// The restart and the reload that are due, each with an id that is new for each change.
     pub refreshes: BTreeMap<Refresh, String>,
     /// The settings that it has had since it was declared, and that a write has removed.
@@ -48,6 +51,7 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
             is_present: !of.is_absent(cfg, &prefix),
             settings: S::default(),
             is_enforced: resource::is_enforced(cfg, &prefix),
+            is_polled: false,
             refreshes: BTreeMap::new(),
             unset: Vec::new(),
             node: node.clone(),
@@ -94,6 +98,7 @@ impl Instance {
             is_present: it.is_present,
             settings: S::default(),
             is_enforced: it.is_enforced,
+            is_polled: it.is_polled,
             refreshes: it.refreshes,
             unset: it.unset,
             node: it.node,
@@ -146,7 +151,7 @@ impl<S> Instance<S> {
     }
 
     /// Whether a template of it names a secret.
-    pub(super) fn has_secrets(&self) -> bool {
+    pub fn has_secrets(&self) -> bool {
         resource::exists(&self.node.cfg, &format!("{}secrets/", self.prefix))
     }
 }

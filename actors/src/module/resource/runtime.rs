@@ -307,7 +307,7 @@ impl Core {
                 Ok(instance) if is_leaving(&instance) => {
                     values.extend(self.values(&instance, &Ok(Actual::absent())));
                 }
-                Ok(instance) => all.push(instance),
+                Ok(instance) => all.push(Instance { is_polled: true, ..instance }),
                 Err(why) => {
                     let bare = Instance::of(&self.of, node, name).into_iter();
                     values.extend(bare.flat_map(|it| self.values(&it, &Err(why.to_string()))));

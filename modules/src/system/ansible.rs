@@ -1,0 +1,250 @@
+//! The module `ansible`: any Ansible module as a resource. Check mode observes, and a real run
+//! applies. A check costs a process of Python, so polls use the last result for a long time.
+
+mod playbook;
+
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    path::PathBuf,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use kraken_actors::module::{
+    Kit, Resource,
+    resource::{Actual, Instance, Refresh, ResourceType, Result, Setting, Values},
+};
+use kraken_engine::model::manifest::Type;
+use serde::Deserialize;
+use tokio::{sync::Mutex, time::timeout};
+
+use self::playbook::{Outcome, Runner, Task};
+use super::observe_alone;
+
+const INTERVAL_DEFAULT: Duration = Duration::from_mins(30);
+/// How soon a check is repeated that could not be made, as when Ansible is missing.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// How long a plan or a drift report waits for checks. The node answers within six seconds.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a result that came too late for a report is kept for the next one.
+const LATE_RESULT_AGE: Duration = Duration::from_mins(5);
+/// How long the observations of one step share a result.
+const STEP_RESULT_AGE: Duration = Duration::from_secs(2);
+const RUN_TIMEOUT: Duration = Duration::from_mins(30);
+/// Most checks of one process, and most processes that check at a time.
+const BATCH: [usize; 2] = [4, 2];
+
+/// The table `[modules.ansible]`.
+#[derive(Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Config {
+    /// The path or the name of `ansible-playbook`.
+    program: String,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { program: "ansible-playbook".to_owned() }
+    }
+}
+
+/// The last check of a task.
+struct Checked {
+    outcome: Outcome,
+    at: Instant,
+    /// Whether it was made for a report that has not got it.
+    is_late: bool,
+}
+
+struct Shared {
+    runner: Runner,
+    checks: RefCell<BTreeMap<Task, Checked>>,
+    /// The tasks that still differed right after a successful run, each with its resource. Running
+    /// them again would never end.
+    restless: RefCell<BTreeMap<String, Task>>,
+    /// Held while checks run in the background.
+    checking: Mutex<()>,
+}
+
+pub(super) struct Ansible(Rc<Shared>);
+
+fn is_handler(instance: &Instance) -> bool {
+    instance.flag("handler") == Some(true)
+}
+
+impl Shared {
+    async fn check(&self, tasks: &[Task], is_late: bool) {
+        for round in tasks.chunks(BATCH[0] * BATCH[1]) {
+            let batches = round.chunks(round.len().div_ceil(BATCH[1]));
+            let outcomes = join_all(batches.map(|it| self.runner.check(it))).await.concat();
+            for (task, outcome) in round.iter().zip(outcomes) {
+                let checked = Checked { outcome, at: Instant::now(), is_late };
+                self.checks.borrow_mut().insert(task.clone(), checked);
+            }
+        }
+    }
+
+    fn is_current(&self, instance: &Instance, task: &Task) -> bool {
+        let interval = instance.value("intervalMs").and_then(|it| it.as_int()?.try_into().ok());
+        self.checks.borrow().get(task).is_some_and(|it| {
+            let interval = interval.map_or(INTERVAL_DEFAULT, Duration::from_millis);
+            it.at.elapsed()
+                < match (instance.is_polled, instance.is_enforced, &it.outcome) {
+                    (true, _, Outcome::Unknown(_)) => RETRY_DELAY.min(interval),
+                    (true, ..) => interval,
+                    (_, true, _) => STEP_RESULT_AGE,
+                    _ if it.is_late => LATE_RESULT_AGE,
+                    _ => Duration::ZERO,
+                }
+        })
+    }
+
+    fn actual(&self, instance: &Instance, task: &Task) -> Result<Actual> {
+        let outcome = self.checks.borrow().get(task).map(|it| it.outcome.clone());
+        let is_restless = self.restless.borrow().get(&instance.name) == Some(task);
+        let difference = match outcome.ok_or("it has not been checked yet")? {
+            Outcome::Unchanged => {
+                self.restless.borrow_mut().retain(|_, it| it != task);
+                return Ok(Actual::present(Values::new()));
+            }
+            Outcome::Unknown(why) => return Err(why.into()),
+            Outcome::Skipped(why) => {
+                let module = task.module();
+                return Err(format!(
+                    "{module} does not support check mode here ({why}); use an exec with a check"
+                )
+                .into());
+            }
+            Outcome::Changed(_) if instance.has_secrets() => "it would change".to_owned(),
+            Outcome::Changed(what) => format!("it would change {what}").trim_end().to_owned(),
+            // What it needs may be missing only because check mode installs nothing.
+            Outcome::Failed(why) => format!("its check has failed: {why}"),
+        };
+        if is_restless {
+            return Err(format!("it has run, and is not run again although {difference}").into());
+        }
+        Ok(Actual::absent().drift([difference]))
+    }
+}
+
+impl Ansible {
+    pub(super) fn new(config: Config, kit: &Kit) -> Self {
+        let data: PathBuf = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
+        let runner =
+            Runner { program: config.program, data, secrets: kit.reporter.secrets().clone() };
+        let (checks, restless, checking) = <_>::default();
+        Self(Rc::new(Shared { runner, checks, restless, checking }))
+    }
+
+    pub(super) fn declaration() -> ResourceType {
+        let interval = Type::Int { min: 5_000, max: 7 * 86_400_000 };
+        let module = Setting::text("The Ansible module, such as community.general.ufw.");
+        let args = Setting::text("Its arguments: a map, or a string as in an ad hoc command.");
+        let handler = "Whether it runs only when another resource notifies it.";
+        ResourceType::new("ansible")
+            .states(["DONE", "PENDING"])
+            .parallel(1)
+            .timeout(RUN_TIMEOUT + Duration::from_mins(10))
+            .irreversible()
+            .refresh()
+            .setting("module", module.required().pattern(r"\w+(\.\w+)*").parameter())
+            .setting("args", args.template().parameter())
+            .setting("user", Setting::text("The user that it becomes, by sudo.").parameter())
+            .setting(
+                "env/*",
+                Setting::text("A variable of its environment.").template().parameter(),
+            )
+            .setting("handler", Setting::new(Type::Bool, handler).parameter())
+            .setting(
+                "intervalMs",
+                Setting::new(interval, "The time between checks; 30 minutes by default.")
+                    .parameter(),
+            )
+    }
+
+    /// Runs the module for real.
+    async fn run(&self, task: &Task) -> Result {
+        let outcome = self.0.runner.run(task, RUN_TIMEOUT).await;
+        self.0.checks.borrow_mut().remove(task);
+        match outcome {
+            Outcome::Failed(why) | Outcome::Unknown(why) => Err(why.into()),
+            Outcome::Unchanged | Outcome::Changed(_) | Outcome::Skipped(_) => Ok(()),
+        }
+    }
+
+    /// Checks in the background, and returns whether that has ended in time for a report.
+    async fn check_for_report(&self, all: Vec<(Instance, Task)>) -> bool {
+        let shared = self.0.clone();
+        let work = actix::spawn(async move {
+            let _turn = shared.checking.lock().await;
+            let due = all.into_iter().filter(|it| !shared.is_current(&it.0, &it.1));
+            shared.check(&due.map(|it| it.1).collect::<Vec<_>>(), true).await;
+        });
+        timeout(REPORT_TIMEOUT, work).await.is_ok()
+    }
+}
+
+impl Resource for Ansible {
+    type Settings = Values;
+
+    fn check(&self, instance: &Instance) -> Result {
+        if !instance.is_present {
+            return Err("its state must be DONE; to remove a thing, change its args".into());
+        }
+        Ok(Task::of(instance).map(drop)?)
+    }
+
+    async fn observe(&self, instance: &Instance) -> Result<Actual> {
+        observe_alone(self, instance).await
+    }
+
+    async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
+        let tasks = all.iter().map(Task::of).collect::<std::result::Result<Vec<_>, _>>()?;
+        let checked = || all.iter().zip(&tasks).filter(|it| !is_handler(it.0));
+        let due = checked().filter(|it| !self.0.is_current(it.0, it.1));
+        let is_report = all.iter().any(|it| !it.is_polled && !it.is_enforced);
+        let mut is_complete = true;
+        if is_report {
+            is_complete =
+                self.check_for_report(due.map(|it| (it.0.clone(), it.1.clone())).collect()).await;
+        } else {
+            self.0.check(&due.map(|it| it.1.clone()).collect::<Vec<_>>(), false).await;
+        }
+        let actual = |(instance, task): (&Instance, &Task)| match instance {
+            _ if is_handler(instance) => Ok(Actual::present(Values::new())),
+            _ if !is_complete && !self.0.is_current(instance, task) => {
+                Err("its check is still running; ask again".into())
+            }
+            _ => self.0.actual(instance, task).map(|mut it| {
+                it.skips_refresh = true;
+                it
+            }),
+        };
+        let observed = all.iter().zip(&tasks).map(actual).collect();
+        self.0.checks.borrow_mut().retain(|task, it| {
+            it.is_late &= !(is_report && is_complete && tasks.contains(task));
+            tasks.contains(task)
+                || !all.iter().any(|it| it.is_polled)
+                || it.at.elapsed() < LATE_RESULT_AGE
+        });
+        Ok(observed)
+    }
+
+    async fn apply(&self, instance: &Instance) -> Result {
+        let task = Task::of(instance)?;
+        self.run(&task).await?;
+        self.0.check(std::slice::from_ref(&task), false).await;
+        let still_differs =
+            |it: &Checked| matches!(it.outcome, Outcome::Changed(_) | Outcome::Failed(_));
+        if self.0.checks.borrow().get(&task).is_some_and(still_differs) {
+            self.0.restless.borrow_mut().insert(instance.name.clone(), task);
+        }
+        Ok(())
+    }
+
+    async fn refresh(&self, instance: &Instance, _: Refresh) -> Result {
+        if is_handler(instance) { self.run(&Task::of(instance)?).await } else { Ok(()) }
+    }
+}
