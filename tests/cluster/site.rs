@@ -1,6 +1,8 @@
 //! A site from a folder: profiles, templates, staged rollouts, remote commands, and the operating
 //! system modules. The scenarios are the functions of the scripts in `site/`.
 
+mod edits;
+
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -38,6 +40,16 @@ async fn nodes_inherit_from_layered_profiles_and_clean_up_after_them() -> Result
 #[tokio::test(flavor = "multi_thread")]
 async fn files_come_from_templates_sources_and_trees() -> Result<()> {
     on_a_fleet(behind_a_relay(1), "files").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_sources_go_through_the_blob_store() -> Result<()> {
+    on_a_fleet(Shape { relays: 1, ..Shape::of(3, 1) }, "large_sources").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sources_become_blobs_when_a_site_outgrows_a_write() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "moved_sources").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -459,6 +471,17 @@ async fn a_server_is_observed_taken_over_and_given_back() -> Result<()> {
 #[ignore = "run .ci/run long site"]
 async fn converged_means_that_the_system_behaves_as_declared() -> Result<()> {
     on_machines("behaviour").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_playbook_configures_a_machine_as_ansible_does() -> Result<()> {
+    on_machines("from_ansible").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run .ci/run long site"]
+async fn ansibles_modules_have_previews_drift_and_canaries() -> Result<()> {
+    on_machines("ansible_modules").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! The manifest language: reads objects and module declarations from YAML or JSON, validates
 //! them, and reports each mistake with its position. It needs no server.
 
+pub mod ansible;
 pub mod declaration;
 pub mod document;
 pub mod error;

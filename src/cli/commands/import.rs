@@ -1,5 +1,6 @@
 //! `kraken import`: translates what another system manages.
 
+mod ansible;
 mod krake;
 
 use std::path::PathBuf;
@@ -17,10 +18,10 @@ use crate::{
     terminal::{console::Console, output::yaml},
 };
 
-/// Import from Warewulf, xCAT, a spreadsheet, Kadende or Krake
+/// Import from Ansible, Warewulf, xCAT, a spreadsheet, Kadende or Krake
 ///
-/// Files are printed as manifests, which needs no cluster. What cannot be translated is listed on
-/// standard error. Passwords are never printed.
+/// Files are translated into manifests, which needs no cluster. What cannot be translated is listed
+/// on standard error. Passwords are never printed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -29,6 +30,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Source {
+    Ansible(ansible::Args),
     /// Print nodes and profiles for nodes.conf of Warewulf 4
     Warewulf(Input),
     /// Print nodes and profiles for the output of `lsdef -z -t node,group,network`
@@ -49,6 +51,7 @@ struct Input {
 impl Args {
     pub(crate) fn run(self, servers: &Servers, console: &Console) -> Result<(), Failure> {
         match self.source {
+            Source::Ansible(args) => args.run(&catalog()?, console),
             Source::Warewulf(input) => input.nodes(Format::Warewulf, console),
             Source::Xcat(input) => input.nodes(Format::Xcat, console),
             Source::Csv(input) => input.nodes(Format::Csv, console),
@@ -61,12 +64,14 @@ impl Args {
     }
 }
 
+fn catalog() -> Result<Catalog, Failure> {
+    let modules = built_in_modules(<_>::default())?;
+    Ok(Catalog::build(&modules).ok().context("the built-in modules conflict")?)
+}
+
 impl Input {
     fn nodes(&self, format: Format, console: &Console) -> Result<(), Failure> {
-        let catalog = Catalog::build(&built_in_modules(<_>::default())?)
-            .ok()
-            .context("the built-in modules conflict")?;
-        let bytes = paths::bytes(&self.file)?;
+        let (catalog, bytes) = (catalog()?, paths::bytes(&self.file)?);
         let imported = import(format, &bytes, &catalog, kraken_modules::check);
         let imported = imported.map_err(|why| Failure::failed(why).within(self.file.display()))?;
         for document in &imported.documents {

@@ -9,6 +9,7 @@ source "$(dirname "$0")/checks.sh"
 program=$1 checkout=$(realpath "$(dirname "$0")/../../..")
 groups=$(findmnt -nft cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/kraken-site-$$
 declare -A init
+layer=
 export KRAKEN_SERVER=http://10.77.0.1:3141 XDG_CONFIG_HOME=$PWD no_proxy='*' PATH=${program%/*}:$PATH
 
 end() {
@@ -26,10 +27,11 @@ trap end EXIT
 
 on() { nsenter --all --target "${init[$1]}" env -i PATH=/usr/bin:/usr/sbin "${@:2}"; }
 
-# A copy of Debian in a folder of the machine's name: install_on MACHINE server|agent CONFIGURATION
+# A copy of Debian, below $layer if that is set, in a folder of the machine's name:
+# install_on MACHINE server|agent CONFIGURATION
 install_on() {
   mkdir "$1"{,.upper,.work}
-  mount -t overlay -o "lowerdir=$checkout/target/site/debian,upperdir=$1.upper,workdir=$1.work" overlay "$1"
+  mount -t overlay -o "lowerdir=${layer:+$layer:}$checkout/target/site/debian,upperdir=$1.upper,workdir=$1.work" overlay "$1"
   echo "$1" >"$1/etc/hostname"
   printf '[node]\nname = "%s"\ndata = "/var/lib/kraken/%s"\n%b\n' "$@" | install -D /dev/stdin "$1/etc/kraken/$2.toml"
   cp "$checkout/examples/three_nodes/kraken-$2.service" "$1/etc/systemd/system"
@@ -295,6 +297,8 @@ kernel() {
     -append 'root=/dev/nvme0n1 rootwait rw quiet console=ttyS0 init=/lib/systemd/systemd systemd.unit=guest.service' </dev/null
 }
 
+source "$(dirname "$0")/ansible.sh"
+source "$(dirname "$0")/edits.sh"
 source "$(dirname "$0")/takeover.sh"
 mkdir machines
 mount -t tmpfs machines machines

@@ -8,7 +8,7 @@ rm -rf --one-file-system "$root"
 mkdir -p "$1"
 # shellcheck disable=SC2016
 mmdebstrap --quiet --variant=apt --include=systemd,kmod,iproute2,dnf,rpm,createrepo-c,libnss-extrausers \
-  --include=openssh-server \
+  --include=openssh-server,python3-apt \
   --customize-hook='mkdir "$1/srv/apt" && cd "$1/srv/apt" &&
     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download nginx nginx-common' bookworm "$root"
 

@@ -122,7 +122,7 @@ pub(crate) fn foreign(text: &str) -> Option<&'static str> {
 
 /// Why a body cannot be read on, and what to do.
 #[expect(clippy::too_many_lines, reason = "a flat table")]
-pub(super) fn cause(kind: &ErrorKind) -> String {
+pub(crate) fn cause(kind: &ErrorKind) -> String {
     use ErrorKind as E;
     let why = match kind {
         E::RecursionLimitExceeded => {

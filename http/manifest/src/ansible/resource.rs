@@ -1,0 +1,204 @@
+//! A resource of the site, with its key and its place in the order.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    native::Draft,
+    play::Play,
+    samples::Sample,
+    task::{Context, Task},
+    yaml::Yaml,
+};
+
+/// The longest key that is made from the name of a task, in bytes.
+const KEY_BYTES_MAX: usize = 48;
+/// The settings that name the thing of each type.
+const IDENTITIES: [(&str, &[&str]); 7] = [
+    ("files", &["path"]),
+    ("downloads", &["path"]),
+    ("packages", &["name"]),
+    ("units", &["name"]),
+    ("lines", &["path", "match"]),
+    ("blocks", &["path", "marker"]),
+    ("iniKeys", &["path", "section", "key"]),
+];
+const CONTENTS: [&str; 3] = ["content", "source", "templateFile"];
+
+/// What a resource gives for one sample.
+pub(super) struct Instance {
+    pub(super) place: (String, Option<usize>),
+    pub(super) settings: Yaml,
+}
+
+pub(super) struct Resource {
+    pub(super) draft: Draft,
+    pub(super) key: String,
+    pub(super) conditions: Vec<String>,
+    pub(super) items: Option<Yaml>,
+    pub(super) instances: Vec<Instance>,
+    /// The names of the handlers that it notifies.
+    pub(super) handlers: Vec<Yaml>,
+    /// By setting, the resources that it names as `TYPE/KEY`.
+    pub(super) links: Vec<(&'static str, String)>,
+    pub(super) origin: (PathBuf, u64),
+}
+
+/// A text as a name.
+pub(super) fn slug(text: &str) -> String {
+    let words =
+        text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|it| !it.is_empty());
+    let whole = words.collect::<Vec<_>>().join("-").to_lowercase();
+    let short = format!("{:.KEY_BYTES_MAX$}", whole.trim_start_matches(['_', '-']));
+    Some(short.trim_end_matches('-')).filter(|it| !it.is_empty()).unwrap_or("all").to_owned()
+}
+
+impl Resource {
+    pub(super) fn new(draft: Draft, context: &Context) -> Self {
+        let (key, instances, links, origin) = <_>::default();
+        let (conditions, items, handlers) =
+            (context.conditions.clone(), context.items.clone(), context.notify.clone());
+        Self { draft, key, conditions, items, instances, handlers, links, origin }
+    }
+
+    pub(super) fn reference(&self) -> String {
+        format!("{}/{}", self.draft.kind, self.key)
+    }
+
+    /// Its instances, each with those of another resource that may be on the same node.
+    fn pairs<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a Yaml, &'a Yaml)> {
+        self.instances.iter().flat_map(|ours| {
+            let theirs = other.instances.iter().filter(|it| Sample::may_be(&ours.place, &it.place));
+            theirs.map(|it| (&ours.settings, &it.settings))
+        })
+    }
+
+    /// Fails if it would undo what an earlier task does. Ansible would make both changes each time.
+    pub(super) fn check_beside(&self, other: &Self) -> Result<(), String> {
+        let (kind, their_kind) = (self.draft.kind, other.draft.kind);
+        let keys = IDENTITIES.iter().find(|it| it.0 == kind).map_or(&[][..], |it| it.1);
+        let is_edit = |kind| matches!(kind, "lines" | "blocks" | "iniKeys");
+        let has_content = |it: &Yaml| CONTENTS.iter().any(|key| it.get(key).is_some());
+        let clash = |(ours, theirs): (&Yaml, &Yaml)| {
+            if kind != their_kind {
+                let is_mixed = is_edit(kind) && has_content(theirs)
+                    || is_edit(their_kind) && has_content(ours);
+                return is_mixed && ours.get("path") == theirs.get("path");
+            }
+            let differs = |key: &str, value: &Yaml| {
+                theirs.get(key).is_some_and(|it| it != value) && key != "check"
+            };
+            !keys.is_empty()
+                && keys.iter().all(|it| ours.get(it) == theirs.get(it))
+                && (ours.get("state") != theirs.get("state")
+                    || ours.entries().any(|it| differs(it.0, it.1))
+                    || has_content(ours)
+                        && has_content(theirs)
+                        && CONTENTS.iter().any(|it| ours.get(it) != theirs.get(it)))
+        };
+        let is_related = kind == their_kind || is_edit(kind) || is_edit(their_kind);
+        let has_same_key =
+            kind == their_kind && self.draft.key.is_some() && self.draft.key == other.draft.key;
+        if has_same_key || is_related && self.pairs(other).any(clash) {
+            let (file, line) = &other.origin;
+            return Err(format!(
+                "it changes what {}:{line} has set; make them one task",
+                file.display()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether Kraken's own order puts it before another resource: it is a directory above that
+    /// one, or its owner.
+    fn precedes(&self, other: &Self) -> bool {
+        let text = |it: &Yaml, key| it.get(key).and_then(Yaml::as_str).map(str::to_owned);
+        self.pairs(other).any(|(ours, theirs)| {
+            let owners = ["owner", "group", "groups", "addGroups"]
+                .into_iter()
+                .filter_map(|it| theirs.get(it));
+            let mut owners = owners.flat_map(Yaml::strings).flat_map(|it| it.split(':'));
+            let below = ["path", "home"].map(|it| text(theirs, it));
+            let above = text(ours, "home")
+                .or_else(|| text(ours, "path").filter(|_| ours.get("directory").is_some()));
+            above.is_some_and(|above| {
+                below.iter().flatten().any(|it| Path::new(it).starts_with(&above))
+            }) || self.draft.key.as_deref().is_some_and(|name| owners.any(|it| it == name))
+        })
+    }
+
+    /// Whether it has an instance wherever another resource has one.
+    fn is_implied_by(&self, other: &Self) -> bool {
+        self.items.as_ref().is_none_or(|it| !it.items().is_empty() && self.conditions.is_empty())
+            && self.conditions.iter().all(|it| other.conditions.contains(it))
+    }
+
+    /// Gives it a key, and has it follow the tasks before it. `plays` ends with its own.
+    pub(super) fn place<'a>(
+        &mut self,
+        task: &Task,
+        context: &Context,
+        plays: impl Iterator<Item = &'a Play> + Clone,
+    ) {
+        self.origin = (context.file.clone(), task.written.line);
+        let all = || plays.clone().flat_map(|it| &it.resources);
+        let base = slug(task.title());
+        let keys = (1..).map(|it| if it == 1 { base.clone() } else { format!("{base}-{it}") });
+        let is_free =
+            |key: &String| !all().any(|it| it.draft.kind == self.draft.kind && it.key == *key);
+        self.key = self
+            .draft
+            .key
+            .clone()
+            .or_else(|| keys.take(all().count() + 1).find(is_free))
+            .unwrap_or_default();
+        let Some(own) = plays.clone().last() else { return };
+        let earlier = plays
+            .clone()
+            .filter(|it| it.hosts.is_superset(&own.hosts))
+            .flat_map(|it| &it.resources);
+        let earlier: Vec<&Self> = earlier.collect();
+        // Following a resource that has to wait for this one would be a cycle.
+        let end = earlier.iter().position(|it| self.precedes(it)).unwrap_or(earlier.len());
+        let is_step =
+            |it: &&&Self| it.draft.kind != "hooks" && it.draft.settings.get("handler").is_none();
+        // A resource that needs no change is converged before those that it follows, so the last
+        // packages are named too.
+        for kind in [None, Some("packages")] {
+            for it in earlier[..end]
+                .iter()
+                .rev()
+                .filter(is_step)
+                .filter(|it| kind.is_none_or(|kind| it.draft.kind == kind))
+            {
+                self.link("after", it.reference());
+                if it.is_implied_by(self) {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(super) fn link(&mut self, setting: &'static str, reference: String) {
+        if !self.links.iter().any(|it| it.0 == setting && it.1 == reference) {
+            self.links.push((setting, reference));
+        }
+    }
+
+    pub(super) fn to_yaml(&self) -> Yaml {
+        let mut all = self.draft.settings.clone();
+        self.items.iter().for_each(|it| all.set("forEach", it.clone()));
+        match &self.conditions[..] {
+            [] => {}
+            [one] => all.set("when", one.as_str().into()),
+            several => all.set("when", several.iter().cloned().collect()),
+        }
+        for setting in ["after", "notify", "notifyReload"] {
+            let named: Yaml =
+                self.links.iter().filter(|it| it.0 == setting).map(|it| it.1.clone()).collect();
+            if !named.items().is_empty() {
+                all.set(setting, named);
+            }
+        }
+        Yaml { comment: Some(format!("{}:{}", self.origin.0.display(), self.origin.1)), ..all }
+    }
+}

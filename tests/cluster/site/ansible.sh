@@ -1,0 +1,110 @@
+# shellcheck shell=bash disable=SC2016,SC2154
+# Scenarios of machines.sh with real Ansible on the machines.
+
+# playbook MACHINE [OPTION..]: runs the playbook that is in /playbook there.
+playbook() {
+  on "$1" env LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=true /usr/local/bin/ansible-playbook --inventory /playbook/inventory \
+    --connection local --limit "$1" /playbook/site.yml "${@:2}" </dev/null 2>&1 | cat
+}
+
+# Slow checks go on after a report, and the next one has their results.
+no_drift() { soon says 'no drift' kraken drift "$1" --exit-code; }
+
+# imported FOLDER MEND: Ansible configures n1, and the import of its playbook configures n2.
+imported() {
+  layer=$checkout/target/site/ansible
+  boot_member
+  boot_leaf 1
+  boot_leaf 2
+  on n2 apt-get -qq update
+  cp -r "$1" n1/playbook
+  cp -r "$1" n2/playbook
+  on n1 apt-get -qq update
+  says 'failed=0' playbook n1
+  kraken import ansible "$1/site.yml" --inventory "$1/inventory" --out site
+  "$2"
+  kraken validate site
+  sh site/labels.sh
+  kraken apply -f site
+  no_drift n1
+  exits 5 '' kraken drift n2 --exit-code
+
+  sed -i 's/mode: observe/mode: enforce/' site/*.yaml
+  kraken apply -f site
+  PATIENCE=300 converged 'n[1-2]'
+  says 'changed=0*failed=0' playbook n2 --check --diff
+}
+
+kernel_note() {
+  (($(grep -c 'not translated' site/leftovers.txt) == 1))
+  grep -q 'base/tasks/main.yml:43: Note the kernel: it depends on base_kernel, which is registered at' site/leftovers.txt
+  cat >site/kernel.yaml <<'END'
+kind: profile
+name: kernel
+cfg:
+  selector: group.lab
+  mode: observe
+  node:
+    files: {kernel: {path: /etc/kernel-seen, template: "{{ facts.kernel }}"}}
+END
+}
+
+from_ansible() {
+  imported "$checkout/tests/cluster/site/playbook" kernel_note
+  says 'shop of n1 n2' curl -fsS http://10.77.0.12:8080
+  says 'role=web' kraken describe n2
+  says 'permitrootlogin no' on n2 sshd -T
+  says 'adm' stat -c %G n2/srv/www
+  # A handler runs for a change, and taking a machine over is none.
+  (($(cat n[12]/var/log/journal-changes | wc -l) == 2))
+}
+
+# task NAME SETTINGS: applies one resource to all nodes of the lab.
+task() { profile tasks site=lab "ansible: {$1: {$2}}"; }
+
+ansible_modules() {
+  layer=$checkout/target/site/ansible
+  boot_member
+  boot_leaf 1
+  boot_leaf 2
+  local limits='module: community.general.pam_limits, args: {domain: ops, limit_type: soft, limit_item: nofile, value'
+  says 'it would change*+ops*cannot be undone' kraken plan -f - <<<"{kind: node, name: n1, cfg: {ansible: {limits: {$limits: 77}}}}}"
+  not grep ^ops n1/etc/security/limits.conf
+  task limits "$limits: 77}, intervalMs: 5000"
+  converged 'n[1-2]'
+  sed -i /^ops/d n1/etc/security/limits.conf
+  soon grep '^ops.*77' n1/etc/security/limits.conf
+  task limits "$limits: 78}"
+  converged 'n[1-2]'
+  sed -i /^ops/d n1/etc/security/limits.conf
+  soon exits 5 'ansible/limits*+ops' kraken drift n1 --exit-code
+
+  # Ansible does not evaluate the value of a secret again.
+  printf '%s' '{{ 6 * 7 }}' | kraken secret set word
+  task word "module: copy, args: {dest: /word, content: \"{{ secret('word') }}\"}"
+  converged 'n[1-2]'
+  [[ $(<n1/word) = '{{ 6 * 7 }}' ]]
+
+  task once 'module: shell, args: "echo >>/runs"'
+  soon says 'shell does not support check mode' kraken why n1
+  [[ ! -e n1/runs ]]
+  task once 'module: shell, args: "echo >>/runs creates=/never"'
+  soon says 'is not run again although it would change' kraken why n1
+  task once 'module: community.general.pam_limit'
+  soon says "couldn't resolve module" kraken why n1
+  (($(wc -l <n1/runs) == 1))
+  kraken delete -k profile tasks --yes
+  converged 'n[1-2]'
+
+  kraken apply -f - <<<'{kind: policy, name: lab, cfg: {selector: site=lab, scope: all, canary: 1 1s}}'
+  task bad 'module: shell, args: "touch /harm; false creates=/never"'
+  soon says 'Stopped*n1: *ansible/bad' kraken rollout status
+  [[ -e n1/harm && ! -e n2/harm ]]
+
+  rm m1/usr/local/bin/ansible-playbook
+  kraken set m1 ansible/ping/{state=DONE,module=ping}
+  soon says 'install ansible-core on this node' kraken why m1
+  samples sample 'module: copy, args: "dest=/sample content=one"' 'module: copy, args: "dest=/sample content=two"' 'cat /sample' >n2/root/test.yaml
+  echo '  createdOnly: true' >>n2/root/test.yaml
+  on n2 /usr/local/bin/kraken module test --type ansible /root
+}

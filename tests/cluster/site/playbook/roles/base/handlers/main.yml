@@ -1,0 +1,2 @@
+- name: note a change
+  shell: echo changed >>/var/log/journal-changes

@@ -1,0 +1,2 @@
+ssh_root_login: yes
+ssh_port: 22

@@ -1,0 +1,2 @@
+- name: restart ssh
+  service: name=ssh state=restarted

@@ -1,0 +1,2 @@
+web_folder: /etc/nginx/sites-enabled
+__web_group: www-data

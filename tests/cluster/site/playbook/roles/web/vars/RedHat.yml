@@ -1,0 +1,2 @@
+web_folder: /etc/nginx/conf.d
+__web_group: nginx
