@@ -146,6 +146,7 @@ impl Ansible {
         ResourceType::new("ansible")
             .states(["DONE", "PENDING"])
             .parallel(1)
+            .ordered()
             .timeout(RUN_TIMEOUT + Duration::from_mins(10))
             .irreversible()
             .refresh()

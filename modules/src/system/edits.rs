@@ -116,6 +116,7 @@ impl<P: Part> Edits<P> {
         let check = "A command that must accept the new content, which is in ${file}.";
         P::declaration()
             .batch()
+            .ordered()
             .on_leave(OnLeave::Keep)
             .setting("path", Setting::text("The file.").identity().required().place(Place::Source))
             .setting("create", create.parameter())

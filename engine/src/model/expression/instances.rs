@@ -20,6 +20,10 @@ use crate::model::{
 /// The longest part of an instance's key that comes from its item, in bytes.
 const SLUG_BYTES_MAX: usize = 40;
 
+/// How many earlier instances one of an ordered type follows. One would not do, as an instance that
+/// needs no change is converged before those that it follows.
+const FOLLOWED_MAX: usize = 32;
+
 /// The instances of the prototype with this prefix. An error names the setting.
 pub(super) fn instances(
     schema: &Schema,
@@ -31,7 +35,7 @@ pub(super) fn instances(
     if outcomes.len() > FOR_EACH_ITEMS_MAX {
         return Err(format!("forEach is limited to {FOR_EACH_ITEMS_MAX} items"));
     }
-    let mut all = BTreeMap::<String, State>::new();
+    let (mut all, mut order) = (BTreeMap::<String, State>::new(), Vec::new());
     for outcome in outcomes {
         let own = settings(schema, of, (cfg, prefix), outcome)?;
         let name = match outcome.item.first() {
@@ -48,7 +52,13 @@ pub(super) fn instances(
         if all.get(&name).is_some_and(|it| *it != own) {
             return Err(format!("two items give {reference} different settings; keep one of them"));
         }
-        all.insert(name, own);
+        order.extend(all.insert(name.clone(), own).is_none().then_some(name));
+    }
+    for (index, name) in order.iter().enumerate().filter(|it| of.ordered && it.0 > 0) {
+        let (Some(own), path) = (all.get_mut(name), [prefix, "after"].concat()) else { continue };
+        let earlier = order[index.saturating_sub(FOLLOWED_MAX)..index].iter();
+        let after = own.texts(&path).chain(earlier.map(|it| it.trim_matches('/')));
+        own.put(&path, Some(after.map(Value::from).collect()));
     }
     let mut state = State::new();
     for (name, own) in &all {

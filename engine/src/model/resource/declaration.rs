@@ -38,6 +38,9 @@ pub struct ResourceType {
     pub recover: bool,
     /// Whether no change can be undone.
     pub irreversible: bool,
+    /// Whether the instances of one `forEach` change in the order of their items.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ordered: bool,
     /// Whether the default state applies in profiles only.
     pub explicit_state: bool,
     /// The types whose first attempts get a head start.
@@ -139,6 +142,7 @@ impl ResourceType {
             refresh: false,
             recover: false,
             irreversible: false,
+            ordered: false,
             explicit_state: false,
             yields_to: Vec::new(),
             after_namesakes: Vec::new(),
@@ -201,6 +205,11 @@ impl ResourceType {
     /// Marks all changes as impossible to undo.
     pub fn irreversible(self) -> Self {
         Self { irreversible: true, on_leave: OnLeave::Keep, ..self }
+    }
+
+    /// Has the instances of one `forEach` change in the order of their items.
+    pub fn ordered(self) -> Self {
+        Self { ordered: true, ..self }
     }
 
     /// Limits the default state to profiles.

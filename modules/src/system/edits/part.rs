@@ -65,7 +65,8 @@ pub(super) fn text<'a>(settings: &'a Values, key: &str) -> Option<&'a str> {
 pub(super) fn pattern(key: &str, source: &str) -> Result<Pattern, String> {
     let regex = kraken_template::jinja::regex::compile(source);
     let regex = regex.map_err(|why| format!("{key}: {why}"))?;
-    Ok(Box::new(move |line| regex.is_match(line)))
+    // In Python, the expression sees the line break, and `$` matches before it too.
+    Ok(Box::new(move |line| regex.is_match(line) || regex.is_match(&[line, b"\n"].concat())))
 }
 
 /// A setting without the line break at its end. It may have no other.
