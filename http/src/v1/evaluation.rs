@@ -8,8 +8,10 @@ use std::{
 use kraken_engine::{
     explain::Scene,
     model::{
-        expression::{self, Evaluation, Results},
+        expression::{self, Evaluation, FAILED, PENDING, Results},
         object::Object,
+        resource,
+        schema::Schema,
         state::State,
     },
 };
@@ -27,6 +29,24 @@ pub(super) struct Evaluator<'a> {
 
 pub(super) fn has_prototypes(cfg: &State) -> bool {
     expression::prototypes(cfg).next().is_some()
+}
+
+/// A node ignores a prototype without a result if it is only observed. A report must not, so this
+/// lists those that would have none if they were enforced.
+fn add_observed_unknowns(
+    schema: &Schema,
+    declared: &State,
+    results: &Results,
+    evaluated: &mut State,
+) {
+    if !results.keys().any(|it| resource::is_observed(declared, it)) {
+        return;
+    }
+    let enforced = declared.filtered(|it| !it.as_str().ends_with(resource::OBSERVED));
+    let strict = Evaluation::default().advance(schema, (None, &enforced), results);
+    for path in [FAILED, PENDING] {
+        evaluated.put(path, strict.get(path).cloned());
+    }
 }
 
 impl<'a> Evaluator<'a> {
@@ -56,7 +76,8 @@ impl<'a> Evaluator<'a> {
         let mut advance = |last: &mut (Expressions, Results), earlier, node: &Object| {
             let expressions = Expressions::of(schema, node, dsc);
             let results = expressions.evaluate((&last.0, &last.1));
-            let cfg = evaluation.advance(schema, (earlier, &node.cfg), &results);
+            let mut cfg = evaluation.advance(schema, (earlier, &node.cfg), &results);
+            add_observed_unknowns(schema, &node.cfg, &results, &mut cfg);
             *last = (expressions, results);
             Arc::new(node.with_cfg(cfg))
         };
