@@ -58,7 +58,7 @@ impl Reading {
             (false, _, Node::List(_) | Node::Map(_)) => holds_data(path) && !is_plain(node),
             _ => false,
         };
-        is_tagged.then(|| self.encode(node))
+        is_tagged.then(|| self.encode(path, node))
     }
 
     /// What a list or a map means as a setting, if its path turns out to be one of a resource.
@@ -73,14 +73,17 @@ impl Reading {
                 };
                 Some(items.iter().map(part).collect::<Option<Vec<_>>>()?.join(" and ").into())
             }
-            Node::List(_) | Node::Map(_) if holds_data(path) => self.encode(node).ok(),
+            Node::List(_) | Node::Map(_) if holds_data(path) => self.encode(path, node).ok(),
             _ => None,
         }
     }
 
-    fn encode(self, node: &Node) -> Result<Value, String> {
-        let tag = if self == Self::Ansible { Tag::Ansible } else { Tag::Plain };
-        tag.encode(&self.to_json(node)?)
+    fn encode(self, path: &str, node: &Node) -> Result<Value, String> {
+        // These also come in a document of their own, which has no dialect.
+        let is_includes = path.starts_with("/files/") && path.ends_with(expression::INCLUDES);
+        let reading = if is_includes { Self::Plain } else { self };
+        let tag = if reading == Self::Ansible { Tag::Ansible } else { Tag::Plain };
+        tag.encode(&reading.to_json(node)?)
     }
 
     fn to_json(self, node: &Node) -> Result<Json, String> {
