@@ -79,6 +79,11 @@ async fn a_profile_in_ansibles_dialect_gives_its_bytes_or_refuses() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_import_lists_what_would_differ_and_keeps_the_checks_of_a_play() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "import_leftovers").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn existing_files_keep_their_content_and_only_created_ones_are_removed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "existing_files").await
 }

@@ -43,6 +43,8 @@ pub struct Input {
     pub inventories: Vec<PathBuf>,
     /// Where roles and collections are, besides the playbook's folder.
     pub search_paths: Vec<PathBuf>,
+    /// Whether the files that are encrypted as a whole have only variables named `vault_*`.
+    pub has_vault_names: bool,
 }
 
 /// A line of the input, and what the import says about it.
@@ -124,9 +126,41 @@ fn plays(loader: &mut Loader, file: &Path, depth: usize) -> Result<Vec<(PathBuf,
     Ok(all)
 }
 
+/// The variables that `ansible.cfg` defines. Fails for a setting that changes what a playbook means.
+fn configured(files: &[PathBuf]) -> Result<Yaml, String> {
+    let mut variables = Yaml::map([("ansible_check_mode", false.into())]);
+    let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(variables) };
+    for (line, text) in (1..).zip(loader::read_text(file)?.lines()) {
+        let Some((key, value)) = text.split_once(['=', ':']) else { continue };
+        let (key, value) = (key.trim(), value.split(" ;").next().unwrap_or_default().trim());
+        let flag = Yaml::from(value).flag();
+        match key {
+            "ansible_managed" if !value.contains(['{', '%', '"', '\'']) => {
+                variables.set(key, value.into());
+            }
+            "hash_behaviour" if value == "replace" => {}
+            "private_role_vars" if flag == Some(false) => {}
+            "error_on_undefined_vars" if flag == Some(true) => {}
+            "ansible_managed"
+            | "hash_behaviour"
+            | "private_role_vars"
+            | "precedence"
+            | "error_on_undefined_vars" => {
+                let why = format!(
+                    "the import cannot follow this {key}; make the playbook work without it"
+                );
+                return Err(Remark::new(file, line, why).to_string());
+            }
+            _ => {}
+        }
+    }
+    Ok(variables)
+}
+
 /// Translates a playbook for an inventory. Native resources are checked against the catalog.
 pub fn import(input: &Input, catalog: &Catalog, meaning: Meaning) -> Result<Imported, String> {
-    let mut loader = Loader::default();
+    let config = [PathBuf::from("ansible.cfg"), input.playbook.with_file_name("ansible.cfg")];
+    let (mut loader, given) = (Loader::default(), configured(&config)?);
     let inventory =
         Inventory::read(&mut loader, &input.inventories, &input.playbook.with_file_name(""))?;
     let (sense, mut done) = (Sense { catalog, meaning, store: None }, Vec::<Play>::new());
@@ -145,7 +179,13 @@ pub fn import(input: &Input, catalog: &Catalog, meaning: Meaning) -> Result<Impo
         let (search_paths, earlier) = (&input.search_paths, &done);
         let walk =
             Walk { loader: &mut loader, inventory: &inventory, sense, search_paths, earlier, play };
-        done.push(walk.run(&file, &written));
+        done.push(walk.run(&file, &written, &given));
+    }
+    if let Some(file) = loader.encrypted.first().filter(|_| !input.has_vault_names) {
+        let why = "the file is encrypted, and may override any variable. If such files have only \
+                   variables named vault_*, add --vault-names; otherwise encrypt single values with \
+                   `ansible-vault encrypt_string`";
+        return Err(Remark::new(file, 1, why).to_string());
     }
     site::write(&inventory, &done, &mut loader.out);
     Ok(loader.out)

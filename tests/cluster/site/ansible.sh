@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2016,SC2154
+# shellcheck shell=bash disable=SC2016,SC2034,SC2154
 # Scenarios of machines.sh with real Ansible on the machines.
 
 # playbook MACHINE [OPTION..]: runs the playbook that is in /playbook there.
@@ -54,6 +54,7 @@ from_ansible() {
   says 'shop of n1 n2' curl -fsS http://10.77.0.12:8080
   says 'role=web' kraken describe n2
   says 'permitrootlogin no' on n2 sshd -T
+  [[ $(<n2/etc/search) = $'zulu\nalpha\nmike' && $(<n2/var/log/chain) = $'first\nsecond' ]]
   says 'adm' stat -c %G n2/srv/www
   # A handler runs for a change, and taking a machine over is none.
   (($(cat n[12]/var/log/journal-changes | wc -l) == 2))
@@ -68,7 +69,8 @@ ansible_modules() {
   boot_leaf 1
   boot_leaf 2
   local limits='module: community.general.pam_limits, args: {domain: ops, limit_type: soft, limit_item: nofile, value'
-  says 'it would change*+ops*cannot be undone' kraken plan -f - <<<"{kind: node, name: n1, cfg: {ansible: {limits: {$limits: 77}}}}}"
+  echo >plan.yaml "{kind: node, name: n1, cfg: {ansible: {limits: {$limits: 77}}}}}"
+  soon says 'it would change*+ops*cannot be undone' kraken plan -f plan.yaml
   not grep ^ops n1/etc/security/limits.conf
   task limits "$limits: 77}, intervalMs: 5000"
   converged 'n[1-2]'

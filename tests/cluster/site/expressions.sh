@@ -103,6 +103,11 @@ conditions() {
   fails 'expression, line 1' evaluated 'expressions: true' "files: {gpu: {content: x, when: 'a ='}}"
   fails 'not true or false' kraken plan -f - <<<"{kind: node, name: n1, cfg: {vars: {on: 'false'}, files: {x: {state: PRESENT, when: vars.on}}}}"
 
+  evaluated 'expressions: true, mode: observe' "files: {gpu: {content: x, when: vars.typo}}"
+  exits 5 'files/gpu: unknown: when' kraken drift n2 --exit-code
+  evaluated 'expressions: true' "files: {gpu: {content: x, when: 'node.labels.gpu is defined'}}"
+  converged 'n[1-3]'
+
   # A node that the condition leaves out proves nothing for the others.
   kraken apply -f - <<<'{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 1s}}'
   kraken set profile/web node/services/bad/{command=false,'when=node.labels.gpu is defined'}
@@ -162,4 +167,42 @@ END
   kraken set n1 vars/root_login=no
   soon says 'root_login has the string*dialect: ansible' kraken why n1
   grep -q 'PermitRootLogin no' "n1/$FILES/conf"
+}
+
+# imports TASKS [HEAD]: imports one play for n1 into a new folder site.
+imports() {
+  rm -rf site
+  echo n1 >hosts
+  echo "[{hosts: all, ${2:-} tasks: [$1]}]" >play.yml
+  kraken import ansible play.yml --inventory hosts --out site
+}
+
+import_leftovers() {
+  says 'play.yml:1: lineinfile: it changes what play.yml:1 has set' \
+    imports '{lineinfile: path=/a regexp=^server state=absent}, {lineinfile: path=/a line="server new"}'
+  echo '[{set_fact: {x: 1}}, {copy: dest=/a content=a}]' >inner.yml
+  says 'inner.yml:1: copy: its include has a condition on x' imports '{include_tasks: inner.yml, when: x is not defined}'
+  says 'it is delegated*it reboots*0 of 2' imports '{file: path=/a state=absent, delegate_to: db}, {reboot: {}}'
+  fails 'site is not empty' kraken import ansible play.yml --inventory hosts --out site
+  printf '[defaults]\nhash_behaviour = merge\n' >ansible.cfg
+  fails 'ansible.cfg:2: the import cannot follow this hash_behaviour' imports '{ping: {}}'
+  echo 'ansible_managed = Hands off' >ansible.cfg
+
+  mkdir group_vars
+  echo '$ANSIBLE_VAULT;1.1;AES256' >group_vars/all.yml
+  fails 'all.yml:1: the file is encrypted' imports '{lineinfile: {path: /a, regexp: key, line: "{{ vault_key }}"}}'
+  says 'kraken secret set vault-key' kraken import ansible play.yml --inventory hosts --out site --vault-names
+  rm -r group_vars
+
+  # A variable grows in steps, and a failed assertion protects what follows it.
+  echo mine >kept
+  says '2 of 2' imports "{set_fact: {all: '{{ all + [2] }}'}}, {set_fact: {all: '{{ all + [3] }}'}, when: 2 in all},
+    {copy: {dest: $PWD/list, content: '{{ all | join }} {{ ansible_managed }}'}},
+    {assert: {that: all | length == 1}}, {file: path=$PWD/kept state=absent}" 'vars: {all: [1]},'
+  sh site/labels.sh
+  sed -i 's/mode: observe/mode: enforce/' site/*.yaml
+  kraken apply -f site
+  soon grep -x '123 Hands off' list
+  soon says 'the check at play.yml:3 fails' kraken why n1
+  [[ -e kept ]]
 }

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use super::{
     Remark, Translation,
-    task::{Context, Task},
+    resource::Resource,
+    task::{COMMANDS, Context, Task},
     variables::Level,
     walk::Walk,
     yaml::Yaml,
 };
+
+/// Most tasks that a hook names in its `after`.
+const FOLLOWED_MAX: usize = 32;
 
 /// The setting by which a resource notifies a handler, and the resource that stands for that.
 type Link = (&'static str, String);
@@ -86,7 +90,10 @@ impl Walk<'_> {
                 && self.always_holds(&it.conditions)
         })?;
         let later = self.play.resources.iter().skip_while(|it| !std::ptr::eq(*it, unit));
-        let mut notified = later.flat_map(|it| &it.handlers).flat_map(|it| self.reached(it));
+        let notified = later.flat_map(|it| &it.handlers).flat_map(|it| self.reached(it));
+        // It would not wait for a handler that notifies it.
+        let others = self.play.handlers.iter().flat_map(|it| &it.1.notify);
+        let mut notified = notified.chain(others.flat_map(|it| self.reached(it)));
         notified.all(|it| it != handler).then(|| (setting, unit.reference()))
     }
 
@@ -110,19 +117,25 @@ impl Walk<'_> {
         result.ok()?.1
     }
 
-    /// Translates the handlers that are notified, which may notify others.
+    /// Translates the handlers that are notified.
     pub(super) fn link_handlers(&mut self) {
-        let (mut links, mut index) = (BTreeMap::<usize, Option<Link>>::new(), 0);
-        while index < self.play.resources.len() {
-            for name in self.play.resources[index].handlers.clone() {
+        let mut links = BTreeMap::<usize, Option<Link>>::new();
+        for index in 0..self.play.resources.len() {
+            let (mut open, mut done) = (self.play.resources[index].handlers.clone(), Vec::new());
+            while let Some(name) = open.pop() {
                 let reached = self.reached(&name);
                 let mut is_lost = reached.is_empty();
                 for handler in reached {
+                    if done.contains(&handler) {
+                        continue;
+                    }
+                    done.push(handler);
                     let link =
                         links.entry(handler).or_insert_with(|| self.translate_handler(handler));
                     is_lost |= link.is_none();
                     if let Some((setting, reference)) = link {
                         self.play.resources[index].link(setting, reference.clone());
+                        open.extend(self.passed_on(handler));
                     }
                 }
                 if is_lost {
@@ -132,23 +145,83 @@ impl Walk<'_> {
                     self.loader.out.leftovers.insert(Remark::new(file, *line, why));
                 }
             }
-            index += 1;
         }
-        // Hooks run in the order of their handlers. One that notifies another has its order.
-        let hooks: Vec<String> = links
-            .into_values()
-            .flatten()
-            .map(|it| it.1)
-            .filter(|it| !it.starts_with("units/"))
-            .collect();
-        let has_chain = self
-            .play
-            .resources
-            .iter()
-            .any(|it| hooks.contains(&it.reference()) && !it.handlers.is_empty());
-        for it in self.play.resources.iter_mut().filter(|_| !has_chain) {
-            let place = hooks.iter().position(|hook| *hook == it.reference()).unwrap_or_default();
-            hooks[..place].iter().for_each(|hook| it.link("after", hook.clone()));
+        self.list_early_runs();
+        let all = links.into_values().flatten().map(|it| it.1);
+        self.order_hooks(&all.filter(|it| !it.starts_with("units/")).collect::<Vec<_>>());
+    }
+
+    /// A resource runs once, after all that notifies it. Ansible would also run it in between.
+    fn list_early_runs(&mut self) {
+        let all = &self.play.resources;
+        for (index, it) in all.iter().enumerate() {
+            let end =
+                self.play.flushes.iter().copied().find(|end| *end > index).unwrap_or(all.len());
+            let mut notified = it.links.iter().filter(|it| it.0 != "after");
+            if notified.any(|link| {
+                all[end..]
+                    .iter()
+                    .any(|later| later.links.iter().any(|it| it.0 != "after" && it.1 == link.1))
+            }) {
+                let why = "its handler runs only after the later tasks that notify it too";
+                self.loader.out.warnings.insert(Remark::new(&it.origin.0, it.origin.1, why));
+            }
+        }
+    }
+
+    /// The handlers that one notifies. The run of a hook notifies nothing, so they are notified
+    /// together with it, which is the same only if it always runs and reports a change.
+    fn passed_on(&mut self, handler: usize) -> Vec<Yaml> {
+        let (task, context) = self.play.handlers[handler].clone();
+        let always_changes = COMMANDS.contains(&&*task.module)
+            && task.argument(&["creates", "removes"]).is_none()
+            || task
+                .args
+                .get("state")
+                .and_then(Yaml::literal)
+                .is_some_and(|it| it.starts_with("re"));
+        let verdict = task.written.get("changed_when").map_or(Some(always_changes), Yaml::flag);
+        if context.notify.is_empty() || task.is_query() {
+            Vec::new()
+        } else if verdict == Some(true) && context.conditions.is_empty() && context.items.is_none()
+        {
+            context.notify
+        } else {
+            let why = format!(
+                "{}: it does not notify other handlers, as it may change nothing",
+                task.title()
+            );
+            self.leave(&context, &task.written, why);
+            Vec::new()
+        }
+    }
+
+    /// Has hooks run in the order of their handlers, and where Ansible runs them among the tasks.
+    fn order_hooks(&mut self, hooks: &[String]) {
+        let (all, flushes) = (&mut self.play.resources, &self.play.flushes);
+        let notifiers = |all: &[Resource], hook: &String| {
+            let notifies =
+                |it: &Resource| it.links.iter().any(|it| it.0 == "notify" && it.1 == *hook);
+            all.iter().position(notifies).zip(all.iter().rposition(notifies)).unwrap_or_default()
+        };
+        let end = |all: &[Resource], hook: &String| {
+            let last = notifiers(all, hook).1;
+            flushes.iter().copied().find(|it| *it > last).unwrap_or_default()
+        };
+        for (place, hook) in hooks.iter().enumerate() {
+            let (first, last) = (notifiers(all, hook).0, end(all, hook));
+            let tasks =
+                all[..last].iter().skip(first).rev().take(FOLLOWED_MAX).map(Resource::reference);
+            let earlier = hooks[..place].iter().filter(|it| end(all, it) <= last).cloned();
+            let after: Vec<String> = earlier.chain(tasks).collect();
+            let tasks_end = flushes.last().copied().unwrap_or_default();
+            for later in all[last..tasks_end].iter_mut().take(FOLLOWED_MAX) {
+                later.link("after", hook.clone());
+            }
+            let Some(own) = all.iter_mut().find(|it| it.reference() == *hook) else { continue };
+            for reference in after {
+                own.link("after", reference);
+            }
         }
     }
 }

@@ -108,13 +108,10 @@ fn tag_name(tag: Option<&Tag>) -> String {
 }
 
 impl Loader {
-    /// A file with one document. One that is encrypted is a leftover, and counts as empty.
+    /// A file with one document. One that is encrypted is recorded, and counts as empty.
     pub(super) fn load(&mut self, file: &Path) -> Result<Yaml, String> {
         let text = read_text(file)?;
         if is_encrypted(text.as_bytes()) {
-            let why = "the file is encrypted; variables named vault_* become secrets, and any other is \
-                       missing. Encrypt single values with `ansible-vault encrypt_string` instead";
-            self.out.leftovers.insert(Remark::new(file, 1, why));
             self.encrypted.insert(file.to_owned());
             return Ok(Yaml::default());
         }

@@ -14,6 +14,8 @@ pub(super) struct Draft {
     /// The key, if the type takes its identity from that.
     pub(super) key: Option<String>,
     pub(super) settings: Yaml,
+    /// How it can differ, in a way that the import cannot check.
+    pub(super) warning: Option<&'static str>,
     /// A loop of its own.
     pub(super) items: Option<Yaml>,
     /// The values whose results must pass a test, or else it does not mean the same.
@@ -24,7 +26,14 @@ type Test = fn(&Yaml) -> bool;
 
 impl Draft {
     pub(super) fn new<const N: usize>(kind: &'static str, settings: [(&str, Yaml); N]) -> Self {
-        Self { kind, key: None, settings: Yaml::map(settings), items: None, assumed: Vec::new() }
+        Self {
+            kind,
+            key: None,
+            settings: Yaml::map(settings),
+            items: None,
+            warning: None,
+            assumed: Vec::new(),
+        }
     }
 
     pub(super) fn put(&mut self, key: &str, value: Option<Yaml>) {
@@ -320,11 +329,18 @@ impl Rest<'_> {
             "absent" => draft.put("state", Some("ABSENT".into())),
             "link" => {
                 draft.put("link", Some(self.take("src")?));
-                self.ignore(&["force"]);
+                // Kraken replaces a file that is in the way.
+                self.take("force")?.flag()?.then_some(())?;
             }
             "directory" => {
                 draft.put("directory", Some(true.into()));
                 self.attributes(&mut draft);
+                let mut given =
+                    ["mode", "owner"].into_iter().filter_map(|it| draft.settings.get(it));
+                let is_usual =
+                    given.all(|it| matches!(it.as_str(), Some("0755" | "root" | "root:root")));
+                draft.warning =
+                    (!is_usual).then_some("missing parents do not get its mode and owner");
             }
             _ => return None,
         }

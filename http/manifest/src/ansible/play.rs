@@ -28,8 +28,14 @@ pub(super) struct Play {
     pub(super) read: BTreeMap<String, Version>,
     pub(super) resources: Vec<Resource>,
     pub(super) handlers: Vec<(Task, Context)>,
+    /// How many resources it had each time that Ansible runs the notified handlers.
+    pub(super) flushes: Vec<usize>,
     /// The roles that have run, each with its entry in the play.
     pub(super) roles: Vec<(PathBuf, Yaml)>,
+    /// The variables that fail on a node where an `assert` or a `fail` so far ends the play.
+    pub(super) guards: Vec<String>,
+    /// The file and line of each leftover so far that would run.
+    pub(super) missing: Vec<(PathBuf, u64)>,
     /// Why no further task can be translated.
     pub(super) end: Option<String>,
     /// How many scopes and helper variables it has.
@@ -51,7 +57,11 @@ impl Reads {
         self.versions.keys().any(|it| it.starts_with("ansible_"))
     }
 
-    /// Whether they read nothing else.
+    pub(super) fn has_secrets(&self) -> bool {
+        self.versions.contains_key("secret")
+    }
+
+    /// Whether they read nothing but facts.
     pub(super) fn has_only_facts(&self) -> bool {
         self.versions.iter().all(|it| it.0.starts_with("ansible_") && it.1.is_empty())
     }
@@ -87,6 +97,10 @@ impl Play {
             }
         }
         Ok(this)
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.flushes.push(self.resources.len());
     }
 
     /// A value as an expression. One that is no simple expression gets a variable of its own.

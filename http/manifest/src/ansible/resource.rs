@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use kraken_template::jinja::regex;
+
 use super::{
     native::Draft,
     play::Play,
@@ -52,6 +54,16 @@ pub(super) fn slug(text: &str) -> String {
     Some(short.trim_end_matches('-')).filter(|it| !it.is_empty()).unwrap_or("all").to_owned()
 }
 
+/// Whether one of the `lines` removes or replaces the line that another keeps.
+fn replaces_line(one: &Yaml, other: &Yaml) -> bool {
+    let is_present = |it: &Yaml| it.get("state").and_then(Yaml::as_str) != Some("ABSENT");
+    let pattern = one.get("match").and_then(Yaml::as_str).and_then(|it| regex::compile(it).ok());
+    let kept = other.get("line").and_then(Yaml::text).filter(|_| is_present(other));
+    let is_hit = pattern.zip(kept).is_some_and(|(pattern, line)| pattern.is_match(line.as_bytes()));
+    let is_same = is_present(one) && one.get("line") == other.get("line");
+    !is_same && (is_hit || is_present(other) && one.get("match") == other.get("match"))
+}
+
 impl Resource {
     pub(super) fn new(draft: Draft, context: &Context) -> Self {
         let (key, instances, links, origin) = <_>::default();
@@ -83,6 +95,9 @@ impl Resource {
                 let is_mixed = is_edit(kind) && has_content(theirs)
                     || is_edit(their_kind) && has_content(ours);
                 return is_mixed && ours.get("path") == theirs.get("path");
+            }
+            if kind == "lines" && ours.get("path") == theirs.get("path") {
+                return replaces_line(ours, theirs) || replaces_line(theirs, ours);
             }
             let differs = |key: &str, value: &Yaml| {
                 theirs.get(key).is_some_and(|it| it != value) && key != "check"

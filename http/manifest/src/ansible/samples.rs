@@ -14,8 +14,6 @@ use super::{
     yaml::{Kind, Yaml},
 };
 
-/// Stands for the value of a secret.
-pub(super) const SECRET: &str = "\u{1}secret";
 /// Most hosts with different variables for which a task is evaluated.
 const SAMPLED_HOSTS_MAX: usize = 32;
 /// The id, version and code name of the distributions.
@@ -56,7 +54,7 @@ impl Scope for Sample {
     }
 
     fn secret(&self, _: &str) -> Result<String, String> {
-        Ok(SECRET.to_owned())
+        Ok("(secret)".to_owned())
     }
 }
 
@@ -143,10 +141,6 @@ impl Sample {
         };
         let active = all.into_iter().map(|it| Ok(it.holds(conditions)?.then_some(it)));
         active.filter_map(Result::transpose).collect()
-    }
-
-    pub(super) fn has_secret_item(&self) -> bool {
-        self.item.iter().flat_map(Yaml::strings).any(|it| it.contains(SECRET))
     }
 
     /// Whether two samples may be the same node.

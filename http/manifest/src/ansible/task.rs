@@ -10,7 +10,7 @@ use kraken_engine::model::template::has_markup;
 use super::{
     Remark,
     play::Play,
-    variables::{braces, expression},
+    variables::{Version, braces, expression},
     yaml::{Kind, Yaml},
 };
 
@@ -53,6 +53,8 @@ pub(super) struct Context {
     pub(super) user: Option<Yaml>,
     pub(super) becomes: bool,
     pub(super) notify: Vec<Yaml>,
+    /// The variables that the conditions of its includes have read. Ansible evaluates those once.
+    pub(super) decided_by: Vec<(String, Version)>,
     /// Why it cannot be translated.
     pub(super) obstacle: Option<String>,
     pub(super) depth: usize,

@@ -50,12 +50,13 @@ fn guards(context: &Context) -> Vec<String> {
 }
 
 impl Walk<'_> {
-    pub(super) fn run(mut self, file: &Path, written: &Yaml) -> Play {
+    /// `given` has the variables that Ansible itself defines.
+    pub(super) fn run(mut self, file: &Path, written: &Yaml, given: &Yaml) -> Play {
         let outer =
             Context { file: file.to_owned(), top: file.with_file_name(""), ..Context::default() };
         let context = outer.enter(&mut self.play, written);
         let listed = |key| written.get(key).map_or(&[][..], Yaml::listed);
-        self.define(&Yaml::map([("ansible_check_mode", false.into())]), Level::Default, None, None);
+        self.define(given, Level::Default, None, None);
         for it in listed("vars") {
             self.define(it, Level::Play, None, None);
         }
@@ -73,11 +74,14 @@ impl Walk<'_> {
         }
         self.add_handlers(listed("handlers"), &context);
         self.tasks(listed("pre_tasks"), &context);
+        self.play.flush();
         for it in listed("roles") {
             self.listed_role(it, &context);
         }
         self.tasks(listed("tasks"), &context);
+        self.play.flush();
         self.tasks(listed("post_tasks"), &context);
+        self.play.flush();
         self.link_handlers();
         self.play
     }
@@ -150,6 +154,9 @@ impl Walk<'_> {
         let translation = result.unwrap_or_else(|why| {
             let remark =
                 if self.is_idle(context) { " (it does not run with this inventory)" } else { "" };
+            self.play
+                .missing
+                .extend(remark.is_empty().then(|| (context.file.clone(), task.written.line)));
             self.leave(context, &task.written, format!("{}: {why}{remark}", task.title()));
             Translation::Leftover
         });
@@ -202,7 +209,13 @@ impl Walk<'_> {
 
     fn tasks(&mut self, all: &[Yaml], outer: &Context) {
         for written in all {
-            let context = outer.enter(&mut self.play, written);
+            let mut context = outer.enter(&mut self.play, written);
+            let mut decisive = context.decided_by.iter();
+            if let Some((name, _)) = decisive.find(|it| self.play.variables.version(&it.0) != it.1)
+            {
+                let why = format!("its include has a condition on {name}, which has changed since");
+                context.obstacle.get_or_insert(why);
+            }
             if context.depth > INCLUDE_DEPTH_MAX {
                 self.leave(&context, written, "it includes itself, or is nested too deeply");
                 self.play.end.get_or_insert(format!(
@@ -242,20 +255,39 @@ impl Walk<'_> {
         }
     }
 
+    fn include(&mut self, task: &Task, outer: &Context) -> Result<(), String> {
+        let mut context = outer.clone();
+        // An import passes its condition on to each task instead.
+        if task.module.starts_with("include_") {
+            let count = task.written.get("when").map_or(0, |it| it.listed().len());
+            let own = outer.conditions.iter().rev().take(count).map(|it| braces(it));
+            context.decided_by.extend(self.reads(own.collect()).unwrap_or_default().versions);
+        }
+        if outer.items.is_some() {
+            let text = "each included task runs for all items before the next task does";
+            self.warn(outer, &task.written, text);
+        }
+        if task.module.ends_with("role") {
+            self.include_role(task, &context)
+        } else {
+            self.include_tasks(task, &context)
+        }
+    }
+
     fn task(&mut self, task: &Task, context: &Context) {
         let (module, written) = (task.module.as_str(), &task.written);
         let here = place(context, written);
+        if written.get("changed_when").is_some() && !task.is_query() && !context.notify.is_empty() {
+            let why =
+                format!("{}: its changed_when does not decide when handlers run", task.title());
+            self.leave(context, written, why);
+        }
         let is_check = written.get("check_mode").and_then(Yaml::flag) == Some(true);
         match module {
             "include" | "include_tasks" | "import_tasks" | "include_role" | "import_role"
                 if context.depth < INCLUDE_DEPTH_MAX =>
             {
-                let done = if module.ends_with("role") {
-                    self.include_role(task, context)
-                } else {
-                    self.include_tasks(task, context)
-                };
-                done.unwrap_or_else(|why| self.count(task, context, Err(why)));
+                self.include(task, context).unwrap_or_else(|it| self.count(task, context, Err(it)));
             }
             "include_vars" => {
                 if let Err(why) = self.include_vars(task, context) {
@@ -264,10 +296,17 @@ impl Walk<'_> {
             }
             "set_fact" => self.set_facts(task, context),
             "assert" | "fail" => {
-                self.warn(context, written, format!("{}: this check is not made", task.title()));
+                if let Err(why) = self.guard(task, context) {
+                    let why =
+                        format!("{}: later tasks run without this check: {why}", task.title());
+                    self.leave(context, written, why);
+                }
             }
             "meta" => {
                 let action = task.args.strings().concat();
+                if action == "flush_handlers" {
+                    self.play.flush();
+                }
                 if action.starts_with("end_") && !self.is_idle(context) {
                     self.play.end.get_or_insert(format!("it follows the {action} at {here}"));
                 }

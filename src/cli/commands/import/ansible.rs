@@ -31,6 +31,9 @@ pub(super) struct Args {
     /// A folder of roles or collections, besides the playbook's and Ansible's usual ones
     #[arg(long, value_name = "FOLDER")]
     roles_path: Vec<PathBuf>,
+    /// Say that files which are encrypted as a whole have only variables named vault_*
+    #[arg(long)]
+    vault_names: bool,
 }
 
 /// Where Ansible looks by default, and by the `ansible.cfg` beside the playbook.
@@ -82,7 +85,12 @@ impl Args {
             )));
         }
         let search_paths = [self.roles_path, usual_paths(&self.playbook)].concat();
-        let input = Input { playbook: self.playbook, inventories: self.inventory, search_paths };
+        let input = Input {
+            playbook: self.playbook,
+            inventories: self.inventory,
+            search_paths,
+            has_vault_names: self.vault_names,
+        };
         let mut imported =
             import(&input, catalog, kraken_modules::check).map_err(Failure::failed)?;
         let lines = report(&imported, &self.out);

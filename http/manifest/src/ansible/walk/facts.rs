@@ -1,10 +1,10 @@
-//! Turns `set_fact` into variables. A node evaluates those when they are read, so their inputs must
-//! keep the values that they have now.
+//! Turns `set_fact`, `assert` and `fail` into variables. A node evaluates those when they are read,
+//! so their inputs must keep the values that they have now.
 
 use super::{Walk, place};
 use crate::ansible::{
     task::{Context, Task},
-    variables::{Level, braces, earlier_value, expression},
+    variables::{Level, braces, earlier_value, expression, grouped},
     yaml::Yaml,
 };
 
@@ -56,6 +56,34 @@ impl Walk<'_> {
                 self.set_unknown(name, format!("is set at {here}"));
             }
         }
+    }
+
+    /// Has all later resources fail, and so change nothing, on a node where Ansible would stop.
+    pub(super) fn guard(&mut self, task: &Task, context: &Context) -> Result<(), String> {
+        context.obstacle.clone().map_or(Ok(()), Err)?;
+        if context.items.is_some() || task.written.get("ignore_errors").is_some() {
+            return Err("it has a loop, or its errors are ignored".to_owned());
+        }
+        let claims = task.args.get("that").map_or(&[][..], Yaml::listed).iter();
+        let claims = claims.map(|it| it.literal().map(grouped)).collect::<Option<Vec<_>>>();
+        let claims = claims.ok_or("what it asserts is computed")?;
+        let mut fails = context.conditions.clone();
+        fails.extend((!claims.is_empty()).then(|| format!("not ({})", claims.join(" and "))));
+        let reads = self.reads(fails.iter().map(|it| braces(it)).collect())?;
+        self.play.check(&reads, self.earlier)?;
+        let results: Vec<_> = self.samples(&reads).iter().map(|it| it.holds(&fails)).collect();
+        if !results.iter().any(Result::is_ok) {
+            return results.into_iter().try_for_each(|it| it.map(drop));
+        }
+        self.play.read.extend(reads.versions);
+        let fails = self.play.condition(&fails).unwrap_or_else(|| "true".to_owned());
+        let hint = format!("the check at {} fails", place(context, &task.written));
+        let hint = self.play.expression(&hint.into());
+        let guard = self
+            .play
+            .helper("check", braces(&format!("undef({hint}) if {fails} else true")).into());
+        self.play.guards.push(guard);
+        Ok(())
     }
 
     /// Makes each entry of a map a variable, unless that is defined. Roles do so to choose their

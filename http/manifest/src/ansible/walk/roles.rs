@@ -13,7 +13,9 @@ use crate::ansible::{
 
 /// The keys of a role's entry that are no parameters.
 const KEYWORDS: &str = "role name when tags vars become become_user become_method environment \
-    delegate_to run_once no_log ignore_errors check_mode connection remote_user";
+    delegate_to run_once no_log ignore_errors check_mode connection remote_user port timeout \
+    throttle diff collections any_errors_fatal become_flags become_exe debugger delegate_facts \
+    ignore_unreachable module_defaults";
 
 fn role_name(entry: &Yaml) -> Option<&str> {
     entry.get("role").or(entry.get("name")).unwrap_or(entry).literal()
@@ -125,8 +127,11 @@ impl Walk<'_> {
             self.define_role(&role, None)?;
         }
         let (file, handlers) = self.part(&role, "handlers/main")?;
-        let (conditions, items, notify) = <_>::default();
-        self.add_handlers(handlers.items(), &Context { conditions, items, notify, ..within(file) });
+        let (conditions, items, notify, decided_by) = <_>::default();
+        self.add_handlers(
+            handlers.items(),
+            &Context { conditions, items, notify, decided_by, ..within(file) },
+        );
         let (file, all) = self.part(&role, &format!("tasks/{tasks}"))?;
         if file.as_os_str().is_empty() && tasks != "main" {
             return Err(format!("the role {} has no tasks/{tasks}", role.name));

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kraken_engine::model::template::has_markup;
 use kraken_template::jinja;
 
 use super::Walk;
@@ -83,6 +84,8 @@ impl Sources {
         // A template's own header wins.
         let text = match (header.strip_suffix('\n'), text.strip_prefix("#jinja2:")) {
             (Some(ours), Some(rest)) => format!("{ours},{rest}"),
+            // Ansible copies a file that has nothing to evaluate.
+            _ if !has_markup(&text) => text,
             _ => [header, &text].concat(),
         };
         jinja::check(&text).map_err(|why| format!("{}, {why}", file.display()))?;

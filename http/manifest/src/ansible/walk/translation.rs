@@ -16,7 +16,7 @@ use crate::ansible::{
     native::{self, Draft},
     play::Reads,
     resource::{Instance, Resource},
-    samples::{SECRET, Sample},
+    samples::Sample,
     task::{COMMANDS, Context, Task},
     variables::{Level, braces, expression},
     yaml::{Kind, Yaml},
@@ -105,6 +105,7 @@ impl Walk<'_> {
     ) -> Result<(Translation, Option<usize>), String> {
         context.obstacle.clone().or(self.play.end.clone()).map_or(Ok(()), Err)?;
         let mut context = context.clone();
+        context.conditions.splice(..0, self.play.guards.iter().cloned());
         let env = context
             .environment
             .strings()
@@ -112,7 +113,17 @@ impl Walk<'_> {
             .chain(context.user.iter().flat_map(Yaml::strings));
         let own: Vec<String> =
             task.args.strings().into_iter().chain(env).map(str::to_owned).collect();
-        self.reads(guards(&context))?;
+        if self.reads(guards(&context))?.has_secrets() {
+            return Err("its condition or its loop reads a vault value".to_owned());
+        }
+        let mut missing = self.play.missing.iter().filter(|it| it.0 == context.file);
+        let removes = task.module == "file"
+            && task.args.get("state").and_then(Yaml::literal) == Some("absent");
+        if let Some((_, line)) = missing.next().filter(|_| removes) {
+            return Err(format!(
+                "it removes a file, which may be safe only after the leftover in line {line}"
+            ));
+        }
         let sources = self.sources(task, &context)?;
         if task.written.get("with_first_found").is_some() && sources.setting.is_none() {
             return Err("its loop is with_first_found; write it with `loop`".to_owned());
@@ -135,6 +146,9 @@ impl Walk<'_> {
                 (Translation::Module, self.try_out(vec![draft], &context, &Sources::default())?)
             }
         };
+        for other in self.earlier.iter().chain([&self.play]).flat_map(|it| &it.resources) {
+            tried.iter().try_for_each(|it| it.0.check_beside(other))?;
+        }
         let first = (!tried.is_empty()).then_some(self.play.resources.len());
         for (mut resource, reads, problems) in tried {
             for it in problems {
@@ -191,6 +205,7 @@ impl Walk<'_> {
                 "hostvars lacks the variables of other hosts, and has the defaults of roles"
                     .to_owned()
             }));
+            problems.extend(draft.warning.map(str::to_owned));
             self.check_literals(&draft)?;
             let mut resource = Resource::new(draft, &context);
             let samples = self.samples(&reads);
@@ -206,8 +221,6 @@ impl Walk<'_> {
                 let why = failures.iter().find(|it| it.contains("Kraken ")).or(failures.first());
                 problems.extend(why.map(|it| format!("it fails until you mend this: {it}")));
             }
-            let others = self.earlier.iter().chain([&self.play]).flat_map(|it| &it.resources);
-            others.into_iter().try_for_each(|it| resource.check_beside(it))?;
             all.push((resource, reads, problems));
         }
         Ok(all)
@@ -241,9 +254,6 @@ impl Walk<'_> {
             Err(why) => return Ok(Some(why)),
         };
         for it in instances {
-            if it.has_secret_item() {
-                return Err("its loop has vault values; read them in the task instead".to_owned());
-            }
             for (value, fits) in &resource.draft.assumed {
                 if !it.evaluate(value).is_ok_and(|it| fits(&it)) {
                     return Err(format!(
@@ -273,10 +283,18 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Checks the values that are no templates, as a task that runs nowhere has no instance.
+    /// Checks what needs no evaluation, as a task that runs nowhere has no instance.
     fn check_literals(&self, draft: &Draft) -> Result<(), String> {
         if draft.assumed.iter().any(|(value, fits)| !value.is_template() && !fits(value)) {
             return Err("no native type means the same for its arguments".to_owned());
+        }
+        let schema = self.sense.catalog.node_schema();
+        let of = schema.and_then(|it| it.resource_type(&format!("/{}/a/", draft.kind)));
+        for (key, value) in draft.settings.entries().filter(|it| it.0 != "env") {
+            let reads = self.reads(value.strings().into_iter().map(str::to_owned).collect())?;
+            if reads.has_secrets() && !of.is_some_and(|it| it.is_template(key)) {
+                return Err(format!("its {key} reads a vault value, which only a template can"));
+            }
         }
         let mut literals = draft.settings.entries().filter(|it| !it.1.is_template());
         literals.try_for_each(|(key, value)| self.check_setting(draft.kind, key, value))
@@ -290,9 +308,6 @@ impl Walk<'_> {
             .ok_or_else(|| format!("there is no type {kind}"))?;
         if of.is_template(key) || value.is_map() || value.kind == Kind::Null {
             return Ok(());
-        }
-        if value.strings().iter().any(|it| it.contains(SECRET)) {
-            return Err(format!("its {key} has a vault value, which only a template can read"));
         }
         let wanted = schema
             .rule_at(&path)

@@ -42,3 +42,8 @@
 
 - name: Note the kernel
   copy: { dest: /etc/kernel-seen, content: "{{ base_kernel.stdout }}" }
+
+- name: List the domains in their order
+  lineinfile: { path: /etc/search, line: "{{ item }}", create: true }
+  loop: [zulu, alpha, mike]
+  notify: begin a chain
