@@ -126,7 +126,7 @@ fn plays(loader: &mut Loader, file: &Path, depth: usize) -> Result<Vec<(PathBuf,
     Ok(all)
 }
 
-/// The variables that `ansible.cfg` defines. Fails for a setting that changes what a playbook means.
+/// The variables that `ansible.cfg` defines. Fails for a setting that changes what tasks mean.
 fn configured(files: &[PathBuf]) -> Result<Yaml, String> {
     let mut variables = Yaml::map([("ansible_check_mode", false.into())]);
     let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(variables) };
