@@ -81,11 +81,11 @@ ansible_modules() {
   sed -i /^ops/d n1/etc/security/limits.conf
   soon exits 5 'ansible/limits*+ops' kraken drift n1 --exit-code
 
-  # Ansible does not evaluate the value of a secret again.
-  printf '%s' '{{ 6 * 7 }}' | kraken secret set word
-  task word "module: copy, args: {dest: /word, content: \"{{ secret('word') }}\"}"
+  # Ansible does not evaluate the result of a template again.
+  kraken set 'n[1-2]' 'vars/word=a {{ 6 * 7 }}'
+  task word 'module: copy, args: {dest: /word, content: "{{ vars.word }}"}'
   converged 'n[1-2]'
-  [[ $(<n1/word) = '{{ 6 * 7 }}' ]]
+  [[ $(<n1/word) = 'a {{ 6 * 7 }}' ]]
 
   task once 'module: shell, args: "echo >>/runs"'
   soon says 'shell does not support check mode' kraken why n1
@@ -100,7 +100,7 @@ ansible_modules() {
 
   kraken apply -f - <<<'{kind: policy, name: lab, cfg: {selector: site=lab, scope: all, canary: 1 1s}}'
   task bad 'module: shell, args: "touch /harm; false creates=/never"'
-  soon says 'Stopped*n1: *ansible/bad' kraken rollout status
+  soon says 'Stopped*n1: non-zero return code*bad' kraken rollout status
   [[ -e n1/harm && ! -e n2/harm ]]
 
   rm m1/usr/local/bin/ansible-playbook
