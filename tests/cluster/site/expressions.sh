@@ -182,7 +182,8 @@ import_leftovers() {
     imports '{lineinfile: path=/a regexp=^server state=absent}, {lineinfile: path=/a line="server new"}'
   echo '[{set_fact: {x: 1}}, {copy: dest=/a content=a}]' >inner.yml
   says 'inner.yml:1: copy: its include has a condition on x' imports '{include_tasks: inner.yml, when: x is not defined}'
-  says 'it is delegated*it reboots*0 of 2' imports '{file: path=/a state=absent, delegate_to: db}, {reboot: {}}'
+  says 'it is delegated*it reboots*0 of 2' imports '{file: path=/a state=absent, delegate_to: db},
+    {reboot: {}}'
   fails 'site is not empty' kraken import ansible play.yml --inventory hosts --out site
   printf '[defaults]\nhash_behaviour = merge\n' >ansible.cfg
   fails 'ansible.cfg:2: the import cannot follow this hash_behaviour' imports '{ping: {}}'
