@@ -243,28 +243,32 @@ pub(super) fn rule_of<'a>(
 
 /// Whether every path that `inner` matches is matched by `outer`.
 pub(crate) fn covers(outer: &Pattern, inner: &Pattern) -> bool {
-    all_segments(outer, inner, |a, b| a == "*" || a == b)
+    matches(outer, inner, false)
 }
 
 /// Whether some path is matched by both.
 pub(crate) fn overlap(a: &Pattern, b: &Pattern) -> bool {
-    all_segments(a, b, |a, b| a == "*" || b == "*" || a == b)
+    matches(a, b, true)
 }
 
-/// Whether both have as many segments, and each pair of them agrees. A node asks this of all pairs
-/// of declared paths when it starts.
-fn all_segments(a: &Pattern, b: &Pattern, agree: impl Fn(&str, &str) -> bool) -> bool {
-    // Nearly all pairs differ in their first letter.
-    if let ([_, one, ..], [_, other, ..]) = (a.as_str().as_bytes(), b.as_str().as_bytes())
-        && *one != *other
-        && *one != b'*'
-        && *other != b'*'
-    {
-        return false;
+/// Whether the segments of two patterns match. A star of `a` matches any segment; with
+/// `is_symmetric`, so does one of `b`. A node compares all pairs of declared paths when it starts,
+/// so this stops at the first byte that differs.
+fn matches(a: &Pattern, b: &Pattern, is_symmetric: bool) -> bool {
+    let (mut a, mut b) = (a.as_str().as_bytes(), b.as_str().as_bytes());
+    loop {
+        (a, b) = match (a, b) {
+            ([], []) => return true,
+            ([one, a @ ..], [other, b @ ..]) if *one == *other => (a, b),
+            ([b'*', a @ ..], b) => (a, skip_segment(b)),
+            (a, [b'*', b @ ..]) if is_symmetric => (skip_segment(a), b),
+            _ => return false,
+        };
     }
-    let mut others = b.segments();
-    a.segments().all(|one| others.next().is_some_and(|other| agree(one, other)))
-        && others.next().is_none()
+}
+
+fn skip_segment(path: &[u8]) -> &[u8] {
+    &path[path.iter().position(|it| *it == b'/').unwrap_or(path.len())..]
 }
 
 fn heads_agree(a: &Pattern, b: &Pattern) -> bool {

@@ -351,3 +351,20 @@ fn a_host_can_stop_what_must_never_run_twice() {
         .extension(Extension::new("m").kind("post").path(run().absent("OFF")));
     assert_eq!(Catalog::build(&[hostless]).unwrap_err()[0].code, Code::UnknownPath);
 }
+
+#[test]
+fn patterns_are_compared_by_whole_segments() {
+    use super::compile::{covers, overlap};
+    let segments = ["*", "a", "ab", "b"];
+    let short = segments.map(|it| format!("/{it}"));
+    let long = short.iter().flat_map(|one| segments.map(|it| format!("{one}/{it}")));
+    let all: Vec<_> = long.chain(short.clone()).map(|it| Pattern::new(it).unwrap()).collect();
+    for (one, other) in all.iter().flat_map(|one| all.iter().map(move |it| (one, it))) {
+        let holds = |test: fn((&str, &str)) -> bool| {
+            one.segments().count() == other.segments().count()
+                && one.segments().zip(other.segments()).all(test)
+        };
+        assert_eq!(covers(one, other), holds(|(a, b)| a == "*" || a == b), "{one} {other}");
+        assert_eq!(overlap(one, other), holds(|(a, b)| a == "*" || b == "*" || a == b));
+    }
+}

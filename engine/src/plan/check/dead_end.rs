@@ -13,7 +13,7 @@ mod starts;
 use std::{collections::BTreeSet, sync::Arc};
 
 use self::{
-    relaxed::Relaxed,
+    relaxed::{Basis, Relaxed},
     starts::{Left, starts},
 };
 use super::{Code, Findings, Kind, Severity};
@@ -42,7 +42,7 @@ const AS_CFG: &str = "what Cfg says";
 const OTHER: &str = "another value";
 
 pub(super) fn check(kind: &Kind<'_>, findings: &mut Findings<'_>) {
-    let mut proof = Proof { kind, planner: Planner::new(), asked: 0 };
+    let mut proof = Proof { kind, basis: Basis::new(kind.kind), planner: Planner::new(), asked: 0 };
     // What modules name matters most, so that it comes before the bound.
     for goal in &kind.kind.goals {
         proof.named(goal, findings);
@@ -103,6 +103,7 @@ fn leads(kind: &KindCatalog, pattern: &Pattern, value: &Value) -> bool {
 /// The search for the dead ends of one kind.
 struct Proof<'a> {
     kind: &'a Kind<'a>,
+    basis: Basis<'a>,
     planner: Planner,
     asked: u64,
 }
@@ -157,7 +158,7 @@ impl<'a> Proof<'a> {
     /// Seeks a way to what is wanted, all of it together, from wherever the mutations of its paths
     /// leave an object.
     fn refute(&mut self, wanted: &Goal, cfg: &State) -> Option<Refuted<'a>> {
-        let mut relaxed = Relaxed::new(self.kind.kind, wanted).build();
+        let mut relaxed = Relaxed::new(&self.basis, wanted).build();
         self.asked += 1;
         relaxed.digest = self.asked;
         starts(self.kind.kind, wanted).into_iter().find_map(|from| {

@@ -24,39 +24,59 @@ use crate::{
     },
 };
 
+/// What the relaxations of a kind have in common, whatever the goal.
+pub(super) struct Basis<'a> {
+    kind: &'a KindCatalog,
+    /// The values at which a look may find each path that a mutation changes.
+    findable: BTreeMap<&'a Pattern, BTreeSet<Value>>,
+    /// The paths of conditions that some mutation changes.
+    changeable: BTreeSet<&'a Pattern>,
+}
+
+impl<'a> Basis<'a> {
+    pub(super) fn new(kind: &'a KindCatalog) -> Self {
+        let changes = kind.mutations.iter().flat_map(|mutation| &mutation.changes);
+        let changed: BTreeSet<&Pattern> = changes.map(|change| &change.path).collect();
+        let conditions =
+            kind.mutations.iter().flat_map(|it| it.requires.iter().chain(&it.excludes));
+        let changeable = conditions
+            .map(|condition| &condition.path)
+            .filter(|path| changed.iter().any(|it| overlap(it, path)))
+            .collect();
+        let findable = changed.into_iter().map(|it| (it, values(kind, it))).collect();
+        Self { kind, findable, changeable }
+    }
+}
+
 /// A kind in the best of worlds, for one goal.
 pub(super) struct Relaxed<'a> {
-    kind: &'a KindCatalog,
+    basis: &'a Basis<'a>,
     /// What is wanted, by the pattern of its path.
     sought: BTreeMap<&'a Pattern, Vec<&'a Value>>,
 }
 
 impl<'a> Relaxed<'a> {
-    pub(super) fn new(kind: &'a KindCatalog, wanted: &'a Goal) -> Self {
+    pub(super) fn new(basis: &'a Basis<'a>, wanted: &'a Goal) -> Self {
         let mut sought: BTreeMap<&Pattern, Vec<&Value>> = BTreeMap::new();
         for (path, value) in wanted {
-            if let Some(rule) = kind.schema.rule_at(path) {
+            if let Some(rule) = basis.kind.schema.rule_at(path) {
                 sought.entry(&rule.pattern).or_default().push(value);
             }
         }
-        Self { kind, sought }
+        Self { basis, sought }
     }
 }
 
 impl Relaxed<'_> {
     pub(super) fn build(&self) -> KindCatalog {
-        let mut relaxed = self.kind.clone();
-        let given = self.kind.mutations.iter();
+        let mut relaxed = self.basis.kind.clone();
+        let given = self.basis.kind.mutations.iter();
         relaxed.mutations = given.map(|mutation| Arc::new(self.mutation(mutation))).collect();
-        let changes = self.kind.mutations.iter().flat_map(|mutation| &mutation.changes);
-        let patterns: BTreeSet<&Pattern> = changes.map(|change| &change.path).collect();
-        for pattern in patterns {
-            for value in self.values(pattern) {
-                // A look must not find by chance what is to be reached.
-                if !self.is_sought(pattern, &value) {
-                    let name = format!("Look{}", relaxed.mutations.len());
-                    relaxed.mutations.extend(look(&name, pattern, value));
-                }
+        for (pattern, values) in &self.basis.findable {
+            // A look must not find by chance what is to be reached.
+            for value in values.iter().filter(|it| !self.is_sought(pattern, it)) {
+                let name = format!("Look{}", relaxed.mutations.len());
+                relaxed.mutations.extend(look(&name, pattern, value.clone()));
             }
         }
         relaxed
@@ -65,7 +85,7 @@ impl Relaxed<'_> {
     /// A mutation without what no other mutation can bring about.
     fn mutation(&self, mutation: &Mutation) -> Mutation {
         let matters = |predicate: &&Predicate| {
-            let own = predicate.on == On::Itself && self.is_changed(&predicate.path);
+            let own = predicate.on == On::Itself && self.basis.changeable.contains(&predicate.path);
             let mut sought = self.sought.iter().filter(|(rule, _)| overlap(&predicate.path, rule));
             own && sought.all(|(rule, _)| predicate.path == **rule)
         };
@@ -91,37 +111,32 @@ impl Relaxed<'_> {
             .peekable();
         wanted.peek().is_some() && wanted.all(|wanted| *wanted == value)
     }
+}
 
-    fn is_changed(&self, path: &Pattern) -> bool {
-        let mut changes = self.kind.mutations.iter().flat_map(|mutation| &mutation.changes);
-        changes.any(|change| overlap(&change.path, path))
-    }
-
-    /// The values at which a look may find a path: those that are named anywhere, and one for each
-    /// comparison.
-    fn values(&self, pattern: &Pattern) -> BTreeSet<Value> {
-        let mut values = BTreeSet::new();
-        for mutation in &self.kind.mutations {
-            let changes = mutation.changes.iter().filter(|c| overlap(&c.path, pattern));
-            for change in changes {
-                if let To::Value(value) = &change.to {
-                    values.insert(value.clone());
-                }
-            }
-            let kept = mutation.fail_to.iter().filter(|(path, _)| overlap(path, pattern));
-            values.extend(kept.map(|(_, value)| value.clone()));
-            for guard in guards(mutation).iter().filter(|guard| overlap(guard.0, pattern)) {
-                witness(guard, &mut values);
+/// The values at which a look may find a path: those that are named anywhere, and one for each
+/// comparison.
+fn values(kind: &KindCatalog, pattern: &Pattern) -> BTreeSet<Value> {
+    let mut values = BTreeSet::new();
+    for mutation in &kind.mutations {
+        let changes = mutation.changes.iter().filter(|c| overlap(&c.path, pattern));
+        for change in changes {
+            if let To::Value(value) = &change.to {
+                values.insert(value.clone());
             }
         }
-        let rules = self.kind.schema.rules().filter(|rule| overlap(&rule.pattern, pattern));
-        for rule in rules {
-            if let Type::Enum(all) = &rule.value_type {
-                values.extend(all.iter().map(|value| value.as_str().into()));
-            }
+        let kept = mutation.fail_to.iter().filter(|(path, _)| overlap(path, pattern));
+        values.extend(kept.map(|(_, value)| value.clone()));
+        for guard in guards(mutation).iter().filter(|guard| overlap(guard.0, pattern)) {
+            witness(guard, &mut values);
         }
-        values
     }
+    let rules = kind.schema.rules().filter(|rule| overlap(&rule.pattern, pattern));
+    for rule in rules {
+        if let Type::Enum(all) = &rule.value_type {
+            values.extend(all.iter().map(|value| value.as_str().into()));
+        }
+    }
+    values
 }
 
 /// A value that meets a test, or each that it names.
