@@ -162,6 +162,10 @@ impl Health {
                 Self::Pending("checking whether an earlier attempt created it".to_owned())
             }
             _ if serves_despite_errors(world, object) => Self::Pending(why()),
+            // A retry reports its result before it ends, and has the earlier error until then.
+            PhaseName::InFlight if kind == Some(PLACEMENT) && text(PRESENCE) == Some("PRESENT") => {
+                Self::Pending(why())
+            }
             // Another writer is no sign that it cannot run here: it has its time to be repaired.
             _ if has_failed && phase != PhaseName::Frozen && text(PRESENCE) == Some("DRIFTED") => {
                 Self::Unready(why())

@@ -195,3 +195,14 @@ fn a_new_copy_that_has_drifted_has_its_grace_to_be_repaired() {
     fleet.run(10);
     fleet.says(SHOP, "READY on default/west");
 }
+
+#[test]
+fn a_new_copy_stays_when_its_retry_has_succeeded() {
+    let mut fleet = shop("steadyMs=60000");
+    let before = fleet.live("placement");
+    let done = fleet.status(&before[0]).unwrap();
+    let retry = Status { phase: PhaseName::InFlight, last_error: Some("busy".to_owned()), ..done };
+    fleet.tell(before[0].uid, retry.to_values(Lane::Itself));
+    fleet.run(5);
+    assert_eq!(fleet.live("placement"), before);
+}
