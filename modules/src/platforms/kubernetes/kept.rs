@@ -79,6 +79,10 @@ async fn list_entry(api: &Api, entry: &Json) -> Result<Vec<String>, Error> {
     Ok(lines)
 }
 
+async fn is_unused(api: &Api, entry: &Json) -> bool {
+    list_entry(api, entry).await.is_ok_and(|lines| lines.is_empty())
+}
+
 /// All kept objects, as `APPLICATION: OBJECT: REASON`.
 pub(super) async fn list(api: &Api) -> Result<Vec<String>, Error> {
     let index = api.get(&api.config_map(INDEX).await?.0).await?.unwrap_or_default();
@@ -102,13 +106,20 @@ pub(super) async fn index(api: &Api, path: &str, live: &Json) -> Result<(), Erro
         unless(&[409], api.ask(Method::POST, &collection(&index_path), JSON, Some(&empty)).await)?;
     }
     if index["data"][&key].is_null() {
-        let mut data = json!({ key: entry });
+        let (mut data, mut dropped) = (json!({ key: entry }), Vec::new());
         for (key, entry) in index["data"].as_object().into_iter().flatten() {
-            if list_entry(api, entry).await.is_ok_and(|lines| lines.is_empty()) {
+            if is_unused(api, entry).await {
                 data[key] = Json::Null;
+                dropped.push((key, entry));
             }
         }
         api.merge(&index_path, &json!({ "data": data })).await?;
+        // Another placement may have kept an object meanwhile, and found its entry still there.
+        for (key, entry) in dropped {
+            if !is_unused(api, entry).await {
+                api.merge(&index_path, &json!({ "data": { key: entry } })).await?;
+            }
+        }
     }
     api.has_kept_changed.set(true);
     Ok(())
