@@ -151,14 +151,15 @@ pub fn source(cfg: &State, prefix: &str) -> String {
 }
 
 /// The values that put those resources of a state into Ansible's dialect which have anything to
-/// evaluate, and no dialect of their own.
+/// evaluate or to wait for, and no dialect of their own.
 pub(crate) fn ansible_marks(schema: &Schema, cfg: &State) -> State {
     let mut marks = State::new();
     for (path, value) in cfg.iter() {
         let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
         let Some((of, (prefix, key))) = found.filter(|it| it.0.is_declared()) else { continue };
         let dialect = [prefix, DIALECT].concat();
-        if (is_dynamic(key, value) || of.is_template(key)) && cfg.get(&dialect).is_none() {
+        let is_affected = is_dynamic(key, value) || of.is_template(key) || key == "after";
+        if is_affected && cfg.get(&dialect).is_none() {
             marks.put(&dialect, Some(ANSIBLE.into()));
         }
     }

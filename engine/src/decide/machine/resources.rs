@@ -4,6 +4,8 @@
 //! attempts run beside those of other resources, in the order that `after` gives. That order
 //! holds back changes, but no recovery.
 
+mod dependencies;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -23,7 +25,7 @@ use crate::{
         mutation::{Instance, Lane},
         object::Object,
         path::Path,
-        resource::{self, Order, Place, ResourceType, Wait},
+        resource::{self, Order, ResourceType},
         schema::Goal,
         state::State,
         status::{PhaseName, Status},
@@ -215,58 +217,6 @@ impl Resources {
         self.basis = (node.revision, subject.catalog.digest());
     }
 
-    /// The dependencies of a resource that hold it back.
-    fn unmet<'a>(&'a self, prefix: &str, subject: Subject<'a>) -> impl Iterator<Item = &'a str> {
-        let is_met = move |wait: &Wait| match self.all.get(&*wait.on) {
-            Some(other) => other.is_converged(subject.dsc) || wait.is_soft && other.has_failed(),
-            None => subject.catalog.node_schema().is_none_or(|schema| {
-                let goal = schema.goal(&subject.object.cfg.section(&wait.on), false);
-                goal.iter().all(|it| is_reached(it, subject.dsc))
-            }),
-        };
-        let waits = self.dependencies.get(prefix).into_iter().flatten();
-        waits.filter(move |it| !is_met(it)).map(|it| it.on.as_str())
-    }
-
-    fn unmet_dependency(&self, prefix: &str, subject: Subject<'_>) -> Option<String> {
-        if subject.object.cfg.texts(expression::WITHHELD).any(|it| it == prefix) {
-            return Some("the result of an expression".to_owned());
-        }
-        Some(self.unmet(prefix, subject).next()?.trim_matches('/').to_owned())
-    }
-
-    /// Whether a resource has urgent work that goes ahead of its dependencies. A process still lets
-    /// them make their first attempt, and is never started without its file systems.
-    fn may_recover(&self, prefix: &str, resource: &Resource, subject: Subject<'_>) -> bool {
-        let is_urgent = if resource.of.recover {
-            reports(subject.dsc, prefix, resource::URGENT)
-                && resource::is_enforced(&resource.cfg, prefix)
-        } else {
-            resource.has_ended(prefix, subject.dsc)
-        };
-        let is_passed = |other: &str| {
-            self.all.get(other).is_none_or(|it| {
-                it.has_failed() || it.status().is_some_and(|it| it.phase == PhaseName::Waiting)
-            })
-        };
-        is_urgent
-            && (!resource.of.process
-                || self.unmet(prefix, subject).all(is_passed) && !self.lacks_mount(prefix, subject))
-    }
-
-    /// Whether a resource waits for a mount, directly or through others.
-    fn lacks_mount(&self, prefix: &str, subject: Subject<'_>) -> bool {
-        let (mut open, mut found) = (vec![prefix], BTreeSet::new());
-        while let Some(next) = open.pop() {
-            open.extend(self.unmet(next, subject).filter(|it| found.insert(*it)));
-        }
-        let types =
-            found.into_iter().filter_map(|it| subject.catalog.node_schema()?.resource_type(it));
-        types.into_iter().any(|it| {
-            !it.is_declared() || it.settings.values().any(|it| it.place == Some(Place::Mount))
-        })
-    }
-
     /// A resource in its first attempt that another lets go ahead, and until when.
     fn head_start(
         &self,
@@ -282,7 +232,8 @@ impl Resources {
         Some((other.trim_matches('/').to_owned(), until))
     }
 
-    /// Decides for each resource that differs from its goal.
+    /// Decides for each resource that differs from its goal. Those with the fewest attempts go
+    /// first, so that failing ones do not keep the others of their type waiting.
     pub(super) fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
         (self.wake, self.has_waiting) = (Millis::NEVER, false);
         let pending = self.all.iter_mut().filter_map(|(prefix, it)| {
@@ -291,9 +242,11 @@ impl Resources {
                 (it.cfg, it.goal, it.inputs) = (State::new(), Vec::new(), 0);
             }
             it.has_converged |= !is_pending && !it.goal.is_empty();
-            is_pending.then(|| prefix.clone())
+            is_pending.then(|| (it.status().map_or(0, |it| it.attempts), prefix.clone()))
         });
-        for prefix in pending.collect::<Vec<_>>() {
+        let mut pending: Vec<_> = pending.collect();
+        pending.sort_by_key(|it| it.0);
+        for (_, prefix) in pending {
             self.step(&prefix, None, subject, scope);
         }
     }

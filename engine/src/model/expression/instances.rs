@@ -20,10 +20,6 @@ use crate::model::{
 /// The longest part of an instance's key that comes from its item, in bytes.
 const SLUG_BYTES_MAX: usize = 40;
 
-/// How many earlier instances one of an ordered type follows. One would not do, as an instance that
-/// needs no change is converged before those that it follows.
-const FOLLOWED_MAX: usize = 32;
-
 /// The instances of the prototype with this prefix. An error names the setting.
 pub(super) fn instances(
     schema: &Schema,
@@ -54,10 +50,9 @@ pub(super) fn instances(
         }
         order.extend(all.insert(name.clone(), own).is_none().then_some(name));
     }
-    for (index, name) in order.iter().enumerate().filter(|it| of.ordered && it.0 > 0) {
+    for (earlier, name) in order.iter().zip(order.iter().skip(1)).filter(|_| of.ordered) {
         let (Some(own), path) = (all.get_mut(name), [prefix, "after"].concat()) else { continue };
-        let earlier = order[index.saturating_sub(FOLLOWED_MAX)..index].iter();
-        let after = own.texts(&path).chain(earlier.map(|it| it.trim_matches('/')));
+        let after = own.texts(&path).chain([earlier.trim_matches('/')]);
         own.put(&path, Some(after.map(Value::from).collect()));
     }
     let mut state = State::new();
@@ -148,18 +143,23 @@ fn convert(wanted: &Type, result: &Json, is_octal: bool) -> Result<Value, String
 }
 
 /// What tells an instance from its siblings, wherever its item stands in the list: its identity if
-/// that is computed, or else the item or its name.
+/// that is computed, and the item or its name if the identity is literal or incomplete.
 fn distinction(
     of: &ResourceType,
     (own, prefix): (&State, &str),
     outcome: &Outcome,
     item: &Json,
 ) -> String {
-    if outcome.values.keys().any(|it| of.setting_at(it).is_some_and(|it| it.identity)) {
-        return of.identity(own, prefix);
-    }
     let name = ["name", "key"].iter().find_map(|it| item.get(it)).unwrap_or(item);
-    name.as_str().map_or_else(|| name.to_string(), str::to_owned)
+    let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
+    let keys = || of.settings.iter().filter(|it| it.1.identity).map(|it| it.0);
+    if !keys().any(|it| outcome.values.contains_key(it)) {
+        name
+    } else if keys().all(|it| own.get(&[prefix, it].concat()).is_some()) {
+        of.identity(own, prefix)
+    } else {
+        format!("{}/{name}", of.identity(own, prefix))
+    }
 }
 
 /// A text as part of a key. If it does not fit as it is, its end and a digest stand for it.

@@ -184,6 +184,21 @@ fn the_failure_of_earlier_settings_is_not_held_against_new_ones() {
     }
 }
 
+#[test]
+fn in_ansibles_dialect_the_order_holds_past_a_converged_resource() {
+    for (dialect, waits) in [("kraken", false), ("ansible", true)] {
+        let mut world = World::new();
+        world.node.cfg.put("/files/4/dialect", Some(dialect.into()));
+        (0..FILES).for_each(|n| world.observe(n, if [1, 4].contains(&n) { "b" } else { "a" }));
+        world.decide(None);
+        assert_eq!(world.running.contains_key(&4), !waits);
+        world.end(1, false);
+        assert_eq!(world.running.contains_key(&4), !waits);
+        world.settle(0);
+        assert!(world.is_converged(4));
+    }
+}
+
 proptest! {
     #[test]
     fn resources_keep_their_order_and_a_hanging_one_holds_up_no_other(
