@@ -791,7 +791,7 @@ variants() {
   kraken label 'n[1-3]' role=app
   kraken label 'n[2-3]' gpu=a100
   local service="services: {app: {command: sh, args: [-c, 'grep -q bad $PWD/\${node.name}.conf || exec sleep 300'], restartOn: [files/conf]}}"
-  conf() { profile app role=app "files: {conf: {path: '$PWD/\${node.name}.conf', template: 'good{% if node.labels.gpu is defined %} $1{% endif %}'}}, $service"; }
+  conf() { profile app role=app "files: {conf: {path: '$PWD/\${node.name}.conf', template: 'good{% if ${2:-node.labels.gpu is defined} %} $1{% endif %}'}}, $service"; }
   conf gpu
   converged 'n[1-3]'
   kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 3s}}'
@@ -809,6 +809,13 @@ variants() {
   kraken thaw 'n[2-3]'
   soon says 'Stopped*n2: ' kraken rollout status
   grep better n3.conf
+  conf best
+  kraken rollout status --wait
+
+  # The name tells the canary from the others.
+  conf bad 'node.name != "n1"'
+  soon says 'Stopped*n2: ' kraken rollout status
+  grep best n3.conf
   conf best
   kraken rollout status --wait
 

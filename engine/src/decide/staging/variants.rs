@@ -2,8 +2,11 @@
 //! gives them different values, or if a template or an expression of the change may take
 //! different branches on them.
 
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::names::Mentions;
 use super::trial::Facts;
 use crate::{
     model::{
@@ -33,14 +36,17 @@ pub(super) struct Variants {
     proofs: Vec<Proof>,
 }
 
-/// The words of those tags of a template that contain a condition or a loop.
-fn condition_words(template: &str) -> BTreeSet<&str> {
-    let mut all = BTreeSet::new();
+fn words(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|it| !it.is_empty())
+}
+
+/// Those tags of a template that contain a condition or a loop.
+fn condition_tags(template: &str) -> Vec<&str> {
+    let mut all = Vec::new();
     for (open, close) in [("{%", "%}"), ("{{", "}}")] {
         for tag in template.split(open).skip(1).filter_map(|it| it.split(close).next()) {
-            let words = || tag.split(|it: char| !it.is_alphanumeric() && it != '_');
-            if words().any(|it| matches!(it, "if" | "elif" | "for" | "set")) {
-                all.extend(words());
+            if words(tag).any(|it| matches!(it, "if" | "elif" | "for" | "set")) {
+                all.push(tag);
             }
         }
     }
@@ -100,7 +106,7 @@ impl Variants {
             let keys =
                 settings.into_iter().flatten().filter(|it| it.1.template || it.0 == "template");
             let sources = keys.filter_map(|it| cfg.text(&[prefix, it.0].concat()));
-            let mut own = sources.flat_map(condition_words).collect::<Vec<_>>().join(" ");
+            let mut own = sources.flat_map(condition_tags).collect::<Vec<_>>().join(" ");
             own += &expression::source(cfg, prefix);
             code.push(if expression::is_ansible(cfg, prefix) {
                 in_our_words(cfg, own)
@@ -108,18 +114,20 @@ impl Variants {
                 own
             });
         }
-        let words = code.iter().flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_'));
-        let words: BTreeSet<&str> = words.filter(|it| !it.is_empty()).collect();
+        let code = code.join(" ");
+        let words: BTreeSet<&str> = words(&code).collect();
         let written = change.own_paths();
         if written.is_empty() && words.is_empty() {
             return Self::default();
         }
+        let mentions = Mentions::of(cfg, &code, &words);
         let (mut indexes, mut of_node) = (BTreeMap::new(), BTreeMap::new());
         for node in
             change.waiting.iter().chain(change.trials.keys()).filter_map(|it| store.object(*it))
         {
             let next = indexes.len();
-            let index = indexes.entry(key(facts, node, (&written, &words))).or_insert(next);
+            let key = (key(facts, node, (&written, &words)), mentions.key(node.key.name.as_str()));
+            let index = indexes.entry(key).or_insert(next);
             of_node.insert(node.uid, *index);
         }
         if indexes.len() < 2 {
@@ -160,7 +168,7 @@ mod tests {
     fn only_the_names_in_conditions_count() {
         let template = "{{ node.labels.rack }} {% if node.labels['gpu'] is defined %}if x{% endif %} \
                         {{ 'a' if vars.big else 'b' }} {% if";
-        let words = condition_words(template);
+        let words: BTreeSet<_> = condition_tags(template).into_iter().flat_map(words).collect();
         assert!(["gpu", "labels", "vars", "big"].iter().all(|it| words.contains(it)), "{words:?}");
         assert!(!words.contains("rack") && !words.contains("x"), "{words:?}");
     }
