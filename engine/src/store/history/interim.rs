@@ -7,10 +7,12 @@ use super::{Past, Record};
 use crate::{
     model::{
         command::Former,
+        expression,
         id::{Revision, Uid},
         inherit,
         manifest::NODE_KIND,
         object::{Labels, Object, ObjectRef},
+        path::Path,
         resource,
         schema::Schema,
         selector::Selector,
@@ -49,19 +51,27 @@ impl Enforced {
         {
             return None;
         }
-        let mut cfg = State::new();
+        let (mut cfg, mut prototypes) = (State::new(), BTreeSet::new());
+        let has_expressions = !is_node && expression::is_enabled(&object.cfg);
         for (path, value) in object.cfg.below(if is_node { "" } else { "/node" }) {
             // A node's own process goes on running when it is no longer declared.
             let Some(of) = schema.resource_type(path).filter(|it| !(is_node && it.process)) else {
                 continue;
             };
-            let Some((prefix, _)) = resource::split(path) else { continue };
+            let Some((prefix, key)) = resource::split(path) else { continue };
+            let is_computed =
+                || Path::new(path).is_ok_and(|it| expression::is_expression(schema, &it, value));
+            if expression::is_dynamic(key, value) || has_expressions && is_computed() {
+                prototypes.insert(prefix);
+            }
             let state = format!("{prefix}state");
             if cfg.get(&state).is_none() {
                 cfg.put(&state, Some(of.states[0].as_str().into()));
             }
             cfg.put(path, Some(value.clone()));
         }
+        // Only a node knows the instances of these.
+        let cfg = resource::without(&cfg, |it| prototypes.contains(it));
         let mut kept = resource::prefixes(&cfg);
         kept.retain(|it| cfg.text(&format!("{it}onLeave")) == Some("KEEP"));
         let selector = object.cfg.text("/selector").filter(|_| !is_node).map(str::parse);
