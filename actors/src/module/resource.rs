@@ -29,6 +29,9 @@ pub use self::{
     runtime::Runtime,
 };
 
+/// The error of an observation that goes on in the background. Whoever gets it asks again.
+pub const STILL_RUNNING: &str = "its check is still running; ask again";
+
 /// Settings by key, for a type that has no struct for them.
 pub type Values = BTreeMap<String, Value>;
 /// What [`Resource::save`] keeps, by the key of the setting that it belongs to, or by `state`.

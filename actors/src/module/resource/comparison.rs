@@ -12,12 +12,17 @@ const DIFF_LINES_MAX: usize = 200;
 /// After this time a diff is no longer minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(50);
 /// The longest value that is quoted in a sentence, in bytes.
-const QUOTED_BYTES_MAX: usize = 60;
+const QUOTED_BYTES_MAX: usize = 64;
 
 /// The first lines of a unified diff.
 pub fn unified_diff(name: &str, old: &str, new: &str) -> Vec<String> {
-    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
-    let diff = diff.unified_diff().header(name, name).to_string();
+    diff_with_context(name, (old, new), 3)
+}
+
+/// The same with this many unchanged lines around each change.
+pub(super) fn diff_with_context(name: &str, texts: (&str, &str), context: usize) -> Vec<String> {
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(texts.0, texts.1);
+    let diff = diff.unified_diff().context_radius(context).header(name, name).to_string();
     let mut all = diff.split_terminator('\n');
     let mut lines: Vec<String> = all.by_ref().take(DIFF_LINES_MAX).map(str::to_owned).collect();
     lines.extend(
@@ -63,7 +68,7 @@ pub(super) fn compare<S>(of: &ResourceType, desired: &Instance<S>, actual: &Actu
         }
         let is_secret = setting.secret || setting.template && desired.has_secrets();
         let both = found.map_or_else(|| Some("not set".to_owned()), quoted).zip(quoted(wanted));
-        if both.is_none() && !is_secret {
+        if both.is_none() && !is_secret && actual.diff.is_empty() {
             let (name, old) = ([&desired.prefix[1..], key].concat(), found.map(lines));
             result.diff.extend(unified_diff(&name, &old.unwrap_or_default(), &lines(wanted)));
         }
@@ -75,6 +80,7 @@ pub(super) fn compare<S>(of: &ResourceType, desired: &Instance<S>, actual: &Actu
         }
     }
     result.differences.extend(actual.drift.iter().cloned());
+    result.diff.extend(actual.diff.iter().cloned());
     result.warnings.clone_from(&actual.remarks);
     result.refreshes = !result.differences.is_empty();
     result

@@ -167,6 +167,8 @@ pub struct Actual<S = Values> {
     pub settings: Option<S>,
     /// The differences that no setting shows.
     pub drift: Vec<String>,
+    /// See [`diff`](Self::diff).
+    pub diff: Vec<String>,
     /// See [`remark`](Self::remark).
     pub remarks: Vec<String>,
     /// See [`keep`](Self::keep).
@@ -193,6 +195,7 @@ impl<S> Actual<S> {
             exists: false,
             settings: None,
             drift: Vec::new(),
+            diff: Vec::new(),
             remarks: Vec::new(),
             kept_because: None,
             needed_because: None,
@@ -218,6 +221,12 @@ impl<S> Actual<S> {
     pub fn drift(mut self, differences: impl IntoIterator<Item = String>) -> Self {
         self.drift.extend(differences);
         self
+    }
+
+    /// Says how a change would edit a file. Plans show the changed lines, in place of the diffs of
+    /// settings. Those lines must contain no secret.
+    pub fn diff(self, file: &str, old: &str, new: &str) -> Self {
+        Self { diff: super::comparison::diff_with_context(file, (old, new), 0), ..self }
     }
 
     /// Adds a hint for plans that is no difference, such as a name that may be a typo.
@@ -249,6 +258,7 @@ impl<S: Serialize> Actual<S> {
         let Self {
             exists,
             drift,
+            diff,
             remarks,
             kept_because,
             needed_because,
@@ -267,6 +277,7 @@ impl<S: Serialize> Actual<S> {
             exists,
             settings: Some(set.collect()),
             drift,
+            diff,
             remarks,
             kept_because,
             needed_because,

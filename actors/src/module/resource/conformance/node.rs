@@ -28,11 +28,13 @@ use super::Samples;
 use crate::module::{
     Factory, Inspect, ObjectView, Stopping, fake,
     harness::Harness,
-    resource::{ResourceType, Values, ledger},
+    resource::{ResourceType, STILL_RUNNING, Values, ledger},
 };
 
 /// Most steps of one write.
 const STEPS_MAX: usize = 6;
+/// How often a module is asked for one preview.
+const ASKED_MAX: usize = 24;
 
 /// A change of the resource's declaration.
 #[derive(Clone, Copy)]
@@ -157,9 +159,19 @@ impl Node {
 
     pub(super) async fn preview(&mut self, write: Write<'_>) -> Result<Comparison, String> {
         let [cfg, _] = self.after(write);
-        let prefixes = resource::prefixes(&cfg).into_iter().map(str::to_owned).collect();
+        for _ in 1..ASKED_MAX {
+            match self.compare(&cfg).await {
+                Err(why) if why == STILL_RUNNING => {}
+                result => return result,
+            }
+        }
+        self.compare(&cfg).await
+    }
+
+    async fn compare(&mut self, cfg: &State) -> Result<Comparison, String> {
+        let prefixes = resource::prefixes(cfg).into_iter().map(str::to_owned).collect();
         let request = Inspect {
-            node: self.view(&cfg),
+            node: self.view(cfg),
             request: Inspection::Compare { prefixes, proposed: None, is_plan: false },
         };
         let Inspected::Compared(all) = self.module.inspect(request).await? else {

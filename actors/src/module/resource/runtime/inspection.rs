@@ -131,7 +131,9 @@ impl Core {
             result.warnings.extend(actual.drift.iter().filter(|_| is_switched).cloned());
             let drift =
                 if is_switched { Vec::new() } else { self.unset(&revert, &instance, &actual) };
-            let mut found = self.compare(&instance, &Ok(Actual { drift, ..actual }));
+            // A restore need not edit a file as a change would.
+            let diff = Vec::new();
+            let mut found = self.compare(&instance, &Ok(Actual { drift, diff, ..actual }));
             if is_switched || !found.is_equal() {
                 changing.push(instance.clone());
             }
