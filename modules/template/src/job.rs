@@ -3,6 +3,7 @@
 pub(crate) mod ansible;
 mod context;
 pub(crate) mod expressions;
+mod strict;
 
 use std::{
     collections::BTreeMap,

@@ -36,6 +36,36 @@ fn render(source: &str) -> Result<String, String> {
 }
 
 #[test]
+fn a_mistake_in_an_expression_is_never_false_or_empty() {
+    let evaluator =
+        crate::job::expressions::Evaluator::new(&job("{{ vars }} {{ facts }} {{ node }}"));
+    let item = serde_json::json!([{"name": "a", "on": true}, {"name": "b", "on": false}]);
+    let evaluate =
+        |source: &str| evaluator.value(&source.into(), Some(&item), false).map(|it| it.to_string());
+    for (source, expected) in [
+        ("{{ item | selectattr('on') | map(attribute='name') | list }}", r#"["a"]"#),
+        ("{{ item | selectattr('of', 'defined') | list }}", "[]"),
+        ("{{ vars.ntp.server | ipadd(1) }}:{{ range(facts.cpu.count) | last }}", r#""10.1.0.2:7""#),
+        ("{{ vars.nope | default('Yes') | bool and '12' | int > 11 }}", "true"),
+        ("{{ 'x' if vars.nope is defined }}y", r#""y""#),
+    ] {
+        assert_eq!(evaluate(source).as_deref(), Ok(expected), "{source}");
+    }
+    for (source, cause) in [
+        ("{{ item | selectattr('of') | list }}", "undefined"),
+        ("{{ item | rejectattr('of', 'eq', 1) | list }}", "undefined"),
+        ("/{{ item | map(attribute='of') | join }}", "undefined"),
+        ("{{ vars.nope is true }}", "undefined"),
+        ("{{ none | list }}", "list"),
+        ("{{ '12.1' >= 99 }}", "cannot compare"),
+        ("{{ 'ture' | bool }}", "ture is neither true nor false"),
+    ] {
+        let result = evaluate(source);
+        assert!(result.as_ref().is_err_and(|it| it.contains(cause)), "{source}: {result:?}");
+    }
+}
+
+#[test]
 fn templates_read_their_context() {
     for (source, expected) in [
         ("{{ node.name }} in {{ node.labels.rack }}\n", "c001 in r1\n"),

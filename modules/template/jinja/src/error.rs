@@ -12,10 +12,17 @@ pub struct Error {
     cause: String,
     /// Whether Ansible would get an undefined value, which `default` can replace.
     pub(crate) is_undefined: bool,
+    /// Whether a value has the wrong type.
+    is_mistyped: bool,
 }
 
 pub(crate) fn fail<T>(cause: impl Into<String>) -> Result<T> {
     Err(Error::new(cause))
+}
+
+/// Fails because a value has the wrong type.
+pub(crate) fn mistyped<T>(cause: String) -> Result<T> {
+    Err(Error { is_mistyped: true, ..Error::new(cause) })
 }
 
 /// Refuses something that Ansible can do.
@@ -25,7 +32,7 @@ pub(crate) fn unsupported<T>(what: impl fmt::Display) -> Result<T> {
 
 impl Error {
     pub(crate) fn new(cause: impl Into<String>) -> Self {
-        Self { line: 0, cause: cause.into(), is_undefined: false }
+        Self { line: 0, cause: cause.into(), is_undefined: false, is_mistyped: false }
     }
 
     pub(crate) fn undefined(what: &str) -> Self {
@@ -47,6 +54,11 @@ impl Error {
     /// Drops the line, which is one of a variable's own template.
     pub(crate) fn without_line(self) -> Self {
         Self { line: 0, ..self }
+    }
+
+    /// Whether a value is undefined or has the wrong type.
+    pub fn is_about_a_value(&self) -> bool {
+        self.is_undefined || self.is_mistyped
     }
 
     /// The error without its cause, which can quote secrets.

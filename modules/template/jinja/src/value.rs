@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 pub(crate) use self::sharing::Shared;
 use crate::{
     Data, Scope,
-    error::{Error, Result, fail, unsupported},
+    error::{Error, Result, fail, mistyped, unsupported},
 };
 
 /// The longest string, in bytes.
@@ -210,7 +210,7 @@ impl Value {
 
     /// The error for a value of the wrong type.
     pub(crate) fn is_no<T>(&self, expected: &str) -> Result<T> {
-        fail(format!("expected {expected}, found a {}", self.valid()?.type_name()))
+        mistyped(format!("expected {expected}, found a {}", self.valid()?.type_name()))
     }
 
     pub(crate) fn is_true(&self) -> Result<bool> {

@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 use super::{
     Job,
     ansible::{self, Origin, Own},
-    context,
+    context, strict,
 };
 use crate::pattern;
 
@@ -173,7 +173,9 @@ pub(crate) struct Evaluator<'a> {
 
 impl Evaluator<'_> {
     pub(crate) fn new(job: &Job) -> Self {
-        Self { job: Rc::new(job.clone()), environment: job.environment(&Arc::default()) }
+        let mut environment = job.environment(&Arc::default());
+        environment.add_filter("bool", strict::to_bool);
+        Self { job: Rc::new(job.clone()), environment }
     }
 
     fn scope(&self, item: Option<&Json>) -> Rc<dyn kraken_jinja::Scope> {
@@ -190,11 +192,22 @@ impl Evaluator<'_> {
             ));
         }
         let compiled = self.environment.compile_expression_owned(source.to_owned());
-        let result = compiled.and_then(|it| it.eval(self.job.context(item)));
+        let context = self.job.context(item);
+        let result = compiled.and_then(|it| it.eval(context.clone()));
         if result.as_ref().is_ok_and(minijinja::Value::is_undefined) {
             return Err(format!("{:.200} is undefined", source.trim()));
         }
-        result.and_then(|it| context::to_json(&it)).map_err(|it| self.job.describe(&it, source))
+        let result = result.and_then(|it| context::to_json(&it));
+        let result = result.map_err(|it| self.job.describe(&it, source))?;
+        strict::check(kraken_jinja::expression, source, context).map(|()| result)
+    }
+
+    /// A template of the default dialect.
+    fn text(&self, source: &str, item: Option<&Json>) -> Result<Json, String> {
+        let context = self.job.context(item);
+        let result = self.environment.render_str(source, context.clone());
+        let result = result.map_err(|it| self.job.describe(&it, source))?;
+        strict::check(kraken_jinja::render, source, context).map(|()| result.into())
     }
 
     /// Only true and false count: the string "false" is neither.
@@ -229,9 +242,7 @@ impl Evaluator<'_> {
         match json {
             Json::String(source) if has_markup(source) => match sole_expression(source) {
                 Some(expression) => self.expression(expression, item),
-                None => (self.environment.render_str(source, self.job.context(item)))
-                    .map(Json::from)
-                    .map_err(|it| self.job.describe(&it, source)),
+                None => self.text(source, item),
             },
             Json::Array(items) => items.iter().map(inner).collect(),
             Json::Object(map) => {

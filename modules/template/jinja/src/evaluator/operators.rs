@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::{
-    error::{Error, Result, fail, unsupported},
+    error::{Error, Result, fail, mistyped, unsupported},
     evaluator::format,
     value::{ITEMS_MAX, TEXT_BYTES_MAX, Value, check_size},
 };
@@ -64,7 +64,11 @@ impl Value {
                     None => Ok(self.length()?.cmp(&other.length()?)),
                 }
             }
-            _ => fail(format!("cannot compare a {} and a {}", self.type_name(), other.type_name())),
+            _ => mistyped(format!(
+                "cannot compare a {} and a {}",
+                self.type_name(),
+                other.type_name()
+            )),
         }
     }
 
