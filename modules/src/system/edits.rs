@@ -1,6 +1,7 @@
 //! The modules `lines`, `blocks` and `iniKeys`, which manage a part of a file and leave the rest.
 
 mod block;
+mod claims;
 mod document;
 mod ini_key;
 mod line;
@@ -20,8 +21,7 @@ use std::{
 use kraken_actors::module::{
     Kit, Resource,
     resource::{
-        Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values,
-        roster::names,
+        Actual, Instance, Place, ResourceType, Result, Saved, Setting, Values, roster::names,
     },
 };
 use kraken_engine::model::{
@@ -105,6 +105,23 @@ fn missing(path: &Path) -> String {
     format!("{} does not exist; to create it, set create: true", path.display())
 }
 
+fn present<P: Part>(content: &str) -> Actual {
+    Actual::present(values([(P::CONTENT, Some(content.into()))]))
+}
+
+impl<P: Part> Edit<P> {
+    /// What is left of a resource that leaves. Matching lines that others have added do not count.
+    fn remainder(&self, instance: &Instance) -> std::result::Result<Option<Vec<u8>>, String> {
+        if !self.part.is_shared() {
+            return self.part.get(&self.file);
+        }
+        let declared = instance.text(P::CONTENT).map(|it| it.trim_end_matches(['\r', '\n']));
+        let is_own =
+            |it: &[u8]| declared.map(str::as_bytes) == Some(it) || self.changes.has_written(it);
+        Ok(self.file.find(is_own).pop().map(|it| self.file.line(it).to_vec()))
+    }
+}
+
 impl<P: Part> Edits<P> {
     pub(super) fn new(kit: &Kit) -> Self {
         let data = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
@@ -117,7 +134,6 @@ impl<P: Part> Edits<P> {
         P::declaration()
             .batch()
             .ordered()
-            .on_leave(OnLeave::Keep)
             .setting("path", Setting::text("The file.").identity().required().place(Place::Source))
             .setting("create", create.parameter())
             .setting("check", Setting::new(Type::Texts, check).parameter())
@@ -139,6 +155,28 @@ impl<P: Part> Edits<P> {
         let lines = content.split(u8::is_ascii_whitespace).flatten();
         let bytes: Vec<u8> = instance.identity.bytes().chain(lines.copied()).collect();
         self.data.join(format!("{}.secret", digest(bytes)))
+    }
+
+    /// A file that says that one of the three modules has put a secret into a file.
+    fn secret_file_marker(&self, file: &Path) -> PathBuf {
+        self.marker(file, None).with_extension("secrets")
+    }
+
+    /// Whether a diff of a file could show a secret.
+    fn has_had_secrets(&self, instance: &Instance, file: &Path) -> bool {
+        may_have_secrets(instance) || self.secret_file_marker(file).exists()
+    }
+
+    /// The state of a resource whose file has this content, or none, and differs from it.
+    fn describe(&self, instance: &Instance, found: Option<Vec<u8>>) -> Actual {
+        let Some(found) = found else { return Actual::absent() };
+        if !has_secrets(instance) && self.secret_marker(instance, &found).exists() {
+            return present::<P>("(secret)");
+        }
+        let found = String::from_utf8_lossy(&found);
+        let is_hidden = instance.is_present && instance.text(P::CONTENT) == Some(&found);
+        present::<P>(&found)
+            .drift(is_hidden.then(|| "it is repeated or written differently".into()))
     }
 
     async fn read(&self, instance: &Instance) -> Result<Edit<P>> {
@@ -236,37 +274,32 @@ impl<P: Part> Resource for Edits<P> {
     }
 
     async fn observe(&self, instance: &Instance) -> Result<Actual> {
-        let Edit { part, changes, file, resolved, .. } = self.read(instance).await?;
-        let located = |why| format!("{}: {why}", resolved.display());
-        let declared = instance.text(P::CONTENT);
-        let present = |it: &str| Actual::present(values([(P::CONTENT, Some(it.into()))]));
-        let mut found = part.get(&file).map_err(located)?;
-        if let Some(content) = declared.filter(|_| instance.is_present) {
-            let mut new = file.clone();
-            part.set(&mut new, content).map_err(located)?;
-            if new == file {
-                return Ok(present(content));
-            }
-        } else if part.is_shared() && !instance.is_present && is_leaving(instance) {
-            // Matching lines that others have added do not keep it from leaving.
-            let is_own = |it: &[u8]| {
-                declared.map_or_else(
-                    || changes.has_written(it),
-                    |line| {
-                        line.trim_end_matches(['\r', '\n']).as_bytes() == it
-                            || changes.has_written(it)
-                    },
-                )
-            };
-            found = file.find(is_own).pop().map(|it| file.line(it).to_vec());
+        let edit = self.read(instance).await?;
+        let located = |why| format!("{}: {why}", edit.resolved.display());
+        if !instance.is_present && is_leaving(instance) {
+            return Ok(self.describe(instance, edit.remainder(instance).map_err(located)?));
         }
-        let Some(found) = found else { return Ok(Actual::absent()) };
-        if !has_secrets(instance) && self.secret_marker(instance, &found).exists() {
-            return Ok(present("(secret)"));
+        claims::record::<P>(instance, &edit.resolved)?;
+        let (mut new, declared) = (edit.file.clone(), instance.text(P::CONTENT));
+        if declared.is_some() || !instance.is_present {
+            edit.part.edit(&mut new, declared.filter(|_| instance.is_present)).map_err(located)?;
         }
-        let found = String::from_utf8_lossy(&found);
-        let is_hidden = instance.is_present && declared == Some(&found);
-        Ok(present(&found).drift(is_hidden.then(|| "it is repeated or written differently".into())))
+        if let Some(content) = declared.filter(|_| instance.is_present && new == edit.file) {
+            return Ok(present::<P>(content));
+        }
+        let found = edit.part.get(&edit.file).map_err(located)?;
+        let is_secret = found.as_ref().is_some_and(|it| self.secret_marker(instance, it).exists());
+        let actual = self.describe(instance, found);
+        if new == edit.file {
+            return Ok(actual);
+        }
+        claims::check(instance, &edit.resolved, &edit.file)?;
+        if instance.is_polled || is_secret || self.has_had_secrets(instance, &edit.resolved) {
+            return Ok(actual);
+        }
+        let [old, new] = [&edit.file, &new].map(Document::bytes);
+        let [old, new] = [&old, &new].map(|it| String::from_utf8_lossy(it));
+        Ok(actual.diff(&edit.resolved.to_string_lossy(), &old, &new))
     }
 
     async fn apply(&self, instance: &Instance) -> Result {
@@ -277,15 +310,17 @@ impl<P: Part> Resource for Edits<P> {
         let edit = self.read(instance).await?;
         let content = instance.is_present.then(|| instance.required(P::CONTENT)).transpose()?;
         let mut new = edit.file.clone();
-        match content {
-            Some(content) => edit.part.set(&mut new, content)?,
-            None => edit.part.remove(&mut new)?,
+        edit.part.edit(&mut new, content)?;
+        if new != edit.file {
+            claims::record::<P>(instance, &edit.resolved)?;
+            claims::check(instance, &edit.resolved, &edit.file)?;
         }
         if new != edit.file && !edit.exists && instance.flag("create") != Some(true) {
             return Err(missing(path(instance)?).into());
         }
         if let Some(content) = content.filter(|_| has_secrets(instance)) {
             config_file::write(self.secret_marker(instance, content.as_bytes()), Some(""))?;
+            config_file::write(self.secret_file_marker(&edit.resolved), Some(""))?;
         }
         if new != edit.file && edit.part.is_shared() {
             let mut changes = edit.changes.clone();

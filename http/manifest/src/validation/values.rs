@@ -10,7 +10,7 @@ use kraken_engine::{
         manifest::{NODE_KIND, To},
         path::Path,
         program::{ON_PATH, PROGRAM_KIND},
-        resource::Setting,
+        resource::{Setting, type_name},
         selector::Selector,
         template::has_markup,
         value::Value,
@@ -31,6 +31,15 @@ const REPORTED: [(&str, &[&str], &str); 6] = [
     ("/runState", &["ERROR"], "SYNC"),
 ];
 
+/// The paths of nodes that hold regular expressions.
+const REGEXES: [&str; 5] = [
+    "/lines/*/match",
+    "/lines/*/insertAfter",
+    "/lines/*/insertBefore",
+    "/blocks/*/insertAfter",
+    "/blocks/*/insertBefore",
+];
+
 /// Checks the value at a path of a kind.
 pub fn check(catalog: &Catalog, kind: &Name, path: &Path, value: &Value) -> Result<(), String> {
     let (Some(text), Some(declared)) = (value.as_str(), catalog.kind(kind)) else { return Ok(()) };
@@ -46,6 +55,11 @@ pub fn check(catalog: &Catalog, kind: &Name, path: &Path, value: &Value) -> Resu
         (NODE_KIND, "/ipv4/ifaces/*/ip/ip" | GATEWAY) => check_ip(text),
         (NODE_KIND, "/ipv4/ifaces/*/ip/subnet") if !text.parse().is_ok_and(is_mask) => {
             Err(format!("{text:?} is not a network mask; write it as 255.255.0.0"))
+        }
+        (NODE_KIND, pattern)
+            if REGEXES.contains(&pattern) && declared.schema.is_built_in(type_name(pattern)) =>
+        {
+            kraken_template::jinja::regex::compile(text).map(drop).map_err(|it| it.to_string())
         }
         (NODE_KIND, pattern) => {
             let found = REPORTED.iter().find(|it| it.0 == pattern && it.1.contains(&text));

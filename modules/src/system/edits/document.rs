@@ -66,6 +66,11 @@ impl Document {
         self.splice(range, &bytes);
     }
 
+    /// Replaces one line with another, which has an ending even if it is the last.
+    pub(super) fn replace_line(&mut self, index: usize, line: &[u8]) {
+        self.splice(index..index + 1, &[line, self.ending(index)].concat());
+    }
+
     /// Replaces lines with these bytes. No two lines are joined.
     pub(super) fn splice(&mut self, range: Range<usize>, bytes: &[u8]) {
         let (ending, new) = (self.ending(0), Self::new(bytes).0);

@@ -2,7 +2,9 @@
 
 use std::{ops::Range, path::Path};
 
-use kraken_actors::module::resource::{Instance, ResourceType, Setting, Values, roster::names};
+use kraken_actors::module::resource::{
+    Instance, OnLeave, ResourceType, Setting, Values, roster::names,
+};
 use kraken_engine::model::resource;
 
 use super::{
@@ -16,6 +18,7 @@ pub(in crate::system) struct IniKey {
     /// Empty for a key before the first section.
     section: String,
     key: String,
+    separator: String,
 }
 
 /// A line that has the key.
@@ -30,28 +33,66 @@ fn unmarked(line: &[u8]) -> &[u8] {
 }
 
 impl IniKey {
-    /// The lines after the first header of its section.
-    fn body(&self, file: &Document) -> Option<Range<usize>> {
+    /// The lines after each header of its section.
+    fn bodies(&self, file: &Document) -> Vec<Range<usize>> {
         let headers = file.find(|it| unmarked(it).starts_with(b"["));
         let is_own = |at: &&usize| {
             let name = unmarked(file.line(**at))[1..].trim_ascii_start();
             let rest = name.strip_prefix(self.section.as_bytes());
             rest.is_some_and(|it| it.trim_ascii_start().starts_with(b"]"))
         };
-        let start = if self.section.is_empty() { 0 } else { headers.iter().find(is_own)? + 1 };
-        Some(start..headers.into_iter().find(|it| *it >= start).unwrap_or(file.len()))
+        let body =
+            |start| start..headers.iter().copied().find(|it| *it >= start).unwrap_or(file.len());
+        if self.section.is_empty() {
+            return vec![body(0)];
+        }
+        headers.iter().filter(is_own).map(|it| body(it + 1)).collect()
+    }
+
+    /// The first of those, which is the one that is edited.
+    fn body(&self, file: &Document) -> Option<Range<usize>> {
+        self.bodies(file).into_iter().next()
     }
 
     fn entries<'a>(&self, file: &'a Document) -> Vec<Entry<'a>> {
+        self.entries_in(file, self.body(file).unwrap_or_default())
+    }
+
+    fn entries_in<'a>(&self, file: &'a Document, lines: Range<usize>) -> Vec<Entry<'a>> {
         let read = |index| {
             let line = unmarked(file.line(index));
             let is_comment = matches!(line.first(), Some(b'#' | b';'));
             let line = line[usize::from(is_comment)..].trim_ascii_start();
             let rest = line.strip_prefix(self.key.as_bytes())?.trim_ascii_start();
-            let value = if rest.is_empty() { rest } else { rest.strip_prefix(b"=")? };
+            let value =
+                if rest.is_empty() && !is_comment { rest } else { rest.strip_prefix(b"=")? };
             Some(Entry { index, is_comment, value: value.trim_ascii_start() })
         };
-        self.body(file).unwrap_or_default().filter_map(read).collect()
+        lines.filter_map(read).collect()
+    }
+
+    /// Refuses a file in which the key would not have this value after an edit of its lines.
+    fn check_file(&self, file: &Document, value: Option<&str>) -> Result<(), String> {
+        let (key, indent) = (&self.key, |line: &[u8]| line.len() - line.trim_ascii_start().len());
+        let goes_on = |it: &Entry<'_>| {
+            let next = file.line(it.index + 1);
+            it.value.ends_with(b"\\") && Some(it.value) != value.map(str::as_bytes)
+                || indent(next) > indent(file.line(it.index))
+                    && !next.contains(&b'=')
+                    && !matches!(next.trim_ascii_start().first(), None | Some(b'#' | b';' | b'['))
+        };
+        if let Some(it) = self.entries(file).iter().find(|it| !it.is_comment && goes_on(it)) {
+            let line = it.index + 2;
+            return Err(format!("the value of {key} goes on in line {line}; make it one line"));
+        }
+        let mut later =
+            self.bodies(file).into_iter().skip(1).flat_map(|it| self.entries_in(file, it));
+        match later.find(|it| !it.is_comment && Some(it.value) != value.map(str::as_bytes)) {
+            Some(it) => {
+                Err(format!("line {} sets {key} in a repeated section; remove it", it.index + 1))
+            }
+            None => Ok(()),
+        }
     }
 }
 
@@ -60,10 +101,13 @@ impl Part for IniKey {
 
     fn declaration() -> ResourceType {
         let section = Setting::text("The section; \"\" for a key before the first one.");
+        let separator = Setting::text("What is between key and value; \" = \" by default.");
         ResourceType::new("iniKeys")
+            .on_leave(OnLeave::Keep)
             .setting("section", section.identity().required())
             .setting("key", Setting::text("The key; the resource's name by default.").identity())
             .setting("value", Setting::text("Its value; a template.").template().required())
+            .setting("separator", separator.pattern(" ?= ?").parameter())
     }
 
     fn new(key: &str, settings: &Values) -> Result<Self, String> {
@@ -74,7 +118,11 @@ impl Part for IniKey {
         if key.is_empty() || key.starts_with(['[', '#', ';']) {
             return Err(format!("{key:?} is not a key of an INI file"));
         }
-        Ok(Self { section: section.to_owned(), key: key.to_owned() })
+        if section.starts_with('[') && section.ends_with(']') {
+            return Err("write the section without its brackets".to_owned());
+        }
+        let separator = text(settings, "separator").unwrap_or(" = ").to_owned();
+        Ok(Self { section: section.to_owned(), key: key.to_owned(), separator })
     }
 
     /// In an identity, the resource's key stands in for an empty section.
@@ -105,7 +153,8 @@ impl Part for IniKey {
 
     fn set(&self, file: &mut Document, content: &str) -> Result<(), String> {
         let value = one_line("value", content)?;
-        let line = format!("{} = {value}", self.key).into_bytes();
+        self.check_file(file, Some(value))?;
+        let line = [&self.key, &self.separator, value].concat().into_bytes();
         let (body, entries) = (self.make_room(file), self.entries(file));
         let kept = entries.iter().find(|it| it.value == value.as_bytes()).or(entries.first());
         let Some(kept) = kept.map(|it| it.index) else {
@@ -113,6 +162,9 @@ impl Part for IniKey {
                 !matches!(file.line(*at).trim_ascii_start().first(), None | Some(b'#' | b';'))
             };
             let at = body.clone().rfind(is_setting).map_or(body.start, |it| it + 1);
+            // Within a block, it would be removed again.
+            let mut words = file.line(at).split(|it| !it.is_ascii_alphabetic());
+            let at = at + usize::from(body.contains(&at) && words.any(|it| it == b"END"));
             file.replace(at..at, &[&line]);
             return Ok(());
         };
@@ -125,6 +177,7 @@ impl Part for IniKey {
     }
 
     fn remove(&self, file: &mut Document) -> Result<(), String> {
+        self.check_file(file, None)?;
         let active = self.entries(file).into_iter().filter(|it| !it.is_comment);
         file.remove(&active.map(|it| it.index).collect::<Vec<_>>());
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kraken_actors::module::resource::{ResourceType, Setting, Values};
+use kraken_actors::module::resource::{OnLeave, ResourceType, Setting, Values};
 
 use super::{
     document::Document,
@@ -30,6 +30,7 @@ impl Part for Line {
     fn declaration() -> ResourceType {
         let matches = Setting::text("A regular expression that finds the line, as in Python.");
         Position::declare(ResourceType::new("lines"))
+            .on_leave(OnLeave::Keep)
             .setting("match", matches.identity().required())
             .setting("line", Setting::text("The line; a template.").template().required())
     }
@@ -58,7 +59,9 @@ impl Part for Line {
         // After a line that does not match, the match before it would be the last one.
         let count = if (self.pattern)(line) { 1 } else { matches.len() };
         for at in matches.into_iter().rev().take(count) {
-            file.replace(at..at + 1, &[line]);
+            if file.line(at) != line {
+                file.replace_line(at, line);
+            }
         }
         Ok(())
     }

@@ -33,6 +33,14 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
 
     fn remove(&self, file: &mut Document) -> Result<(), String>;
 
+    /// Gives it this content, or removes it.
+    fn edit(&self, file: &mut Document, content: Option<&str>) -> Result<(), String> {
+        match content {
+            Some(content) => self.set(file, content),
+            None => self.remove(file),
+        }
+    }
+
     /// The lines that it may change, in their order.
     fn pieces(&self, file: &Document) -> Result<Vec<Range<usize>>, String>;
 

@@ -26,10 +26,7 @@ fn edit<P: Part>(
     let (mut part, before) = (P::new("key", &all)?, Document::new(old));
     let (original, mut file) = (Original::of(&part, &before)?, before.clone());
     let content = part::text(&all, P::CONTENT).filter(|_| !all.contains_key("state"));
-    let apply = |file: &mut Document| match content {
-        Some(content) => part.set(file, content),
-        None => part.remove(file),
-    };
+    let apply = |file: &mut Document| part.edit(file, content);
     apply(&mut file)?;
     let (new, mut changes) = (file.bytes(), Changes::default());
     apply(&mut file)?;
@@ -67,10 +64,10 @@ fn lines_are_edited_and_restored() {
         (b"a=0\nx\na=2", &[("state", "ABSENT")], b"x\n"),
         (b"\xFF\na=0\xFE\n", &[], b"\xFF\na=1\n"),
         (b"x\na=0\n", &[("insertBefore", "^x")], b"x\na=1\n"),
+        (b"a=0\nx\na=2", &[], b"a=0\nx\na=1\n"),
         (b"b\nx\n", &[("line", "b")], b"b\nx\n"),
         (b"b\na=\n", &[("line", "b"), ("state", "ABSENT")], b"b\n"),
         // Line endings stay, and no lines are joined.
-        (b"a=0\nx\na=2", &[], b"a=0\nx\na=1"),
         (b"x\r\na=0\r\ny\r\n", &[], b"x\r\na=1\r\ny\r\n"),
         (b"x\r\n", &[], b"x\r\na=1\r\n"),
         (b"a=1\r\n", &[], b"a=1\r\n"),
@@ -100,6 +97,20 @@ fn blocks_are_edited_and_restored() {
 }
 
 #[test]
+fn an_ini_key_that_would_keep_another_value_is_refused() {
+    for (old, cause) in [
+        ("[s]\nk = 1\n[t]\n[s]\nk=2\n", "line 5 sets k in a repeated section"),
+        ("[s]\nk = 1\n  two\n", "k goes on in line 3"),
+        ("[s]\nk = a \\\nb=c\n", "k goes on in line 3"),
+    ] {
+        for settings in [&[][..], &[("state", "ABSENT")]] {
+            let error = edit::<IniKey>(old.as_bytes(), settings, |it| it).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}
+
+#[test]
 fn ini_keys_are_edited_and_restored() {
     hold::<IniKey>(&[
         (b"x=1", &[], b"x=1\n[s]\nk = 1\n"),
@@ -114,7 +125,8 @@ fn ini_keys_are_edited_and_restored() {
         (b"[s]\nk\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\nkk=2\nK=2\nk x\n", &[], b"[s]\nkk=2\nK=2\nk x\nk = 1\n"),
         (b"[ s ] ; c\na=1", &[], b"[ s ] ; c\na=1\nk = 1\n"),
-        (b"[s]\na=1\n[t]\n[s]\nk=2\n", &[], b"[s]\na=1\nk = 1\n[t]\n[s]\nk=2\n"),
+        (b"[s]\na=1\n[t]\n[s]\nk=1\n", &[], b"[s]\na=1\nk = 1\n[t]\n[s]\nk=1\n"),
+        (b"[s]\nk = 0\n  a=1\n", &[("separator", "=")], b"[s]\nk=1\n  a=1\n"),
         (b"# c\n[t]\nk=0\n", &[("section", "")], b"k = 1\n# c\n[t]\nk=0\n"),
         (b"a=1\n\n[t]\n", &[("section", "")], b"a=1\nk = 1\n\n[t]\n"),
         (b"[s]\n#k=0\nk=2\nk=3\n", &[("state", "ABSENT")], b"[s]\n#k=0\n"),
@@ -122,7 +134,7 @@ fn ini_keys_are_edited_and_restored() {
         (b"[s]\nk: 0\n", &[], b"[s]\nk: 0\nk = 1\n"),
         (b"[s]\nk=1 ; c\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\n# k is a key\n", &[], b"[s]\nk = 1\n# k is a key\n"),
-        (b"[s]\n# k\n", &[], b"[s]\nk = 1\n"),
+        (b"[s]\n# k\nk=0\n", &[], b"[s]\n# k\nk = 1\n"),
         (b"[s]\nk=0\n#k=1\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\n## k=0\n", &[], b"[s]\nk = 1\n## k=0\n"),
         (b"  [s]\nk=0\n [t]\nk=3\n", &[], b"  [s]\nk=0\n [t]\nk=3\n[s]\nk = 1\n"),
@@ -130,6 +142,7 @@ fn ini_keys_are_edited_and_restored() {
         (b"[s]\n#k=0\n#k=2\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\nk=1\n#k=2\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\na=1\n[t\nk=2\n", &[], b"[s]\na=1\nk = 1\n[t\nk=2\n"),
+        (b"[s]\n# BEGIN X\na=1\n# END X\n", &[], b"[s]\n# BEGIN X\na=1\n# END X\nk = 1\n"),
         // Line endings and the byte order mark stay, and no blank line is added.
         (b"", &[], b"[s]\nk = 1\n"),
         (b"", &[("section", "")], b"k = 1\n"),
