@@ -2,12 +2,13 @@
 
 mod access;
 mod archive;
+mod shared;
 
 use std::{
     cell::RefCell,
     collections::BTreeMap,
     fs::{self, File, Metadata},
-    io::{self, Read as _},
+    io::{self, Read},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
@@ -26,6 +27,7 @@ use sha2::{Digest as _, Sha256};
 use self::{
     access::Access,
     archive::{Item, Items, Tree},
+    shared::Shared,
 };
 use super::{
     config_file,
@@ -77,7 +79,7 @@ async fn access(download: &Instance) -> Result<Access> {
     Ok(aside(path(download)?, STAT_TIMEOUT, move |_| Access::new(mode, &owner)).await?)
 }
 
-fn checksum(mut file: File) -> io::Result<String> {
+fn checksum(mut file: impl Read) -> io::Result<String> {
     let mut hasher = Sha256::new();
     io::copy(&mut file, &mut hasher).map(|_| format!("{:x}", hasher.finalize()))
 }
@@ -209,15 +211,20 @@ impl Downloads {
         let record = self.record(download)?.filter(|it| !it.items.is_empty());
         let Some(record) = record else { return Ok(Actual::absent()) };
         let Record { sha256, strip, access: given, items, .. } = record;
+        let shared = Shared::of(download, path(download)?);
         let changed = move |path: &Path| {
             let Some(tree) = open_tree(path)? else { return Ok(None) };
             let is_intact = |path: &Path, item: Item| {
                 tree.metadata(path).is_some_and(|it| {
                     let has_access = given.has_mode(&it) && given.has_owner(&it);
-                    item.is_intact(&it) && (has_access || !it.is_file())
+                    item.is_intact(&it)
+                        && (has_access || !it.is_file() || shared.attributes.contains(path))
                 })
             };
-            Ok(Some(items.into_iter().find(|it| !is_intact(&it.0, it.1))))
+            let is_shared = |path: &Path| {
+                path.ancestors().any(|it| it.file_name().is_some() && shared.contents.contains(it))
+            };
+            Ok(Some(items.into_iter().find(|it| !is_shared(&it.0) && !is_intact(&it.0, it.1))))
         };
         let Some(changed) = aside(path(download)?, STAT_TIMEOUT, changed).await? else {
             return Ok(Actual::absent());
@@ -258,9 +265,10 @@ impl Downloads {
         convert(&file).await?;
         let mut record = Record { strip, access, ..self.record(download)?.unwrap_or_default() };
         let sha256 = download.required("sha256")?.to_owned();
-        let at = self.own_path(download, "json");
+        let [at, copies] = ["json", "replaced"].map(|it| self.own_path(download, it));
+        let kept = Shared::of(download, path(download)?).contents;
         let unpack = move |path: &Path| {
-            archive::check(&file, strip)?;
+            let layout = archive::layout(&file, strip)?;
             if open_tree(path)?.is_none() {
                 let target = Target::find(path, true)?;
                 target::create_folder(&target.path())?;
@@ -268,7 +276,8 @@ impl Downloads {
                 record.has_created = true;
             }
             let tree = open_tree(path)?.ok_or(io::ErrorKind::NotFound)?;
-            let result = tree.unpack(&file, (strip, access), &mut record.items);
+            tree.prepare((&file, strip), &layout, &mut record.items, &copies)?;
+            let result = tree.unpack(&file, (strip, access), &kept, &mut record.items);
             record.sha256 = if result.is_ok() { sha256 } else { String::new() };
             // A name that is not UTF-8 cannot be recorded, so it is never removed.
             record.items.retain(|path, _| path.to_str().is_some());
@@ -278,8 +287,43 @@ impl Downloads {
         Ok(aside(path(download)?, WORK_TIMEOUT, unpack).await?)
     }
 
+    /// Why a single file is neither replaced nor removed, as that could not be undone.
+    async fn refusal(&self, download: &Instance) -> Result<Option<String>> {
+        let path = path(download)?;
+        let Some((sum, _)) = self.inspect(path).await? else { return Ok(None) };
+        let differs = download.text("sha256").is_some_and(|it| !it.eq_ignore_ascii_case(&sum));
+        let is_link = aside(path, STAT_TIMEOUT, |it| Ok(it.is_symlink())).await?;
+        let why = match (download.is_present, differs) {
+            (true, true) | (false, _) if is_link => {
+                "it is a symbolic link; remove that, or name its target as the path"
+            }
+            (false, true) => "it has another checksum, so it is kept; to remove it, drop sha256",
+            _ => return Ok(None),
+        };
+        Ok(Some(why.to_owned()))
+    }
+
+    /// What a change would do to files that are not its own.
+    async fn remark(&self, download: &Instance) -> Result<Option<String>> {
+        if !self.is_archive(download) {
+            return self.refusal(download).await;
+        }
+        let is_first =
+            download.is_present && self.record(download)?.is_none_or(|it| it.items.is_empty());
+        let has_files = |it: &Path| Ok(fs::read_dir(it)?.next().is_some());
+        Ok((is_first && aside(path(download)?, STAT_TIMEOUT, has_files).await?).then(|| {
+            format!(
+                "the directory is not empty; files that the archive replaces are copied to {}",
+                self.own_path(download, "replaced").display()
+            )
+        }))
+    }
+
     async fn remove(&self, download: &Instance) -> Result {
         let (is_archive, record) = (self.is_archive(download), self.record(download)?);
+        if !is_archive && let Some(why) = self.refusal(download).await? {
+            return Err(why.into());
+        }
         let remove = move |path: &Path| {
             let Some(target) = found(Target::find(path, false))? else { return Ok(()) };
             if !is_archive {
@@ -307,7 +351,13 @@ impl Resource for Downloads {
         if download.value("stripComponents").is_some() && download.flag("unpack") != Some(true) {
             return Err("stripComponents needs unpack: true".into());
         }
-        path(download).map(drop)
+        let is_shared = Shared::of(download, path(download)?).contents.contains(Path::new(""));
+        if is_shared && download.is_enforced && download.flag("unpack") != Some(true) {
+            return Err(
+                "another resource manages the content of this file; keep one of them".into()
+            );
+        }
+        Ok(())
     }
 
     async fn observe(&self, download: &Instance) -> Result<Actual> {
@@ -316,6 +366,16 @@ impl Resource for Downloads {
         } else {
             self.observe_file(download).await
         }
+    }
+
+    async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
+        let mut remarks = BTreeMap::new();
+        for it in differing {
+            if let Ok(Some(remark)) = self.remark(it).await {
+                remarks.insert(it.name.clone(), remark);
+            }
+        }
+        remarks
     }
 
     async fn apply(&self, download: &Instance) -> Result {
@@ -331,6 +391,7 @@ impl Resource for Downloads {
             let give = move |it: &Path| open_file(it)?.map_or(Ok(()), |it| access.give(&it));
             return Ok(aside(path, STAT_TIMEOUT, give).await?);
         }
+        self.refusal(download).await?.map_or(Ok(()), Err)?;
         let (_folder, file) = self.fetch(download).await?;
         Ok(aside(path, WORK_TIMEOUT, move |it| place(&file, it, access)).await?)
     }

@@ -1,7 +1,9 @@
 //! Unpacks a tar archive into a directory, below which it follows no link. Everything here blocks.
 
+mod preparation;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
     io::{self, BufRead as _, BufReader, Read},
     os::unix::fs::{MetadataExt as _, lchown},
@@ -13,11 +15,9 @@ use kraken_os::atomic_file::{Fresh, Temporary};
 use serde::{Deserialize, Serialize};
 use tar::{Archive, Entry, EntryType};
 
+pub(super) use self::preparation::layout;
 use super::Access;
 use crate::system::target::{self, create_folder, found, pin, within};
-
-/// Most entries of an archive.
-const UNPACKED_ENTRIES_MAX: usize = 100_000;
 
 /// What was unpacked at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,19 +59,6 @@ fn stripped(name: &Path, strip: usize) -> io::Result<Option<PathBuf>> {
     let parts = name.components().filter(|it| *it != Component::RootDir).skip(strip);
     let path: PathBuf = parts.filter(|it| *it != Component::CurDir).collect();
     Ok(path.file_name().is_some().then_some(path))
-}
-
-/// Reads a whole archive, so that a bad one is refused before anything is replaced.
-pub(super) fn check(archive: &Path, strip: usize) -> io::Result<()> {
-    let (mut archive, mut count) = (read(archive)?, 0);
-    for entry in archive.entries()? {
-        let entry = entry.map_err(|_| io::Error::other("it is not an archive, or is damaged"))?;
-        count += usize::from(stripped(&entry.path()?, strip)?.is_some());
-        if count > UNPACKED_ENTRIES_MAX {
-            return Err(io::Error::other(format!("it has over {UNPACKED_ENTRIES_MAX} entries")));
-        }
-    }
-    if count == 0 { Err(io::Error::other("it has nothing to unpack")) } else { Ok(()) }
 }
 
 impl Tree {
@@ -123,8 +110,9 @@ impl Tree {
             EntryType::Directory => {
                 self.enter(path, Some(items))?;
                 let is_own = items.get(path) == Some(&Item::Folder(true));
-                // It has yet to be filled.
-                let access = Access { mode: mode.map(|it| it | 0o700), ..access };
+                // It has yet to be filled, and whoever may read it may enter it.
+                let mode = mode.map(|it| it | 0o700 | (it & 0o044) >> 2);
+                let access = Access { mode, ..access };
                 return if is_own { access.give(&target::open(&at, false)?) } else { Ok(()) };
             }
             EntryType::Symlink => {
@@ -157,20 +145,23 @@ impl Tree {
         Ok(())
     }
 
-    /// Replaces the `items` of an earlier archive with those of this one. After an error, `items`
-    /// has those of both.
+    /// Replaces the `items` of an earlier archive with those of this one, except the `kept` files.
+    /// After an error, `items` has those of both.
     pub(super) fn unpack(
         &self,
         archive: &Path,
         how: (usize, Access),
+        kept: &BTreeSet<PathBuf>,
         items: &mut Items,
     ) -> io::Result<()> {
         let (mut archive, mut former) = (read(archive)?, items.clone());
         for entry in archive.entries()? {
             let mut entry = entry?;
             let Some(path) = stripped(&entry.path()?, how.0)? else { continue };
-            self.unpack_entry(&mut entry, &path, how, items)
-                .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+            if !kept.contains(&path) || self.metadata(&path).is_none() {
+                self.unpack_entry(&mut entry, &path, how, items)
+                    .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+            }
             for above in path.ancestors() {
                 former.remove(above);
             }
@@ -205,7 +196,7 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{preparation::UNPACKED_ENTRIES_MAX, *};
 
     /// Writes an archive of names, each with the target of a link or with nothing.
     fn pack<'a>(at: &Path, entries: impl IntoIterator<Item = (&'a str, &'a str)>) {
@@ -234,8 +225,8 @@ mod tests {
         let (tree, mut items) = (Tree(pin(&at("in")).unwrap()), Items::new());
         let mut unpack = |entries: &[(&str, &str)]| {
             pack(&at("tar"), entries.iter().copied());
-            check(&at("tar"), 1)?;
-            tree.unpack(&at("tar"), (1, Access::default()), &mut items)
+            tree.prepare((&at("tar"), 1), &layout(&at("tar"), 1)?, &mut items, &at("copies"))?;
+            tree.unpack(&at("tar"), (1, Access::default()), &BTreeSet::new(), &mut items)
         };
         assert!(unpack(&[("v/first", ""), ("v/../out", "")]).is_err() && !at("in/first").exists());
         assert!(unpack(&[("v/up", ".."), ("v/up/out", "")]).is_err() && !at("out").exists());
@@ -249,11 +240,36 @@ mod tests {
     }
 
     #[test]
+    fn only_its_own_entries_make_way_and_a_foreign_file_is_copied() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        fs::create_dir(at("in")).unwrap();
+        fs::write(at("in/conf"), "mine").unwrap();
+        fs::write(at("in/same"), "").unwrap();
+        let (tree, mut items) = (Tree(pin(&at("in")).unwrap()), Items::new());
+        let mut unpack = |entries: &[(&str, &str)]| {
+            pack(&at("tar"), entries.iter().copied());
+            tree.prepare((&at("tar"), 0), &layout(&at("tar"), 0)?, &mut items, &at("copies"))?;
+            tree.unpack(&at("tar"), (0, Access::default()), &BTreeSet::new(), &mut items)
+        };
+        unpack(&[("conf", ""), ("same", ""), ("file", ""), ("link", "file"), ("a/b/c", "")])
+            .unwrap();
+        assert_eq!(fs::read(at("copies/conf")).unwrap(), b"mine");
+        assert!(!at("copies/same").exists());
+        unpack(&[("file/x", ""), ("link/x", ""), ("a", "")]).unwrap();
+        assert!(at("in/link/x").is_file() && at("in/a").is_file());
+        fs::write(at("in/file/theirs"), "").unwrap();
+        let error = unpack(&[("new", ""), ("a/x", ""), ("file", "")]).unwrap_err();
+        assert!(error.to_string().starts_with("file is in the way"), "{error}");
+        assert!(!at("in/new").exists() && at("in/a").is_file() && at("in/file/x").exists());
+    }
+
+    #[test]
     fn an_archive_has_a_limited_number_of_entries() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for count in [UNPACKED_ENTRIES_MAX, UNPACKED_ENTRIES_MAX + 1] {
             pack(file.path(), std::iter::repeat_n(("a", ""), count));
-            assert_eq!(check(file.path(), 0).is_ok(), count == UNPACKED_ENTRIES_MAX);
+            assert_eq!(layout(file.path(), 0).is_ok(), count == UNPACKED_ENTRIES_MAX);
         }
     }
 }
