@@ -77,7 +77,7 @@ pub(crate) fn factories() -> Vec<Factory> {
         newer_factory(Repositories::declaration(), "Adds sources for apt or dnf.", |kit| {
             Repositories(kit.data.clone())
         }),
-        newer_factory(Hooks::declaration(), "Runs commands after other changes.", |_| Hooks),
+        newer_factory(Hooks::declaration(), "Runs commands after other changes.", Hooks::new),
         Factory::resource(
             newer_manifest(Ansible::declaration(), "Runs Ansible's modules."),
             Ansible::new,

@@ -1,34 +1,69 @@
 //! The module `hooks`: commands that run after a change of another resource, and never otherwise.
 
-use std::time::Duration;
+mod debts;
+
+use std::{env, path::PathBuf, time::Duration};
 
 use kraken_actors::module::{
-    Resource,
+    Kit, Resource,
     resource::{Actual, Instance, Refresh, ResourceType, Result, Setting, Values},
 };
 use kraken_engine::model::{manifest::Type, value::Value};
 
+use self::debts::Debts;
+use super::config_file;
 use crate::runtime::tool;
 
 /// How long a command may take by default, and at most.
 const HOOK_DEFAULT_MS: i64 = 300_000;
 const HOOK_TIMEOUT_MS_MAX: i64 = 3_600_000;
 
-pub(super) struct Hooks;
+pub(super) struct Hooks {
+    /// The file of the [`Debts`].
+    file: PathBuf,
+}
+
+/// The agent's `HOME`, `USER` and `LOGNAME`. A system service may have none of them.
+fn account() -> Vec<(String, String)> {
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).ok().flatten();
+    let home = env::var("HOME").ok().filter(|it| !it.is_empty());
+    let home = home.or_else(|| Some(user.as_ref()?.dir.display().to_string()));
+    let name = user.map(|it| it.name);
+    let all = [("HOME", home), ("USER", name.clone()), ("LOGNAME", name)];
+    all.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
 
 impl Hooks {
+    pub(super) fn new(kit: &Kit) -> Self {
+        Self { file: kit.data.join("debts.json") }
+    }
+
     pub(super) fn declaration() -> ResourceType {
         let command = Setting::new(Type::Texts, "The program and its arguments.");
         let timeout = Type::Int { min: 1, max: HOOK_TIMEOUT_MS_MAX };
         let timeout = Setting::new(timeout, "How long it may take; 5 minutes by default.");
         ResourceType::new("hooks")
             .refresh()
+            .ordered()
             .irreversible()
             .timeout(Duration::from_millis(HOOK_TIMEOUT_MS_MAX.unsigned_abs() + 60_000))
             .setting("command", command.required().parameter())
             .setting("env/*", Setting::text("An environment variable.").parameter())
             .setting("folder", Setting::text("Its working directory; / by default.").parameter())
             .setting("timeoutMs", timeout.parameter())
+    }
+
+    /// Reads the debts, changes them, and returns the result.
+    fn update(&self, change: impl FnOnce(&mut Debts)) -> Result<Debts> {
+        let bytes = config_file::read(self.file.clone())?;
+        let before: Debts =
+            bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let mut debts = before.clone();
+        change(&mut debts);
+        if debts != before {
+            config_file::write(self.file.clone(), Some(serde_json::to_vec(&debts)?))?;
+        }
+        Ok(debts)
     }
 }
 
@@ -43,17 +78,31 @@ impl Resource for Hooks {
         if is_relative { Err("folder must be an absolute path".into()) } else { Ok(()) }
     }
 
-    /// A hook is nothing but its declaration. The runtime keeps track of what is due.
+    /// The runtime keeps track of what is due for a hook's own name.
     async fn observe(&self, hook: &Instance) -> Result<Actual> {
-        Ok(Actual::new(hook.is_present, Values::new()))
+        let (cfg, prefix) = (&hook.node.cfg, hook.prefix());
+        let debts = self.update(|all| {
+            if hook.is_enforced {
+                all.note(cfg, prefix, hook.is_present && !hook.refreshes.is_empty());
+            }
+        })?;
+        let debtor = debts.inherited(cfg, prefix).filter(|_| hook.is_present);
+        let drift = debtor.map(|it| format!("it has to run in place of {}", it.trim_matches('/')));
+        Ok(Actual::new(hook.is_present, Values::new()).drift(drift))
     }
 
-    async fn apply(&self, _: &Instance) -> Result {
+    /// Runs it in place of another, unless it is about to run anyway.
+    async fn apply(&self, hook: &Instance) -> Result {
+        let is_heir = self.update(|_| ())?.inherited(&hook.node.cfg, hook.prefix()).is_some();
+        if is_heir && hook.is_present && hook.refreshes.is_empty() {
+            self.refresh(hook, Refresh::Restart).await?;
+        }
         Ok(())
     }
 
     async fn refresh(&self, hook: &Instance, _: Refresh) -> Result {
         let mut call = tool::call(&hook.list("command").unwrap_or_default());
+        call.env.extend(account());
         for (key, value) in &hook.settings {
             call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
         }
@@ -61,6 +110,7 @@ impl Resource for Hooks {
         let limit = hook.value("timeoutMs").and_then(Value::as_int).unwrap_or(HOOK_DEFAULT_MS);
         let limit = Duration::from_millis(limit.unsigned_abs());
         // A corrected command must not wait for one that hangs.
-        hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await
+        hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
+        self.update(|all| all.pay(&hook.node.cfg, hook.prefix())).map(drop)
     }
 }

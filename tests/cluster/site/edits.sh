@@ -43,6 +43,23 @@ edited_files() {
   sed 's/^\[s\]/theirs\r\n&/' original | cmp - conf
   [[ ! -e sub/new ]]
 
+  settles "blocks: {b: {$new, block: gone}}"
+  settles ''
+  [[ ! -e sub/new ]]
+
+  echo k=1 >n1.conf
+  before=$(revision)
+  kraken apply -f - <<<"{kind: profile, name: computed, cfg: {selector: role=web, expressions: true, node: {
+    lines: {l: {path: '$PWD/{{ node.name }}.conf', match: ^k=, line: k=1}},
+    blocks: {b: {path: '$PWD/{{ node.name }}.conf', forEach: [p, q], block: '{{ item }}'}}}}}"
+  converged n1
+  [[ $(grep -v '#' n1.conf) = $'k=1\np\nq' ]]
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(<n1.conf) = k=1 ]]
+  not says 'did not last' kraken events n1
+
+  fails 'regular expression' declares "lines: {l: {$at, match: '^(Port', line: a}}"
   echo '# BEGIN KRAKEN b' >lone
   cp conf original
   declares "blocks: {b: {path: $PWD/lone, state: ABSENT}}"
@@ -54,6 +71,14 @@ edited_files() {
   cmp original conf
   declares "files: {f: {path: $PWD/conf, content: all}}, lines: {l: {$at, match: ^a, line: a, after: [files/f]}}"
   soon says 'files/f declares all' kraken why n1
+
+  printf 'server old\nserver older\nrest\n' | tee original >ntp
+  settles ''
+  declares "lines: {gone: {path: $PWD/ntp, match: ^server, state: ABSENT},
+    new: {path: $PWD/ntp, match: ^server new, line: server new, after: [lines/gone]}}"
+  soon says "would undo each other's changes" kraken why n1
+  cmp original ntp
+  says '-server old*-server older' kraken set profile/edits node/lines/new- node/lines/gone/match=^serve --plan
 }
 
 hooks() {
@@ -78,6 +103,18 @@ hooks() {
   rm broken
   converged n1
   [[ $(<runs) = $'first ab\nsecond cd' && ! -e idle ]]
+
+  # renamed HOOK WORDS
+  renamed() {
+    declares "files: {f: {path: $PWD/f, content: e, notify: [hooks/$1]}}, hooks: {$1: {command: [sh, -c, '$2']}}"
+  }
+  renamed wrong false
+  soon says 'hooks/Apply(wrong)' kraken why n1
+  renamed right "test -d \"\$HOME\" && echo >>$PWD/inherited"
+  converged n1
+  renamed later "echo >>$PWD/inherited"
+  converged n1
+  (($(wc -l <inherited) == 1))
 }
 
 downloads() {
@@ -95,7 +132,8 @@ downloads() {
     local from
     from="url: '$SERVED/$1', sha256: '$(checksum "www/$2")'"
     declares "downloads: {file: {path: $PWD/file, $from, mode: '0600'},
-      tree: {path: $PWD/opt/tree, $from, unpack: true, stripComponents: 1}}"
+      tree: {path: $PWD/opt/tree, $from, unpack: true, stripComponents: 1}},
+      hooks: {h: {command: [sh, -c, 'echo >>$PWD/notified'], restartOn: [downloads/file, downloads/tree]}}"
   }
   fetches 1.tgz 1.tgz
   converged n1
@@ -104,6 +142,9 @@ downloads() {
   fetches 1.tgz 2.txz
   soon says 'has the SHA-256' kraken why n1
   cmp www/1.tgz file
+  fetches 1.tgz 1.tgz
+  converged n1
+  (($(wc -l <notified) == 1))
   fetches 2.txz 2.txz
   converged n1
   [[ ! -e opt/tree/bin/old && -L opt/tree/soft && opt/tree/hard -ef opt/tree/bin/new ]]
@@ -113,6 +154,25 @@ downloads() {
   soon test -e opt/tree/hard
   settles "downloads: {file: {path: $PWD/file, state: ABSENT}, tree: {path: $PWD/opt/tree, state: ABSENT}}"
   [[ ! -e file && $(find opt/tree ! -type d) = opt/tree/bin/mine ]]
+
+  # edited NAME: unpacks an archive, and edits one of its files.
+  edited() {
+    settles "downloads: {tree: {path: $PWD/app, url: '$SERVED/$1', sha256: '$(checksum "www/$1")', unpack: true}},
+      lines: {l: {path: $PWD/app/conf, match: ^auth=, line: auth=on, after: [downloads/tree]}}"
+    kraken drift n1 --exit-code
+    [[ $(<app/conf) = auth=on && $(<app/version) = "$1" ]]
+  }
+  echo auth=off >conf
+  for name in 3.tar.zst 4.tar.bz2 5.zip; do
+    echo "$name" >version
+    [[ $name = *.zip ]] || tar caf "www/$name" conf version
+    [[ $name != *.zip ]] || python3 -m zipfile -c "www/$name" conf version
+    edited "$name"
+  done
+  ln -s version link
+  declares "downloads: {file: {path: $PWD/link, url: '$SERVED/1.tgz', sha256: '$(checksum www/1.tgz)'}}"
+  soon says 'it is a symbolic link' kraken why n1
+  [[ $(<version) = 5.zip ]]
 }
 
 logins_and_sources() {
