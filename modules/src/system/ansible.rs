@@ -14,7 +14,7 @@ use std::{
 use futures_util::future::join_all;
 use kraken_actors::module::{
     Kit, Resource,
-    resource::{Actual, Instance, Refresh, ResourceType, Result, Setting, Values},
+    resource::{Actual, Instance, Refresh, ResourceType, Result, STILL_RUNNING, Setting, Values},
 };
 use kraken_engine::model::manifest::Type;
 use serde::Deserialize;
@@ -134,6 +134,7 @@ impl Ansible {
         let data: PathBuf = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
         let runner =
             Runner { program: config.program, data, secrets: kit.reporter.secrets().clone() };
+        runner.clean_up();
         let (checks, restless, checking) = <_>::default();
         Self(Rc::new(Shared { runner, checks, restless, checking }))
     }
@@ -215,9 +216,7 @@ impl Resource for Ansible {
         }
         let actual = |(instance, task): (&Instance, &Task)| match instance {
             _ if is_handler(instance) => Ok(Actual::present(Values::new())),
-            _ if !is_complete && !self.0.is_current(instance, task) => {
-                Err("its check is still running; ask again".into())
-            }
+            _ if !is_complete && !self.0.is_current(instance, task) => Err(STILL_RUNNING.into()),
             _ => self.0.actual(instance, task).map(|mut it| {
                 it.skips_refresh = true;
                 it

@@ -1,8 +1,13 @@
 //! `kraken drift`.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
 
+use kraken_actors::module::resource::STILL_RUNNING;
 use kraken_client::{Client, TargetsQuery};
+use kraken_engine::model::{id::Name, nodeset};
 use kraken_types::view::site::DriftView;
 
 use crate::{
@@ -13,6 +18,9 @@ use crate::{
         output::{Format, Output, json, lines, yaml},
     },
 };
+
+/// How long nodes are asked again for checks that are still running.
+const SLOW_CHECKS_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// Show how machines differ from their declared resources
 ///
@@ -31,9 +39,10 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let drift = client
+        let mut drift = client
             .drift(&self.nodes.optional()?.map_or(TargetsQuery::All, |it| it.targets()))
             .await?;
+        complete(&mut drift, client).await?;
         console.print(match self.output.output {
             Format::Json => json(&drift)?,
             Format::Yaml => yaml(&drift)?,
@@ -51,6 +60,33 @@ impl Args {
             Ok(())
         }
     }
+}
+
+/// Asks those nodes again whose checks are still running, and replaces their results.
+async fn complete(drift: &mut DriftView, client: &Client) -> Result<(), Failure> {
+    let since = Instant::now();
+    let names = |set: &str| nodeset::expand(set).unwrap_or_default();
+    while since.elapsed() < SLOW_CHECKS_TIMEOUT {
+        let open = drift.items.iter().filter(|it| it.error.as_deref() == Some(STILL_RUNNING));
+        let open: BTreeSet<Name> = open.flat_map(|it| names(&it.nodes)).collect();
+        if open.is_empty() {
+            break;
+        }
+        let set = nodeset::fold(open.iter().map(Name::as_str));
+        let later = client.drift(&TargetsQuery::Names(set)).await?;
+        // What a node has not answered stays unknown.
+        if !later.disconnected.is_empty() || !later.estimated.is_empty() {
+            break;
+        }
+        for item in &mut drift.items {
+            let all = names(&item.nodes);
+            item.nodes =
+                nodeset::fold(all.iter().filter(|it| !open.contains(*it)).map(Name::as_str));
+        }
+        drift.items.retain(|it| !it.nodes.is_empty());
+        drift.items.extend(later.items);
+    }
+    Ok(())
 }
 
 fn format_drift(drift: &DriftView) -> String {

@@ -7,7 +7,6 @@ playbook() {
     --connection local --limit "$1" /playbook/site.yml "${@:2}" </dev/null 2>&1 | cat
 }
 
-# Slow checks go on after a report, and the next one has their results.
 no_drift() { soon says 'no drift' kraken drift "$1" --exit-code; }
 
 # imported FOLDER MEND: Ansible configures n1, and the import of its playbook configures n2.
@@ -86,6 +85,16 @@ ansible_modules() {
   task word 'module: copy, args: {dest: /word, content: "{{ vars.word }}"}'
   converged 'n[1-2]'
   [[ $(<n1/word) = 'a {{ 6 * 7 }}' ]]
+
+  for node in n1 n2; do tar czf "$node/word.tgz" -C "$node" word; done
+  task unpack 'module: unarchive, args: {src: /word.tgz, dest: /srv, remote_src: true, creates: /srv/word}'
+  converged 'n[1-2]'
+  cmp n1/word n1/srv/word
+
+  printf hunter2 | kraken secret set word
+  task leak "module: command, args: {argv: [ls, \"/{{ secret('word') | upper }}\"], creates: /never}"
+  soon says 'cannot access*(secret)' kraken why n1
+  not says HUNTER2 kraken events n1
 
   task once 'module: shell, args: "echo >>/runs"'
   soon says 'shell does not support check mode' kraken why n1

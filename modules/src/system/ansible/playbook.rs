@@ -4,7 +4,8 @@
 //! that Ansible does not evaluate them again.
 
 use std::{
-    collections::BTreeMap, fmt::Write as _, fs, io::Write as _, path::PathBuf, time::Duration,
+    cmp::Reverse, collections::BTreeMap, fmt::Write as _, fs, io::Write as _, path::PathBuf,
+    time::Duration,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -31,6 +32,8 @@ pub(super) struct Task {
     args: String,
     env: String,
     user: Option<String>,
+    /// The words that may be parts of a secret which a template has changed, the longest first.
+    hidden: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +45,18 @@ pub(super) enum Outcome {
     Skipped(String),
     /// The module has not run.
     Unknown(String),
+}
+
+/// The words of a resource's settings that their templates do not have.
+fn rendered_words(instance: &Instance) -> Vec<String> {
+    let mut all = Vec::new();
+    for (key, rendered) in &instance.settings {
+        let source = instance.node.cfg.text(&[instance.prefix(), key].concat()).unwrap_or_default();
+        let words = rendered.as_str().unwrap_or_default().split(|it: char| !it.is_alphanumeric());
+        all.extend(words.filter(|it| it.len() > 2 && !source.contains(it)).map(str::to_owned));
+    }
+    all.sort_by_key(|it| Reverse(it.len()));
+    all
 }
 
 impl Task {
@@ -62,11 +77,23 @@ impl Task {
             args,
             env: json!(env.collect::<BTreeMap<_, _>>()).to_string(),
             user: instance.text("user").map(str::to_owned),
+            hidden: if instance.has_secrets() { rendered_words(instance) } else { Vec::new() },
         })
     }
 
     pub(super) fn module(&self) -> &str {
         &self.module
+    }
+
+    /// The result of a check that the module has skipped, if its argument `creates` decides that.
+    fn by_creates(&self) -> Option<Outcome> {
+        let args: Json = serde_json::from_str(&self.args).ok()?;
+        let path = args["creates"].as_str().filter(|it| it.starts_with('/'))?;
+        Some(if fs::exists(path).ok()? {
+            Outcome::Unchanged
+        } else {
+            Outcome::Changed(format!("({path} is missing)"))
+        })
     }
 
     /// The task, and one that prints its result.
@@ -152,6 +179,15 @@ pub(super) struct Runner {
 }
 
 impl Runner {
+    /// Removes what a killed agent has left of its runs, as that may hold secrets.
+    pub(super) fn clean_up(&self) {
+        let all = fs::read_dir(&self.data).into_iter().flatten().flatten().map(|it| it.path());
+        for playbook in all.filter(|it| it.extension().is_some_and(|it| it == "yml")) {
+            fs::remove_file(playbook).ok();
+        }
+        fs::remove_dir_all(self.data.join("tmp")).ok();
+    }
+
     /// One unknown module fails a whole playbook, so the tasks without a result are tried alone.
     pub(super) async fn check(&self, tasks: &[Task]) -> Vec<Outcome> {
         let mut all = self.play(tasks, true, CHECK_TIMEOUT).await;
@@ -159,6 +195,11 @@ impl Runner {
             if tasks.len() > 1 && matches!(outcome, Outcome::Unknown(_)) {
                 *outcome =
                     self.play(std::slice::from_ref(task), true, CHECK_TIMEOUT).await.remove(0);
+            }
+            if let Outcome::Skipped(_) = outcome
+                && let Some(decided) = task.by_creates()
+            {
+                *outcome = decided;
             }
         }
         all
@@ -177,16 +218,20 @@ impl Runner {
             }
             Err(why) => (BTreeMap::new(), why),
         };
-        let mask = |text: String| format!("{:.600}", self.secrets.mask(text));
-        let of_task =
-            |index| match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
+        let of_task = |(index, task): (usize, &Task)| {
+            let mask = |text: String| {
+                let hide = |text: String, word: &String| text.replace(word, "(secret)");
+                format!("{:.600}", task.hidden.iter().fold(self.secrets.mask(text), hide))
+            };
+            match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
                 Outcome::Unchanged => Outcome::Unchanged,
                 Outcome::Changed(text) => Outcome::Changed(mask(text)),
                 Outcome::Failed(text) => Outcome::Failed(mask(text)),
                 Outcome::Skipped(text) => Outcome::Skipped(mask(text)),
                 Outcome::Unknown(text) => Outcome::Unknown(mask(text)),
-            };
-        (0..tasks.len()).map(of_task).collect()
+            }
+        };
+        tasks.iter().enumerate().map(of_task).collect()
     }
 
     /// What Ansible prints on its standard output, and the end of its standard error.
