@@ -479,6 +479,11 @@ async fn converged_means_that_the_system_behaves_as_declared() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_import_keeps_the_meaning_of_a_task_or_lists_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "imported_tasks").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_imported_playbook_configures_a_machine_as_ansible_does() -> Result<()> {
     on_machines("from_ansible").await
 }

@@ -187,6 +187,7 @@ pub fn import(input: &Input, catalog: &Catalog, meaning: Meaning) -> Result<Impo
                    `ansible-vault encrypt_string`";
         return Err(Remark::new(file, 1, why).to_string());
     }
-    site::write(&inventory, &done, &mut loader.out);
+    let playbook = input.playbook.file_name().unwrap_or_default().to_string_lossy();
+    site::write(&playbook, &inventory, &done, &mut loader.out);
     Ok(loader.out)
 }

@@ -180,6 +180,9 @@ imports() {
 import_leftovers() {
   says 'play.yml:1: lineinfile: it changes what play.yml:1 has set' \
     imports '{lineinfile: path=/a regexp=^server state=absent}, {lineinfile: path=/a line="server new"}'
+  says 'file: it changes what play.yml:1 has set' \
+    imports "{get_url: 'url=http://localhost/a dest=/a checksum=sha256:$(checksum hosts)'}, {file: path=/a state=absent}"
+  says 'without `creates` it has no check mode' imports '{unarchive: src=/a.tgz dest=/b remote_src=yes}'
   echo '[{set_fact: {x: 1}}, {copy: dest=/a content=a}]' >inner.yml
   says 'inner.yml:1: copy: its include has a condition on x' imports '{include_tasks: inner.yml, when: x is not defined}'
   says 'it is delegated*it reboots*0 of 2' imports '{file: path=/a state=absent, delegate_to: db},

@@ -530,6 +530,7 @@ unchecked_files() {
 
 source "$(dirname "$0")/edits.sh"
 source "$(dirname "$0")/expressions.sh"
+source "$(dirname "$0")/imports.sh"
 source "$(dirname "$0")/rollouts.sh"
 source "$(dirname "$0")/sources.sh"
 "$@"

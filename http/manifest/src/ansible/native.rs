@@ -122,9 +122,13 @@ impl Rest<'_> {
         Some(braces(&format!("{expression} | bool")).into())
     }
 
-    /// A string, which a module would also take as a number.
+    /// A string. A module converts a number or a boolean to one as Python does.
     fn text(&mut self, names: &str) -> Option<Yaml> {
-        self.take(names).map(|it| it.text().map_or(it, Yaml::from))
+        self.take(names).map(|it| match it.kind {
+            Kind::Bool(truth) => if truth { "True" } else { "False" }.into(),
+            Kind::Float(number) => format!("{number:?}").into(),
+            _ => it.text().map_or(it, Yaml::from),
+        })
     }
 
     /// The `state` in Kraken's words. One that is computed and has another value fails.
@@ -297,9 +301,15 @@ impl Rest<'_> {
 
     fn content(&mut self, source: Option<(&str, Yaml)>) -> Option<Draft> {
         let (mut path, name) = (self.path("dest")?, self.take("src"));
-        if let Some(folder) = path.as_str().filter(|it| it.ends_with('/')) {
+        let is_declared = self.play.resources.iter().any(|it| {
+            it.draft.settings.get("directory").is_some()
+                && it.draft.settings.get("path") == Some(&path)
+                && it.items.is_none()
+        });
+        if let Some(folder) = path.as_str().filter(|it| it.ends_with('/') || is_declared) {
             path = format!(
-                "{folder}{}",
+                "{}/{}",
+                folder.trim_end_matches('/'),
                 braces(&format!("{} | basename", self.play.expression(name.as_ref()?)))
             )
             .into();
@@ -416,6 +426,8 @@ impl Rest<'_> {
         ];
         let mut draft = self.draft("iniKeys", settings)?;
         draft.put("value", self.text("value"));
+        let is_tight = self.take("no_extra_spaces").map_or(Some(false), |it| it.flag())?;
+        draft.put("separator", is_tight.then(|| "=".into()));
         draft.put("create", Some(true.into()));
         self.edit(draft)
     }
@@ -423,9 +435,11 @@ impl Rest<'_> {
     fn download(&mut self) -> Option<Draft> {
         let checksum = self.take("checksum")?;
         let digits = checksum.as_str()?.strip_prefix("sha256:")?.into();
+        let path = self.path("dest")?;
+        self.assumed.push((path.clone(), |it| it.as_str().is_some_and(|it| !it.ends_with('/'))));
         let mut draft = Draft::new(
             "downloads",
-            [("path", self.path("dest")?), ("url", self.take("url")?), ("sha256", digits)],
+            [("path", path), ("url", self.take("url")?), ("sha256", digits)],
         );
         self.attributes(&mut draft);
         Some(draft)

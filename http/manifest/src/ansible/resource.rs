@@ -24,7 +24,7 @@ const IDENTITIES: [(&str, &[&str]); 7] = [
     ("blocks", &["path", "marker"]),
     ("iniKeys", &["path", "section", "key"]),
 ];
-const CONTENTS: [&str; 3] = ["content", "source", "templateFile"];
+const CONTENTS: [&str; 5] = ["content", "source", "templateFile", "url", "link"];
 
 /// What a resource gives for one sample.
 pub(super) struct Instance {
@@ -92,8 +92,14 @@ impl Resource {
         let has_content = |it: &Yaml| CONTENTS.iter().any(|key| it.get(key).is_some());
         let clash = |(ours, theirs): (&Yaml, &Yaml)| {
             if kind != their_kind {
-                let is_mixed = is_edit(kind) && has_content(theirs)
-                    || is_edit(their_kind) && has_content(ours);
+                let is_whole = |it: &Yaml| has_content(it) && it.get("link").is_none();
+                let decides = |kind, it: &Yaml| {
+                    is_edit(kind)
+                        || has_content(it)
+                        || it.get("state").is_some_and(|it| it.as_str() == Some("ABSENT"))
+                };
+                let is_mixed = decides(kind, ours) && is_whole(theirs)
+                    || decides(their_kind, theirs) && is_whole(ours);
                 return is_mixed && ours.get("path") == theirs.get("path");
             }
             if kind == "lines" && ours.get("path") == theirs.get("path") {
@@ -110,7 +116,8 @@ impl Resource {
                         && has_content(theirs)
                         && CONTENTS.iter().any(|it| ours.get(it) != theirs.get(it)))
         };
-        let is_related = kind == their_kind || is_edit(kind) || is_edit(their_kind);
+        let has_path = |it: &Self| it.draft.settings.get("path").is_some();
+        let is_related = kind == their_kind || has_path(self) && has_path(other);
         let has_same_key =
             kind == their_kind && self.draft.key.is_some() && self.draft.key == other.draft.key;
         if has_same_key || is_related && self.pairs(other).any(clash) {
@@ -176,19 +183,10 @@ impl Resource {
         let end = earlier.iter().position(|it| self.precedes(it)).unwrap_or(earlier.len());
         let is_step =
             |it: &&&Self| it.draft.kind != "hooks" && it.draft.settings.get("handler").is_none();
-        // A resource that needs no change is converged before those that it follows, so the last
-        // packages are named too.
-        for kind in [None, Some("packages")] {
-            for it in earlier[..end]
-                .iter()
-                .rev()
-                .filter(is_step)
-                .filter(|it| kind.is_none_or(|kind| it.draft.kind == kind))
-            {
-                self.link("after", it.reference());
-                if it.is_implied_by(self) {
-                    break;
-                }
+        for it in earlier[..end].iter().rev().filter(is_step) {
+            self.link("after", it.reference());
+            if it.is_implied_by(self) {
+                break;
             }
         }
     }

@@ -17,6 +17,8 @@ const DEFAULTS: usize = 1_000;
 const GROUPS: usize = 2_000;
 const HOSTS: usize = 9_000;
 const PLAYS: usize = 10_000;
+/// The variable that names the playbook of a node.
+const PLAYBOOK: &str = "only_imported_playbook";
 /// The label by which a profile selects one host.
 const HOST_LABEL: &str = "ansible.host";
 
@@ -82,7 +84,19 @@ fn inventory_profiles(inventory: &Inventory, bases: &BTreeSet<&str>) -> Vec<Yaml
     all
 }
 
-pub(super) fn write(inventory: &Inventory, plays: &[Play], out: &mut Imported) {
+/// Profiles that conflict with those of another playbook's import. A node has one set of variables,
+/// so those of one playbook would otherwise reach the tasks of the other.
+fn claims(playbook: &str, plays: &[Play]) -> Vec<Yaml> {
+    let comment = "Import all playbooks of a host together, through one with import_playbook.";
+    let value = Yaml { comment: Some(comment.to_owned()), ..playbook.into() };
+    let node = Yaml::map([("vars", Yaml::map([(PLAYBOOK, value)]))]);
+    let plays = plays.iter().filter(|it| !it.resources.is_empty());
+    plays
+        .map(|it| profile(&format!("{}-playbook", it.name), &it.label, DEFAULTS - 1, node.clone()))
+        .collect()
+}
+
+pub(super) fn write(playbook: &str, inventory: &Inventory, plays: &[Play], out: &mut Imported) {
     let (mut bases, mut files) = (BTreeSet::new(), Vec::new());
     for (index, play) in plays.iter().enumerate().filter(|it| !it.1.resources.is_empty()) {
         let (mut low, mut high, mut node) = (Vec::new(), Vec::new(), Yaml::default());
@@ -114,7 +128,8 @@ pub(super) fn write(inventory: &Inventory, plays: &[Play], out: &mut Imported) {
         }
     }
     out.files.insert("labels.sh".into(), labels(inventory, plays));
-    files.push(("inventory.yaml".to_owned(), inventory_profiles(inventory, &bases)));
+    let profiles = [inventory_profiles(inventory, &bases), claims(playbook, plays)].concat();
+    files.push(("inventory.yaml".to_owned(), profiles));
     let files = files.into_iter().filter(|it| !it.1.is_empty());
     out.files.extend(files.map(|(name, all)| (name.into(), emitter::documents(&all))));
     out.files.insert(".krakenignore".into(), b"/sources/\n".to_vec());

@@ -49,6 +49,9 @@ pub(super) struct Context {
     pub(super) conditions: Vec<String>,
     /// The list of its loop, or of one around it.
     pub(super) items: Option<Yaml>,
+    /// As it is written: maps, and templates that give maps.
+    pub(super) environments: Vec<Yaml>,
+    /// Their variables, once a task is translated.
     pub(super) environment: Yaml,
     pub(super) user: Option<Yaml>,
     pub(super) becomes: bool,
@@ -154,6 +157,14 @@ impl Task {
         self.written.get("name").and_then(Yaml::as_str).unwrap_or(&self.module)
     }
 
+    /// Whether the play goes on if it fails.
+    pub(super) fn ignores_errors(&self) -> bool {
+        let is_set =
+            |it: &Yaml| it.flag() != Some(false) && it.as_str() != Some("{{ ansible_check_mode }}");
+        self.written.get("ignore_errors").is_some_and(is_set)
+            || self.written.get("failed_when").is_some()
+    }
+
     /// Whether it says that it never changes anything.
     pub(super) fn is_query(&self) -> bool {
         self.written.get("changed_when").and_then(Yaml::flag) == Some(false)
@@ -213,16 +224,8 @@ impl Context {
         self.notify.extend_from_slice(listed("notify"));
         self.becomes = written.get("become").map_or(self.becomes, |it| it.flag() != Some(false));
         self.user = written.get("become_user").cloned().or(self.user.take());
-        for variables in listed("environment") {
-            variables.entries().for_each(|(name, it)| self.environment.set(name, it.clone()));
-            variables
-                .is_map()
-                .then_some(())
-                .ok_or("its whole environment is computed; write it as a map")?;
-        }
-        let is_set = |key| {
-            written.get(key).is_some_and(|it| it.flag() != Some(false) || key == "failed_when")
-        };
+        self.environments.extend_from_slice(listed("environment"));
+        let is_set = |key| written.get(key).is_some_and(|it| it.flag() != Some(false));
         if let Some((_, why)) = OBSTACLES.iter().find(|it| is_set(it.0)) {
             return Err((*why).to_owned());
         }

@@ -1,5 +1,6 @@
 //! Follows a play through its roles, blocks and tasks, in the order in which Ansible runs them.
 
+mod environment;
 mod facts;
 mod includes;
 mod roles;
@@ -152,8 +153,9 @@ impl Walk<'_> {
         result: Result<Translation, String>,
     ) {
         let translation = result.unwrap_or_else(|why| {
-            let remark =
-                if self.is_idle(context) { " (it does not run with this inventory)" } else { "" };
+            // A condition whose variables have changed would give another result now.
+            let is_idle = self.changed_since_include(context).is_none() && self.is_idle(context);
+            let remark = if is_idle { " (it does not run with this inventory)" } else { "" };
             self.play
                 .missing
                 .extend(remark.is_empty().then(|| (context.file.clone(), task.written.line)));
@@ -207,12 +209,18 @@ impl Walk<'_> {
             || reads.is_ok_and(|it| self.samples(&it).iter().all(has_none))
     }
 
+    /// A variable that has changed since the condition of an include has read it.
+    fn changed_since_include(&self, context: &Context) -> Option<String> {
+        let mut all = context.decided_by.iter();
+        Some(all.find(|it| self.play.variables.version(&it.0) != it.1)?.0.clone())
+    }
+
     fn tasks(&mut self, all: &[Yaml], outer: &Context) {
         for written in all {
+            let rewritten = includes::with_first_found(written);
+            let written = rewritten.as_ref().unwrap_or(written);
             let mut context = outer.enter(&mut self.play, written);
-            let mut decisive = context.decided_by.iter();
-            if let Some((name, _)) = decisive.find(|it| self.play.variables.version(&it.0) != it.1)
-            {
+            if let Some(name) = self.changed_since_include(&context) {
                 let why = format!("its include has a condition on {name}, which has changed since");
                 context.obstacle.get_or_insert(why);
             }
@@ -322,6 +330,9 @@ impl Walk<'_> {
                     && task.is_query()
                     && written.get("register").is_some() =>
             {
+                if matches!(module, "wait_for" | "pause") {
+                    self.warn(context, written, "later tasks do not wait for this one");
+                }
                 for (_, name) in GATHERED.iter().filter(|it| it.0 == module) {
                     self.set_unknown(name, format!("is gathered at {here}"));
                 }

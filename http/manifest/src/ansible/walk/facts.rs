@@ -61,7 +61,7 @@ impl Walk<'_> {
     /// Has all later resources fail, and so change nothing, on a node where Ansible would stop.
     pub(super) fn guard(&mut self, task: &Task, context: &Context) -> Result<(), String> {
         context.obstacle.clone().map_or(Ok(()), Err)?;
-        if context.items.is_some() || task.written.get("ignore_errors").is_some() {
+        if context.items.is_some() || task.ignores_errors() {
             return Err("it has a loop, or its errors are ignored".to_owned());
         }
         let claims = task.args.get("that").map_or(&[][..], Yaml::listed).iter();
@@ -115,7 +115,8 @@ impl Walk<'_> {
         if context.items.is_some() {
             return Err("it is set in a loop".to_owned());
         }
-        let undefined = [format!("{name} is not defined"), format!("{name} is undefined")];
+        let undefined = ["{} is not defined", "not {} is defined", "{} is undefined"]
+            .map(|it| it.replace("{}", name));
         let all = context.conditions.iter().flat_map(|it| operands(it));
         let (guard, conditions): (Vec<_>, Vec<_>) = all.partition(|it| undefined.contains(it));
         let code = expression(value);

@@ -44,6 +44,27 @@ fn first_found(terms: &Yaml) -> (Vec<Yaml>, bool) {
     (names, skips)
 }
 
+/// A task whose `loop` queries `first_found` with one of its `vars`, as one with `with_first_found`.
+pub(super) fn with_first_found(written: &Yaml) -> Option<Yaml> {
+    let call = written.get("loop")?.as_str()?.replace([' ', '"', '\''], "");
+    let arguments = ["{{query(first_found,", "{{q(first_found,"]
+        .iter()
+        .find_map(|it| call.strip_prefix(it)?.strip_suffix(")}}"))?;
+    let mut arguments = arguments.split(',');
+    let mut terms = written.get("vars")?.get(arguments.next()?).filter(|it| it.is_map())?.clone();
+    for option in arguments {
+        match &*option.to_lowercase() {
+            "errors=ignore" | "skip=true" => terms.set("skip", true.into()),
+            "wantlist=true" => {}
+            _ => return None,
+        }
+    }
+    let mut task = written.clone();
+    task.take("loop");
+    task.set("with_first_found", terms);
+    Some(task)
+}
+
 impl Walk<'_> {
     /// Finds the first of some names that exists, for each host and distribution.
     pub(super) fn choose(

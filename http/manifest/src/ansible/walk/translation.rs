@@ -51,6 +51,9 @@ fn refusal(task: &Task, is_handler: bool) -> Option<String> {
         _ if COMMANDS.contains(&module) && task.argument(&["creates", "removes"]).is_none() => {
             "a command without `creates` runs each time; use an exec with a check"
         }
+        _ if module == "unarchive" && task.args.get("creates").is_none() => {
+            "without `creates` it has no check mode; use one of the downloads with unpack"
+        }
         _ if is("state", &["restarted", "reloaded"])
             || is("state", &["touch"]) && !is("modification_time", &["preserve"]) =>
         {
@@ -106,6 +109,7 @@ impl Walk<'_> {
         context.obstacle.clone().or(self.play.end.clone()).map_or(Ok(()), Err)?;
         let mut context = context.clone();
         context.conditions.splice(..0, self.play.guards.iter().cloned());
+        context.environment = self.environment(&context)?;
         let env = context
             .environment
             .strings()
@@ -113,17 +117,7 @@ impl Walk<'_> {
             .chain(context.user.iter().flat_map(Yaml::strings));
         let own: Vec<String> =
             task.args.strings().into_iter().chain(env).map(str::to_owned).collect();
-        if self.reads(guards(&context))?.has_secrets() {
-            return Err("its condition or its loop reads a vault value".to_owned());
-        }
-        let mut missing = self.play.missing.iter().filter(|it| it.0 == context.file);
-        let removes = task.module == "file"
-            && task.args.get("state").and_then(Yaml::literal) == Some("absent");
-        if let Some((_, line)) = missing.next().filter(|_| removes) {
-            return Err(format!(
-                "it removes a file, which may be safe only after the leftover in line {line}"
-            ));
-        }
+        self.check_safety(task, &context)?;
         let sources = self.sources(task, &context)?;
         if task.written.get("with_first_found").is_some() && sources.setting.is_none() {
             return Err("its loop is with_first_found; write it with `loop`".to_owned());
@@ -158,9 +152,7 @@ impl Walk<'_> {
             resource.place(task, &context, self.earlier.iter().chain([&self.play]));
             self.play.resources.push(resource);
         }
-        if task.written.get("ignore_errors").is_some_and(|it| {
-            it.flag() != Some(false) && it.as_str() != Some("{{ ansible_check_mode }}")
-        }) {
+        if task.ignores_errors() {
             self.warn(
                 &context,
                 &task.written,
@@ -169,6 +161,22 @@ impl Walk<'_> {
         }
         self.loader.out.files.extend(sources.files);
         Ok((translation, first))
+    }
+
+    /// Refuses a task that no node could decide on, or that could lose data.
+    fn check_safety(&mut self, task: &Task, context: &Context) -> Result<(), String> {
+        self.define_secrets(guards(context))?;
+        if self.reads(guards(context))?.has_secrets() {
+            return Err("its condition or its loop reads a vault value".to_owned());
+        }
+        let removes = task.module == "file"
+            && task.args.get("state").and_then(Yaml::literal) == Some("absent");
+        match self.play.missing.iter().find(|it| removes && it.0 == context.file) {
+            Some((_, line)) => Err(format!(
+                "it removes a file, which may be safe only after the leftover in line {line}"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Evaluates drafts for all samples. Returns each with what it reads, and with what would fail.
@@ -219,7 +227,7 @@ impl Walk<'_> {
             // A role need not work on each distribution.
             if failures.len() == samples.len() || failures.iter().any(|it| it.contains("Kraken ")) {
                 let why = failures.iter().find(|it| it.contains("Kraken ")).or(failures.first());
-                problems.extend(why.map(|it| format!("it fails until you mend this: {it}")));
+                problems.extend(why.map(|it| format!("it fails until you fix this: {it}")));
             }
             all.push((resource, reads, problems));
         }

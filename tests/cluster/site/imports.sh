@@ -1,0 +1,62 @@
+# shellcheck shell=bash disable=SC2016
+# A scenario of fleet.sh with tasks whose meaning an import can lose. The results are Ansible's.
+
+# import_as NAME: imports the playbook on standard input for n1. @ stands for a folder of the test.
+import_as() {
+  sed "s#@#$PWD/out#g" >"$1.yml"
+  kraken import ansible "$1.yml" --inventory hosts --out "$1" "${@:2}"
+  sed -i 's/mode: observe/mode: enforce/' "$1"/*.yaml
+}
+
+imported_tasks() {
+  mkdir out vars
+  printf '[web]\nn1\n' >hosts
+  echo 'word: found' >vars/all.yml
+  echo copied >motd
+  echo old >out/generated
+  echo kept | tee out/data >out/unchanged
+  import_as first <<'END'
+- hosts: web
+  vars: {nothing: {}}
+  environment: "{{ nothing }}"
+  tasks:
+    - include_vars: "{{ item }}"
+      loop: "{{ query('first_found', params, errors='ignore') }}"
+      vars: {params: {files: [missing.yml, all.yml], paths: [vars]}}
+    - {copy: {dest: "@/a", content: "{{ word }}"}, notify: generate}
+    - meta: flush_handlers
+    - lineinfile: {path: "@/generated", line: added}
+    - lineinfile: {path: "@/order", line: one, create: true, validate: "sh -c 'sleep 2' %s"}
+    - lineinfile: {path: "@/unchanged", line: kept}
+    - blockinfile: {path: "@/order", block: two, marker: "#{mark}", create: true}
+    - file: {path: "@/folder", state: directory}
+    - copy: {src: motd, dest: "@/folder"}
+    - {ini_file: {path: "@/ini", section: s, option: k, value: yes, no_extra_spaces: true}, failed_when: false}
+  handlers:
+    - {name: generate, shell: "sleep 1; echo generated >@/generated"}
+END
+  says 'its errors are no longer ignored*9 of 9 tasks' cat first/leftovers.txt
+  sh first/labels.sh
+  kraken apply -f first
+  converged n1
+  [[ $(<out/a) = found && $(<out/generated) = $'generated\nadded' && $(<out/folder/motd) = copied ]]
+  [[ $(<out/order) = $'one\n#BEGIN\ntwo\n#END' && $(<out/ini) = $'[s]\nk=True' ]]
+
+  mkdir group_vars
+  printf '$ANSIBLE_VAULT;1.1;AES256\n6162\n' >group_vars/web.yml
+  import_as second --vault-names <<'END'
+- hosts: web
+  vars: {proxy: {WORD: set}}
+  tasks:
+    - command: cp @/data @/backup
+    - file: {path: "@/data", state: absent}
+    - {copy: {dest: "@/b", content: b}, when: vault_key | length > 0}
+    - {name: c, copy: {dest: "@/c", content: c}, changed_when: true, notify: other}
+    - {name: link, file: {path: "@/unchanged", state: link, src: /}, environment: "{{ proxy }}"}
+  handlers:
+    - {name: other, command: "true"}
+END
+  says 'yml:5*only after the leftover*yml:6*reads a vault value*yml:7*changed_when' cat second/leftovers.txt
+  says "module: file*WORD: *proxy" cat second/second-web.yaml
+  fails only_imported_playbook kraken apply -f second
+}
