@@ -248,12 +248,26 @@ fn assemble(cfg: &State, instances: &BTreeMap<String, State>) -> State {
     let of = |name: &str| instances.get(&format!("/{}/", name.trim_matches('/')));
     let mut lists = State::new();
     for (path, value) in all.iter() {
-        let is_reference =
-            resource::split(path.as_str()).is_some_and(|it| resource::is_reference(it.1));
-        if is_reference && value.texts().any(|it| of(it).is_some()) {
-            let names = value.texts().flat_map(|it| of(it).map_or(vec![it], resource::prefixes));
-            lists.put(path.as_str(), Some(names.map(|it| it.trim_matches('/').into()).collect()));
+        let key = resource::split(path.as_str()).unwrap_or_default().1;
+        if !resource::is_reference(key) || value.texts().all(|it| of(it).is_none()) {
+            continue;
         }
+        let (mut names, mut skipped) = (value.texts().collect::<Vec<_>>(), BTreeSet::new());
+        // What follows a prototype without instances follows what that would.
+        while let Some(name) = names.iter().copied().find(|it| {
+            key == "after" && of(it).is_some_and(State::is_empty) && !skipped.contains(it)
+        }) {
+            skipped.insert(name);
+            let earlier = cfg.get(&format!("/{}/after", name.trim_matches('/')));
+            let new: Vec<&str> = earlier
+                .into_iter()
+                .flat_map(Value::texts)
+                .filter(|it| !names.contains(it))
+                .collect();
+            names.extend(new);
+        }
+        let names = names.into_iter().flat_map(|it| of(it).map_or(vec![it], resource::prefixes));
+        lists.put(path.as_str(), Some(names.map(|it| it.trim_matches('/').into()).collect()));
     }
     all.put_all(&lists);
     all

@@ -89,6 +89,18 @@ fn an_undo_restores_the_instances_that_it_takes_away_and_no_later_ones() {
 }
 
 #[test]
+fn the_order_holds_past_a_prototype_without_instances() {
+    let mut cfg = cfg();
+    cfg.put("/p/first/state", Some("RUN".into()));
+    cfg.put("/f/all/after", Some(Value::from_iter(["p/first".into()])));
+    cfg.put("/p/app/after", Some(Value::from_iter(["f/all".into()])));
+    let [none, some] = [&[][..], &["a"]].map(|it| Node::default().get(&cfg, Ok(it)));
+    assert!(none.texts("/p/app/after").eq(["p/first"]));
+    assert_eq!(none.texts("/p/app/restartOn").count(), 0);
+    assert!(some.texts("/p/app/after").eq(["f/all--a"]));
+}
+
+#[test]
 fn nothing_leaves_an_observed_prototype() {
     let (mut node, mut observed) = (Node::default(), cfg());
     node.get(&cfg(), Ok(&["a", "b"]));
