@@ -818,6 +818,17 @@ variants() {
   grep best n3.conf
   conf best
   kraken rollout status --wait
+  # computed WORD: only n2 and n3 get it, and it breaks their service if it is bad.
+  computed() {
+    profile app role=app "files: {conf: {path: '$PWD/\${node.name}.conf', content: $1, when: 'node.name[-1] | int > 1'}}, $service"
+  }
+  computed best
+  kraken rollout status --wait
+  computed bad
+  soon says 'Stopped*n2: ' kraken rollout status
+  grep best n3.conf
+  conf best
+  kraken rollout status --wait
 
   kraken apply -f - <<END
 {kind: node, name: n1, labels: {role: app}, cfg: {services: {own: {state: RUN, command: sleep, args: ['300']}}}}

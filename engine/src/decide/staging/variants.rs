@@ -10,7 +10,7 @@ use self::names::Mentions;
 use super::trial::Facts;
 use crate::{
     model::{
-        expression, id::Uid, inherit, object::Object, path::Path, state::State, template,
+        expression, id::Uid, inherit, object::Object, path::Path, resource, state::State, template,
         value::Value,
     },
     store::staging::StagedChange,
@@ -92,6 +92,14 @@ fn key<'a>(
     (labels.collect(), own.chain(host).collect())
 }
 
+/// Whether a node reports an instance of a prototype.
+fn has_instance(facts: &Facts<'_>, node: Uid, prototype: &str) -> bool {
+    let of_loop = [prototype.trim_end_matches('/'), resource::TREE_SEPARATOR].concat();
+    facts.seen.get(&node).is_some_and(|dsc| {
+        [prototype, &of_loop].iter().any(|start| dsc.section(start).any(|it| it.1.value.is_some()))
+    })
+}
+
 impl Variants {
     /// Sorts the nodes that have a change or wait for it. No variant has been tried.
     pub(super) fn of(facts: &Facts<'_>, change: &StagedChange) -> Self {
@@ -121,12 +129,23 @@ impl Variants {
             return Self::default();
         }
         let mentions = Mentions::of(cfg, &code, &words);
+        // What is computed from a name shows only in its result. A node without an instance proves
+        // nothing for those that wait with one.
+        let telling = change.resources().into_iter().filter(|prefix| {
+            mentions.reads_name
+                && expression::is_prototype(cfg, prefix)
+                && change.waiting.iter().any(|it| has_instance(facts, *it, prefix))
+        });
+        let telling: Vec<&str> = telling.collect();
         let (mut indexes, mut of_node) = (BTreeMap::new(), BTreeMap::new());
         for node in
             change.waiting.iter().chain(change.trials.keys()).filter_map(|it| store.object(*it))
         {
             let next = indexes.len();
-            let key = (key(facts, node, (&written, &words)), mentions.key(node.key.name.as_str()));
+            let instances: Vec<bool> =
+                telling.iter().map(|it| has_instance(facts, node.uid, it)).collect();
+            let name = mentions.key(node.key.name.as_str());
+            let key = (key(facts, node, (&written, &words)), name, instances);
             let index = indexes.entry(key).or_insert(next);
             of_node.insert(node.uid, *index);
         }

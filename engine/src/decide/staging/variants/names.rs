@@ -9,6 +9,8 @@ use crate::model::{data, state::State, template};
 
 #[derive(Debug, Default)]
 pub(super) struct Mentions {
+    /// Whether the code reads the name at all.
+    pub(super) reads_name: bool,
     /// The words of the strings in the code. A name may be tested for containing one.
     parts: BTreeSet<String>,
     /// For each whole string or key, the places that have it.
@@ -18,9 +20,9 @@ pub(super) struct Mentions {
 impl Mentions {
     /// `words` are those of `code`.
     pub(super) fn of(cfg: &State, code: &str, words: &BTreeSet<&str>) -> Self {
-        let mut this = Self::default();
         let reads_name = template::mentions(code, "node") && words.contains("name")
             || code.contains("inventory_hostname");
+        let mut this = Self { reads_name, ..Self::default() };
         if !reads_name {
             return this;
         }
