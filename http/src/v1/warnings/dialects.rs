@@ -18,6 +18,7 @@ use kraken_engine::{
 
 use super::Finding;
 
+const VERSION: &str = "facts.distribution.version";
 const REMEDY: &str = "or set `dialect: ansible`";
 
 /// Checks the resources of a node, or of a profile that selects none. Other profiles are checked on
@@ -86,6 +87,12 @@ fn of_template(cfg: &State, source: &str) -> Vec<String> {
     if source.starts_with("#jinja2:") {
         found.insert(format!("prints its #jinja2: header and ignores it; remove it, {REMEDY}"));
     }
+    if is_ordered_with_a_number(&code, VERSION) {
+        found.insert(format!(
+            "compares the string {VERSION} with a number, which gives the same result on each \
+             node; add `| float`"
+        ));
+    }
     let bare = bare_names(&code);
     for (path, value) in cfg.below("/vars/") {
         let name = path.split('/').next().unwrap_or_default();
@@ -126,6 +133,14 @@ fn is_tested(code: &str, variable: &str) -> bool {
             && !after.starts_with(is_word)
             && !after.trim_start().starts_with(['|', '=', '!', '.', '['])
             && ![" in ", " is ", " not "].iter().any(|it| after.starts_with(it))
+    })
+}
+
+/// Whether some code tests a value, as it is, for being less or greater than a number.
+fn is_ordered_with_a_number(code: &str, value: &str) -> bool {
+    code.split(value).skip(1).any(|rest| {
+        let operand = rest.trim_start().strip_prefix(['<', '>']).unwrap_or_default();
+        operand.trim_start_matches(['=', ' ']).starts_with(|it: char| it.is_ascii_digit())
     })
 }
 
@@ -171,6 +186,8 @@ mod tests {
             ("{{ port | default(22) }}", Some("write vars.port")),
             ("{% if vars.root %}open{% endif %}", Some("no is a string")),
             ("{{ vars.bin }}", Some("with its braces")),
+            ("{% if facts.distribution.version >= 12 %}{% endif %}", Some("with a number")),
+            ("{% if facts.distribution.version | float >= 12 %}{% endif %}", None),
             ("#jinja2: lstrip_blocks: True\n", Some("header")),
             (
                 "port {{ vars.port }} {{ vars.root }} {{ 'port' }} {{ x.port }} {{ f(port=1) }}",
