@@ -162,6 +162,18 @@ impl<P: Part> Edits<P> {
         self.marker(file, None).with_extension("secrets")
     }
 
+    /// Writes both markers, if the content of a resource has a secret.
+    fn note_secret(&self, instance: &Instance, content: &str, file: &Path) -> Result {
+        if has_secrets(instance) {
+            let all =
+                [self.secret_marker(instance, content.as_bytes()), self.secret_file_marker(file)];
+            for marker in all.into_iter().filter(|it| !it.exists()) {
+                config_file::write(marker, Some(""))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether a diff of a file could show a secret.
     fn has_had_secrets(&self, instance: &Instance, file: &Path) -> bool {
         may_have_secrets(instance) || self.secret_file_marker(file).exists()
@@ -285,6 +297,9 @@ impl<P: Part> Resource for Edits<P> {
             edit.part.edit(&mut new, declared.filter(|_| instance.is_present)).map_err(located)?;
         }
         if let Some(content) = declared.filter(|_| instance.is_present && new == edit.file) {
+            if instance.is_enforced {
+                self.note_secret(instance, content, &edit.resolved)?;
+            }
             return Ok(present::<P>(content));
         }
         let found = edit.part.get(&edit.file).map_err(located)?;
@@ -318,9 +333,8 @@ impl<P: Part> Resource for Edits<P> {
         if new != edit.file && !edit.exists && instance.flag("create") != Some(true) {
             return Err(missing(path(instance)?).into());
         }
-        if let Some(content) = content.filter(|_| has_secrets(instance)) {
-            config_file::write(self.secret_marker(instance, content.as_bytes()), Some(""))?;
-            config_file::write(self.secret_file_marker(&edit.resolved), Some(""))?;
+        if let Some(content) = content {
+            self.note_secret(instance, content, &edit.resolved)?;
         }
         if new != edit.file && edit.part.is_shared() {
             let mut changes = edit.changes.clone();

@@ -32,6 +32,30 @@ fn unmarked(line: &[u8]) -> &[u8] {
     line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
 }
 
+fn indent(line: &[u8]) -> &[u8] {
+    &line[..line.len() - line.trim_ascii_start().len()]
+}
+
+/// The next line after this one, if it is indented and is no setting, comment or header.
+fn bare_successor(file: &Document, index: usize) -> Option<usize> {
+    let next = (index + 1..file.len()).find(|it| !file.line(*it).trim_ascii().is_empty())?;
+    let line = file.line(next).trim_ascii_start();
+    let after_key = line.iter().find(|it| !it.is_ascii_alphanumeric() && !b"_-.:/ \t".contains(it));
+    let is_other = after_key == Some(&b'=') || matches!(line.first(), Some(b'#' | b';' | b'['));
+    (!is_other && !indent(file.line(next)).is_empty()).then_some(next)
+}
+
+impl Entry<'_> {
+    /// The line in which its value goes on, for systemd or for Python.
+    fn continuation(&self, file: &Document) -> Option<usize> {
+        let is_deeper =
+            |at: &usize| indent(file.line(*at)).len() > indent(file.line(self.index)).len();
+        let has_block = self.value.is_empty() && is_deeper(&(self.index + 1));
+        let next = (self.value.ends_with(b"\\") || has_block).then_some(self.index + 1);
+        next.or_else(|| bare_successor(file, self.index).filter(is_deeper))
+    }
+}
+
 impl IniKey {
     /// The lines after each header of its section.
     fn bodies(&self, file: &Document) -> Vec<Range<usize>> {
@@ -73,21 +97,18 @@ impl IniKey {
 
     /// Refuses a file in which the key would not have this value after an edit of its lines.
     fn check_file(&self, file: &Document, value: Option<&str>) -> Result<(), String> {
-        let (key, indent) = (&self.key, |line: &[u8]| line.len() - line.trim_ascii_start().len());
-        let goes_on = |it: &Entry<'_>| {
-            let next = file.line(it.index + 1);
-            it.value.ends_with(b"\\") && Some(it.value) != value.map(str::as_bytes)
-                || indent(next) > indent(file.line(it.index))
-                    && !next.contains(&b'=')
-                    && !matches!(next.trim_ascii_start().first(), None | Some(b'#' | b';' | b'['))
-        };
-        if let Some(it) = self.entries(file).iter().find(|it| !it.is_comment && goes_on(it)) {
-            let line = it.index + 2;
-            return Err(format!("the value of {key} goes on in line {line}; make it one line"));
+        let (key, entries) = (&self.key, self.entries(file));
+        let differs =
+            |it: &&Entry<'_>| !it.is_comment && Some(it.value) != value.map(str::as_bytes);
+        if let Some(index) = entries.iter().filter(differs).find_map(|it| it.continuation(file)) {
+            return Err(format!(
+                "the value of {key} goes on in line {}; make it one line",
+                index + 1
+            ));
         }
         let mut later =
             self.bodies(file).into_iter().skip(1).flat_map(|it| self.entries_in(file, it));
-        match later.find(|it| !it.is_comment && Some(it.value) != value.map(str::as_bytes)) {
+        match later.find(|it| differs(&it)) {
             Some(it) => {
                 Err(format!("line {} sets {key} in a repeated section; remove it", it.index + 1))
             }
@@ -171,7 +192,10 @@ impl Part for IniKey {
         let others: Vec<usize> =
             entries.iter().map(|it| it.index).filter(|it| *it != kept).collect();
         let mark = file.line(kept).len() - unmarked(file.line(kept)).len();
-        file.replace(kept..kept + 1, &[&[&BYTE_ORDER_MARK[..mark], &line].concat()]);
+        // Without its indent, an option without a value after it would read as a continuation.
+        let margin = bare_successor(file, kept).map_or(&[][..], |_| indent(file.line(kept)));
+        let line = [&BYTE_ORDER_MARK[..mark], margin, &line].concat();
+        file.replace(kept..kept + 1, &[&line]);
         file.remove(&others);
         Ok(())
     }

@@ -100,7 +100,9 @@ fn blocks_are_edited_and_restored() {
 fn an_ini_key_that_would_keep_another_value_is_refused() {
     for (old, cause) in [
         ("[s]\nk = 1\n[t]\n[s]\nk=2\n", "line 5 sets k in a repeated section"),
-        ("[s]\nk = 1\n  two\n", "k goes on in line 3"),
+        ("[s]\nk = 0\n  two\n", "k goes on in line 3"),
+        ("[s]\nk = 0\n\n  two>=2\n", "k goes on in line 4"),
+        ("[s]\nk =\n  two==2\n", "k goes on in line 3"),
         ("[s]\nk = a \\\nb=c\n", "k goes on in line 3"),
     ] {
         for settings in [&[][..], &[("state", "ABSENT")]] {
@@ -143,6 +145,7 @@ fn ini_keys_are_edited_and_restored() {
         (b"[s]\nk=1\n#k=2\n", &[], b"[s]\nk = 1\n"),
         (b"[s]\na=1\n[t\nk=2\n", &[], b"[s]\na=1\nk = 1\n[t\nk=2\n"),
         (b"[s]\n# BEGIN X\na=1\n# END X\n", &[], b"[s]\n# BEGIN X\na=1\n# END X\nk = 1\n"),
+        (b"[s]\n  k = 0\n  flag\n", &[], b"[s]\n  k = 1\n  flag\n"),
         // Line endings and the byte order mark stay, and no blank line is added.
         (b"", &[], b"[s]\nk = 1\n"),
         (b"", &[("section", "")], b"k = 1\n"),
