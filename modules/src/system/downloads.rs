@@ -2,7 +2,7 @@
 
 mod access;
 mod archive;
-mod shared;
+mod overlap;
 
 use std::{
     cell::RefCell,
@@ -27,7 +27,7 @@ use sha2::{Digest as _, Sha256};
 use self::{
     access::Access,
     archive::{Item, Items, Tree},
-    shared::Shared,
+    overlap::Others,
 };
 use super::{
     config_file,
@@ -211,9 +211,10 @@ impl Downloads {
         let record = self.record(download)?.filter(|it| !it.items.is_empty());
         let Some(record) = record else { return Ok(Actual::absent()) };
         let Record { sha256, strip, access: given, items, .. } = record;
-        let shared = Shared::of(download, path(download)?);
+        let others = Others::of(download);
         let changed = move |path: &Path| {
             let Some(tree) = open_tree(path)? else { return Ok(None) };
+            let shared = others.below(path);
             let is_intact = |path: &Path, item: Item| {
                 tree.metadata(path).is_some_and(|it| {
                     let has_access = given.has_mode(&it) && given.has_owner(&it);
@@ -221,9 +222,7 @@ impl Downloads {
                         && (has_access || !it.is_file() || shared.attributes.contains(path))
                 })
             };
-            let is_shared = |path: &Path| {
-                path.ancestors().any(|it| it.file_name().is_some() && shared.contents.contains(it))
-            };
+            let is_shared = |path: &Path| path.ancestors().any(|it| shared.contents.contains(it));
             Ok(Some(items.into_iter().find(|it| !is_shared(&it.0) && !is_intact(&it.0, it.1))))
         };
         let Some(changed) = aside(path(download)?, STAT_TIMEOUT, changed).await? else {
@@ -266,7 +265,7 @@ impl Downloads {
         let mut record = Record { strip, access, ..self.record(download)?.unwrap_or_default() };
         let sha256 = download.required("sha256")?.to_owned();
         let [at, copies] = ["json", "replaced"].map(|it| self.own_path(download, it));
-        let kept = Shared::of(download, path(download)?).contents;
+        let others = Others::of(download);
         let unpack = move |path: &Path| {
             let layout = archive::layout(&file, strip)?;
             if open_tree(path)?.is_none() {
@@ -277,6 +276,7 @@ impl Downloads {
             }
             let tree = open_tree(path)?.ok_or(io::ErrorKind::NotFound)?;
             tree.prepare((&file, strip), &layout, &mut record.items, &copies)?;
+            let kept = others.below(path).contents;
             let result = tree.unpack(&file, (strip, access), &kept, &mut record.items);
             record.sha256 = if result.is_ok() { sha256 } else { String::new() };
             // A name that is not UTF-8 cannot be recorded, so it is never removed.
@@ -351,7 +351,7 @@ impl Resource for Downloads {
         if download.value("stripComponents").is_some() && download.flag("unpack") != Some(true) {
             return Err("stripComponents needs unpack: true".into());
         }
-        let is_shared = Shared::of(download, path(download)?).contents.contains(Path::new(""));
+        let is_shared = Others::of(download).has_content_of(path(download)?);
         if is_shared && download.is_enforced && download.flag("unpack") != Some(true) {
             return Err(
                 "another resource manages the content of this file; keep one of them".into()
