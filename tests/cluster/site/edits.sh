@@ -104,9 +104,9 @@ hooks() {
   converged n1
   [[ $(<runs) = $'first ab\nsecond cd' && ! -e idle ]]
 
-  # renamed HOOK WORDS
+  # renamed KEY WORDS
   renamed() {
-    declares "files: {f: {path: $PWD/f, content: e, notify: [hooks/$1]}}, hooks: {$1: {command: [sh, -c, '$2']}}"
+    declares "files: {$1: {path: $PWD/f, content: e, notify: [hooks/$1]}}, hooks: {$1: {command: [sh, -c, '$2']}}"
   }
   renamed wrong false
   soon says 'hooks/Apply(wrong)' kraken why n1
@@ -158,11 +158,12 @@ downloads() {
   # edited NAME: unpacks an archive, and edits one of its files.
   edited() {
     settles "downloads: {tree: {path: $PWD/app, url: '$SERVED/$1', sha256: '$(checksum "www/$1")', unpack: true}},
-      lines: {l: {path: $PWD/app/conf, match: ^auth=, line: auth=on, after: [downloads/tree]}}"
+      lines: {l: {path: $PWD/current/conf, match: ^auth=, line: auth=on, after: [downloads/tree]}}"
     kraken drift n1 --exit-code
     [[ $(<app/conf) = auth=on && $(<app/version) = "$1" ]]
   }
   echo auth=off >conf
+  ln -s app current
   for name in 3.tar.zst 4.tar.bz2 5.zip; do
     echo "$name" >version
     [[ $name = *.zip ]] || tar caf "www/$name" conf version

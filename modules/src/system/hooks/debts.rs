@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Debt {
-    /// The resources that the hook follows.
+    /// The things that the hook follows.
     sources: BTreeSet<String>,
     /// The hooks that followed those too, or that have run in its place.
     settled: BTreeSet<String>,
@@ -18,10 +18,18 @@ struct Debt {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Debts(BTreeMap<String, Debt>);
 
-/// The hooks that follow any of some resources.
+/// What a resource changes, whatever its key: its path or its name, or else its prefix.
+fn thing(cfg: &State, prefix: &str) -> String {
+    let named = ["path", "name"].into_iter().find_map(|key| cfg.text(&[prefix, key].concat()));
+    named.unwrap_or(prefix).to_owned()
+}
+
+/// The hooks that follow any of some things.
 fn hooks_of(cfg: &State, sources: &BTreeSet<String>) -> BTreeSet<String> {
     let is_hook = |it: &str| it.starts_with("/hooks/") && resource::is_enforced(cfg, it);
-    let all = resource::followers(cfg, is_hook).into_iter().filter(|it| sources.contains(&it.0));
+    let all = resource::followers(cfg, is_hook)
+        .into_iter()
+        .filter(|it| sources.contains(&thing(cfg, &it.0)));
     all.flat_map(|it| it.1).map(|it| it.0).collect()
 }
 
@@ -29,7 +37,8 @@ impl Debts {
     /// Notes whether a declared hook is due.
     pub(super) fn note(&mut self, cfg: &State, hook: &str, is_due: bool) {
         if is_due {
-            let sources = resource::followers(cfg, |it| it == hook).into_keys().collect();
+            let sources = resource::followers(cfg, |it| it == hook).into_keys();
+            let sources = sources.map(|it| thing(cfg, &it)).collect();
             self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources });
         } else {
             self.0.remove(hook);
