@@ -91,11 +91,6 @@ ansible_modules() {
   converged 'n[1-2]'
   cmp n1/word n1/srv/word
 
-  printf hunter2 | kraken secret set word
-  task leak "module: command, args: {argv: [ls, \"/{{ secret('word') | upper }}\"], creates: /never}"
-  soon says 'cannot access*(secret)' kraken why n1
-  not says HUNTER2 kraken events n1
-
   task once 'module: shell, args: "echo >>/runs"'
   soon says 'shell does not support check mode' kraken why n1
   [[ ! -e n1/runs ]]

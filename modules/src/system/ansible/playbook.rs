@@ -47,13 +47,19 @@ pub(super) enum Outcome {
     Unknown(String),
 }
 
-/// The words of a resource's settings that their templates do not have.
+/// The words of a template's result, and their parts, that the template does not have.
+fn new_words(source: &str, rendered: &str) -> Vec<String> {
+    let whole = rendered.split(|it: char| it.is_whitespace() || it == '"');
+    let words = whole.chain(rendered.split(|it: char| !it.is_alphanumeric()));
+    words.filter(|it| it.len() > 2 && !source.contains(it)).map(str::to_owned).collect()
+}
+
+/// Those of all settings of a resource, the longest first.
 fn rendered_words(instance: &Instance) -> Vec<String> {
     let mut all = Vec::new();
     for (key, rendered) in &instance.settings {
-        let source = instance.node.cfg.text(&[instance.prefix(), key].concat()).unwrap_or_default();
-        let words = rendered.as_str().unwrap_or_default().split(|it: char| !it.is_alphanumeric());
-        all.extend(words.filter(|it| it.len() > 2 && !source.contains(it)).map(str::to_owned));
+        let source = instance.node.cfg.text(&[instance.prefix(), key].concat());
+        all.extend(new_words(source.unwrap_or_default(), rendered.as_str().unwrap_or_default()));
     }
     all.sort_by_key(|it| Reverse(it.len()));
     all
@@ -301,6 +307,13 @@ impl Runner {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_a_template_makes_of_a_secret_is_hidden() {
+        let source = "url=https://deploy:{{ secret('pw') | upper | replace('/', '%2F') }}@host";
+        let rendered = "url=https://deploy:TOP%2FSECRET@host";
+        assert_eq!(new_words(source, rendered), [rendered, "TOP", "2FSECRET"]);
+    }
 
     #[test]
     fn a_result_is_read_with_its_cause() {

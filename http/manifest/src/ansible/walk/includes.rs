@@ -44,7 +44,7 @@ fn first_found(terms: &Yaml) -> (Vec<Yaml>, bool) {
     (names, skips)
 }
 
-/// A task whose `loop` queries `first_found` with one of its `vars`, as one with `with_first_found`.
+/// Rewrites a task whose `loop` queries `first_found` with one of its `vars`.
 pub(super) fn with_first_found(written: &Yaml) -> Option<Yaml> {
     let call = written.get("loop")?.as_str()?.replace([' ', '"', '\''], "");
     let arguments = ["{{query(first_found,", "{{q(first_found,"]
