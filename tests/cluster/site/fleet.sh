@@ -449,7 +449,8 @@ rollout_goes_on() {
 old_agent() {
   kraken label n1 role=old
   soon profile plain role=old 'files: {plain: {content: one}}'
-  converged n1
+  # An unoptimised agent of d7cf694 needs minutes for the declarations of a new feature level.
+  PATIENCE=400 converged n1
   holds n1 plain one
   profile plain role=old 'files: {plain: {content: two}, new: {template: "{{ node.name }}"}}'
   soon holds n1 plain two
