@@ -50,7 +50,8 @@ async fn upgrade_and_secure(first: &Path) -> Result<()> {
     symlink(KRAKEN, &program)?;
     for node in ["m1", "m2", "m3", "n1"] {
         plain.progress(20, BOUND).await?;
-        cluster.terminate(node, BOUND).await?;
+        // The old agent ends only once it has read today's declarations, which is slow.
+        cluster.terminate(node, kraken_testkit::PATIENCE).await?;
         cluster.start_node(node)?;
         cluster.ready().await?;
     }
