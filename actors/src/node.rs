@@ -1,5 +1,6 @@
 //! A node: its actors, put together. The one place that knows who is handed what.
 
+mod reports;
 #[cfg(test)]
 mod tests;
 
@@ -9,12 +10,7 @@ use futures_util::future::BoxFuture;
 use kraken_engine::{
     fleet::sync::{child::Identity, frame::Role as ChildRole, parents::Parent},
     model::{
-        event::{EventKind, Happening},
-        id::Name,
-        manifest::Manifest,
-        object::Labels,
-        path::Pattern,
-        program::HOST_MODULE,
+        id::Name, manifest::Manifest, object::Labels, path::Pattern, program::HOST_MODULE,
         reach::Reach,
     },
     plan::check::{Finding, sound},
@@ -203,7 +199,7 @@ impl Node {
             stop: stop.clone(),
         });
         let reconciler = reconciler.await;
-        task::spawn_local(take_reports(
+        task::spawn_local(reports::take_reports(
             reported,
             state.clone(),
             reconciler.clone(),
@@ -354,41 +350,6 @@ async fn start_host(
         programs.set(&Name::constant(HOST_MODULE), Some(module), Duration::ZERO).await;
     }
     Ok((host, ends, reported))
-}
-
-/// Takes what modules report into the state: what has come meanwhile at once, in its order.
-async fn take_reports(
-    mut reports: mpsc::Receiver<Report>,
-    state: StateHandle,
-    reconciler: ReconcilerHandle,
-    orders: Orders,
-) {
-    let mut batch = Vec::new();
-    while reports.recv_many(&mut batch, REPORTS_MAX).await > 0 {
-        let mut seen = Vec::new();
-        for report in batch.drain(..) {
-            match report {
-                Report::Seen(sighted) => seen.push((sighted.uid, sighted.stamp, sighted.values)),
-                Report::Progress { attempt, text } => {
-                    if let Some(uid) = reconciler.object_of(&attempt) {
-                        let (kind, attempt) = (EventKind::AttemptProgressed, Some(attempt.clone()));
-                        let (uid, text) = (Some(uid), text.clone());
-                        state.record(Happening { kind, uid, revision: None, attempt, text }).await;
-                    }
-                    orders.tell(orders::Message::Progress(attempt, text)).await;
-                }
-                Report::Event { uid, text } => {
-                    let (kind, uid) = (EventKind::Module, Some(uid));
-                    let happening = Happening { kind, uid, revision: None, attempt: None, text };
-                    tracing::info!("{}", happening.text);
-                    state.record(happening).await;
-                }
-            }
-        }
-        if !seen.is_empty() {
-            state.observe_all(seen).await;
-        }
-    }
 }
 
 struct Parts<'a> {
