@@ -149,6 +149,7 @@ mod tests {
             anchors: None,
             first_at: None,
             takes_zstd: false,
+            takes_members: false,
             key: None,
             level: None,
         };

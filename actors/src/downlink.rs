@@ -12,6 +12,7 @@ pub(crate) mod clashes;
 mod gate;
 mod intake;
 mod lost;
+mod members;
 pub mod messages;
 mod session;
 
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use self::{
     clashes::Clashes,
     gate::Gate,
+    members::MemberList,
     messages::{
         ChildSnapshot, DownlinkSnapshot, Marked, Observe, Presence, Register, Serves, Unregister,
         WhoHas,
@@ -176,6 +178,7 @@ async fn accept(
     options: DownlinkOptions,
 ) {
     let port = Port::new(options.tls.clone(), Protocol::Sync, None);
+    let members = MemberList::start(&options);
     loop {
         let accepted = tokio::select! {
             () = options.stop.cancelled() => return,
@@ -183,8 +186,8 @@ async fn accept(
         };
         match accepted {
             Ok((tcp, _)) => {
-                let (port, to, options) =
-                    (port.clone(), (address.clone(), gate.clone()), options.clone());
+                let (port, options) = (port.clone(), options.clone());
+                let to = (address.clone(), gate.clone(), members.clone());
                 task::spawn_local(async move {
                     if let Some(stream) = port.accept(tcp, FIRST_BYTE_TIMEOUT).await {
                         task::spawn_local(session::run(stream, to, options));

@@ -92,6 +92,8 @@ pub struct Uplink {
     child: Child,
     clock: Clock,
     parent: Option<String>,
+    /// The members that are not among the configured parents.
+    learned: Vec<Parent>,
     connections: u64,
     traffic: Arc<Traffic>,
 }
@@ -110,7 +112,8 @@ impl UplinkHandle {
             Some(kept) => resuming(child, kept, &options).await,
             None => (child, None),
         };
-        let uplink = Uplink::new(child, options.clock);
+        let learned = options.keep.iter().flat_map(|it| it.load_members(&options.parents));
+        let uplink = Uplink { learned: learned.collect(), ..Uplink::new(child, options.clock) };
         let traffic = uplink.traffic().clone();
         let handle = Self { uplink: Arc::new(Mutex::new(uplink)), stop: options.stop.clone() };
         driver::spawn(handle.clone(), options, kept, traffic).await;
@@ -151,7 +154,14 @@ async fn resuming(
 impl Uplink {
     /// A child that is not attached.
     pub fn new(child: Child, clock: Clock) -> Self {
-        Self { child, clock, parent: None, connections: 0, traffic: Arc::default() }
+        Self {
+            child,
+            clock,
+            parent: None,
+            learned: Vec::new(),
+            connections: 0,
+            traffic: Arc::default(),
+        }
     }
 
     /// What its line counts.
@@ -199,6 +209,7 @@ impl Uplink {
         let (observations, events) = self.child.backlog();
         UplinkSnapshot {
             parent: self.parent.clone(),
+            learned: self.learned.iter().map(|it| it.address.clone()).collect(),
             attached: self.child.is_attached(),
             revision: self.child.revision(),
             connections: self.connections,

@@ -42,6 +42,7 @@ use super::{
     Children, DownlinkOptions, admission,
     gate::{Gate, Place},
     intake::SMALL_BYTES_MAX,
+    members::MemberList,
     messages::{Presence, Register, Serves, Unregister},
 };
 use crate::{
@@ -63,6 +64,7 @@ struct Driver {
     keys: identity::Keys,
     register: Addr<Children>,
     gate: Gate,
+    members: MemberList,
     options: DownlinkOptions,
     /// As long as the child is being taken in.
     place: Option<Place>,
@@ -85,7 +87,7 @@ struct Driver {
 /// are boxed.
 pub(super) fn run(
     stream: Stream,
-    (register, gate): (Addr<Children>, Gate),
+    (register, gate, members): (Addr<Children>, Gate, MemberList),
     options: DownlinkOptions,
 ) -> impl Future<Output = ()> {
     let (peer, keys) =
@@ -99,6 +101,7 @@ pub(super) fn run(
         keys,
         register,
         gate,
+        members,
         close: options.stop.child_token(),
         options,
         place: None,
@@ -175,6 +178,7 @@ impl Driver {
                     self.downlink().ask_for_a_sign(self.options.clock.steady())
                 }
                 () = self.keys.changed() => Box::pin(self.follow_keys()).await,
+                members = self.members.changed() => vec![Action::Send(Frame::Members(members))],
                 _ = tick.tick() => {
                     self.keep_alive(tick.period(), writer);
                     self.downlink().tick(self.options.clock.steady())
@@ -362,6 +366,7 @@ impl Driver {
     async fn register(&mut self, Attached { uid, node, epoch, role }: Attached) {
         let Some(hello) = self.downlink().session().child().cloned() else { return };
         self.keys.admitted(&hello, true);
+        self.members.admitted(&hello);
         let (heard, asked) = (self.heard.subscribe(), self.asked.clone());
         let register = Register {
             node,

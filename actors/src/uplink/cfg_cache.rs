@@ -4,15 +4,26 @@
 //! one at once. Where that fails there is none: a leaf that starts with nothing asks for nothing,
 //! one that starts with old Cfg would go back.
 
-use std::{fs, io::ErrorKind, path::PathBuf};
+use std::{collections::BTreeSet, fs, io::ErrorKind, path::PathBuf};
 
-use kraken_engine::fleet::sync::{cached::CachedCfg, fallback::Fallback};
+use kraken_engine::fleet::sync::{cached::CachedCfg, fallback::Fallback, parents::Parent};
 use kraken_os::atomic_file;
+use serde::{Deserialize, Serialize};
 
 /// The file.
 const NAME: &str = "cfg";
 /// The file of the previous Cfg.
 const FALLBACK: &str = "fallback";
+
+/// The file of the learned parents.
+const MEMBERS: &str = "members.json";
+
+/// The parents that were learned while others were configured.
+#[derive(Serialize, Deserialize)]
+struct Members {
+    configured: Vec<Parent>,
+    learned: Vec<Parent>,
+}
 
 /// A folder for the file.
 #[derive(Debug, Clone)]
@@ -80,6 +91,29 @@ impl CfgCache {
         }
     }
 
+    /// The learned parents. There are none after the configured ones have changed, because the node
+    /// may have been moved behind a relay.
+    pub(super) fn load_members(&self, configured: &[Parent]) -> Vec<Parent> {
+        let bytes = fs::read(self.folder.join(MEMBERS)).ok();
+        let stored = bytes.and_then(|it| serde_json::from_slice::<Members>(&it).ok());
+        let addresses = |parents: &[Parent]| -> BTreeSet<String> {
+            parents.iter().map(|it| it.address.clone()).collect()
+        };
+        let stored = stored.filter(|it| addresses(&it.configured) == addresses(configured));
+        stored.map(|it| it.learned).unwrap_or_default()
+    }
+
+    /// Replaces them. Waits for the disk.
+    pub(super) fn keep_members(&self, configured: Vec<Parent>, learned: Vec<Parent>) {
+        let path = self.folder.join(MEMBERS);
+        let written = fs::create_dir_all(&self.folder).and_then(|()| {
+            atomic_file::rewrite(&path, &serde_json::to_vec(&Members { configured, learned })?)
+        });
+        if let Err(error) = written {
+            tracing::warn!(%error, path = %path.display(), "cannot store the list of members");
+        }
+    }
+
     /// Keeps nothing.
     pub(super) fn remove(&self) {
         let removed = fs::remove_file(self.folder.join(NAME))
@@ -121,6 +155,15 @@ mod tests {
         fs::create_dir(folder.path().join("sync").join("cfg.tmp")).unwrap();
         keep.keep(&kept(5));
         assert_eq!(keep.load(), None);
+    }
+
+    #[test]
+    fn learned_members_are_forgotten_when_other_parents_are_configured() {
+        let folder = tempfile::tempdir().unwrap();
+        let keep = CfgCache::new(folder.path());
+        keep.keep_members(vec![Parent::at("m1:1")], vec![Parent::at("m2:1")]);
+        assert_eq!(keep.load_members(&["m1:1 weight=2".parse().unwrap()]), [Parent::at("m2:1")]);
+        assert_eq!(keep.load_members(&[Parent::at("relay:1")]), []);
     }
 
     #[test]

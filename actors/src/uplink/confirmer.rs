@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{CfgCache, UplinkOptions};
+use super::{CfgCache, UplinkHandle, UplinkOptions};
 use crate::{
     clock::Clock,
     state::{StateHandle, Stopped},
@@ -42,6 +42,7 @@ pub(super) struct Confirmer {
     node: Name,
     by: Uplink,
     parents: Vec<Parent>,
+    uplink: UplinkHandle,
     state: StateHandle,
     cache: CfgCache,
     clock: Clock,
@@ -50,7 +51,11 @@ pub(super) struct Confirmer {
 
 impl Confirmer {
     /// Starts one on the present arbiter; `None` on a member, whose Cfg comes from the quorum.
-    pub(super) fn start(options: &UplinkOptions, kept: Option<&CachedCfg>) -> Option<Rc<Self>> {
+    pub(super) fn start(
+        uplink: &UplinkHandle,
+        options: &UplinkOptions,
+        kept: Option<&CachedCfg>,
+    ) -> Option<Rc<Self>> {
         let (cache, node) = (options.keep.clone()?, options.identity.node.clone());
         let mut fallback = cache.load_fallback();
         if let Some(own) = kept.and_then(|it| it.objects.iter().find(|it| it.is_node(&node))) {
@@ -61,6 +66,7 @@ impl Confirmer {
             marked: Notify::new(),
             by: Uplink::Parent(options.installation),
             parents: options.parents.clone(),
+            uplink: uplink.clone(),
             state: options.state.clone(),
             clock: options.clock,
             tls: options.tls.clone(),
@@ -171,7 +177,8 @@ impl Confirmer {
                 timeout(PROBE_TIMEOUT, self.tls.dial(&parent.address, Protocol::Sync, None));
             matches!(dialled.await, Ok(Ok(_)))
         };
-        let all: FuturesUnordered<_> = self.parents.iter().map(&dial).collect();
+        let learned = self.uplink.uplink().learned.clone();
+        let all: FuturesUnordered<_> = self.parents.iter().chain(&learned).map(&dial).collect();
         all.any(std::future::ready).await
     }
 }

@@ -11,7 +11,7 @@ use kraken_engine::{
         },
         sync::{
             ANSWERS_FRAME_MAX, BATCH_MS, EVENTS_FRAME_MAX, admission::Unawaited, cached::CachedCfg,
-            child::Effect, frame::Left,
+            child::Effect, frame::Left, parents::Parent,
         },
     },
     model::{
@@ -55,7 +55,7 @@ pub(super) async fn spawn(
     let stop = options.stop.clone();
     let flush_at = Instant::now();
     let mut driver = Driver {
-        confirmer: Confirmer::start(&options, kept.as_ref()),
+        confirmer: Confirmer::start(&own, &options, kept.as_ref()),
         own,
         dirty,
         arrivals,
@@ -69,10 +69,13 @@ pub(super) async fn spawn(
     };
     let (tls, calls) = (driver.options.tls.clone(), driver.options.calls.take());
     let shell = driver.options.shell.clone();
-    let line = Line::new(driver, Destination { node, parents, from: None }, traffic)
-        .with_tls(tls)
-        .with_calls(calls)
-        .with_shell(shell);
+    let known = driver.options.keep.is_some().then(|| driver.own.uplink().learned.clone());
+    let way = Destination { node, parents: parents.clone(), from: None };
+    let line = Line::new(driver, way, traffic).with_tls(tls).with_calls(calls).with_shell(shell);
+    let line = match known {
+        Some(known) => line.learning(parents, known),
+        None => line,
+    };
     task::spawn_local(async move {
         tokio::select! {
             () = stop.cancelled() => {}
@@ -153,6 +156,14 @@ impl Owner for Driver {
         self.own.uplink().ticks_every_ms()
     }
 
+    async fn learned(&mut self, learned: Vec<Parent>) {
+        let before = std::mem::replace(&mut self.own.uplink().learned, learned.clone());
+        if let Some(keep) = self.options.keep.clone().filter(|_| before != learned) {
+            let configured = self.options.parents.clone();
+            drop(task::spawn_blocking(move || keep.keep_members(configured, learned)).await);
+        }
+    }
+
     async fn cut_off(&mut self, is_awaited: bool) {
         let by = self.uplink();
         let cut = self.options.state.change(move |node, clock| {
@@ -164,7 +175,8 @@ impl Owner for Driver {
         }
         // A parent that is busy is there, and has newer Cfg.
         self.tried += usize::from(!is_awaited);
-        if self.tried >= self.options.parents.len()
+        let parents = self.options.parents.len() + self.own.uplink().learned.len();
+        if self.tried >= parents
             && let Some(kept) = self.kept.take()
         {
             self.resume(kept).await;

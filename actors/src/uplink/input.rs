@@ -43,7 +43,10 @@ pub enum Input {
 pub struct UplinkSnapshot {
     /// The parent it is connected to.
     pub parent: Option<String>,
-    /// Whether that has welcomed it.
+    /// The members that it knows besides its configured parents.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub learned: Vec<String>,
+    /// Whether the parent has welcomed it.
     pub attached: bool,
     /// The revision of the Cfg that it holds.
     pub revision: Revision,

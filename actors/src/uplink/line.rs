@@ -21,7 +21,7 @@ use kraken_engine::{
         HEARTBEAT_MS, STALLED_AFTER_MS,
         child::Effect,
         frame::{Frame, RefusedReason},
-        parents::{Dials, Ended, Parent, REDIAL_MAX_MS},
+        parents::{self, Dials, Ended, Parent, REDIAL_MAX_MS},
     },
     model::{
         id::Name,
@@ -77,6 +77,11 @@ pub trait Owner {
         None
     }
 
+    /// A member has named these further parents.
+    fn learned(&mut self, _: Vec<Parent>) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
     /// The connection has ended, and the child was told. `is_awaited`: the parent has said when to
     /// come back.
     fn cut_off(&mut self, is_awaited: bool) -> impl Future<Output = ()>;
@@ -116,6 +121,8 @@ pub struct Destination {
 pub struct Line<O> {
     owner: O,
     dials: Dials,
+    /// The configured parents, if it learns further ones.
+    configured: Option<Vec<Parent>>,
     from: Option<IpAddr>,
     traffic: Arc<Traffic>,
     tls: Tls,
@@ -146,6 +153,7 @@ impl<O: Owner> Line<O> {
         Self {
             owner,
             dials: Dials::new(&node, parents),
+            configured: None,
             from,
             traffic,
             tls: Tls::default(),
@@ -163,6 +171,12 @@ impl<O: Owner> Line<O> {
     pub fn with_calls(mut self, calls: Option<Calls>) -> Self {
         self.caller.queue = calls;
         self
+    }
+
+    /// Has it learn the addresses of the members, beginning with those that it knew before.
+    pub(super) fn learning(mut self, configured: Vec<Parent>, known: Vec<Parent>) -> Self {
+        self.dials.learn(known);
+        Self { configured: Some(configured), ..self }
     }
 
     pub(super) fn with_shell(self, shell: Shell) -> Self {
@@ -237,6 +251,7 @@ impl<O: Owner> Line<O> {
         for effect in &mut hello {
             if let Effect::Send(Frame::Hello(hello)) = effect {
                 hello.takes_zstd = true;
+                hello.takes_members = self.configured.is_some();
                 hello.anchors = self.tls.options().map(|_| self.tls.anchors().version);
             }
         }
@@ -300,6 +315,15 @@ impl<O: Owner> Line<O> {
             }
             Frame::Anchors(anchors) => {
                 self.tls.hear(anchors, from);
+                return Ok(Vec::new());
+            }
+            Frame::Members(members) => {
+                if let Some(configured) = &self.configured {
+                    let is_local = from.address.ip().is_loopback();
+                    let learned = parents::learned(members, configured, is_local);
+                    self.dials.learn(learned.clone());
+                    self.owner.learned(learned).await;
+                }
                 return Ok(Vec::new());
             }
             // Behind a relay, that is how a member refuses a key.

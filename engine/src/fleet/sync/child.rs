@@ -324,6 +324,7 @@ impl Child {
             anchors: None,
             first_at: self.born.is_none().then_some(now),
             takes_zstd: false,
+            takes_members: false,
             key: None,
             level: Some(LEVEL),
         }))]
@@ -482,6 +483,7 @@ impl Child {
             | Frame::Return(..)
             | Frame::Shell(..)
             | Frame::ShellReply(..)
+            | Frame::Members(_)
             | Frame::Below(_)
             | Frame::Left(_)
             | Frame::Admitted(_)

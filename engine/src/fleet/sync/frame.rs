@@ -93,6 +93,8 @@ pub enum Frame {
     Shell(u64, Box<ShellCall>),
     /// Child to parent: the reply to the request of that number.
     ShellReply(u64, Box<ShellReply>),
+    /// Member to a child that takes it: the sync addresses of all members.
+    Members(Vec<String>),
 }
 
 impl Frame {
@@ -149,6 +151,7 @@ pub struct Left {
 
 /// What a child says first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent capabilities")]
 pub struct Hello {
     /// [`PROTOCOL_VERSION`](super::PROTOCOL_VERSION).
     pub version: u32,
@@ -200,6 +203,9 @@ pub struct Hello {
     /// Whether its connection reads frames that are compressed with zstd.
     #[serde(default, skip_serializing_if = "is_false")]
     pub takes_zstd: bool,
+    /// Whether it takes the list of members.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub takes_members: bool,
 }
 
 /// What a child is.

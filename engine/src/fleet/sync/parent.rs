@@ -432,6 +432,7 @@ impl Session {
             | Frame::Return(..)
             | Frame::Shell(..)
             | Frame::ShellReply(..)
+            | Frame::Members(_)
             | Frame::Echo(..)
             | Frame::Dispatch(_)
             | Frame::Cancel(_)

@@ -4,8 +4,11 @@
 //! and Schomaker, "Weighted distributed hash tables", 2005): parents get shares by their weights,
 //! the children of one that dies spread over all others, and one that is added takes a part of
 //! each share and moves nobody between the others.
+//!
+//! A child that attaches to a member learns the addresses of all members. It dials those only when
+//! no configured parent answers.
 
-use std::{f64::consts::LN_2, fmt, num::NonZero, str::FromStr};
+use std::{f64::consts::LN_2, fmt, net::SocketAddr, num::NonZero, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -22,6 +25,9 @@ pub const REDIAL_MAX_MS: u64 = 5_000;
 
 /// How often in a row a child has patience with one parent.
 pub const DEFERRALS_MAX: u32 = 3;
+
+/// Most addresses of members that a child keeps.
+pub const LEARNED_MAX: usize = 16;
 
 /// Where a child may attach, and how large a share of all children is to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +101,18 @@ impl fmt::Display for Parent {
     }
 }
 
+/// The addresses of members that a child can use besides its configured parents. A loopback address
+/// means another machine to a child whose parent is not `local`.
+pub fn learned(members: &[String], configured: &[Parent], is_local: bool) -> Vec<Parent> {
+    let is_loopback = |address: &str| {
+        address.starts_with("localhost:")
+            || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+    };
+    let is_new = |parent: &Parent| configured.iter().all(|it| it.address != parent.address);
+    let usable = members.iter().filter(|it| is_local || !is_loopback(it));
+    usable.filter_map(|it| it.parse().ok()).filter(is_new).take(LEARNED_MAX).collect()
+}
+
 /// The parents of a child, the one that it prefers first.
 fn ranked(node: &Name, mut parents: Vec<Parent>) -> Vec<Parent> {
     // By -ln(u) / w, u drawn from the open unit interval by the hash: it is spread as the first
@@ -110,12 +128,15 @@ fn ranked(node: &Name, mut parents: Vec<Parent>) -> Vec<Parent> {
     parents
 }
 
-/// Whom a child dials, and when. All parents are tried in its order; one that it has just lost
-/// comes last.
+/// Whom a child dials, and when. All parents are tried in its order, the learned ones after the
+/// configured ones. A parent that it has just lost comes last among those of its sort.
 #[derive(Debug, Clone)]
 pub struct Dials {
+    name: Name,
     node: u64,
     ranked: Vec<Parent>,
+    /// How many at the start of `ranked` are configured.
+    configured: usize,
     /// The places in `ranked` that are still to be tried, the next one last.
     round: Vec<usize>,
     /// The place that was dialled last.
@@ -142,10 +163,23 @@ pub enum Ended {
 impl Dials {
     /// Of a child that has not dialled yet.
     pub fn new(node: &Name, parents: Vec<Parent>) -> Self {
-        let ranked = ranked(node, parents);
-        let node = xxh3_64(node.as_str().as_bytes());
+        let (name, ranked) = (node.clone(), ranked(node, parents));
+        let (node, configured) = (xxh3_64(node.as_str().as_bytes()), ranked.len());
         let (round, pause_ms) = (Vec::new(), REDIAL_MIN_MS);
-        Self { node, ranked, round, at: 0, dialled: 0, pause_ms, deferred: 0 }
+        Self { name, node, ranked, configured, round, at: 0, dialled: 0, pause_ms, deferred: 0 }
+    }
+
+    /// Replaces the learned parents.
+    pub fn learn(&mut self, learned: Vec<Parent>) {
+        let (current, learned) = (self.ranked.get(self.at).cloned(), ranked(&self.name, learned));
+        if self.ranked[self.configured..] == learned {
+            return;
+        }
+        self.ranked.truncate(self.configured);
+        self.ranked.extend(learned);
+        let place = self.ranked.iter().position(|it| Some(it) == current.as_ref());
+        self.at = place.unwrap_or(self.ranked.len().saturating_sub(1));
+        self.round.clear();
     }
 
     /// How many parents there are.
@@ -178,8 +212,10 @@ impl Dials {
                 pause / 2 + self.chance(pause / 2)
             }
             Ended::Lost => {
-                let others = (0..self.ranked.len()).filter(|place| *place != self.at);
-                self.round = [self.at].into_iter().chain(others.rev()).collect();
+                let (at, configured) = (self.at, self.configured);
+                self.round = (0..self.ranked.len()).collect();
+                self.round.sort_by_key(|it| ((*it < configured) != (at < configured), *it == at));
+                self.round.reverse();
                 self.pause_ms = REDIAL_MIN_MS * 2;
                 REDIAL_MIN_MS / 2 + self.chance(REDIAL_MIN_MS / 2)
             }
@@ -308,6 +344,34 @@ mod tests {
         let mut nobody = Dials::new(&name(7), Vec::new());
         assert_eq!(nobody.dial(), None);
         assert!(nobody.ended(Ended::Failed) <= REDIAL_MIN_MS);
+    }
+
+    #[test]
+    fn learned_parents_are_dialled_when_no_configured_one_answers() {
+        let mut dials = Dials::new(&name(7), parents(&["a:1"]));
+        assert_eq!(dials.dial(), Some("a:1"));
+        dials.learn(parents(&["b:1", "c:1"]));
+        let mut after = |how| {
+            dials.ended(how);
+            dials.dial().unwrap().to_owned()
+        };
+        assert_eq!(after(Ended::Lost), "a:1");
+        let (first, second) = (after(Ended::Failed), after(Ended::Lost));
+        assert!(first != second && first != "a:1" && second != "a:1", "{first} {second}");
+        assert_eq!([after(Ended::Failed), after(Ended::Failed)], [&*first, "a:1"]);
+        dials.learn(parents(&["d:1"]));
+        let all = [(); 3].map(|()| dials.dial().unwrap().to_owned());
+        assert_eq!(all, ["a:1", "d:1", "a:1"]);
+    }
+
+    #[test]
+    fn only_new_addresses_that_the_child_can_reach_are_learned() {
+        let members = ["a:1", "b:1", "127.0.0.1:1", "[::1]:1", "no port"].map(str::to_owned);
+        let of = |is_local| learned(&members, &parents(&["a:1 weight=2"]), is_local);
+        assert_eq!(of(false), parents(&["b:1"]));
+        assert_eq!(of(true), parents(&["b:1", "127.0.0.1:1", "[::1]:1"]));
+        let many: Vec<String> = (0..=LEARNED_MAX).map(|it| format!("m{it}:1")).collect();
+        assert_eq!(learned(&many, &[], false).len(), LEARNED_MAX);
     }
 
     #[test]

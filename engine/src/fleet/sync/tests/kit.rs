@@ -137,6 +137,7 @@ pub(in crate::fleet) fn hello(role: Role) -> Hello {
         anchors: None,
         first_at: None,
         takes_zstd: false,
+        takes_members: false,
         key: None,
         level: None,
     }
