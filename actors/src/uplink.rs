@@ -15,7 +15,10 @@ mod driver;
 pub mod input;
 pub mod line;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use kraken_engine::{
     fleet::sync::{
@@ -94,6 +97,8 @@ pub struct Uplink {
     parent: Option<String>,
     /// The members that are not among the configured parents.
     learned: Vec<Parent>,
+    /// Why each parent that was tried since the last session has not taken the node.
+    failures: BTreeMap<String, String>,
     connections: u64,
     traffic: Arc<Traffic>,
 }
@@ -159,6 +164,7 @@ impl Uplink {
             clock,
             parent: None,
             learned: Vec::new(),
+            failures: BTreeMap::new(),
             connections: 0,
             traffic: Arc::default(),
         }
@@ -210,6 +216,7 @@ impl Uplink {
         UplinkSnapshot {
             parent: self.parent.clone(),
             learned: self.learned.iter().map(|it| it.address.clone()).collect(),
+            failures: self.failures.clone(),
             attached: self.child.is_attached(),
             revision: self.child.revision(),
             connections: self.connections,

@@ -1,7 +1,7 @@
 //! What a node does with its line: tells its parent what is seen and what happens here, and tells
 //! the node what came.
 
-use std::{rc::Rc, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
 use kraken_engine::{
     fleet::{
@@ -38,8 +38,8 @@ use crate::{
     task,
 };
 
-/// How often it is logged that another machine has the name of this one.
-const SAY_TAKEN_EVERY: Duration = Duration::from_mins(1);
+/// How often the log repeats why a parent does not take the node.
+const LOG_FAILURE_EVERY: Duration = Duration::from_mins(1);
 
 /// Starts the driver on the present arbiter, once it is sure to miss no change.
 pub(super) async fn spawn(
@@ -64,7 +64,7 @@ pub(super) async fn spawn(
         flush_at,
         kept,
         tried: 0,
-        refused: None,
+        logged: BTreeMap::new(),
         options,
     };
     let (tls, calls) = (driver.options.tls.clone(), driver.options.calls.take());
@@ -98,8 +98,8 @@ struct Driver {
     kept: Option<CachedCfg>,
     /// How often it was in vain to look for a parent.
     tried: usize,
-    /// When it was logged last that another machine has the name.
-    refused: Option<Instant>,
+    /// When a failure of each parent was last logged, since the last session.
+    logged: BTreeMap<String, Instant>,
     options: UplinkOptions,
 }
 
@@ -154,6 +154,18 @@ impl Owner for Driver {
 
     fn ticks_every_ms(&self) -> u64 {
         self.own.uplink().ticks_every_ms()
+    }
+
+    fn failed(&mut self, parent: &str, why: &str) {
+        // The links between members have their own reports.
+        if self.options.toward.is_some() {
+            return;
+        }
+        self.own.uplink().failures.insert(parent.to_owned(), why.to_owned());
+        if self.logged.get(parent).is_none_or(|last| last.elapsed() >= LOG_FAILURE_EVERY) {
+            self.logged.insert(parent.to_owned(), Instant::now());
+            tracing::warn!(%parent, "not attached: {why}");
+        }
     }
 
     async fn learned(&mut self, learned: Vec<Parent>) {
@@ -337,6 +349,8 @@ impl Driver {
             }
             Action::Attached(cluster) => {
                 tracing::info!(%cluster, "attached");
+                self.logged.clear();
+                self.own.uplink().failures.clear();
                 self.options.spans.belongs_to(cluster);
                 reconciler.inspect(|reconciler| reconciler.resume());
             }
@@ -345,12 +359,8 @@ impl Driver {
             Action::Undeclared(why) => {
                 tracing::warn!(%why, "keeping the current declarations");
             }
-            Action::Taken(why) => {
+            Action::Taken(_) => {
                 self.kept = None;
-                if self.refused.is_none_or(|last| last.elapsed() >= SAY_TAKEN_EVERY) {
-                    self.refused = Some(Instant::now());
-                    tracing::warn!("{why}");
-                }
             }
             Action::Gone => {
                 tracing::warn!("this node's object was removed: it no longer makes changes");

@@ -1,5 +1,7 @@
 //! What an uplink is told, and how it looks from outside.
 
+use std::collections::BTreeMap;
+
 use kraken_engine::{
     fleet::{
         order::{Answer, Holds},
@@ -46,6 +48,9 @@ pub struct UplinkSnapshot {
     /// The members that it knows besides its configured parents.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub learned: Vec<String>,
+    /// Why each parent that was tried since the last session has not taken it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failures: BTreeMap<String, String>,
     /// Whether the parent has welcomed it.
     pub attached: bool,
     /// The revision of the Cfg that it holds.

@@ -77,6 +77,9 @@ pub trait Owner {
         None
     }
 
+    /// The connection to a parent has failed or ended, for this reason.
+    fn failed(&mut self, _parent: &str, _why: &str) {}
+
     /// A member has named these further parents.
     fn learned(&mut self, _: Vec<Parent>) -> impl Future<Output = ()> {
         std::future::ready(())
@@ -193,12 +196,14 @@ impl<O: Owner> Line<O> {
     pub async fn keep_attached(mut self) {
         loop {
             let started = Instant::now();
-            let (why, deferred) = match Box::pin(self.attach()).await {
+            let parent = self.dials.dial().unwrap_or_default().to_owned();
+            let (why, deferred) = match Box::pin(self.attach(parent.clone())).await {
                 Over::Stopped => return,
                 Over::Redial(why) => (why, None),
                 Over::Closed(why, deferred) => (why, deferred),
             };
-            tracing::debug!(%why, "not attached");
+            tracing::debug!(%parent, %why, "not attached");
+            self.owner.failed(&parent, &why);
             let held = started.elapsed() > GOOD_AFTER;
             let ended = if held { Ended::Lost } else { Ended::Failed };
             let ended = deferred.map_or(ended, Ended::Deferred);
@@ -210,20 +215,20 @@ impl<O: Owner> Line<O> {
         }
     }
 
-    async fn attach(&mut self) -> Over {
-        let Some(parent) = self.dials.dial().map(str::to_owned) else {
+    async fn attach(&mut self, parent: String) -> Over {
+        if parent.is_empty() {
             return Over::Redial("no parent is configured".to_owned());
-        };
+        }
         // Members get their certificates from their registrars.
         let enrols = self.tls.options().is_some_and(|own| own.class != Class::Member);
         if enrols && let Err(error) = self.tls.prepare(&parent).await {
-            return Over::Redial(format!("{parent}: {error}"));
+            return Over::Redial(error.to_string());
         }
         let dial = self.tls.dial(&parent, Protocol::Sync, self.from);
         let stream = match timeout(CONNECT_TIMEOUT, dial).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Over::Redial(format!("{parent}: {error}")),
-            Err(_) => return Over::Redial(format!("{parent} does not answer")),
+            Ok(Err(error)) => return Over::Redial(error.to_string()),
+            Err(_) => return Over::Redial("it does not answer".to_owned()),
         };
         let (peer, received) = (stream.peer().clone(), self.traffic.received());
         let (mut reader, writer) = wire::split(stream);
