@@ -38,6 +38,11 @@ pub(crate) const OLD_PORT: u16 = 3142;
 pub(crate) const RAFT_PORT: u16 = 3143;
 /// The port at which leaves attach unless configured.
 pub(crate) const SYNC_PORT: u16 = 3144;
+/// The Unix socket of an agent, in its data folder.
+pub(crate) const AGENT_SOCKET: &str = "agent.sock";
+/// The version and the commit of this program.
+pub(crate) const VERSION: &str =
+    concat!(env!("CARGO_PKG_VERSION"), " (", env!("KRAKEN_COMMIT"), ")");
 /// Where state is kept unless configured.
 const DATA: &str = "/var/lib/kraken";
 

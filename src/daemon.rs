@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod boot;
 mod identity;
 pub(crate) mod init;
+pub(crate) mod local;
 mod quorum;
 pub(crate) mod reaper;
 mod reload;

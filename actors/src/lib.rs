@@ -17,6 +17,7 @@ mod journal;
 pub mod module;
 pub mod node;
 mod orders;
+pub mod pause;
 pub mod ports;
 pub mod quorum;
 pub mod reconciler;

@@ -32,6 +32,7 @@ use crate::{
     journal,
     module::{Factory, Home, Report, reporter::REPORTS_MAX, secrets::Secrets},
     orders::{self, DriverOptions, Orders},
+    pause::Pause,
     quorum::Quorum,
     reconciler::{ANSWERS_MAX, ReconcilerHandle, ReconcilerOptions},
     shell::Shell,
@@ -249,6 +250,14 @@ impl Node {
         }
     }
 
+    /// Its connection to a parent; `None` on a member.
+    pub fn uplink(&self) -> Option<&UplinkHandle> {
+        match &self.handles.side {
+            Side::Leaf(uplink) | Side::Relay { uplink, .. } => Some(uplink),
+            Side::Member { .. } => None,
+        }
+    }
+
     /// A function that shows all actors as they are, for `/v1/debug` and tests.
     pub fn observer(&self) -> Observer {
         let handles = self.handles.clone();
@@ -372,6 +381,8 @@ async fn start_uplink(
     parts: Parts<'_>,
 ) -> UplinkHandle {
     let Parts { state, reconciler, orders, manifests, stop, calls, .. } = parts;
+    // It fails only when the node stops.
+    Pause::of(&options.data).apply(state).await.ok();
     let labels = options.labels.clone();
     let uplink = UplinkHandle::start(UplinkOptions {
         identity: Identity { node: options.name.clone(), role, labels },

@@ -14,6 +14,7 @@ mod link;
 mod modules;
 pub mod node;
 pub mod order;
+mod pause;
 mod related;
 mod renewal;
 pub mod route;
@@ -92,6 +93,8 @@ pub struct Fleet {
     /// How far this node's stamps are ahead of the time that it is told.
     ahead: Ahead,
     own: Own,
+    /// Whether root on this node has paused it.
+    is_paused: bool,
 }
 
 /// What a change of the fleet touched.
@@ -127,6 +130,7 @@ impl Fleet {
             contacts: QuorumContacts::default(),
             ahead: Ahead::default(),
             own: Own::default(),
+            is_paused: false,
         }
     }
 
@@ -155,7 +159,7 @@ impl Fleet {
     /// touched. One that is older than what is held came late and is passed over: Cfg never goes
     /// back.
     pub fn set_object(&mut self, object: Arc<Object>) -> Touched {
-        let object = guards::unguard(object);
+        let object = self.with_pause(guards::unguard(object));
         let mut touched = Touched::default();
         let held = self.objects.get(&object.uid).cloned();
         if held.as_ref().is_some_and(|held| held.revision > object.revision) {

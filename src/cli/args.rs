@@ -17,13 +17,12 @@ use super::{
     help,
 };
 use crate::{
+    config::VERSION,
     daemon::{agent, server},
     dev::{bench, up},
     paths,
     remote::fleet,
 };
-
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("KRAKEN_COMMIT"), ")");
 
 /// Keep a fleet of machines in the state that you declare
 #[derive(Debug, Parser)]

@@ -80,6 +80,8 @@ kube register -k kubeconfig.yaml
 adopt web --resource i-0123456789abcdef0
 server --config /etc/kraken/server.toml
 agent --config /etc/kraken/agent.toml
+agent status
+agent pause
 cluster status
 cluster snapshot save monday.backup
 doctor

@@ -1,6 +1,8 @@
 //! `kraken agent`: a leaf. Runs the modules that act on this machine, and attaches to whichever
 //! member or relay answers; goes on healing while none does. May be a relay itself.
 
+mod control;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -17,11 +19,13 @@ use sd_notify::NotifyState;
 use serde_json::Value as Json;
 use tokio::net::TcpListener;
 
-use super::{boot, identity, reload, server, traces::Traces};
+use self::control::Control;
+use super::{boot, identity, local, reload, server, traces::Traces};
 use crate::{
     config::words,
     daemon::{self, Daemon, keep_watchdog, tell_systemd},
     exit::Failure,
+    runtime::on_tokio,
     terminal::console::Console,
 };
 
@@ -29,9 +33,12 @@ use crate::{
 const SERVICE: &str = "service";
 pub(crate) const MODULES_FOLDER: &str = "modules";
 
-/// Run an agent, which manages this machine as a leaf
+/// Run an agent, which manages this machine; or show, pause or resume it
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
+    #[command(subcommand)]
+    control: Option<Control>,
     #[command(flatten)]
     daemon: daemon::Args,
 }
@@ -39,6 +46,9 @@ pub(crate) struct Args {
 impl Args {
     /// Serves until told to end.
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
+        if let Some(control) = self.control {
+            return on_tokio(control.run(console));
+        }
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
         if daemon.config.agent.parents.is_empty() {
             return Err(Failure::usage("agent.parents is empty: a leaf attaches to a member")
@@ -66,6 +76,7 @@ async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     if let Some(port) = images {
         boot::relay(&daemon.config, node.state(), port)?;
     }
+    local::serve(&daemon.config.node.data, &node);
     keep_watchdog(&node);
     reload::on_hangup(daemon, &node)?;
     tell_systemd(NotifyState::Ready);

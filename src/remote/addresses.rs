@@ -19,8 +19,13 @@ pub(super) fn with_default_port(servers: Vec<String>) -> Vec<String> {
 }
 
 /// What to do when no server answers, given the servers of logins that were not tried.
-pub(super) fn unreachable_hint(logins: &[String]) -> String {
+pub(super) fn unreachable_hint(logins: &[String], has_agent: bool) -> String {
     let Some(first) = logins.first() else {
+        if has_agent {
+            return "this machine runs an agent, which has no API: use `kraken agent status` and \
+                `kraken agent pause` here, or log in to a member with `kraken setup login`"
+                .to_owned();
+        }
         return "start one with `kraken up`, or name another with --server or KRAKEN_SERVER"
             .to_owned();
     };
@@ -50,8 +55,9 @@ mod tests {
 
     #[test]
     fn a_user_with_a_login_is_pointed_to_its_server() {
-        assert!(unreachable_hint(&[]).contains("kraken up"));
-        let hint = unreachable_hint(&["m1:3141".to_owned()]);
+        assert!(unreachable_hint(&[], false).contains("kraken up"));
+        assert!(unreachable_hint(&[], true).contains("kraken agent status"));
+        let hint = unreachable_hint(&["m1:3141".to_owned()], true);
         assert!(hint.ends_with("export KRAKEN_SERVER=m1:3141"), "{hint}");
     }
 }

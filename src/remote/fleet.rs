@@ -1,7 +1,7 @@
 //! The fleet as verbs see it: which servers to ask, what an object says of itself, and what went
 //! wrong in words, with what to do about it.
 
-use std::{env::VarError, time::Duration};
+use std::{env::VarError, path::Path, time::Duration};
 
 use kraken_client::{Client, ListQuery, Settings, TargetsQuery, Trouble};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, span::SpanContext};
@@ -19,6 +19,7 @@ use super::{
     nodes::Nodes,
 };
 use crate::{
+    config::AGENT_SOCKET,
     exit::{Exit, Failure},
     terminal::age,
 };
@@ -28,6 +29,9 @@ pub(crate) const SERVER: &str = "http://127.0.0.1:3141";
 
 /// How long who follows goes on trying while no server answers: they are started again in less.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The data folder of an installed agent.
+const AGENT_DATA: &str = "/var/lib/kraken/agent";
 
 /// The variable that names the servers.
 const VARIABLE: &str = "KRAKEN_SERVER";
@@ -194,8 +198,9 @@ fn unanswered(failures: &[kraken_client::Failure], after: Duration) -> Failure {
         let is_default = servers == [SERVER];
         let folder = logins::folder().ok().filter(|_| is_default);
         let known = folder.map(|folder| logins::servers_in(&folder)).unwrap_or_default();
+        let has_agent = is_default && Path::new(AGENT_DATA).join(AGENT_SOCKET).exists();
         return Failure::failed(format!("no server answers at {}", servers.join(", ")))
-            .hint(unreachable_hint(&known));
+            .hint(unreachable_hint(&known, has_agent));
     }
     if any(Trouble::Foreign)
         .is_some_and(|failure| failure.why.starts_with(kraken_client::UNTRUSTED))

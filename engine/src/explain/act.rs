@@ -36,6 +36,9 @@ pub fn who_must_act(
         };
         return format!("an operator: run `kraken thaw`; {by} froze it ({scope}){why}");
     }
+    if status.is_some_and(Status::is_paused) {
+        return "root on the node: run `kraken agent resume` there".to_owned();
+    }
     if let Some(moving) = moving(subject, status) {
         return moving;
     }

@@ -48,15 +48,22 @@ impl Fleet {
         self.own = Own::Evaluated(object);
     }
 
+    /// Takes the freeze of the node's own object at once. A thaw waits for a pending evaluation.
+    pub(super) fn note_freeze(&mut self, new: &Object) {
+        if let Own::Evaluated(own) = &mut self.own
+            && (new.frozen.is_some() || own.revision == new.revision)
+        {
+            Arc::make_mut(own).frozen.clone_from(&new.frozen);
+        }
+    }
+
     /// Takes a new version of the node's own object. A freeze does not wait for the evaluation.
     pub(super) fn note_own(&mut self, held: Option<&Arc<Object>>, new: &Object) {
         if matches!(self.own, Own::Given) && expression::prototypes(&new.cfg).next().is_some() {
             self.own = held.cloned().map_or(Own::Awaited, Own::Evaluated);
         }
-        if let Own::Evaluated(own) = &mut self.own
-            && new.frozen.is_some()
-        {
-            Arc::make_mut(own).frozen.clone_from(&new.frozen);
+        if new.frozen.is_some() {
+            self.note_freeze(new);
         }
     }
 }

@@ -140,6 +140,11 @@ impl Node {
         self.fleet.set_evaluated(object);
     }
 
+    /// Root on this node pauses or resumes it.
+    pub fn set_paused(&mut self, is_paused: bool) {
+        self.changes.objects.extend(self.fleet.set_paused(is_paused));
+    }
+
     /// What can be declared and done has changed.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>, clock: &mut dyn Clock) {
         self.fleet.set_catalog(catalog);

@@ -21,6 +21,11 @@ use crate::model::{
     value::Value,
 };
 
+/// The author of the freeze of a node that is paused on its own machine.
+pub(crate) const PAUSED_BY: &str = "root on the node";
+/// The scope of that freeze. No name or selector has a space and no `=`.
+pub(crate) const PAUSE_SCOPE: &str = "kraken agent pause";
+
 /// The path of the power of a node's machine.
 const PHYS_PATH: &str = "/physState";
 
@@ -217,6 +222,19 @@ impl Status {
             (None, Some(one), None) | (Some(one), None, None) => PhaseName::from_str(one.as_str()?),
             _ => Self::of(dsc).map(|status| status.phase),
         }
+    }
+
+    /// Whether it is that of a node that is paused on its own machine.
+    pub fn is_paused(&self) -> bool {
+        self.phase == PhaseName::Frozen
+            && self.reason.as_ref().is_some_and(|it| it.ends_with(&format!("({PAUSE_SCOPE})")))
+    }
+
+    /// The same by the node's last report, also while it is disconnected.
+    pub(crate) fn is_paused_in(dsc: &Dsc) -> bool {
+        let phase = dsc.value(Lane::Itself.path(Field::Phase).as_str()).and_then(Value::as_str);
+        phase == Some(PhaseName::Frozen.as_str())
+            && Self::of_lane(dsc, Lane::Itself).is_some_and(|it| it.is_paused())
     }
 
     /// Whether a lane's word in Dsc is this, or there is none yet. Another decider's word that came

@@ -149,11 +149,12 @@ impl Resource {
 impl Resources {
     fn is_current(&self, subject: Subject<'_>) -> bool {
         // Resources change without a new revision after an upgrade of the relay, when the node
-        // returns to its previous Cfg, and when expressions get other results.
+        // returns to its previous Cfg, and when expressions get other results. So does a pause.
         let is_same = |rest: &Arc<Object>| {
             [inherit::UPGRADE, inherit::CONFIRM, expression::EVALUATION]
                 .iter()
                 .all(|it| rest.cfg.get(it) == subject.object.cfg.get(it))
+                && rest.frozen == subject.object.frozen
         };
         self.basis == (subject.object.revision, subject.catalog.digest())
             && self.rest.as_ref().is_some_and(is_same)
@@ -277,7 +278,7 @@ impl Resources {
         self.has_waiting |= wait.is_some() || is_recovering;
         let (blocker, until) = wait.filter(|_| !recovers).unzip();
         let mut hasher = DefaultHasher::new();
-        (self.basis, &blocker, is_recovering).hash(&mut hasher);
+        (self.basis, &blocker, is_recovering, subject.object.frozen.is_some()).hash(&mut hasher);
         for (_, seen) in subject.dsc.section(prefix) {
             (&seen.value, seen.stamp.ms, seen.stamp.counter).hash(&mut hasher);
         }

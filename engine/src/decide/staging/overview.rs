@@ -129,7 +129,7 @@ impl Overview {
             if store.rules().ledger().has_begun(policy.uid, position.base, object.uid) {
                 this.add_canary(facts, object, position.is_stopped());
             } else if waits(facts, object, store.pending_write(policy.uid)) {
-                if object.frozen.is_some() { &mut this.skipped } else { &mut this.waiting }
+                if facts.is_frozen(object) { &mut this.skipped } else { &mut this.waiting }
                     .insert(object.uid);
             }
         }
@@ -161,7 +161,7 @@ impl Overview {
             self.updated.insert(object.uid);
         } else if let Some(error) = error {
             self.failed.insert(object.key.name.clone(), error);
-        } else if object.frozen.is_some() {
+        } else if facts.is_frozen(object) {
             self.skipped.insert(object.uid);
         } else if is_held {
             self.waiting.insert(object.uid);

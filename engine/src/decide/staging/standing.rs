@@ -322,7 +322,7 @@ impl Standing {
     fn count_cut_off(&mut self, facts: &Facts<'_>, cut_off: &[CutOff<'_>]) {
         let (Some((_, size)), store) = (self.stage, facts.store) else { return };
         let former = self.change.former_canaries.iter().filter_map(|it| store.object(*it));
-        let former = former.filter(|it| it.frozen.is_none() && facts.reach(it).is_none());
+        let former = former.filter(|it| !facts.is_frozen(it) && facts.reach(it).is_none());
         let mut lost: BTreeSet<&Name> = former.map(|it| &it.key.name).collect();
         for (node, is_overdue) in cut_off {
             if self.change.trials.contains_key(&node.uid)

@@ -220,9 +220,19 @@ impl<'a> Survey<'a> {
         let waits = matches!(self.state(), RolloutState::Stopped | RolloutState::Paused);
         self.facts.store.rollout_obstacle(self.policy.uid, |_| waits).or_else(|| {
             let nodes = self.in_flight.iter().filter_map(|it| self.facts.store.object(*it));
-            let frozen = nodes.filter(|it| it.frozen.is_some()).map(|it| it.key.name.as_str());
-            let frozen = Some(nodeset::fold(frozen)).filter(|it| !it.is_empty())?;
-            Some(format!("a frozen node holds up its stage; run `kraken thaw {frozen}`"))
+            let (frozen, paused): (Vec<_>, Vec<_>) =
+                nodes.filter(|it| self.facts.is_frozen(it)).partition(|it| it.frozen.is_some());
+            match [frozen, paused]
+                .map(|all| nodeset::fold(all.iter().map(|it| it.key.name.as_str())))
+            {
+                [frozen, _] if !frozen.is_empty() => {
+                    Some(format!("a frozen node holds up its stage; run `kraken thaw {frozen}`"))
+                }
+                [_, paused] if !paused.is_empty() => Some(format!(
+                    "a paused node holds up its stage; run `kraken agent resume` on {paused}"
+                )),
+                _ => None,
+            }
         })
     }
 

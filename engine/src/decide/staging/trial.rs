@@ -96,13 +96,23 @@ impl<'a> Facts<'a> {
         })
     }
 
+    /// Whether a node has last reported that it is paused on its own machine.
+    pub(super) fn is_paused(&self, node: &Object) -> bool {
+        self.seen.get(&node.uid).is_some_and(|it| Status::is_paused_in(it))
+    }
+
+    /// Whether a node is frozen or paused.
+    pub(super) fn is_frozen(&self, node: &Object) -> bool {
+        node.frozen.is_some() || self.is_paused(node)
+    }
+
     /// Whether a held node can get a change: `Some(true)` if it is connected, `Some(false)` if its
     /// power is managed.
     pub(super) fn reach(&self, node: &Arc<Object>) -> Option<bool> {
         let is_connected = self.is_connected(node);
         let is_reachable =
             is_connected || self.store.effective(node).cfg.get("/physState").is_some();
-        (is_reachable && node.frozen.is_none() && !node.deleting).then_some(is_connected)
+        (is_reachable && !self.is_frozen(node) && !node.deleting).then_some(is_connected)
     }
 
     /// For a node that is disconnected with an unproven change which it has got after a revision:
@@ -111,7 +121,7 @@ impl<'a> Facts<'a> {
         let mark = confirmation::Mark::of(&node.cfg).filter(|it| Some(it.release) > after)?;
         let link = self.seen.get(&node.uid).and_then(|it| it.get(LINK_PATH));
         let since = link.map_or(Millis::ZERO, |it| Millis::new(it.stamp.ms));
-        (node.frozen.is_none() && !self.is_connected(node))
+        (!self.is_frozen(node) && !self.is_connected(node))
             .then(|| self.watched_ms(since) >= mark.within_ms + LOST_MS)
     }
 
@@ -145,7 +155,7 @@ impl<'a> Facts<'a> {
     }
 
     pub(super) fn health(&self, uid: Uid, trial: &Trial) -> Health {
-        let node = self.store.object(uid).filter(|it| it.frozen.is_none() && !it.deleting);
+        let node = self.store.object(uid).filter(|it| !self.is_frozen(it) && !it.deleting);
         let Some(node) = node.filter(|_| !trial.is_final) else { return Health::Unknown };
         let (dsc, status) = (self.seen.get(&uid), self.status(node));
         let is_restarting = || {
