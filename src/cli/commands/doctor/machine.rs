@@ -25,11 +25,14 @@ use super::{
 use crate::{
     cli::commands::setup::role::Role,
     config::{Config, Dhcp, HTTP_PORT, Overrides, load},
-    daemon,
+    daemon::{self, local::AgentStatus},
 };
 
 /// The loader that most machines with UEFI need.
 const UEFI_LOADER: &str = "snponly.efi";
+
+/// How long an agent that has just started gets to attach.
+const ATTACHES_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// A member or an agent on this machine.
 pub(super) struct Installation {
@@ -75,6 +78,7 @@ impl Installation {
         let is_denied = |folder: &Path| {
             fs::read_dir(folder).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
         };
+        let mut status = None;
         if is_denied(&data.join(IDENTITY_FOLDER)) {
             let message = format!("this user cannot read {}", data.display());
             findings.push(Level::Skipped.of("service", message, "run kraken doctor as root"));
@@ -82,6 +86,10 @@ impl Installation {
             findings.push(rules::service(role, self.pid.map(is_replaced)));
             findings.extend(self.ports().await);
             findings.extend(self.credentials());
+            if role == Role::Agent && self.pid.is_some() {
+                status = Some(AgentStatus::settled(data, ATTACHES_WITHIN).await);
+            }
+            findings.extend(status.iter().flat_map(rules::attachment));
         }
         if self.file == role.config_file() {
             let state = probe::output("systemctl", &["is-enabled", &role.unit()]).await;
@@ -94,7 +102,10 @@ impl Installation {
         findings.extend(space.map(|it| rules::disk(role, data, it.f_bavail * it.f_frsize)));
         match role {
             Role::Server => findings.extend(self.network_boot()),
-            Role::Agent => findings.extend(self.parents().await),
+            Role::Agent => {
+                let learned = status.and_then(Result::ok).map(|it| it.learned).unwrap_or_default();
+                findings.extend(self.parents(&learned).await);
+            }
         }
         findings
     }
@@ -177,8 +188,9 @@ impl Installation {
         findings
     }
 
-    async fn parents(&self) -> Vec<Finding> {
+    async fn parents(&self, learned: &[String]) -> Vec<Finding> {
         let parents = self.config.agent.parents.iter().map(|parent| parent.address.as_str());
+        let parents = parents.chain(learned.iter().map(String::as_str));
         let reached = join_all(parents.map(async |it| (it, probe::connect(it).await))).await;
         let mut findings = rules::parents(&reached);
         // Relays have no HTTP port, and a firewall may hide that of a member from agents.

@@ -13,7 +13,12 @@ use super::finding::{
     Finding,
     Level::{Failed, Skipped, Warning},
 };
-use crate::{cli::commands::setup::role::Role, config::Config, daemon, terminal::age};
+use crate::{
+    cli::commands::setup::role::Role,
+    config::Config,
+    daemon::{self, local::AgentStatus},
+    terminal::age,
+};
 
 const MIB: u64 = 1 << 20;
 const DAY_SECONDS: u64 = 86_400;
@@ -128,6 +133,31 @@ pub(super) fn member_ports(name: &str, reached: &[Reached<'_>]) -> Finding {
     )
 }
 
+/// Judges what a running agent reports about itself.
+pub(super) fn attachment(status: &std::io::Result<AgentStatus>) -> Vec<Finding> {
+    let restart = "run `systemctl restart kraken-agent`";
+    let status = match status {
+        Ok(status) => status,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let message = "the running agent does not report whether it is attached";
+            return vec![Warning.of("attachment", message, restart)];
+        }
+        Err(error) => {
+            let message = format!("the agent does not answer: {error}");
+            return vec![Failed.of("attachment", message, restart)];
+        }
+    };
+    let (node, parent) = (&status.node, status.parent.as_deref().unwrap_or_default());
+    let mut findings = vec![match status.detachment() {
+        Some((cause, remedy)) => Failed.of("attachment", cause, remedy),
+        None => Finding::ok("attachment", format!("{node} is attached to {parent}")),
+    }];
+    if status.paused {
+        findings.push(Warning.of("service", "the agent is paused", "run `kraken agent resume`"));
+    }
+    findings
+}
+
 /// An agent works as long as it reaches one parent.
 pub(super) fn parents(reached: &[Reached<'_>]) -> Vec<Finding> {
     let level = if reached.iter().any(|(_, outcome)| outcome.is_ok()) { Warning } else { Failed };
@@ -142,7 +172,7 @@ pub(super) fn parents(reached: &[Reached<'_>]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = reached.iter().map(judge).collect();
     if reached.len() == 1 {
         let message = "this agent has one parent, and is disconnected while that is down";
-        let fix = "if the cluster has more members, add them to agent.parents";
+        let fix = "add members to the cluster, or further relays to agent.parents";
         findings.push(Warning.of("config", message, fix));
     }
     findings

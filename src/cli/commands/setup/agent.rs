@@ -1,9 +1,12 @@
 //! `kraken setup agent`: enrols this machine and starts its agent.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use kraken_actors::registrar::IDENTITY_FOLDER;
 use kraken_engine::model::{id::Name, security::Class};
 use kraken_tls::{Options, Tls, TokenSource};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     address, configuration, enrol,
@@ -11,7 +14,15 @@ use super::{
     node_name, read_token,
     role::Role,
 };
-use crate::{config::SYNC_PORT, daemon, exit::Failure, terminal::console::Console};
+use crate::{
+    config::SYNC_PORT,
+    daemon::{self, local::AgentStatus},
+    exit::Failure,
+    terminal::console::Console,
+};
+
+/// How long a started agent gets to attach.
+const ATTACHES_WITHIN: Duration = Duration::from_secs(30);
 
 /// Set up an agent on this machine, and add the machine to a cluster
 #[derive(Debug, clap::Args)]
@@ -42,7 +53,16 @@ impl Args {
         let existing = machine.existing.as_ref().map(|it| &it.config);
         let name = node_name(self.name.or_else(|| existing?.node.name.clone()))?;
         let config = configuration::agent(&name, &self.join);
-        machine.check_config(&config)?;
+        // The parents of a file that nobody has edited may be replaced.
+        let replaced = machine.existing.as_ref().filter(|it| {
+            let parents: Vec<String> =
+                it.config.agent.parents.iter().map(ToString::to_string).collect();
+            it.text == configuration::agent(&name, &parents)
+                && machine.check_config(&config).is_err()
+        });
+        if replaced.is_none() {
+            machine.check_config(&config)?;
+        }
         machine.check_data(IDENTITY_FOLDER)?;
         machine.check_cluster(&token)?;
 
@@ -67,7 +87,44 @@ impl Args {
             // The agent enrols with it if the cluster no longer accepts its key.
             machine.write_token(&token)?;
         }
-        machine.start()?;
+        if let Some(old) = replaced {
+            replace_parents(&machine, &config, &old.text).await?;
+        } else {
+            machine.start()?;
+            await_attachment(&machine).await?;
+        }
         console.print(format!("{name} is set up as an agent. Check it with: kraken doctor"))
     }
+}
+
+/// Restarts the agent with a new configuration, and with the old one again if it does not attach.
+async fn replace_parents(machine: &Machine<'_>, new: &str, old: &str) -> Result<(), Failure> {
+    let switch = |text: &str| {
+        machine.write(&Role::Agent.config_file(), text.as_bytes(), 0o644)?;
+        machine.restart()
+    };
+    let mut interrupts = signal(SignalKind::interrupt()).context("cannot handle Ctrl-C")?;
+    let attach = async {
+        switch(new)?;
+        await_attachment(machine).await
+    };
+    let failure = tokio::select! {
+        attached = attach => match attached {
+            Ok(()) => return Ok(()),
+            Err(failure) => failure,
+        },
+        _ = interrupts.recv() => Failure::failed("interrupted"),
+    };
+    switch(old)?;
+    Err(failure.also_hint("the agent has its previous parents again"))
+}
+
+async fn await_attachment(machine: &Machine<'_>) -> Result<(), Failure> {
+    let status = AgentStatus::settled(&Role::Agent.data_folder(), ATTACHES_WITHIN).await;
+    let status = status.map_err(|error| {
+        Failure::failed(format!("the agent does not report its status: {error}"))
+            .hint("if it runs an earlier release, run `systemctl restart kraken-agent`")
+            .also_hint(machine.diagnose())
+    })?;
+    status.detachment().map_or(Ok(()), |(cause, remedy)| Err(Failure::failed(cause).hint(remedy)))
 }

@@ -194,6 +194,12 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
+    /// Starts the unit anew, now and at each boot.
+    pub(super) fn restart(&self) -> Result<(), Failure> {
+        systemctl(&["restart", &self.role.unit()]).map_err(|it| it.hint(self.diagnose()))?;
+        self.start()
+    }
+
     /// Where to find out why the unit does not work.
     pub(super) fn diagnose(&self) -> String {
         let unit = self.role.unit();
