@@ -11,6 +11,7 @@ mod login;
 mod machine;
 pub(super) mod role;
 mod server;
+mod uninstall;
 
 use std::io::{self, IsTerminal as _};
 
@@ -28,7 +29,7 @@ use crate::{
 /// Where tokens come from.
 const NEW_TOKEN: &str = "to print commands with new tokens, run `kraken setup server` on a member";
 
-/// Set up a member, an agent or a login on this machine
+/// Set up a member, an agent or a login on this machine, or uninstall it
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -40,6 +41,7 @@ enum What {
     Server(server::Args),
     Agent(agent::Args),
     Login(login::Args),
+    Uninstall(uninstall::Args),
 }
 
 impl Args {
@@ -48,6 +50,7 @@ impl Args {
         match self.what {
             What::Server(args) => Box::pin(args.run(console)).await,
             What::Agent(args) => Box::pin(args.run(console)).await,
+            What::Uninstall(args) => Box::pin(args.run(console)).await,
             What::Login(args) => Box::pin(args.run(console)).await,
         }
     }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Where the units expect the program.
-const PROGRAM: &str = "/usr/local/bin/kraken";
+pub(super) const PROGRAM: &str = "/usr/local/bin/kraken";
 const OWN_PROGRAM: &str = "/proc/self/exe";
 /// Where packages install units.
 const PACKAGE_UNITS: [&str; 2] = ["/lib/systemd/system", "/usr/lib/systemd/system"];
@@ -61,21 +61,27 @@ pub(super) fn preview(role: Role, config: &str, console: &Console) -> Result<(),
     ))
 }
 
+/// Checks that `kraken setup COMMAND` can run here, and locks out a second setup.
+pub(super) fn lock(command: &str) -> Result<File, Failure> {
+    if !Uid::effective().is_root() {
+        let remedy = "run it as root, or put sudo directly before `kraken`";
+        return Err(refusal(format!("kraken setup {command} needs root"), remedy));
+    }
+    if !Path::new("/run/systemd/system").exists() {
+        let remedy = "print the configuration with --dry-run, and use your own service manager";
+        return Err(refusal("this machine does not run systemd", remedy));
+    }
+    let lock = File::create(LOCK_FILE).context(LOCK_FILE)?;
+    if lock.try_lock().is_err() {
+        return Err(refusal("another kraken setup is running", "wait until it has finished"));
+    }
+    Ok(lock)
+}
+
 impl<'a> Machine<'a> {
     /// Checks that the role can be installed here.
     pub(super) fn inspect(role: Role, console: &'a Console) -> Result<Self, Failure> {
-        if !Uid::effective().is_root() {
-            let remedy = "run it as root, or put sudo directly before `kraken`";
-            return Err(refusal(format!("kraken setup {} needs root", role.command()), remedy));
-        }
-        if !Path::new("/run/systemd/system").exists() {
-            let remedy = "print the configuration with --dry-run, and use your own service manager";
-            return Err(refusal("this machine does not run systemd", remedy));
-        }
-        let lock = File::create(LOCK_FILE).context(LOCK_FILE)?;
-        if lock.try_lock().is_err() {
-            return Err(refusal("another kraken setup is running", "wait until it has finished"));
-        }
+        let lock = lock(role.command())?;
         let existing = read_config(role)?;
         let other = if role == Role::Server { Role::Agent } else { Role::Server };
         if existing.is_none() && read_config(other)?.is_some() {
@@ -137,9 +143,7 @@ impl<'a> Machine<'a> {
     /// How to discard this installation.
     pub(super) fn start_over(&self) -> String {
         format!(
-            "to discard this installation and start again, run `systemctl stop {}`, then delete \
-             {} and {}",
-            self.role.unit(),
+            "to start again, run `kraken setup uninstall --purge`, which deletes {} and {}",
             self.role.config_file().display(),
             self.role.data_folder().display()
         )
@@ -275,7 +279,7 @@ fn write_atomically(
     Ok(write().with_context(|| format!("cannot write {}", file.display()))?)
 }
 
-fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+pub(super) fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
     let output = output.context("cannot run systemctl")?;
     if !output.status.success() {

@@ -234,7 +234,7 @@ fn second_cluster(machine: &Machine<'_>) -> Failure {
         "to rejoin its cluster, add --join and a token; to restore a backup, see \"Recover an \
          installed cluster\" in the manual",
     )
-    .also_hint(format!("{}, and any copy of that folder beside it", machine.start_over()))
+    .also_hint(format!("{}; also delete any copy of that folder beside it", machine.start_over()))
 }
 
 fn check_ports(ip: IpAddr) -> Result<(), Failure> {
@@ -248,7 +248,7 @@ fn check_ports(ip: IpAddr) -> Result<(), Failure> {
 }
 
 /// A client of the local member, whatever `--server` and the current context are.
-fn connect() -> Result<Client, Failure> {
+pub(super) fn connect() -> Result<Client, Failure> {
     let socket = format!("unix:{}/kraken.sock", Role::Server.data_folder().display());
     let settings = Settings {
         author: fleet::author(),
