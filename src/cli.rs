@@ -19,6 +19,7 @@ use self::args::{Cli, Verb};
 use crate::{
     daemon::reaper,
     exit::{Exit, Failure},
+    remote::members,
     runtime::on_tokio,
     terminal::{console::Console, printable::message},
 };
@@ -97,7 +98,12 @@ fn dispatch(cli: Cli, plugins: Plugins, console: &Console) -> Result<(), Failure
         Verb::Man(args) => args.run(console),
         Verb::Client(verb) => on_tokio(async {
             let client = cli.servers.connect()?.on_warning(console.warning_printer());
-            verb.run(plugins, &client, console).await
+            let (learns, at_once) = verb.learns_members();
+            verb.run(plugins, &client, console).await?;
+            if learns {
+                members::learn(&client, at_once).await;
+            }
+            Ok(())
         }),
     }
 }

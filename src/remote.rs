@@ -6,6 +6,7 @@ pub(crate) mod fleet;
 pub(crate) mod images;
 pub(crate) mod kinds;
 pub(crate) mod logins;
+pub(crate) mod members;
 pub(crate) mod nodes;
 pub(crate) mod objects;
 pub(crate) mod standing;

@@ -104,6 +104,16 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
+    /// Whether a login asks for the members after this command, and whether it does so every time.
+    /// Some commands use no server, and those about access also work for a user who may not ask.
+    pub(crate) fn learns_members(&self) -> (bool, bool) {
+        let is_exempt = matches!(
+            self,
+            Self::Security(_) | Self::Validate(_) | Self::Extension(_) | Self::Module(_)
+        );
+        (!is_exempt, matches!(self, Self::Cluster(_)))
+    }
+
     /// Runs the command and prints its result.
     pub(crate) async fn run(
         self,

@@ -16,6 +16,7 @@ use super::{
     addresses::{unreachable_hint, with_default_port},
     contexts::{self, Place},
     logins,
+    members::Members,
     nodes::Nodes,
 };
 use crate::{
@@ -113,7 +114,8 @@ impl Servers {
         logins::client(with_default_port(servers), settings)
     }
 
-    /// The servers that are meant: those that are named, else those of the context that is.
+    /// The servers that are meant: those that are named, else those of the context that is,
+    /// with the members that its login has learned.
     fn named(
         &self,
         variable: &impl Fn(&str) -> Option<String>,
@@ -141,7 +143,9 @@ impl Servers {
             (None, None, Some(current)) => current.clone(),
             (None, None, None) => return Ok(vec![SERVER.to_owned()]),
         };
-        contexts.servers(&context, place)
+        let servers = contexts.servers(&context, place)?;
+        let login = logins::find_by_any(&servers);
+        Ok(login.map(|it| Members::of(&it)).unwrap_or_default().complete(servers))
     }
 }
 

@@ -12,7 +12,7 @@ use kraken_client::{Client, Credentials, Settings};
 use kraken_engine::model::security::Class;
 use kraken_tls::{Options, Tls, TokenSource, web::Roots, write_private};
 
-use super::contexts::Place;
+use super::{contexts::Place, members::Members};
 use crate::exit::{Exit, Failure};
 
 /// Holds an API token or an ID token.
@@ -40,6 +40,15 @@ pub(crate) fn find(servers: &[impl AsRef<str>]) -> Option<PathBuf> {
     fs::read_dir(folder().ok()?).ok()?.flatten().map(|entry| entry.path()).find(|login| {
         let listed = fs::read_to_string(login.join(SERVERS)).unwrap_or_default();
         listed.lines().any(|listed| wanted.iter().any(|wanted| wanted == listed))
+    })
+}
+
+/// The same, or else the login that has learned one of them as a member.
+pub(super) fn find_by_any(servers: &[impl AsRef<str>]) -> Option<PathBuf> {
+    find(servers).or_else(|| {
+        let wanted: Vec<String> = servers.iter().filter_map(|url| address(url.as_ref())).collect();
+        let mut logins = fs::read_dir(folder().ok()?).ok()?.flatten().map(|entry| entry.path());
+        logins.find(|login| Members::of(login).current.iter().any(|it| wanted.contains(it)))
     })
 }
 
@@ -89,7 +98,8 @@ pub(crate) fn with_tls(servers: &[impl AsRef<str>]) -> Vec<String> {
 /// A client with the credentials that there are for its servers. Who is logged in always uses TLS.
 pub(crate) fn client(servers: Vec<String>, mut settings: Settings) -> Result<Client, Failure> {
     let mut credentials = credentials()?;
-    credentials.key = find(&servers).map(|login| open(&login, TokenSource::None)).transpose()?;
+    credentials.key =
+        find_by_any(&servers).map(|login| open(&login, TokenSource::None)).transpose()?;
     // The credential names the caller; the local user name would only mislead.
     settings.author.take_if(|_| credentials.key.is_some() || credentials.bearer.is_some());
     let servers = if credentials.key.is_some() { with_tls(&servers) } else { servers };

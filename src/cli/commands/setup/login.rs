@@ -14,7 +14,7 @@ use crate::{
     exit::Failure,
     remote::{
         contexts::{Context, Contexts, Place},
-        logins,
+        logins, members,
     },
     terminal::console::Console,
 };
@@ -59,6 +59,7 @@ impl Args {
         if logins::find(&servers).as_ref() != Some(&folder) {
             logins::keep(&folder, &servers)?;
         }
+        members::learn(&client, true).await;
         let name = select_context(&mut contexts, servers);
         place.write(&contexts)?;
         console.print(format!(
