@@ -3,6 +3,7 @@
 //!
 //! What the fleet is to look like does not stand here but in Cfg, which the quorum keeps.
 
+mod backup;
 mod check;
 mod endpoint;
 mod environment;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use self::values::{addresses, listener, path, socket_address, some_address, some_path};
 pub(crate) use self::{
+    backup::Backup,
     endpoint::Endpoint,
     environment::Environment,
     load::{Overrides, load},
@@ -94,6 +96,8 @@ pub(crate) struct Config {
     pub(crate) attest: Attest,
     /// How a member comes to its cluster.
     pub(crate) cluster: Cluster,
+    /// The backups that a member saves by itself.
+    pub(crate) backup: Backup,
     /// How a leaf comes to its parent.
     pub(crate) agent: Agent,
     /// What is written to standard error.
@@ -363,6 +367,7 @@ impl Default for Config {
             boot: Boot::default(),
             attest: Attest::default(),
             cluster: Cluster::default(),
+            backup: Backup::default(),
             agent: Agent::default(),
             log: Log::default(),
             traces: Traces::default(),

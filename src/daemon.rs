@@ -2,6 +2,7 @@
 //! the log, the actor system, and the ways in which a process is told to end.
 
 pub(crate) mod agent;
+mod backups;
 pub(crate) mod boot;
 mod identity;
 pub(crate) mod init;

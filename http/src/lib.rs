@@ -33,6 +33,7 @@ pub use kraken_types::{
         write::{Warned, Written},
     },
 };
+pub use request::metrics::backup_metrics;
 
 pub use self::{
     api::{Api, images, serial},

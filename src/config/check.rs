@@ -38,6 +38,7 @@ pub(super) fn check(config: &Config) -> Result<(), Fault> {
         let why = "a learner joins a cluster; give cluster.join";
         return Err(Fault::at("cluster.learner", why));
     }
+    config.backup.check()?;
     check_traces(&config.traces)?;
     check_level(&config.log.level)
 }

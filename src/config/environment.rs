@@ -13,8 +13,9 @@ const PREFIX: &str = "KRAKEN_";
 /// What follows it in variables that say something else than a key.
 const OTHERS: [&str; 7] = ["SERVER", "CONTEXT", "NODE", "SERVICE", "RUN", "EXEC", "EXEC_RUN"];
 /// Keys that have no default.
-const WITHOUT_DEFAULT: [&str; 18] = [
+const WITHOUT_DEFAULT: [&str; 19] = [
     "agent.token_file",
+    "backup.folder",
     "cluster.token_file",
     "http.certificate",
     "http.key",

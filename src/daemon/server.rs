@@ -27,7 +27,9 @@ use sd_notify::NotifyState;
 use tokio::{sync::oneshot, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{agent::start_node, boot, identity, quorum::RaftQuorum, reload, traces::Traces};
+use super::{
+    agent::start_node, backups, boot, identity, quorum::RaftQuorum, reload, traces::Traces,
+};
 use crate::{
     config::{Config, Listener, OLD_PORT},
     daemon::{self, Daemon, Endings, keep_watchdog, tell_systemd},
@@ -138,6 +140,7 @@ async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     let boot = boot::serve(&daemon.config, &api, listeners.boot, &shutdown)?;
     task::spawn(api.images.clone().keep(api.clone(), shutdown.clone()));
     let edge = Edge::serve(daemon, api, (listeners.http, listeners.old), shutdown)?;
+    backups::start(&daemon.config, &daemon.name, quorum.clone());
     keep_watchdog(&node);
     reload::on_hangup(daemon, &node)?;
     tracing::info!(node = %daemon.name, http = %http_address, raft = %raft.local_addr(), "serving");

@@ -3,7 +3,7 @@
 use std::{sync::LazyLock, time::Duration};
 
 use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
+    Gauge, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
     core::Collector, proto::MetricFamily,
 };
 use warp::http::StatusCode;
@@ -28,6 +28,9 @@ struct Metrics {
     refused: IntCounter,
     connections: IntGauge,
     streams: IntGauge,
+    backup_interval: Gauge,
+    backup_time: Gauge,
+    backup_failures: IntCounter,
 }
 
 impl Metrics {
@@ -43,6 +46,11 @@ impl Metrics {
             Opts::new("kraken_http_refused_connections_total", "Connections over the limit");
         let connections = Opts::new("kraken_http_connections", "Open connections of clients");
         let streams = Opts::new("kraken_http_streams", "Open streams of changes and events");
+        let interval =
+            Opts::new("kraken_backup_interval_seconds", "Time between scheduled backups, or 0");
+        let time =
+            Opts::new("kraken_backup_timestamp_seconds", "When the newest one was saved, or 0");
+        let failures = Opts::new("kraken_backup_failures_total", "Scheduled backups that failed");
         let (all, seconds) = (Registry::new(), seconds.buckets(SECONDS_BUCKETS.into()));
         Ok(Self {
             requests: register(&all, IntCounterVec::new(requests, &["route", "status"])?)?,
@@ -51,6 +59,9 @@ impl Metrics {
             refused: register(&all, IntCounter::with_opts(refused)?)?,
             connections: register(&all, IntGauge::with_opts(connections)?)?,
             streams: register(&all, IntGauge::with_opts(streams)?)?,
+            backup_interval: register(&all, Gauge::with_opts(interval)?)?,
+            backup_time: register(&all, Gauge::with_opts(time)?)?,
+            backup_failures: register(&all, IntCounter::with_opts(failures)?)?,
             all,
         })
     }
@@ -97,6 +108,29 @@ pub(crate) fn proposed(outcome: &'static str) {
 /// A connection was refused because there are too many.
 pub(crate) fn refused() {
     METRICS.refused.inc();
+}
+
+/// What the member of this process reports about its scheduled backups.
+pub mod backup_metrics {
+    use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+    use super::METRICS;
+
+    /// They are saved at this interval.
+    pub fn scheduled(every: Duration) {
+        METRICS.backup_interval.set(every.as_secs_f64());
+    }
+
+    /// The newest one is from this time, or there is none.
+    pub fn saved(at: Option<SystemTime>) {
+        let since = at.and_then(|it| it.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+        METRICS.backup_time.set(since.as_secs_f64().floor());
+    }
+
+    /// One has failed.
+    pub fn failed() {
+        METRICS.backup_failures.inc();
+    }
 }
 
 /// Counts something up while it lives.

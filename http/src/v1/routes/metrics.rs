@@ -93,6 +93,7 @@ fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
         ("kraken_raft_members", "Members of the quorum", status.members.len() as u64),
         ("kraken_objects", "Objects in Cfg", fleet.objects),
         ("kraken_nodes_attached", "Nodes whose link is up", fleet.attached),
+        ("kraken_nodes_disconnected", "Nodes that are disconnected and not off", fleet.lost),
         ("kraken_events_arrived", "Events that have arrived here", *api.state.arrivals().borrow()),
     ];
     let all = Registry::new();
@@ -132,6 +133,7 @@ fn float(count: u64) -> f64 {
 struct Counts {
     objects: u64,
     attached: u64,
+    lost: u64,
     phases: BTreeMap<&'static str, u64>,
     /// Each policy with the state of its rollout, and its nodes by [`PROGRESS`].
     rollouts: Vec<(Name, RolloutState, [usize; 5])>,
@@ -183,6 +185,8 @@ impl Counts {
                 self.of_modules.extend(of_modules(&object.key.name, dsc));
             }
             self.attached += u64::from(link == Some(Link::Up.as_str()));
+            let power = dsc.and_then(|dsc| dsc.value("/physState")?.as_str());
+            self.lost += u64::from(link == Some(Link::Down.as_str()) && power != Some("POWER_OFF"));
             *self.phases.entry(phase).or_default() += 1;
             self.last = Some(object.uid);
         }
