@@ -28,6 +28,7 @@ up --leaves 4
 setup server
 setup server --join 10.77.0.1
 setup agent --join 10.77.0.1,10.77.0.2,10.77.0.3
+setup server --restore monday.backup
 setup uninstall
 sim --nodes 1000 --faults fail=1
 import warewulf /etc/warewulf/nodes.conf

@@ -1,7 +1,7 @@
 //! `kraken cluster`: the quorum: who votes, who leads, who comes and goes.
 
 mod recover;
-mod snapshot;
+pub(super) mod snapshot;
 mod unprotect;
 
 use std::time::{Duration, SystemTime};

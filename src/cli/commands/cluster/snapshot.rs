@@ -27,7 +27,7 @@ const PIECES_MAX: usize = 4;
 pub(super) enum Verb {
     /// Save a backup of the desired state to a file
     Save {
-        /// The file, which must not exist yet
+        /// The file, which must not exist yet, or - for standard output
         file: PathBuf,
         /// Save the connected server's own copy, which works without a quorum
         #[arg(long)]
@@ -59,6 +59,9 @@ impl Verb {
 }
 
 async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> Result<(), Failure> {
+    if file.as_os_str() == "-" {
+        return save_to_output(client, console, stale).await;
+    }
     if file.exists() {
         let words = format!("{} already exists", file.display());
         return Err(Failure::failed(words).hint("give the name of a new file"));
@@ -70,6 +73,26 @@ async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> R
         .rename(file, true)
         .with_context(|| format!("cannot move {} into place", file.display()))?;
     console.print(describe(file, &verified))
+}
+
+/// Prints nothing until the whole backup is verified.
+async fn save_to_output(client: &Client, console: &Console, stale: bool) -> Result<(), Failure> {
+    if console.is_terminal() {
+        return Err(
+            Failure::usage("a backup is not text").hint("pipe it into a program, or name a file")
+        );
+    }
+    let mut whole = Vec::new();
+    let mut backup = client.cluster_save(stale).await?;
+    while let Some(piece) = backup.next().await? {
+        whole.extend_from_slice(&piece);
+    }
+    let verified = verify(whole.as_slice()).context("the received backup")?;
+    // Unlike text, a backup that its reader has not taken whole is a failure.
+    let mut output = std::io::stdout().lock();
+    output.write_all(&whole).and_then(|()| output.flush()).context("cannot write the backup")?;
+    console.note(describe(Path::new("standard output"), &verified));
+    Ok(())
 }
 
 /// The file in which a backup is until it is whole.
@@ -89,7 +112,14 @@ async fn fetch(client: &Client, part: &Path, stale: bool) -> Result<Temporary, F
     Ok(out.close(true).with_context(named)?)
 }
 
-fn check(file: &Path) -> Result<Verified, Failure> {
+/// Reads a backup to its end.
+pub(in crate::cli) fn check(file: &Path) -> Result<Verified, Failure> {
+    if file.is_dir() {
+        let words = format!("{} is a folder", file.display());
+        return Err(
+            Failure::usage(words).hint("name one of its backups; `ls -t` lists the newest first")
+        );
+    }
     let open = File::open(file).with_context(|| format!("cannot open {}", file.display()))?;
     let verified = verify(BufReader::new(open));
     verified.map_err(|error: BackupError| {
@@ -112,7 +142,12 @@ fn describe(file: &Path, verified: &Verified) -> String {
     )
 }
 
-async fn restore(client: &Client, console: &Console, file: &Path) -> Result<(), Failure> {
+/// Makes the connected server the first member of a cluster with this backup.
+pub(in crate::cli) async fn restore(
+    client: &Client,
+    console: &Console,
+    file: &Path,
+) -> Result<(), Failure> {
     check(file)?;
     let restored = client.cluster_restore(pieces(file)?).await?;
     let (member, epoch, revision) = (restored.member, restored.epoch, restored.revision);

@@ -1,5 +1,7 @@
 //! `kraken setup server`: starts a member, which creates a cluster or joins one.
 
+mod restore;
+
 use std::{
     fs,
     net::{IpAddr, TcpListener},
@@ -18,6 +20,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::restore::Restore;
 use super::{
     NEW_TOKEN, address, configuration, invitation,
     machine::{self, Machine},
@@ -39,7 +42,7 @@ const CREATING: &str = "setup-is-creating";
 const PATIENCE: Duration = Duration::from_mins(1);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Set up a member on this machine: create a secured cluster, or join one
+/// Set up a member on this machine: create a secured cluster, restore one, or join one
 ///
 /// Run it again on a member to print the commands for further machines, with new tokens.
 #[derive(Debug, clap::Args)]
@@ -60,6 +63,9 @@ pub(crate) struct Args {
     /// Give this user the role admin, and print a login command [default: admin]
     #[arg(long, value_name = "USER", conflicts_with = "join")]
     admin: Option<Name>,
+    /// Create the cluster from this backup; the recovery key is read from standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["join", "admin"])]
+    restore: Option<PathBuf>,
     /// Print the configuration and the unit for a new machine, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -121,6 +127,7 @@ impl Args {
         }
         let joins = !self.join.is_empty();
         let token = joins.then(|| read_token(self.token.as_deref(), console)).transpose()?;
+        let restore = self.restore.as_deref().map(|it| Restore::read(it, console)).transpose()?;
         let machine = Machine::inspect(Role::Server, console)?;
         let existing = machine.existing.as_ref().map(|it| &it.config);
         let name = node_name(self.name.clone().or_else(|| existing?.node.name.clone()))?;
@@ -135,6 +142,9 @@ impl Args {
                 return Err(refusal(cause, "delete that line from /etc/kraken/server.toml"));
             }
             Some(_) => {}
+        }
+        if let Some(restore) = restore {
+            return restore.run(&machine, &config, console).await;
         }
         let Some(token) = token else { return self.create(&machine, &config, console).await };
 
@@ -231,8 +241,7 @@ fn second_cluster(machine: &Machine<'_>) -> Failure {
     refusal(
         "this machine was set up as a member before, but has no cluster data; creating a cluster \
          here could give you two",
-        "to rejoin its cluster, add --join and a token; to restore a backup, see \"Recover an \
-         installed cluster\" in the manual",
+        "to rejoin its cluster, add --join and a token; to restore a backup, add --restore FILE",
     )
     .also_hint(format!("{}; also delete any copy of that folder beside it", machine.start_over()))
 }
