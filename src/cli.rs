@@ -1,6 +1,7 @@
 //! The command line: parses arguments, runs a command and reports its result.
 
 pub(crate) mod args;
+mod checkout;
 mod commands;
 mod complete;
 mod help;

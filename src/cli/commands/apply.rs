@@ -11,7 +11,10 @@ use kraken_types::view::{
 
 use super::{plan, set::report, side_effects};
 use crate::{
-    cli::manifests::{Manifests, SetArgs},
+    cli::{
+        checkout::Checkout,
+        manifests::{Manifests, SetArgs},
+    },
     exit::Failure,
     terminal::{console::Console, output::Output, risk::Risk},
 };
@@ -31,6 +34,9 @@ pub(crate) struct Args {
     expect: Option<u64>,
     #[command(flatten)]
     set: SetArgs,
+    /// A note for the history, which also records the git commit of the files
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
     /// Do not ask before pruning, or before something is stopped or removed as a side effect
     #[arg(short, long)]
     yes: bool,
@@ -73,13 +79,18 @@ impl Args {
         manifests.warn(console);
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
+        how.note.clone_from(&self.note);
+        if let Some(checkout) = Checkout::of(&self.file, console) {
+            checkout.warn_if_behind(client, console).await;
+            how.note = Some(checkout.note(self.note.as_deref()));
+        }
         if self.plan {
             let plans = client.plan_set(text, &how).await.map_err(named)?;
             return plan::show(plans, Output::default(), "kraken apply -f FILE", console, named)
                 .await;
         }
         if self.parts {
-            return Self::in_parts(&manifests, client, console).await;
+            return Self::in_parts(&manifests, how.note, client, console).await;
         }
         if how.prune {
             let plan =
@@ -100,19 +111,20 @@ impl Args {
 
     async fn in_parts(
         manifests: &Manifests,
+        note: Option<String>,
         client: &Client,
         console: &Console,
     ) -> Result<(), Failure> {
         let parts = state_file::parts(&manifests.bundle.text);
         let parts = parts.map_err(|why| manifests.within(Failure::usage(why)))?;
         manifests.upload(client, console).await?;
-        let of = parts.len();
+        let (of, how) = (parts.len(), WriteQuery { note, ..WriteQuery::default() });
         for (number, part) in (1..).zip(parts) {
             let named = |error: Error| {
                 let failure = manifests.within(error.into());
                 failure.hint(format!("{} of {of} parts are written; the rest is not", number - 1))
             };
-            let written = client.apply(part, &WriteQuery::default()).await.map_err(named)?;
+            let written = client.apply(part, &how).await.map_err(named)?;
             console.print(told(&written))?;
         }
         Ok(())

@@ -18,6 +18,7 @@ use kraken_types::view::{
 use super::diff;
 use crate::{
     cli::{
+        checkout::Checkout,
         complete,
         manifests::{Manifests, SetArgs},
         selection::{Scope, Word},
@@ -72,6 +73,9 @@ impl Args {
         }
         let manifests = Manifests::read(&self.file)?;
         manifests.warn(console);
+        if let Some(checkout) = Checkout::of(&self.file, console) {
+            checkout.warn_if_behind(client, console).await;
+        }
         let named = |error| manifests.failure(error);
         let plans =
             client.plan_set(&manifests.bundle.text, &self.set.query()).await.map_err(named)?;

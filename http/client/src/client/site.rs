@@ -28,6 +28,8 @@ pub struct ApplyQuery {
     pub force: bool,
     /// Only if Cfg is at this revision.
     pub expect: Option<u64>,
+    /// A note for the history.
+    pub note: Option<String>,
 }
 
 impl ApplyQuery {
@@ -42,6 +44,7 @@ impl ApplyQuery {
             flags.into_iter().filter(|it| it.1).map(|it| it.0.to_owned()).collect();
         query.extend(self.set.as_deref().map(|set| format!("set={}", encode(set))));
         query.extend(self.expect.filter(|_| !is_dry).map(|revision| format!("expect={revision}")));
+        query.extend(self.note.as_deref().map(|note| format!("note={}", encode(note))));
         let path = format!("/v1/apply?{}", query.join("&"));
         Call::new(Method::POST, path.trim_end_matches('?')).body(YAML, manifests.to_owned())
     }

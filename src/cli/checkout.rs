@@ -1,0 +1,178 @@
+//! The git commit from which manifests are applied, as it is recorded in the note of a write.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use kraken_client::Client;
+
+use crate::terminal::console::Console;
+
+/// How many of the latest writes are searched for a commit.
+const WRITES_SEARCHED: usize = 1_000;
+/// Digits of a commit that are recorded.
+const COMMIT_DIGITS: usize = 12;
+/// Characters of a repository's name that are recorded.
+const NAME_CHARS_MAX: usize = 48;
+
+/// A commit, written as `git site@1a2b3c4d5e6f of 2027-01-04T08:15:00Z`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Commit {
+    repository: String,
+    id: String,
+    /// In UTC, so that times compare as strings.
+    time: String,
+}
+
+impl fmt::Display for Commit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "git {}@{} of {}", self.repository, self.id, self.time)
+    }
+}
+
+impl Commit {
+    /// The commit at the start of a note. Anyone who may write can choose a note, so only
+    /// hexadecimal digits are passed on to git.
+    fn read(note: &str) -> Option<Self> {
+        let (repository, rest) = note.strip_prefix("git ")?.split_once('@')?;
+        let (id, rest) = rest.split_once(" of ")?;
+        let time = rest.get(..20).filter(|it| humantime::parse_rfc3339(it).is_ok())?;
+        let is_id = id.len() == COMMIT_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
+        is_id.then(|| Self { repository: repository.into(), id: id.into(), time: time.into() })
+    }
+}
+
+/// The checkout that has the manifests.
+pub(super) struct Checkout {
+    folder: PathBuf,
+    head: Commit,
+    is_modified: bool,
+}
+
+fn git(folder: &Path, arguments: &[&str]) -> Option<Output> {
+    let mut command = Command::new("git");
+    command.args(["--no-optional-locks", "-c", "core.fsmonitor=false", "-C"]).arg(folder);
+    command.args(arguments).stdin(Stdio::null()).output().ok()
+}
+
+fn git_text(folder: &Path, arguments: &[&str]) -> Option<String> {
+    let output = git(folder, arguments).filter(|it| it.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// The last part of a URL or a path, which has no credentials.
+fn repository_name(origin: &str) -> String {
+    let path = origin.split(['?', '#']).next().unwrap_or_default();
+    let mut parts = path.rsplit(['/', ':', '@']).map(|it| it.trim_end_matches(".git"));
+    let last = parts.find(|it| !matches!(*it, "" | ".")).unwrap_or_default();
+    last.replace(char::is_whitespace, "-").chars().take(NAME_CHARS_MAX).collect()
+}
+
+impl Checkout {
+    /// That of the first file or folder that git tracks, if there is one and git is installed.
+    pub(super) fn of(named: &[PathBuf], console: &Console) -> Option<Self> {
+        let files = named.iter().filter(|it| it.as_os_str() != "-");
+        files.filter_map(|it| it.canonicalize().ok()).find_map(|it| Self::at(&it, console))
+    }
+
+    fn at(path: &Path, console: &Console) -> Option<Self> {
+        let folder = if path.is_dir() { path } else { path.parent()? };
+        let tracked = git(folder, &["--literal-pathspecs", "ls-files", "--", path.to_str()?])?;
+        if String::from_utf8_lossy(&tracked.stderr).contains("safe.directory") {
+            console.warning_printer()(
+                "the commit is not recorded: the checkout belongs to another user; see \
+                 safe.directory in `git help config`",
+            );
+        }
+        (!tracked.stdout.is_empty()).then_some(())?;
+        let head = git_text(folder, &["log", "-1", "--no-show-signature", "--format=%H %ct"])?;
+        let (id, seconds) = head.split_once(' ')?;
+        let time = UNIX_EPOCH + Duration::from_secs(seconds.parse::<u32>().ok()?.into());
+        let origin = git_text(folder, &["config", "--get", "remote.origin.url"])
+            .or_else(|| git_text(folder, &["rev-parse", "--show-toplevel"]))?;
+        let head = Commit {
+            repository: repository_name(&origin),
+            id: id.get(..COMMIT_DIGITS)?.to_owned(),
+            time: humantime::format_rfc3339_seconds(time).to_string(),
+        };
+        // A manifest may take its sources from anywhere in the checkout.
+        let changes =
+            |scope: &[&str]| git_text(folder, &[&["status", "--porcelain"], scope].concat());
+        let is_modified = !changes(&["--untracked-files=no"])?.is_empty()
+            || path.is_dir() && !changes(&["--", "."])?.is_empty();
+        Some(Self { folder: folder.to_owned(), head, is_modified })
+    }
+
+    /// The note of a write: the commit, then what the user has written.
+    pub(super) fn note(&self, typed: Option<&str>) -> String {
+        let modified = if self.is_modified { " with uncommitted changes" } else { "" };
+        let typed = typed.map(|it| format!(": {it}")).unwrap_or_default();
+        format!("{}{modified}{typed}", self.head)
+    }
+
+    /// Whether HEAD contains a commit; `None` if the checkout cannot tell.
+    fn contains(&self, id: &str) -> Option<bool> {
+        let is_ancestor = git(&self.folder, &["merge-base", "--is-ancestor", id, "HEAD"])?;
+        let is_shallow = git_text(&self.folder, &["rev-parse", "--is-shallow-repository"])?;
+        match (is_ancestor.status.code()?, is_shallow.as_str()) {
+            (0, _) => Some(true),
+            // It is on another branch, or has not been fetched.
+            (_, "false") => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Warns if the checkout lacks the commit that was last applied from its repository.
+    pub(super) async fn warn_if_behind(&self, client: &Client, console: &Console) {
+        let Ok(writes) = client.revisions(WRITES_SEARCHED).await else { return };
+        let commits =
+            writes.items.iter().filter_map(|it| Some((it, Commit::read(it.note.as_ref()?)?)));
+        let mut own = commits.filter(|(_, it)| it.repository == self.head.repository);
+        let Some((write, applied)) = own.next() else { return };
+        if !self.contains(&applied.id).unwrap_or(applied.time <= self.head.time) {
+            console.warning_printer()(&format!(
+                "this checkout does not contain commit {}, which {} applied in revision {}; \
+                 applying it may undo that change, so run `git pull` first",
+                applied.id, write.author, write.revision
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_is_read_back_and_no_other_text_is_taken_for_a_commit() {
+        let (id, time) = ("1a2b3c4d5e6f".to_owned(), "2027-01-04T08:15:00Z".to_owned());
+        let head = Commit { repository: "site".to_owned(), id, time };
+        let checkout = Checkout { folder: PathBuf::new(), head: head.clone(), is_modified: true };
+        assert_eq!(Commit::read(&checkout.note(Some("ask bob@example.org"))), Some(head));
+        for note in [
+            "git site@--upload=xyz of 2027-01-04T08:15:00Z",
+            "git site@1a2b3c4d5e6f of yesterday, or so I think",
+            "git site@1a2b3c4d5e6f of 2027-01-04T08:15:00é",
+            "git is down",
+        ] {
+            assert_eq!(Commit::read(note), None, "{note}");
+        }
+    }
+
+    #[test]
+    fn every_address_of_a_repository_gives_its_name_without_credentials() {
+        for origin in [
+            "git@example.org:ops/site.git",
+            "git@example.org:site",
+            "https://ci:secret@example.org/ops/site.git/",
+            "https://example.org/ops/site?token=a/b",
+            "/srv/git/site/.",
+            "/srv/git/site/.git",
+        ] {
+            assert_eq!(repository_name(origin), "site", "{origin}");
+        }
+    }
+}
