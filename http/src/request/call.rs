@@ -162,7 +162,7 @@ impl Call {
         }
         let (view, is_exempt) = (self.rights(&security)?, security.exempts(by));
         let mut verbs = view.grants.iter().flat_map(|grant| &grant.rule.verbs);
-        let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit));
+        let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit | Verb::Plan));
         if is_exempt && view.grants.is_empty() || !is_exempt && writes {
             return Ok(());
         }

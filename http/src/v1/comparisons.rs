@@ -1,6 +1,6 @@
 //! Has nodes compare resources with their machines, for plans and drift reports.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use kraken_engine::{
@@ -34,8 +34,8 @@ pub(super) type Question = (Name, Result<Inspection, String>);
 /// Chooses the nodes that are asked. A comparison can read any file and run check commands, so it
 /// needs the permissions of a remote command.
 pub(super) struct Choice<'a> {
-    /// As the caller sees it.
-    store: &'a Store,
+    /// With the caller's own permissions; `None` if their credential has ended.
+    store: Option<Cow<'a, Store>>,
     /// They have no link to a parent.
     members: Vec<Name>,
     count: usize,
@@ -44,6 +44,11 @@ pub(super) struct Choice<'a> {
 impl<'a> Choice<'a> {
     pub(super) fn new(store: &'a Store, asker: &Asker) -> Self {
         let members = asker.shared.api.quorum.status().members.into_iter().map(|it| it.name);
+        let view = asker.caller.own_view(store.security(), asker.shared.api.clock.wall());
+        let store = view.ok().map(|view| match view {
+            Some(view) => Cow::Owned(store.seen_by(view)),
+            None => Cow::Borrowed(store),
+        });
         Self { store, members: members.collect(), count: 0 }
     }
 
@@ -64,7 +69,8 @@ impl<'a> Choice<'a> {
         if !self.is_connected(node, dsc) {
             return Err("not connected".to_owned());
         }
-        self.store.permit_shell(node).map_err(|_| "you may not run commands there".to_owned())
+        let permitted = self.store.as_ref().and_then(|it| it.permit_shell(node).ok());
+        permitted.ok_or_else(|| "you may not run commands there".to_owned())
     }
 }
 

@@ -35,6 +35,8 @@ pub enum Verb {
     Grant,
     /// Read the audit, and who may do what.
     Audit,
+    /// Plan any write, without making it. It needs feature level 4.
+    Plan,
 }
 
 /// The roles that every cluster has.
@@ -93,7 +95,7 @@ pub struct Binding {
 }
 
 impl Verb {
-    /// All of them.
+    /// Those of an admin, who may plan without [`Plan`](Self::Plan).
     pub const ALL: [Self; 12] = [
         Self::Read,
         Self::Create,
@@ -109,6 +111,11 @@ impl Verb {
         Self::Audit,
     ];
 
+    /// Those that a role may have.
+    pub fn known() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::Plan])
+    }
+
     /// Whether it is done to secrets.
     pub fn is_of_secrets(self) -> bool {
         matches!(self, Self::Use | Self::Seal)
@@ -116,7 +123,7 @@ impl Verb {
 
     /// Whether it is done to the cluster as a whole.
     pub fn is_of_cluster(self) -> bool {
-        matches!(self, Self::Manage | Self::Grant | Self::Audit)
+        matches!(self, Self::Manage | Self::Grant | Self::Audit | Self::Plan)
     }
 }
 
@@ -130,8 +137,9 @@ impl FromStr for Verb {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|verb| verb.to_string() == text).ok_or_else(|| {
-            format!("the verbs are {}", Self::ALL.map(|verb| verb.to_string()).join(", "))
+        Self::known().find(|verb| verb.to_string() == text).ok_or_else(|| {
+            let known: Vec<String> = Self::known().map(|verb| verb.to_string()).collect();
+            format!("the verbs are {}", known.join(", "))
         })
     }
 }
@@ -152,6 +160,9 @@ impl Rule {
         };
         if let Some(wrong) = secrets.iter().find(|text| !is_name(text)) {
             return Err(format!("{wrong:?} is not a secret name or a prefix that ends with *"));
+        }
+        if verbs.contains(&Verb::Plan) && !verbs.contains(&Verb::Read) {
+            return Err("plan needs read in the same rule, as a plan shows any object".to_owned());
         }
         for verb in verbs {
             let is_of_objects = !verb.is_of_secrets() && !verb.is_of_cluster();

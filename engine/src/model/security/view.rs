@@ -193,6 +193,7 @@ impl View {
     /// Whether this caller has a verb wherever a grant would give it.
     pub fn holds(&self, verb: Verb, grant: &Grant) -> bool {
         self.grants.iter().any(|own| own.covers(verb, grant))
+            || verb == Verb::Plan && self.is_admin()
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use kraken_engine::{
     model::{
-        security::{By, Fingerprint, Mode, Proof, Security, View},
+        security::{By, Fingerprint, Mode, Proof, Security, Verb, View},
         time::Millis,
     },
     store::history::attribution,
@@ -36,6 +36,8 @@ pub(crate) struct Caller {
     pub(crate) session: Option<(String, Fingerprint)>,
     /// Their rights as they were found at first: a request asks for them several times.
     pub(super) granted: Option<Granted>,
+    /// Whether the request only plans a write.
+    pub(crate) is_planning: bool,
 }
 
 /// Rights, and how long they hold.
@@ -50,7 +52,14 @@ pub(super) struct Granted {
 
 impl Caller {
     pub(crate) fn new(by: By, peer: &Peer) -> Self {
-        Self { by, from: peer.address.ip(), lasts: None, session: None, granted: None }
+        Self {
+            by,
+            from: peer.address.ip(),
+            lasts: None,
+            session: None,
+            granted: None,
+            is_planning: false,
+        }
     }
 
     pub(crate) fn anonymous(peer: &Peer, proof: Proof) -> Self {
@@ -95,8 +104,20 @@ impl Caller {
         view.ok_or_else(|| Problem::unauthenticated("the credential has expired or was revoked"))
     }
 
-    /// The view through which they read; none if nothing is kept from them.
+    /// The view through which they read and plan; none if nothing is kept from them. With the verb
+    /// `plan`, a plan is that of an admin.
     pub(crate) fn view(
+        &self,
+        security: &Security,
+        now: Millis,
+    ) -> Result<Option<Arc<View>>, Problem> {
+        let plans_all =
+            |view: &View| self.is_planning && view.may(Verb::Plan) && view.may(Verb::Read);
+        Ok(self.own_view(security, now)?.filter(|view| !plans_all(view)))
+    }
+
+    /// The same by their own permissions, which decide what a plan may ask of nodes.
+    pub(crate) fn own_view(
         &self,
         security: &Security,
         now: Millis,

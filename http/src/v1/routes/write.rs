@@ -1,7 +1,7 @@
 //! Writing a transaction: guarded by what the request expects, planned where it only asks, and
 //! proposed otherwise.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_engine::{
     model::{
@@ -56,6 +56,9 @@ impl WriteOptions {
             return Err(Problem::query("note", format!("it is limited to {NOTE_BYTES_MAX} bytes")));
         }
         let now = call.query.flag("now")?;
+        if dry == Some(true) {
+            Arc::make_mut(&mut call.caller).is_planning = true;
+        }
         Ok(Self { dry: dry.unwrap_or_default(), expect, now, note, ..Self::default() })
     }
 

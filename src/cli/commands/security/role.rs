@@ -32,7 +32,7 @@ pub(crate) struct Set {
     #[arg(short, long)]
     #[arg(conflicts_with_all = ["verbs", "kinds", "selector", "paths", "except", "secrets"])]
     file: Option<PathBuf>,
-    /// read, create, update, delete, freeze, retry, run, use, seal, manage, grant, audit
+    /// read, create, update, delete, freeze, retry, run, use, seal, manage, grant, audit, plan
     #[arg(long, value_delimiter = ',', required_unless_present = "file")]
     verbs: Vec<security::Verb>,
     /// Only on objects of these kinds

@@ -74,7 +74,7 @@ impl Operation {
 fn role(generator: &mut SchemaGenerator) -> Schema {
     let texts = of::<Vec<String>>(generator);
     let rule = json_schema!({ "type": "object", "required": ["verbs"], "properties": {
-        "verbs": { "type": "array", "items": { "enum": security::Verb::ALL } },
+        "verbs": { "type": "array", "items": { "enum": security::Verb::known().collect::<Vec<_>>() } },
         "selector": { "type": "string" },
         "kinds": texts, "paths": texts, "except": texts, "secrets": texts,
     } });

@@ -67,6 +67,7 @@ async fn can(mut call: Call) -> Answer {
             found(view.on_secret(verb, secret.strip_prefix("secret/").unwrap_or(&secret)))
         }
         Some(object) if !verb.is_of_cluster() => on_object(&store, &view, verb, (&object, path))?,
+        _ if verb == Verb::Plan && view.is_admin() => found(view.on_all(Verb::Read, None)),
         _ => found(view.on_all(verb, None)),
     };
     let is_held = matches!(verb, Verb::Seal | Verb::Grant | Verb::Audit);
