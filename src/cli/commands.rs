@@ -41,6 +41,7 @@ mod retry;
 mod rollback;
 mod rollout;
 mod run;
+mod schema;
 mod security;
 mod set;
 pub(crate) mod setup;
@@ -65,6 +66,7 @@ pub(crate) enum Verb {
     Describe(describe::Args),
     Apply(apply::Args),
     Validate(validate::Args),
+    Schema(schema::Args),
     Render(render::Args),
     Drift(drift::Args),
     Resource(resource::Args),
@@ -109,7 +111,11 @@ impl Verb {
     pub(crate) fn learns_members(&self) -> (bool, bool) {
         let is_exempt = matches!(
             self,
-            Self::Security(_) | Self::Validate(_) | Self::Extension(_) | Self::Module(_)
+            Self::Security(_)
+                | Self::Validate(_)
+                | Self::Schema(_)
+                | Self::Extension(_)
+                | Self::Module(_)
         );
         (!is_exempt, matches!(self, Self::Cluster(_)))
     }
@@ -126,6 +132,7 @@ impl Verb {
             Self::Describe(args) => args.run(client, console).await,
             Self::Apply(args) => args.run(client, console).await,
             Self::Validate(args) => args.run(plugins, console),
+            Self::Schema(args) => args.run(plugins, console),
             Self::Render(args) => args.run(client, console).await,
             Self::Drift(args) => args.run(client, console).await,
             Self::Resource(args) => args.run(client, console).await,

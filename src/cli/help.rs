@@ -8,7 +8,7 @@ use clap::{Command, builder::StyledStr};
 const GROUPS: [(&str, &str); 10] = [
     ("Get started", "up setup sim import"),
     ("Inspect the fleet", "get describe why drift wait top events logs graph"),
-    ("Change the desired state", "apply plan validate render set edit label delete"),
+    ("Change the desired state", "apply plan validate schema render set edit label delete"),
     ("Roll out and roll back", "rollout freeze thaw retry history diff rollback resource"),
     ("Operate machines", "run restart reboot console image discoveries accept"),
     ("Run applications", "app kube adopt"),
@@ -48,9 +48,11 @@ events n1 --follow
 logs n1 web --follow
 graph n1 -o svg
 apply -f site --plan
+apply -f site --note ticket-42
 apply -f site --set-name site --prune
 plan -f site --exit-code
 validate site
+schema -f site
 render n1 files/motd
 set 'n[1-4]' services/web/state=STOP
 set -l role=compute image=compute-2 --plan

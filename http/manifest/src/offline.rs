@@ -27,11 +27,11 @@ use crate::{
     validation::{Meaning, Sense},
 };
 
-/// Returns the number of objects, or what a new fleet with these modules would refuse.
-pub fn validate(text: &str, modules: Vec<Manifest>, meaning: Meaning) -> Result<usize, Vec<Fault>> {
+/// A new store with these modules and those that the manifests declare, and their other documents.
+fn declare(text: &str, modules: Vec<Manifest>) -> Result<(Store, Vec<Document>), Vec<Fault>> {
     let read =
         parse::trees(text.as_bytes()).and_then(|it| document::read_all(it, EXPANDED_BYTES_MAX));
-    let Whole { sources, mut documents } = read.map_err(|error| match error {
+    let Whole { sources, documents } = read.map_err(|error| match error {
         ReadError::BadBody(faults) => faults,
         other => vec![Fault::new(other)],
     })?;
@@ -42,6 +42,17 @@ pub fn validate(text: &str, modules: Vec<Manifest>, meaning: Meaning) -> Result<
         &mut store,
         Command::Add { manifests: sources.into_iter().map(|it| it.manifest).collect() },
     )?;
+    Ok((store, documents))
+}
+
+/// The JSON Schema of manifests for these modules, and for those that `text` declares.
+pub fn schema(text: Option<&str>, modules: Vec<Manifest>) -> Result<serde_json::Value, Vec<Fault>> {
+    Ok(crate::schema::of(declare(text.unwrap_or("{kind: node, name: n1}"), modules)?.0.catalog()))
+}
+
+/// Returns the number of objects, or what a new fleet with these modules would refuse.
+pub fn validate(text: &str, modules: Vec<Manifest>, meaning: Meaning) -> Result<usize, Vec<Fault>> {
+    let (mut store, mut documents) = declare(text, modules)?;
     let (catalog, mut faults) = (store.catalog(), Vec::new());
     for document in &mut documents {
         document.default_namespace(catalog);
