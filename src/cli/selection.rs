@@ -62,7 +62,7 @@ fn read_selector(text: &str) -> Result<Selector, String> {
     if text.trim().is_empty() {
         return Err("it is empty; write label=value".to_owned());
     }
-    text.parse::<Selector>().map_err(|error| error.to_string())
+    Selector::with_sets(text).map_err(|error| error.to_string())
 }
 
 /// Reads the name of a `kind`, bare or as `-o name` prints it.

@@ -31,7 +31,7 @@ impl FromStr for Nodes {
 
     fn from_str(text: &str) -> Result<Self, NotNodes> {
         if let Some(selector) = text.strip_prefix('@') {
-            return Ok(Self::Selector(selector.parse()?));
+            return Ok(Self::Selector(Selector::with_sets(selector)?));
         }
         // As `-o name` prints it.
         let names = text.strip_prefix("node/").or_else(|| text.strip_prefix("nodes/"));

@@ -175,6 +175,17 @@ pub(crate) async fn only_node(client: &Client, nodes: Nodes) -> Result<Name, Fai
     Name::new(&name).map_err(Failure::usage)
 }
 
+/// The names of the nodes, if they are chosen with `label in (a,b)`, which a write cannot hold.
+pub(crate) async fn without_sets(client: &Client, nodes: Nodes) -> Result<Nodes, Failure> {
+    let Nodes::Selector(selector) = &nodes else { return Ok(nodes) };
+    if !selector.has_sets() {
+        return Ok(nodes);
+    }
+    let found = client.get_fields(NODE_KIND, &Nodes::listed(Some(&nodes)), Some("name")).await?;
+    let names: Vec<Name> = found.items.iter().flat_map(|it| Name::new(&it.name)).collect();
+    if names.is_empty() { Err(nobody(NODE_KIND, selector)) } else { Ok(Nodes::Names(names)) }
+}
+
 /// Whether one of these is there.
 pub(crate) async fn is_any(client: &Client, kind: &str, nodes: &Nodes) -> Result<bool, Failure> {
     let query = ListQuery { view: Some("cfg".to_owned()), ..Nodes::listed(Some(nodes)) };

@@ -11,9 +11,22 @@ pub const REQUIREMENTS_MAX: usize = 16;
 
 /// A text is not a selector.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{part:?} is not part of a selector: write label=value, label!=value, label or !label")]
 pub struct InvalidSelector {
     part: String,
+}
+
+impl fmt::Display for InvalidSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let part = &self.part;
+        write!(
+            f,
+            "{part:?} is not part of a selector: write label=value, label!=value, label or !label"
+        )?;
+        if set_parts(part).is_some() {
+            f.write_str("; label in (a,b) needs its `)`, and works only in commands and queries")?;
+        }
+        Ok(())
+    }
 }
 
 /// A conjunction of requirements on labels.
@@ -27,9 +40,48 @@ enum Requirement {
     IsNot(Name, String),
     Has(Name),
     HasNot(Name),
+    In(Name, Vec<String>),
 }
 
 impl Selector {
+    /// Reads one that may also have `label in (a,b)` and `label notin (a,b)`. Earlier releases
+    /// cannot read those, so a selector with [sets](Self::has_sets) is never stored.
+    pub fn with_sets(text: &str) -> Result<Self, InvalidSelector> {
+        let (mut requirements, mut rest) = (Vec::new(), Some(text));
+        while let Some(text) = rest {
+            let invalid = || InvalidSelector { part: text.trim().to_owned() };
+            if let Some((name, is_in, list)) = set_parts(text) {
+                let (list, after) = list.split_once(')').ok_or_else(invalid)?;
+                let values: Vec<String> = list.split(',').map(|it| it.trim().to_owned()).collect();
+                rest = after.trim_start().strip_prefix(',');
+                // An unset shell variable must not choose everything.
+                if values.iter().any(String::is_empty) || rest.is_none() && !after.trim().is_empty()
+                {
+                    return Err(invalid());
+                }
+                if is_in {
+                    requirements.push(Requirement::In(name, values));
+                } else {
+                    requirements
+                        .extend(values.into_iter().map(|it| Requirement::IsNot(name.clone(), it)));
+                }
+            } else {
+                let (part, after) = text.split_once(',').unzip();
+                requirements.push(requirement(part.unwrap_or(text).trim())?);
+                rest = after;
+            }
+        }
+        if requirements.len() > REQUIREMENTS_MAX {
+            return Err(InvalidSelector { part: text.to_owned() });
+        }
+        Ok(Self(requirements))
+    }
+
+    /// Whether it has `label in (a,b)`.
+    pub fn has_sets(&self) -> bool {
+        self.0.iter().any(|it| matches!(it, Requirement::In(..)))
+    }
+
     /// Whether it has all the requirements of another, and so matches nothing that the other does
     /// not.
     pub fn implies(&self, other: &Self) -> bool {
@@ -42,7 +94,9 @@ impl Selector {
             Requirement::Is(name, value) | Requirement::IsNot(name, value) => {
                 (name, Some(value.as_str()))
             }
-            Requirement::Has(name) | Requirement::HasNot(name) => (name, None),
+            Requirement::Has(name) | Requirement::HasNot(name) | Requirement::In(name, _) => {
+                (name, None)
+            }
         })
     }
 
@@ -70,6 +124,7 @@ impl Selector {
             Requirement::IsNot(name, value) => labels.get(name) != Some(value),
             Requirement::Has(name) => labels.contains_key(name),
             Requirement::HasNot(name) => !labels.contains_key(name),
+            Requirement::In(name, values) => labels.get(name).is_some_and(|it| values.contains(it)),
         })
     }
 }
@@ -84,6 +139,15 @@ impl FromStr for Selector {
         }
         Ok(Self(requirements))
     }
+}
+
+/// Of a text that begins with `label in (` or `label notin (`: the label, whether it is `in`, and
+/// the rest.
+fn set_parts(text: &str) -> Option<(Name, bool, &str)> {
+    let (head, rest) = text.split_once('(')?;
+    let (name, operator) = head.trim().split_once(char::is_whitespace)?;
+    let is_in = [("in", true), ("notin", false)].into_iter().find(|it| it.0 == operator.trim())?.1;
+    Some((Name::new(name).ok()?, is_in, rest))
 }
 
 fn requirement(part: &str) -> Result<Requirement, InvalidSelector> {
@@ -112,6 +176,7 @@ impl fmt::Display for Selector {
                 Requirement::IsNot(name, value) => write!(f, "{name}!={value}")?,
                 Requirement::Has(name) => write!(f, "{name}")?,
                 Requirement::HasNot(name) => write!(f, "!{name}")?,
+                Requirement::In(name, values) => write!(f, "{name} in ({})", values.join(","))?,
             }
         }
         Ok(())
@@ -165,6 +230,37 @@ mod tests {
         }
         for text in ["a=b, c=d", "a = b", "room=hall 2", "team=r&d", "key=YQ==", "a="] {
             assert!(passes(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn sets_select_any_of_their_values_and_are_never_read_from_storage() {
+        let labels: Labels = [(Name::constant("rack"), "r1".to_owned())].into();
+        for (text, expected) in [
+            ("rack in (r1,r2)", Some(true)),
+            ("rack in(r2 , r3)", Some(false)),
+            ("!zone, rack  in (r1) ,rack", Some(true)),
+            ("rack notin (r1,r2)", Some(false)),
+            ("zone notin (z1),rack in (r1)", Some(true)),
+            ("rack in (r1", None),
+            ("rack notin ()", None),
+            ("rack in (r1) zone", None),
+            ("rack in (r1),", None),
+        ] {
+            let read = Selector::with_sets(text).ok();
+            assert_eq!(read.as_ref().map(|it| it.matches(&labels)), expected, "{text}");
+            assert!(read.is_none_or(|it| Selector::with_sets(&it.to_string()) == Ok(it)), "{text}");
+            assert!(text.parse::<Selector>().is_err(), "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn sets_do_not_change_how_other_selectors_are_read(text in "([ab=!,() é]| in | notin ){0,12}") {
+            let with_sets = Selector::with_sets(&text);
+            if let Ok(plain) = text.parse::<Selector>() {
+                proptest::prop_assert_eq!(with_sets, Ok(plain));
+            }
         }
     }
 

@@ -127,7 +127,8 @@ impl Which {
     }
 
     fn selector(parameter: &str, text: &str) -> Result<Self, Problem> {
-        let selector: Selector = text.parse().map_err(|error| Problem::query(parameter, error))?;
+        let selector =
+            Selector::with_sets(text).map_err(|error| Problem::query(parameter, error))?;
         selector.check_separators().map_err(|why| Problem::query(parameter, why))?;
         Ok(Self::Selector(selector))
     }

@@ -53,10 +53,15 @@ fn one_of(flags: &[&'static str]) -> ArgGroup {
     ArgGroup::new("targets").required(true).multiple(true).args(["nodes", "selector"]).args(flags)
 }
 
+async fn query(client: &Client, nodes: Option<Nodes>) -> Result<TargetsQuery, Failure> {
+    let Some(nodes) = nodes else { return Ok(TargetsQuery::All) };
+    Ok(objects::without_sets(client, nodes).await?.targets())
+}
+
 impl Targets {
     /// As they are sent.
-    pub(super) fn query(&self) -> Result<TargetsQuery, Failure> {
-        Ok(self.nodes()?.as_ref().map_or(TargetsQuery::All, Nodes::targets))
+    pub(super) async fn query(&self, client: &Client) -> Result<TargetsQuery, Failure> {
+        query(client, self.nodes()?).await
     }
 
     /// The nodes, where they are not all.
@@ -72,10 +77,12 @@ impl Args {
             return self.listed(&client.get_freezes().await?, console);
         }
         let nodes = self.nodes.optional()?;
-        let targets = nodes.as_ref().map_or(TargetsQuery::All, Nodes::targets);
+        let targets = query(client, nodes.clone()).await?;
         let written = client.freeze(&targets).await?;
         // A freeze by labels is for nodes to come, too: then it has done something all the same.
-        if let (0, Some(nodes @ Nodes::Selector(selector))) = (written.changed, &nodes) {
+        if let (0, Some(nodes @ Nodes::Selector(selector))) = (written.changed, &nodes)
+            && !selector.has_sets()
+        {
             let is_any = objects::is_any(client, NODE_KIND, nodes).await?;
             return console.print(kept(&written, &selector.to_string(), is_any));
         }

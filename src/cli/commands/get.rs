@@ -46,6 +46,12 @@ pub(crate) struct Args {
     scope: Scope,
     #[command(flatten)]
     output: Output,
+    /// List the objects of all namespaces, which is also the default
+    #[arg(short = 'A', long, conflicts_with_all = ["namespace", "names"])]
+    all_namespaces: bool,
+    /// Add a column with the labels
+    #[arg(long)]
+    show_labels: bool,
     /// Keep watching: a terminal shows a live table, and a pipe gets one line per change
     #[arg(short, long)]
     watch: bool,
@@ -64,13 +70,14 @@ impl Args {
         let format = self.output.output;
         let list = Objects::find_fields(client, kind, names.as_ref(), fields(kind, format)).await?;
         let is_for_people = matches!(format, Format::Table | Format::Wide);
-        if self.watch && is_for_people && !is_alias && console.is_terminal() {
+        if self.watch && is_for_people && !is_alias && !self.show_labels && console.is_terminal() {
             let query = Objects::listed(names.as_ref());
             return Board { kind: kind.to_owned(), query, format, list }
                 .show(client, console)
                 .await;
         }
         let mut shown = Shown::new(format, console.look_of(format));
+        shown.has_labels = self.show_labels && format == Format::Table;
         shown.is_of_apps = is_alias && format == Format::Table;
         if list.items.is_empty() && is_for_people {
             // Of what was named it is told below that it is missing.
@@ -156,6 +163,8 @@ pub(super) fn nothing(kind: &str, is_chosen: bool) -> String {
 struct Shown {
     /// Whether it has the columns of `kraken get app`.
     is_of_apps: bool,
+    /// Whether the labels are added as a last column.
+    has_labels: bool,
     format: Format,
     look: Look,
     widths: Widths,
@@ -165,14 +174,32 @@ struct Shown {
 
 impl Shown {
     fn new(format: Format, look: Look) -> Self {
-        Self { format, look, widths: Widths::default(), faces: BTreeMap::new(), is_of_apps: false }
+        Self {
+            format,
+            look,
+            widths: Widths::default(),
+            faces: BTreeMap::new(),
+            is_of_apps: false,
+            has_labels: false,
+        }
     }
 
     fn table(&mut self, items: &[ObjectView]) -> String {
-        if self.is_of_apps {
-            return apps::rows(items).render_within(self.look, &mut self.widths);
+        let look = if self.has_labels { Look::default() } else { self.look };
+        let text = if self.is_of_apps {
+            apps::rows(items).render_within(look, &mut self.widths)
+        } else {
+            table(items, self.format, look, &mut self.widths)
+        };
+        if !self.has_labels {
+            return text;
         }
-        table(items, self.format, self.look, &mut self.widths)
+        let mut rows = table::table(["ROW", "LABELS"]);
+        let cells = std::iter::once("LABELS".to_owned()).chain(items.iter().map(labels));
+        for (line, labels) in text.lines().zip(cells) {
+            rows.row([table::text(line), table::text(labels)]);
+        }
+        lines(rows.render(look).lines().skip(1))
     }
 
     /// A list in the form that was asked for.

@@ -8,7 +8,7 @@ use kraken_engine::model::manifest::NODE_KIND;
 use crate::{
     cli::selection::{Scope, Word},
     exit::Failure,
-    remote::nodes::Nodes,
+    remote::{nodes::Nodes, objects::without_sets},
 };
 
 /// The objects to change.
@@ -32,7 +32,7 @@ pub(super) async fn read<Change: FromStr<Err = String>>(
     let (kind, objects) = scope.objects(client, &words).await?;
     let which = match objects.which() {
         Some(nodes) if kind == NODE_KIND && objects.namespace().is_none() => {
-            Which::Nodes(nodes.clone())
+            Which::Nodes(without_sets(client, nodes.clone()).await?)
         }
         _ => Which::Object { name: objects.only(client, &kind).await?, kind },
     };

@@ -15,7 +15,7 @@ pub(crate) struct Args {
 impl Args {
     /// Retries.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let written = client.retry(&self.targets.query()?).await?;
+        let written = client.retry(&self.targets.query(client).await?).await?;
         if let (0, Some(nodes)) = (written.changed, &self.targets.nodes()?) {
             objects::somebody(client, nodes).await?;
         }

@@ -39,7 +39,7 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let client = &client.urgent(self.now);
         let how = WriteQuery { expect: self.expect, note: self.note, ..WriteQuery::default() };
-        let targets = self.targets.query()?;
+        let targets = self.targets.query(client).await?;
         if self.plan {
             let plans = client.plan_rollback(self.to, &targets, &how).await?;
             let command = "the same without --plan, with";

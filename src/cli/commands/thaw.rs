@@ -15,7 +15,7 @@ pub(crate) struct Args {
 impl Args {
     /// Thaws.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let written = client.thaw(&self.targets.query()?).await?;
+        let written = client.thaw(&self.targets.query(client).await?).await?;
         match (written.changed, self.targets.nodes()?) {
             (0, Some(_)) => {
                 let revision = written.revision;

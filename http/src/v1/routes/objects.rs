@@ -401,10 +401,10 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         Which::Names(names) => {
             names.into_iter().map(|name| Target::One(family.key(name))).collect()
         }
-        Which::Selector(selector) if family.namespace.is_none() => {
+        Which::Selector(selector) if family.namespace.is_none() && !selector.has_sets() => {
             vec![Target::Matching { kind: family.kind, selector }]
         }
-        // The store selects within a kind; a namespace narrows that here.
+        // The store selects within a kind, and without sets.
         which @ Which::Selector(_) => {
             let choose = |store: &Store| -> Vec<Target> {
                 options.warnings.extend(family.warning(store, &which));
