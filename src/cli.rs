@@ -7,6 +7,7 @@ mod complete;
 mod help;
 mod manifests;
 mod selection;
+mod tips;
 
 use std::process::ExitCode;
 
@@ -47,7 +48,10 @@ pub fn run_with(plugins: Plugins) -> ExitCode {
     let console = Console::of_process();
     let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
-        Err(error) => return answer_usage(args::suggesting(error, arguments()), &console),
+        Err(error) => {
+            let typed: Vec<String> = arguments().collect();
+            return answer_usage(tips::add(args::suggesting(error, arguments()), &typed), &console);
+        }
     };
     if matches!(cli.verb, Verb::Up(_) | Verb::Server(_) | Verb::Agent(_))
         && let Some(code) = reaper::run_below()

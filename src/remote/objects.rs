@@ -9,7 +9,7 @@ use std::{
 
 use kraken_client::{Client, Error, ListQuery, encode};
 use kraken_engine::model::{
-    id::Name, manifest::NODE_KIND, nearest::nearest, nodeset, selector::Selector,
+    id::Name, manifest::NODE_KIND, nearest::nearest, nodeset, resource::fixed, selector::Selector,
 };
 use kraken_types::view::{List, ObjectView};
 
@@ -69,7 +69,10 @@ impl Objects {
                 }
             }
         };
-        Err(Failure::usage(format!("this command takes one {kind}, but {self} names {count}")))
+        let words = format!("this command takes one {kind}, but {self} names {count}");
+        let hint =
+            format!("name one of them; `kraken get {}` shows the state of each", typed(kind));
+        Err(Failure::usage(words).hint(hint))
     }
 
     /// As what to list.
@@ -99,7 +102,7 @@ impl Objects {
         let list = client.get_fields(kind, &Self::listed(objects), fields).await?;
         if list.items.is_empty() {
             declared(client, kind).await.map_err(|failure| match objects {
-                _ if own_command(kind).is_some() => failure,
+                _ if own_command(kind).is_some() || resource_advice(kind).is_some() => failure,
                 None => failure.also_hint(format!("a node is shown by `kraken get nodes {kind}`")),
                 Some(objects) => failure
                     .also_hint(format!("nodes are shown by `kraken get nodes {kind} {objects}`")),
@@ -271,10 +274,23 @@ fn own_command(kind: &str) -> Option<&'static str> {
     }
 }
 
+/// Where to find what is part of a node, and no kind of its own.
+fn resource_advice(kind: &str) -> Option<String> {
+    if kind == "all" {
+        return Some("get lists one kind at a time; begin with `kraken get nodes`".to_owned());
+    }
+    let mut names = [kind.to_owned(), format!("{kind}s")].into_iter();
+    let name = names.find(|it| fixed::type_of(&format!("/{it}/")).is_some())?;
+    Some(format!("{name} belong to nodes; show those of one with `kraken describe NODE`"))
+}
+
 fn undeclared(kind: &str, kinds: &BTreeSet<&str>) -> Failure {
     let words = format!("no kind is called {kind}");
     if let Some(command) = own_command(kind) {
         return Failure::failed(words).hint(format!("list them with `kraken {command}`"));
+    }
+    if let Some(advice) = resource_advice(kind) {
+        return Failure::failed(words).hint(advice);
     }
     let others = kinds.iter().copied().filter(|kind| *kind != NODE_KIND);
     let typed: Vec<&str> = std::iter::once("nodes").chain(others).collect();

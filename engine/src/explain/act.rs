@@ -9,7 +9,7 @@ use crate::{
         link::{LINK_PATH, Link},
         mutation::Lane,
         namesake::namesake_of,
-        reason::ReasonCode,
+        reason::{REPORTED_DRIFT, ReasonCode},
         status::{PhaseName, Status},
         time::Millis,
         value::Value,
@@ -119,6 +119,13 @@ fn of_phase(subject: Subject<'_>, status: &Status) -> String {
             "an operator: {step} is no longer retried; fix the cause and run `kraken retry`, or \
              change the desired state"
         ),
+        PhaseName::Stuck
+            if status.reason.as_ref().is_some_and(|it| it.contains(REPORTED_DRIFT)) =>
+        {
+            "an operator: `kraken drift` shows the difference; correct the file or its desired \
+             state, or set onDrift to REPAIR"
+                .to_owned()
+        }
         PhaseName::Stuck => {
             "an operator: no mutation leads to the desired state; change it, or add a module"
                 .to_owned()

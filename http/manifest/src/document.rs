@@ -167,6 +167,8 @@ impl Document {
                 || kind.schema.check_typed(path, value, text),
                 |(schema, path)| schema.check_typed(&path, value, text),
             );
+            let fits =
+                fits.map_err(|why| sense.wrong_shape(&self.kind, path, value).unwrap_or(why));
             let is_new = |_: &String| !self.keys().all(|key| sense.has_value(&key, path, value));
             let why =
                 fits.err().or_else(|| sense.check(&self.kind, path, value).err().filter(is_new))?;

@@ -1,6 +1,7 @@
 //! What can be meant, of all that the types of paths let through. The store takes more: it has to
 //! decide alike in every release, and this may grow.
 
+pub(crate) mod shapes;
 pub mod values;
 
 use kraken_engine::{
@@ -141,6 +142,15 @@ impl Sense<'_> {
         txn.ops.iter().flat_map(|op| self.faults_of(op)).take(FAULTS_MAX).collect()
     }
 
+    /// Explains a value of a node or a profile that the store would refuse for its shape.
+    pub(crate) fn wrong_shape(&self, kind: &Name, path: &Path, value: &Value) -> Option<String> {
+        let inner = inherit::node_path(path).filter(|_| self.catalog.is_profile(kind));
+        match inner {
+            Some(inner) => shapes::explain(self.catalog.node_schema()?, &inner, value),
+            None => shapes::explain(&self.catalog.kind(kind)?.schema, path, value),
+        }
+    }
+
     /// Refuses the name of a local file, which only `kraken apply` reads.
     fn local_source(&self, kind: &Name, path: &Path) -> Option<String> {
         let inner = if self.catalog.is_profile(kind) {
@@ -181,9 +191,13 @@ impl Sense<'_> {
         let stored = key.and_then(|it| self.stored(it)).filter(|_| is_merge).map(|it| &it.cfg);
         let has_expressions = set.into_iter().chain(stored).any(expression::is_enabled);
         let values = set.into_iter().flat_map(State::iter).filter_map(|(path, value)| {
+            let checked = || {
+                self.wrong_shape(kind, path, value)
+                    .map_or_else(|| self.check(kind, path, value), Err)
+            };
             let why = self
                 .check_data((kind, has_expressions), path, value)
-                .unwrap_or_else(|| self.check(kind, path, value))
+                .unwrap_or_else(checked)
                 .err()
                 .or_else(|| self.local_source(kind, path).filter(|_| is_merge))?;
             let is_new = key.is_none_or(|key| !self.has_value(key, path, value));

@@ -22,6 +22,7 @@ mod scope;
 mod selectors;
 mod settings;
 mod side_effects;
+mod slips;
 pub(crate) mod unapplied;
 
 use std::collections::BTreeSet;
@@ -45,6 +46,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
     settings::ignored,
     settings::invalid,
     settings::unchecked,
+    slips::misplaced,
     profiles::references,
     dialects::traps,
     network::interfaces,
@@ -60,6 +62,7 @@ const OBJECT_SOURCES: &[ObjectSource] = &[
 const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     // One source a line.
     selectors::requested,
+    slips::misspelt,
     groups::placed_tasks,
     policies::bypassed,
     quorum::disrupted,

@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[arg(short, long)]
     follow: bool,
     /// How many of the last lines
-    #[arg(short = 'n', long, value_name = "COUNT", default_value = "100")]
+    #[arg(short = 'n', long, alias = "tail", value_name = "COUNT", default_value = "100")]
     lines: usize,
 }
 

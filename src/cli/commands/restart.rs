@@ -52,7 +52,7 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let (nodes, service) = self.labels.before_last(&self.first, &self.rest)?;
         let service = Name::new(service).map_err(Failure::usage)?;
-        let found = effective_nodes(client, &nodes, &["services"]).await?;
+        let found = effective_nodes(client, &nodes, &["services", "units"]).await?;
         nodes.require(NODE_KIND, &found)?;
         let running = running(&nodes, &service, &found.items)?;
         let patch = |at| json!({ "services": { service.as_str(): { "restartedAt": at } } });
@@ -120,6 +120,13 @@ fn absent(service: &Name, without: &[&str], found: &[ObjectView]) -> Failure {
     let known: BTreeSet<&str> =
         asked.flat_map(|services| services.keys()).map(String::as_str).collect();
     let on = nodeset::fold(without.iter().copied());
+    let is_unit = |node: &ObjectView| {
+        node.cfg.as_ref().is_some_and(|cfg| !cfg["units"][service.as_str()].is_null())
+    };
+    if found.iter().any(is_unit) {
+        return Failure::failed(format!("{service} is a systemd unit, not a service of Kraken"))
+            .hint(format!("to restart it: kraken run '{on}' -- systemctl restart {service}"));
+    }
     let others = known.iter().copied().filter(|known| *known != service.as_str());
     let meant = nearest(service.as_str(), others);
     let meant = meant.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();

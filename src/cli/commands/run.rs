@@ -16,6 +16,7 @@ use crate::{
     },
 };
 
+const ON_ALL: &str = "to run it on all nodes: kraken run $(kraken get nodes -o name) -- COMMAND";
 const RULE: &str = "---------------";
 /// How much distinct output is collected before it is printed, in bytes.
 const COLLECTED_BYTES_MAX: usize = 64 << 20;
@@ -60,7 +61,12 @@ impl Args {
             timeout_ms: Some(whole_ms(self.timeout)),
             fanout: Some(self.fanout),
         };
-        let (lines, mut results) = (client.run(&nodes.targets(), &body).await?, Results::default());
+        let lines = client.run(&nodes.targets(), &body).await.map_err(|error| {
+            let means_all = error.code() == Some("no_such_object") && nodes.to_string() == "all";
+            let failure = Failure::from(error);
+            if means_all { failure.hint(ON_ALL) } else { failure }
+        })?;
+        let mut results = Results::default();
         let ended = tokio::select! {
             ended = results.collect(lines, console) => ended,
             Ok(()) = tokio::signal::ctrl_c() => Err(Failure::failed(INTERRUPTED)),

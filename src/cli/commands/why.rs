@@ -82,7 +82,14 @@ pub(super) fn explain(why: &WhyView, now: SystemTime, look: Look) -> String {
     if !why.differences.is_empty() {
         let mut rows = table::table(["PATH", "WANTED", "SEEN", ""]);
         for difference in &why.differences {
-            let [wanted, seen] = [&difference.wanted, &difference.seen].map(|of| shown(of, look));
+            let [mut wanted, mut seen] =
+                [&difference.wanted, &difference.seen].map(|of| shown(of, look));
+            if is_digest(&difference.path, &difference.wanted) {
+                "the declared settings".clone_into(&mut wanted);
+                if is_digest(&difference.path, &difference.seen) {
+                    "other settings".clone_into(&mut seen);
+                }
+            }
             let mark = if difference.stale { "stale" } else { " " };
             rows.row([&difference.path, &wanted, &seen, mark].map(table::text));
         }
@@ -95,6 +102,12 @@ pub(super) fn explain(why: &WhyView, now: SystemTime, look: Look) -> String {
         text.push_str(&lines(steps));
     }
     text
+}
+
+/// Whether a value stands for all settings of a resource.
+fn is_digest(path: &str, value: &serde_json::Value) -> bool {
+    let is_hash = |it: &str| it.len() == 32 && it.bytes().all(|it| it.is_ascii_hexdigit());
+    path.ends_with("/spec") && value.as_str().is_some_and(is_hash)
 }
 
 fn shown(value: &serde_json::Value, look: Look) -> String {

@@ -114,8 +114,24 @@ impl fmt::Display for NoPlan {
     }
 }
 
+impl Gap {
+    /// The file that has drifted and is not to be repaired, if that is what is in the way.
+    fn reported_drift(&self) -> Option<&str> {
+        let has =
+            |found: &Option<Value>, text| found.as_ref().and_then(Value::as_str) == Some(text);
+        let unmet = self.unmet.iter().find(|it| has(&it.found, "REPORT"))?;
+        let file = unmet.path.as_str().strip_suffix("/onDrift")?.strip_prefix('/')?;
+        let has_drifted =
+            has(&self.from, "DRIFTED") || self.unmet.iter().any(|it| has(&it.found, "DRIFTED"));
+        has_drifted.then_some(file)
+    }
+}
+
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(file) = self.reported_drift() {
+            return write!(f, "{file} {}", crate::model::reason::REPORTED_DRIFT);
+        }
         let Self { path, from, towards, unmet, unasked, needed_by, remedy } = self;
         if let Some(remedy) = remedy {
             write!(f, "{remedy}; ")?;

@@ -76,6 +76,17 @@ impl TypedSpec {
         path.join(&if is_variable { data::escape(key) } else { key.into() })
     }
 
+    /// What to do about an invalid key below a path, if that key names a resource.
+    fn naming_advice(&self, at: Option<&Path>) -> &'static str {
+        match at.and_then(|path| self.of_node(path)).unwrap_or_default().0 {
+            "/files" | "/mounts" => "; choose a short name, and set this as its `path`",
+            "/packages" | "/units" | "/users" | "/userGroups" | "/sysctl" => {
+                "; choose a short name, and set this as its `name`"
+            }
+            _ => "",
+        }
+    }
+
     /// Takes a node as one value, if its path holds tagged data.
     fn take_data(&mut self, path: &Path, tree: &Tree) -> Option<Result<(), String>> {
         let (inner, reading) = self.of_node(path)?;
@@ -325,7 +336,8 @@ impl Reader<'_> {
                     match asked.join(at, &key.text) {
                         Ok(path) => self.state(value, Some(&path), asked),
                         Err(error) => {
-                            self.fault(key.place, format!("{}.{}", shown(at), key.text), error);
+                            let why = format!("{error}{}", asked.naming_advice(at));
+                            self.fault(key.place, format!("{}.{}", shown(at), key.text), why);
                         }
                     }
                 }

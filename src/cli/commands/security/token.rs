@@ -23,9 +23,9 @@ pub(crate) enum Verb {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Who will use the token
+    /// Who will use the token; an agent is a leaf unless it is a relay
     #[arg(long = "for", value_name = "WHOM")]
-    #[arg(value_parser = ["leaf", "relay", "member", "user", "program"])]
+    #[arg(value_parser = ["agent", "leaf", "relay", "member", "user", "program"])]
     whom: String,
     /// Its name in lists, bindings and the audit
     #[arg(long)]
@@ -69,7 +69,7 @@ impl Verb {
                     create;
                 let (ttl_ms, labels) = (ttl.map(whole_ms), labels.into_iter().collect());
                 let asked = NewToken {
-                    r#for: whom,
+                    r#for: if whom == "agent" { "leaf".to_owned() } else { whom },
                     name,
                     ttl_ms,
                     nodes,
