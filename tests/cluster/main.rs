@@ -9,6 +9,7 @@ mod bmcs;
 mod book;
 mod boot;
 mod contract;
+mod day_two;
 mod disk;
 mod groups;
 // The measurement itself, for its small form.

@@ -60,6 +60,26 @@ async fn help() -> Result<()> {
     book.close()
 }
 
+#[tokio::test]
+async fn schema() -> Result<()> {
+    let (folder, steady) = folder()?;
+    fs::write(
+        folder.path().join("lamp.yaml"),
+        TRAP.split("mutations:").next().unwrap_or_default(),
+    )?;
+    let cli = cli(folder.path(), &nobody()?)?;
+    let has_lamp = async |words: &[&str]| -> Result<bool> {
+        let schema: serde_json::Value = serde_json::from_str(&cli.run(words).await?)?;
+        Ok(schema["$defs"]["profile"]["properties"]["node"]["properties"]["lamp"].is_object())
+    };
+    assert!(!has_lamp(&["schema"]).await?);
+    assert!(has_lamp(&["schema", "-f", "lamp.yaml"]).await?);
+    let mut book = Book::new(steady);
+    book.ends(&cli, "schema", "schema --help", 0).await?;
+    book.ends(&cli, "schema", "schema -f nothing.yaml", 2).await?;
+    book.close()
+}
+
 /// A lamp whose failure nothing leads away from.
 const TRAP: &str = "\
 kind: module

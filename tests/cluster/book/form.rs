@@ -42,7 +42,7 @@ const TYPED: [(&str, &str); 32] = [
     ("pdu=r1a", MACHINES),
     ("security enable", MANUAL),
     ("server.old", MANUAL),
-    ("snapshot restore", MANUAL),
+    ("kraken agent pause", MANUAL),
     ("systemctl restart", MANUAL),
 ];
 const MACHINES: &str = "tests/cluster/machines.rs";

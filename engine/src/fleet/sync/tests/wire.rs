@@ -196,6 +196,11 @@ fn view_frames() -> Vec<(&'static str, Frame)> {
         ("views, whole", Frame::ViewDelta(whole)),
         ("views, less", Frame::ViewDelta(less)),
         ("views acknowledged", Frame::ViewAck { seq: 2 }),
+        (
+            "hello that takes members",
+            Frame::Hello(Hello { takes_members: true, ..hello(Role::Leaf) }),
+        ),
+        ("members", Frame::Members(vec!["m1:3144".to_owned()])),
     ]
 }
 

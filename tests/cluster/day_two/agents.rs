@@ -1,0 +1,119 @@
+//! Agents and logins outlive their members, and root on a node needs no quorum.
+
+use std::fs;
+
+use anyhow::Result;
+use kraken_testkit::{
+    PATIENCE,
+    cluster::{Shape, TestCluster},
+    shell::Shell,
+};
+
+use crate::KRAKEN;
+
+/// Waits until a file that is declared now has arrived at n1.
+async fn arrives(shell: &Shell, name: &str) -> Result<()> {
+    let file = format!("files/{name}/state=PRESENT files/{name}/path=$PWD/{name}");
+    shell.soon(&format!("kraken set n1 {file} files/{name}/content=here"), "revision").await?;
+    shell.soon(&format!("cat {name}"), "here").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_and_a_login_outlive_all_members_that_they_were_given() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let owner = cluster.shell()?;
+    owner.run("kraken binding set ann user/ann --role admin").await?;
+    let ann = owner.of("ann").with("KRAKEN_SERVER", "");
+    let token = owner.run("kraken token create --for user --user ann").await?;
+    ann.run(&format!("kraken setup login --join $HTTP --token {token}")).await?;
+
+    let m2 = cluster.add_member("m1")?;
+    cluster.start_node(&m2)?;
+    cluster.ready().await?;
+    owner.soon("kraken agent status -c n1/kraken.toml", &cluster.sync(&m2)?.to_string()).await?;
+    ann.says("kraken cluster status", "m2").await?;
+    ann.run("kraken cluster leader m2").await?;
+    ann.soon("kraken cluster remove m1", "is removed").await?;
+    cluster.kill9("m1")?;
+    arrives(&ann, "live").await?;
+
+    cluster.kill9("n1")?;
+    cluster.start_node("n1")?;
+    arrives(&ann, "restarted").await?;
+    owner.says("kraken doctor -c n1/kraken.toml --server $HTTP || true", "n1 is attached").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_behind_a_relay_stays_there_and_says_why_it_is_not_attached() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(3, 1) }).await?;
+    let (shell, relay) = (cluster.shell()?, cluster.sync("r1")?);
+    let status = "kraken agent status -c n1/kraken.toml";
+    shell.says(status, &format!("parent: {relay}")).await?;
+    cluster.kill9("r1")?;
+    let cause = format!("n1 is not attached: {relay}: Connection refused");
+    shell.soon(&format!("! {status}"), &cause).await?;
+    shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
+    shell.says(&format!("({status} -o json 2>/dev/null || true) | jq -c .learned"), "[]").await?;
+    assert!(cluster.job("n1")?.errors().contains("not attached"));
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_agent_changes_nothing_also_without_a_quorum_and_after_a_restart() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let (shell, file) = (cluster.shell()?, cluster.folder().join("motd"));
+    let agent = |verb: &str| format!("kraken agent {verb} --config n1/kraken.toml");
+    arrives(&shell, "motd").await?;
+    cluster.kill9("m1")?;
+    shell.says(&agent("pause"), "n1 is paused").await?;
+    fs::write(&file, "by hand")?;
+    cluster.kill9("n1")?;
+    shell.fails(&agent("status"), "is not running, and starts paused").await?;
+    cluster.start_node("n1")?;
+    shell.soon(&format!("! {}", agent("status")), "paused: yes phase: Frozen").await?;
+
+    cluster.start_node("m1")?;
+    cluster.linked(&["n1"], "UP", PATIENCE).await?;
+    shell.soon("kraken set n1 files/motd/content=new", "1 object changed").await?;
+    shell.soon("kraken why n1", "run `kraken agent resume` there").await?;
+    shell.fails("kraken wait n1 --timeout 3s", "n1").await?;
+    assert_eq!(fs::read_to_string(&file)?, "by hand");
+
+    // A freeze of the quorum outlasts the pause.
+    shell.run("kraken freeze n1").await?;
+    shell.soon(&agent("status"), "(n1)").await?;
+    shell.says(&agent("resume"), "n1 is resumed").await?;
+    shell.says(&agent("status"), "paused: no phase: Frozen").await?;
+    shell.run("kraken thaw n1").await?;
+    shell.soon("cat motd", "new").await?;
+    shell.fails("kraken agent pause --data nowhere", "no agent has run in nowhere").await?;
+    shell.fails("kraken agent pause -c m1/kraken.toml", "belongs to a member").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollout_takes_no_paused_node_as_its_canary() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    let shell = cluster.shell()?;
+    let policy = "{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 1s}}";
+    shell.run("kraken label 'n[1-2]' role=web").await?;
+    shell.run(&format!("kraken apply -f - <<<'{policy}'")).await?;
+    shell.run("kraken agent pause -c n1/kraken.toml").await?;
+    shell.soon("kraken get nodes n1", "Frozen").await?;
+    let profile = "{kind: profile, name: web, cfg: {selector: role=web, expressions: true, node: \
+        {files: {a: {state: PRESENT, path: '$PWD/{{ node.name }}.txt', content: here}}}}}";
+    shell.run(&format!("kraken apply -f - <<<\"{profile}\"")).await?;
+    shell.soon("cat n2.txt", "here").await?;
+    shell.run("test ! -e n1.txt; kraken agent resume -c n1/kraken.toml").await?;
+    shell.soon("cat n1.txt", "here").await?;
+
+    // A node with expressions acts on an evaluated copy of its object.
+    shell.run("kraken agent pause -c n1/kraken.toml").await?;
+    shell.soon("kraken get nodes n1", "Frozen").await?;
+    shell.run("rm n1.txt n2.txt").await?;
+    shell.soon("cat n2.txt", "here").await?;
+    shell.run("test ! -e n1.txt; kraken agent resume -c n1/kraken.toml").await?;
+    shell.soon("cat n1.txt", "here").await?;
+    cluster.pass()
+}

@@ -1,0 +1,47 @@
+//! Scheduled backups: they can be restored, and nothing is deleted that is still needed.
+
+use anyhow::Result;
+use kraken_testkit::{
+    PATIENCE,
+    cluster::{Shape, TestCluster},
+};
+
+use crate::KRAKEN;
+
+const OWN: &str = "m1/data/backups/kraken-*-m1-20[2-9]*.backup";
+const FAILURES: &str =
+    "curl -s http://$HTTP/metrics | grep -c '^kraken_backup_failures_total [1-9]'";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> Result<()> {
+    let more = "[backup]\nevery = \"1s\"\nkeep = 2\n".to_owned();
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
+    let shell = cluster.shell()?;
+    shell.run("kraken label m1 saved=yes").await?;
+    let first = format!("ls {OWN} | sed -n 1p");
+    shell.soon(&first, ".backup").await?;
+    let oldest = shell.run(&first).await?;
+    let others = "m1/data/backups/{monday.backup,kraken-1-m1-2001-01-01T000000Z.backup}";
+    shell.run(&format!("touch {others}")).await?;
+    shell.soon(&format!("test ! -e {oldest} && ls {OWN} | wc -l"), "2").await?;
+    shell.run(&format!("ls {others}")).await?;
+
+    // While backups fail, the old ones stay.
+    let part = format!("m1/data/backups/.$(basename {oldest} | sed 's/-m1-.*/-m1-part/')");
+    shell.soon(&format!("mkdir {part} && echo made"), "made").await?;
+    shell.soon(FAILURES, "1").await?;
+    shell.says(&format!("ls {OWN} | wc -l"), "2").await?;
+    assert!(cluster.job("m1")?.errors().contains("no backup was saved"));
+
+    shell.run(&format!("cp $(ls {OWN} | tail -1) newest")).await?;
+    shell
+        .run("kraken cluster snapshot save - > piped; kraken cluster snapshot verify piped")
+        .await?;
+    cluster.terminate("m1", PATIENCE).await?;
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken cluster snapshot restore newest", "is restored").await?;
+    shell.soon("kraken get nodes --show-labels", "saved=yes").await?;
+    cluster.pass()
+}

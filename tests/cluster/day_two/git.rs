@@ -1,0 +1,78 @@
+//! Applying from git, and a role that may only plan.
+
+use anyhow::Result;
+use kraken_testkit::cluster::{Shape, TestCluster};
+
+use crate::KRAKEN;
+
+const CHECKOUTS: &str = r#"git init -q site; cd site
+commit() {
+  echo "{kind: profile, name: p, cfg: {node: {vars: {v: $1}}}}" > p.yaml; git add .
+  GIT_COMMITTER_DATE="2026-01-0$1T00:00:00Z" git -c user.name=a -c user.email=a@example.org commit -qm "$1"
+}
+commit 1
+git clone -q . ../old; git clone -q --depth 1 "file://$PWD" ../old-shallow
+commit 2
+git clone -q . ../new; git clone -q --depth 1 "file://$PWD" ../new-shallow
+commit 3
+git clone -q --depth 1 "file://$PWD" ../newer-shallow"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_records_its_commit_and_warns_only_of_a_checkout_that_lacks_the_last() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    let shell = cluster.shell()?;
+    shell.run(CHECKOUTS).await?;
+    let commit = shell.run("git -C new rev-parse HEAD | cut -c-12").await?;
+    shell.run("kraken apply -f new --note 'ticket 7 & more'").await?;
+    let note = format!("git site@{commit} of 2026-01-02T00:00:00Z: ticket 7 & more");
+    shell.says("kraken history -o wide", &note).await?;
+    for (checkout, is_behind) in [
+        ("old", true),
+        ("old-shallow", true),
+        ("new/p.yaml", false),
+        ("new-shallow", false),
+        ("newer-shallow", false),
+        ("site", false),
+    ] {
+        let said = shell.run(&format!("kraken plan -f {checkout}")).await?;
+        assert_eq!(said.contains(&format!("not contain commit {commit}")), is_behind, "{said}");
+    }
+    shell.run("sed -i s/1/5/ old/p.yaml").await?;
+    shell.says("kraken apply -f old", "run `git pull` first").await?;
+    shell.says("kraken history -o wide --limit 1", "with uncommitted changes").await?;
+    shell.run("cp new/p.yaml .; kraken apply -f p.yaml --note plain").await?;
+    assert!(!shell.run("kraken history -o wide --limit 1").await?.contains("git "));
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_role_that_may_only_plan_changes_nothing_and_reads_no_file() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    cluster.require_security().await?;
+    let owner = cluster.shell()?;
+    let profile = "{kind: profile, name: p, cfg: {node: {files: {a: \
+        {state: PRESENT, path: $PWD/private, content: public}}}}}";
+    owner.run(&format!("echo hush > private; echo \"{profile}\" > p.yaml")).await?;
+    owner.fails("kraken role set planner --verbs plan", "plan needs read").await?;
+    owner.run("kraken role set planner --verbs read,plan").await?;
+    owner.says("kraken plan -f p.yaml", "-hush").await?;
+    let with_role = async |role: &str| -> Result<_> {
+        let token = owner.run(&format!("kraken token create --for program --role {role}")).await?;
+        let server = cluster.url("m1")?.replace("http:", "https:");
+        let ca = cluster.data("m1")?.join("identity/ca.pem");
+        Ok(owner.with("KRAKEN_TOKEN", token).with("KRAKEN_SERVER", server).with("KRAKEN_CA", ca))
+    };
+    with_role("viewer").await?.fails("kraken plan -f p.yaml", "may not").await?;
+    let ci = with_role("planner").await?;
+    let plan = ci.run("kraken plan -f p.yaml").await?;
+    assert!(plan.contains("create profile/p") && plan.contains("node/m1"), "{plan}");
+    assert!(!plan.contains("hush"), "{plan}");
+    ci.says("kraken label n1 a=b --plan", "n1").await?;
+    for line in ["apply -f p.yaml", "label n1 a=b", "run n1 -- id", "freeze n1", "delete n1 --yes"]
+    {
+        ci.fails(&format!("kraken {line}"), "may not").await?;
+    }
+    assert!(!ci.run("kraken drift || true").await?.contains("hush"));
+    owner.says("cat private", "hush").await?;
+    cluster.pass()
+}
