@@ -28,7 +28,8 @@ use self::{
 use crate::KRAKEN;
 
 /// Pages that have their reader type something.
-const READ: [&str; 33] = [
+const READ: [&str; 34] = [
+    "docs/git.md",
     "README.md",
     "docs/access.md",
     "docs/applications.md",
@@ -130,6 +131,13 @@ async fn a_site_is_managed_as_its_pages_say() -> Result<()> {
     )
     .await
     .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_is_kept_in_git_as_its_page_says() -> Result<()> {
+    let said = read(&mut Terminal::set(true)?, &["docs/git.md"]).await?;
+    ensure!(said.contains("git config@") && said.contains(": ticket 42"), "{said}");
+    Ok(())
 }
 
 /// Pages that one fleet will do for.

@@ -48,15 +48,11 @@ pub(super) async fn for_members(client: &Client, cluster: &ClusterView) -> Resul
     ))
 }
 
-/// The command for agents. An agent connects only to the members that its command names.
+/// The command for agents.
 pub(super) async fn for_agents(client: &Client, cluster: &ClusterView) -> Result<String, Failure> {
     let token = create_token(client, "leaf", Some(AGENT_USES), None).await?;
-    let later = match cluster.members.len() {
-        ..3 => "\nIf you add members, use the command that the last one prints: it names them all.",
-        _ => "",
-    };
     Ok(format!(
-        "To add an agent, run this as root on up to {AGENT_USES} machines:\n\n{}{later}",
+        "To add an agent, run this as root on up to {AGENT_USES} machines:\n\n{}",
         command("agent", &token, &hosts(cluster, |it| &it.sync, SYNC_PORT))
     ))
 }
