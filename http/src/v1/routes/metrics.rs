@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use kraken_actors::{
@@ -42,6 +43,8 @@ use crate::{
 const NO_PHASE: &str = "None";
 /// How far a node of a rollout may be.
 const PROGRESS: [&str; 5] = ["updated", "inFlight", "waiting", "skipped", "failed"];
+/// A leader counts as one if a majority has followed it within this time.
+const FOLLOWED_WITHIN: Duration = Duration::from_secs(5);
 /// Objects that are counted at a time.
 const PAGE: usize = 4_096;
 /// The media type of the answer.
@@ -75,6 +78,9 @@ async fn render(mut call: Call) -> Result<Response, Problem> {
 /// How quorum and fleet stand now.
 fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
     let (status, leadership) = (api.quorum.status(), *api.quorum.leadership().borrow());
+    // A leader that has lost its majority does not step down.
+    let leads = leadership.is_me && api.quorum.followed().is_some_and(|it| it <= FOLLOWED_WITHIN);
+    let has_leader = if leadership.is_me { leads } else { leadership.leader.is_some() };
     let left = api.registrar.tls().keyring().seconds_left();
     let left = left.map(|left| {
         ("kraken_certificate_seconds_left", "Until this member's certificate expires", left)
@@ -88,8 +94,8 @@ fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
         ("kraken_raft_applied_index", "Last log index that is applied here", status.applied),
         ("kraken_raft_log_index", "Last log index that is held here", status.last_log),
         ("kraken_raft_term", "Term of the quorum", status.term.get()),
-        ("kraken_raft_is_leader", "1 if this member is the leader", leadership.is_me.into()),
-        ("kraken_raft_has_leader", "1 if a leader is known", leadership.leader.is_some().into()),
+        ("kraken_raft_is_leader", "1 if this member is the leader", leads.into()),
+        ("kraken_raft_has_leader", "1 if a leader is known", has_leader.into()),
         ("kraken_raft_members", "Members of the quorum", status.members.len() as u64),
         ("kraken_objects", "Objects in Cfg", fleet.objects),
         ("kraken_nodes_attached", "Nodes whose link is up", fleet.attached),
