@@ -19,7 +19,7 @@ use kraken_modules::{
 
 use self::args::{Cli, Verb};
 use crate::{
-    daemon::reaper,
+    daemon::{reaper, upgrade},
     exit::{Exit, Failure},
     remote::members,
     runtime::on_tokio,
@@ -46,6 +46,11 @@ pub fn run_with(plugins: Plugins) -> ExitCode {
         return complete::answer(arguments().skip(1));
     }
     let console = Console::of_process();
+    if arguments().next().is_some_and(|first| first == upgrade::IDENTIFY) {
+        return upgrade::identify(plugins, &console)
+            .map_or_else(|it| it.exit(), |()| Exit::Done)
+            .into();
+    }
     let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => {

@@ -29,7 +29,7 @@ pub(crate) use self::{
     backup::Backup,
     endpoint::Endpoint,
     environment::Environment,
-    load::{Overrides, load},
+    load::{Overrides, data_folder, load},
 };
 
 /// The port of HTTP unless configured.

@@ -13,6 +13,7 @@ mod reload;
 mod serial;
 pub(crate) mod server;
 mod traces;
+pub(crate) mod upgrade;
 
 use std::{
     fs::{self, File, TryLockError},
@@ -24,7 +25,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::OptionFuture};
 use kraken_actors::{clock::Clock, node::Node, task};
 use kraken_engine::model::id::Name;
 use sd_notify::NotifyState;
@@ -35,9 +36,10 @@ use tokio::{
 };
 use tracing_subscriber::EnvFilter;
 
+use self::upgrade::Upgrade;
 use crate::{
     config::{
-        Config, ConfigError, Environment, LogFormat, Overrides, level, load,
+        Config, ConfigError, Environment, LogFormat, Overrides, data_folder, level, load,
         targets::with_moved_targets,
     },
     exit::{Exit, Failure},
@@ -76,6 +78,8 @@ pub(crate) struct Args {
     /// Ends in good order when standard input is closed
     #[arg(long, hide = true)]
     exit_with_parent: bool,
+    #[command(flatten)]
+    upgrade: upgrade::Args,
 }
 
 impl Args {
@@ -106,12 +110,19 @@ pub(crate) struct Daemon {
     pub(crate) clock: Clock,
     /// How it was started.
     pub(crate) args: Args,
+    /// Replaces its program.
+    upgrade: Arc<Upgrade>,
     _lock: File,
 }
 
 impl Daemon {
-    /// Makes ready to serve; `None` where only the configuration was asked for.
+    /// Prepares to serve, or becomes the program that an upgrade has installed. Returns `None` if
+    /// only the configuration was asked for, or the process was stopped during a trial.
     pub(crate) fn prepare(args: Args, console: &Console) -> Result<Option<Self>, Failure> {
+        let data = data_folder(args.config.as_deref(), args.overrides().map_err(misconfigured)?.0);
+        if data.is_some_and(|data| upgrade::launch(&data, &args.upgrade, console).is_break()) {
+            return Ok(None);
+        }
         let (overrides, strange) = args.overrides().map_err(misconfigured)?;
         for strange in &strange {
             console.note(strange);
@@ -126,12 +137,20 @@ impl Daemon {
         }
         let lock = lock(&config.node.data)?;
         start_log(&config)?;
-        Ok(Some(Self { config, name, clock: Clock::new(), args, _lock: lock }))
+        let upgrade = Upgrade::open(&config.node.data, args.upgrade.clone());
+        Ok(Some(Self { config, name, clock: Clock::new(), args, upgrade, _lock: lock }))
+    }
+
+    /// Tells systemd that the process ends, unless it only restarts for an upgrade.
+    fn announce_end(&self) {
+        let is_restart = self.upgrade.is_restarting();
+        tell_systemd(if is_restart { NotifyState::Watchdog } else { NotifyState::Stopping });
     }
 
     /// Begins to listen for requests to end.
     pub(crate) fn endings(&self) -> Result<Endings, Failure> {
-        Endings::listen(self.args.exit_with_parent)
+        let endings = Endings::listen(self.args.exit_with_parent)?;
+        Ok(Endings { upgrade: Some(self.upgrade.clone()), ..endings })
     }
 }
 
@@ -238,6 +257,8 @@ pub(crate) struct Endings {
     terminate: Signal,
     interrupt: Signal,
     orphaned: oneshot::Receiver<()>,
+    /// May ask for a restart, once.
+    upgrade: Option<Arc<Upgrade>>,
     /// When the first of them happened.
     first: Option<Instant>,
     /// Kept where nothing else could raise it, so that it is never taken for raised.
@@ -265,6 +286,7 @@ impl Endings {
             terminate: signal(SignalKind::terminate()).context("cannot handle SIGTERM")?,
             interrupt: signal(SignalKind::interrupt()).context("cannot handle SIGINT")?,
             orphaned,
+            upgrade: None,
             first: None,
             _unraised: unraised,
         })
@@ -274,11 +296,20 @@ impl Endings {
     /// request again, and passed over. Cancel safe.
     pub(crate) async fn next(&mut self) -> &'static str {
         loop {
+            let upgrade = self.upgrade.clone();
+            let restart = OptionFuture::from(upgrade.as_ref().map(|it| it.restart_due()));
             let why = tokio::select! {
+                Some(()) = restart => {
+                    self.upgrade = None;
+                    return "an upgrade";
+                }
                 _ = self.terminate.recv() => "SIGTERM",
                 _ = self.interrupt.recv() => "SIGINT",
                 _ = &mut self.orphaned, if !self.orphaned.is_terminated() => "the parent is gone",
             };
+            if let Some(upgrade) = self.upgrade.take() {
+                upgrade.cancel_restart();
+            }
             match self.first {
                 Some(first) if first.elapsed() < SAME_REQUEST => {}
                 Some(_) => return why,

@@ -1,4 +1,4 @@
-//! Carries the requests of `kraken run`, `logs` and `drift` down the sync connections.
+//! Carries the requests of `kraken run`, `logs`, `drift` and `upgrade` down the sync connections.
 //!
 //! Each request has one prompt reply, so no node on the way keeps anything about a command.
 
@@ -8,10 +8,11 @@ mod logs;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use kraken_engine::{
     fleet::{
         order::in_flight::Connection,
@@ -22,6 +23,7 @@ use kraken_engine::{
         id::Name,
         mutex::lock,
         shell::{ShellCall, ShellReply, ShellRequest},
+        upgrade::{UpgradeRequest, UpgradeState},
     },
     store::RESOURCE_LEVEL,
 };
@@ -43,6 +45,10 @@ pub(crate) const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs a
 /// How often a request is forwarded at most.
 const FORWARDS_MAX: u32 = 16;
 
+/// Executes the steps of an upgrade. Only the process that runs a node can replace its program.
+pub type Upgrader =
+    Box<dyn Fn(UpgradeRequest) -> BoxFuture<'static, Result<UpgradeState, String>> + Send + Sync>;
+
 /// A node's part in remote commands. Cheap to clone.
 #[derive(Clone)]
 pub struct Shell(Arc<Inner>);
@@ -55,6 +61,7 @@ struct Inner {
     connections: Connections,
     children: Mutex<BTreeMap<Connection, Child>>,
     jobs: Jobs,
+    upgrader: OnceLock<Upgrader>,
 }
 
 /// The connection of a child that takes requests.
@@ -83,7 +90,13 @@ impl Shell {
             connections,
             children,
             jobs,
+            upgrader: OnceLock::new(),
         }))
+    }
+
+    /// Accepts the steps of upgrades from now on.
+    pub fn accept_upgrades(&self, upgrader: Upgrader) {
+        self.0.upgrader.get_or_init(|| upgrader);
     }
 
     /// Sends a request from this member to a node, once.
@@ -121,6 +134,12 @@ impl Shell {
             ShellRequest::Inspect(request) => Box::pin(host.inspect(request))
                 .await
                 .map_or_else(ShellReply::Failed, ShellReply::Inspected),
+            ShellRequest::Upgrade(request) => match self.0.upgrader.get() {
+                Some(upgrade) => upgrade(request)
+                    .await
+                    .map_or_else(ShellReply::Failed, |it| ShellReply::Upgrade(Box::new(it))),
+                None => ShellReply::Unreachable("it accepts no upgrade yet".to_owned()),
+            },
             ShellRequest::Wait(job) => jobs.wait(job).await,
             ShellRequest::Cancel(job) => jobs.cancel(job),
             ShellRequest::Read { source, cursor, lines } => {
@@ -135,9 +154,8 @@ impl Shell {
             return not_connected();
         };
         let (sender, reply) = oneshot::channel();
-        let understands = |child: &&mut Child| {
-            child.level >= RESOURCE_LEVEL || !matches!(call.request, ShellRequest::Inspect(_))
-        };
+        let is_new = matches!(call.request, ShellRequest::Inspect(_) | ShellRequest::Upgrade(_));
+        let understands = |child: &&mut Child| child.level >= RESOURCE_LEVEL || !is_new;
         let registered =
             lock(&self.0.children).get_mut(&connection).filter(understands).map(|child| {
                 child.count += 1;

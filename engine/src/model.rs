@@ -52,5 +52,6 @@ pub mod status;
 pub mod template;
 pub mod text;
 pub mod time;
+pub mod upgrade;
 pub mod value;
 pub mod workload;

@@ -27,6 +27,8 @@ pub struct Options {
     pub sync: String,
     /// The feature level that this member says it knows. Default [`LEVEL`], what it does know.
     pub level: u32,
+    /// While this file exists, this member does not raise the feature level as the leader.
+    pub level_hold: Option<PathBuf>,
     /// Sizes.
     pub limits: Limits,
     /// How much of the past is kept.
@@ -49,6 +51,7 @@ impl Options {
             http: String::new(),
             sync: String::new(),
             level: LEVEL,
+            level_hold: None,
             limits: Limits::default(),
             retention: Retention::default(),
             timers: Timers::default(),

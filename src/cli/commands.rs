@@ -49,6 +49,7 @@ mod side_effects;
 pub(crate) mod sim;
 mod thaw;
 mod top;
+mod upgrade;
 mod validate;
 mod wait;
 mod why;
@@ -100,6 +101,7 @@ pub(crate) enum Verb {
     Module(module::Args),
     Extension(extension::Args),
     Cluster(cluster::Args),
+    Upgrade(upgrade::Args),
     Debug(debug::Args),
     #[command(flatten)]
     Security(security::Verb),
@@ -166,6 +168,7 @@ impl Verb {
             Self::Module(args) => Box::pin(args.run(plugins, client, console)).await,
             Self::Extension(args) => args.run(console),
             Self::Cluster(args) => args.run(client, console).await,
+            Self::Upgrade(args) => Box::pin(args.run(client, console)).await,
             Self::Security(verb) => Box::pin(verb.run(client, console)).await,
             Self::Debug(args) => args.run(client, console).await,
         }

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 10] = [
     ("Roll out and roll back", "rollout freeze thaw retry history diff rollback resource"),
     ("Operate machines", "run restart reboot console image discoveries accept"),
     ("Run applications", "app kube adopt"),
-    ("Run the cluster", "server agent cluster doctor debug bench"),
+    ("Run the cluster", "server agent cluster upgrade doctor debug bench"),
     (
         "Manage access",
         "login logout whoami can security token node user role binding issuer secret ca audit",
@@ -88,6 +88,8 @@ agent status
 agent pause
 cluster status
 cluster snapshot save monday.backup
+upgrade ./kraken --plan
+upgrade ./kraken -l rack=r1
 doctor
 debug bundle
 bench converge --nodes 100

@@ -1,7 +1,10 @@
 //! Reads the file, lays the environment and the flags over it, and says of every mistake where it
 //! was made.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use kraken_engine::model::text;
 use serde::Deserialize;
@@ -75,6 +78,20 @@ impl Overrides {
 pub(crate) fn load(file: Option<&Path>, overrides: Overrides) -> Result<Config, ConfigError> {
     let named = file.map(read).transpose()?;
     parse(Source { file: named, overrides: overrides.0 })
+}
+
+/// The data folder of a configuration whose other keys may be those of a later release.
+pub(crate) fn data_folder(file: Option<&Path>, overrides: Overrides) -> Option<PathBuf> {
+    let text = file.map(read).transpose().ok()?.unwrap_or_default().1;
+    let (whole, mut table) = (toml::from_str::<Table>(&text).ok()?, Table::new());
+    if let Some(data) = whole.get("node").and_then(|node| node.get("data")) {
+        set(&mut table, "node.data", data.clone()).ok()?;
+    }
+    let config = match overrides.0.iter().rfind(|it| it.key == "node.data") {
+        Some(last) => lay_over(&table, last).ok()?.0,
+        None => Config::deserialize(table).ok()?,
+    };
+    Some(config.node.data)
 }
 
 /// The name and the text of a file.

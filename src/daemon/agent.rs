@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use self::control::Control;
 use super::{boot, identity, local, reload, server, traces::Traces};
 use crate::{
-    config::words,
+    config::{VERSION, words},
     daemon::{self, Daemon, keep_watchdog, tell_systemd},
     exit::Failure,
     runtime::on_tokio,
@@ -56,7 +56,8 @@ impl Args {
         }
         // A leaf has one connection, however many cores its machine has.
         let workers = (!daemon.config.agent.relay).then_some(2);
-        daemon::run(workers, serve(&daemon, plugins))
+        daemon::run(workers, serve(&daemon, plugins))?;
+        daemon.upgrade.restart_if_asked()
     }
 }
 
@@ -85,7 +86,7 @@ async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     tracing::info!(node = %daemon.name, ?parents, relay = ?sync, "serving");
     let why = endings.next().await;
     tracing::info!(why, "ending");
-    tell_systemd(NotifyState::Stopping);
+    daemon.announce_end();
     let stop = async {
         node.stop().await;
         traces.stop().await;
@@ -107,6 +108,7 @@ pub(crate) async fn start_node(
     spans: &Spans,
     tls: Tls,
 ) -> Result<Node, Failure> {
+    kraken_modules::node::host::set_version(VERSION);
     let is_configured = |module: &str| daemon.config.modules.keys().any(|it| it.as_str() == module);
     let (factories, mut base) = plugins.assemble(is_configured).map_err(Failure::failed)?;
     base.extend([kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]);
@@ -116,6 +118,8 @@ pub(crate) async fn start_node(
             *config = fitting(factory, config)?;
         }
     }
+    let modules = factories.iter().map(|it| it.manifest().module.clone()).collect();
+    let upgrader = daemon.upgrade.upgrader(&role, modules);
     let options = NodeOptions {
         installer: Some(|node| installer::factory(node, |url, file| Box::pin(download(url, file)))),
         name: daemon.name.clone(),
@@ -129,7 +133,9 @@ pub(crate) async fn start_node(
         spans: spans.clone(),
         tls,
     };
-    Ok(Node::start(options).await.context("cannot start the node")?)
+    let node = Node::start(options).await.context("cannot start the node")?;
+    node.shell().accept_upgrades(upgrader);
+    Ok(node)
 }
 
 /// The configuration of a module as that reads it. Only the module knows the types of its keys:

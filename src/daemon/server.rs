@@ -55,7 +55,8 @@ impl Args {
     /// Serves until told to end.
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
-        daemon::run(None, serve(&daemon, plugins))
+        daemon::run(None, serve(&daemon, plugins))?;
+        daemon.upgrade.restart_if_asked()
     }
 }
 
@@ -145,7 +146,7 @@ async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
     reload::on_hangup(daemon, &node)?;
     tracing::info!(node = %daemon.name, http = %http_address, raft = %raft.local_addr(), "serving");
     let outcome = until_the_end(daemon, &raft, quorum, &mut endings).await;
-    tell_systemd(NotifyState::Stopping);
+    daemon.announce_end();
     outcome?;
     let stop = async {
         edge.stop().await;
@@ -266,6 +267,7 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result
     options.limits.keep_entries = raft.keep_entries.max(kraken_raft::KEEP_ENTRIES_MIN);
     options.limits.segment_bytes = raft.segment_bytes;
     options.tls = tls.clone();
+    options.level_hold = Some(daemon.upgrade.level_hold());
     let takes_plain = http.listener.insecure || http.listener.listen.ip().is_loopback();
     let scheme = if takes_plain { "http" } else { "https" };
     options.http = format!("{scheme}://{}", http.listener.advertised(address(&listeners.http)?));

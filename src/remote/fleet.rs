@@ -4,6 +4,7 @@
 use std::{env::VarError, path::Path, time::Duration};
 
 use kraken_client::{Client, ListQuery, Settings, TargetsQuery, Trouble};
+use kraken_engine::model::upgrade::VERSION_PATH;
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, span::SpanContext};
 use kraken_types::{
     problem::REPEAT,
@@ -333,6 +334,12 @@ pub(crate) fn called(object: &ObjectView) -> String {
 pub(crate) fn link(object: &ObjectView) -> &str {
     let link = object.dsc.as_ref().and_then(|dsc| dsc.get("link"));
     link.and_then(Json::as_str).unwrap_or_default()
+}
+
+/// The version of Kraken that a node has last reported; empty if it has reported none.
+pub(crate) fn version(object: &ObjectView) -> &str {
+    let version = object.dsc.as_ref().and_then(|dsc| dsc.pointer(VERSION_PATH));
+    version.and_then(Json::as_str).unwrap_or_default()
 }
 
 /// Whether a node is attached to a member.

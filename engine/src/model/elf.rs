@@ -1,5 +1,6 @@
 //! Reads the program headers of 64-bit little-endian ELF files; see elf(5).
 
+const MACHINE_AT: usize = 18;
 /// The table of segments: where it begins, the size of a row, and how many there are.
 const TABLE_AT: usize = 32;
 const ROW_SIZE_AT: usize = 54;
@@ -39,6 +40,19 @@ pub fn loaded(program: &[u8]) -> &[u8] {
     let segments = segments(program).unwrap_or_default();
     let end = segments.iter().map(|segment| segment.end).max().unwrap_or(program.len());
     program.get(..end).unwrap_or(program)
+}
+
+/// The architecture of a program, by Rust's name for it; `None` if the file is no such program.
+pub fn architecture(program: &[u8]) -> Option<&'static str> {
+    segments(program)?;
+    Some(match number(program, MACHINE_AT, 2)? {
+        21 => "powerpc64",
+        62 => "x86_64",
+        183 => "aarch64",
+        243 => "riscv64",
+        258 => "loongarch64",
+        _ => "an unknown architecture",
+    })
 }
 
 /// The loader that a program names; `None` where it needs no libraries.

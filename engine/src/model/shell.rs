@@ -1,11 +1,12 @@
-//! The requests behind `kraken run`, `logs` and `drift`. They pass through the sync connections and
-//! are never written to the Raft log.
+//! The requests behind `kraken run`, `logs`, `drift` and `upgrade`. They pass through the sync
+//! connections and are never written to the Raft log.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
     id::Name,
     resource::inspection::{Inspected, Inspection},
+    upgrade::{UpgradeRequest, UpgradeState},
 };
 
 /// How much of a command's output is kept, in bytes.
@@ -53,6 +54,8 @@ pub enum ShellRequest {
     },
     /// Asks about resources. Only nodes of feature level 4 are sent this.
     Inspect(Inspection),
+    /// A step of `kraken upgrade`. Only nodes of feature level 4 are sent this.
+    Upgrade(UpgradeRequest),
 }
 
 /// A log on a node.
@@ -88,4 +91,6 @@ pub enum ShellReply {
     Lost,
     /// The answer about resources.
     Inspected(Inspected),
+    /// The answer to a step of an upgrade.
+    Upgrade(Box<UpgradeState>),
 }

@@ -17,6 +17,7 @@ mod quorum;
 mod site;
 mod snapshot;
 mod typed;
+mod upgrade;
 mod urgency;
 mod url;
 mod warnings;

@@ -478,9 +478,12 @@ async fn ask_site(contract: &mut Contract) {
 }
 
 /// What takes an issuer or a second machine; `tests/cluster` has them.
-const NEEDS_A_PEER: [&str; 10] = [
+const NEEDS_A_PEER: [&str; 13] = [
     "saved.list",
     "saved.restore",
+    "upgrade.show",
+    "upgrade.send",
+    "upgrade.step",
     "run",
     "logs",
     "serial.open",

@@ -30,6 +30,7 @@ mod serial;
 mod shell;
 mod snapshot;
 mod txn;
+mod upgrade;
 mod watch;
 mod write;
 
@@ -96,6 +97,7 @@ pub(crate) fn handlers() -> Handlers {
         rollouts::routes,
         shell::routes,
         cluster::routes,
+        upgrade::routes,
         snapshot::routes,
         security::routes,
         health::routes,

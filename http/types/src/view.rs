@@ -8,6 +8,7 @@ pub mod plan;
 mod rest;
 pub mod security;
 pub mod site;
+pub mod upgrade;
 mod why;
 pub mod write;
 

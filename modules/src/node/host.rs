@@ -21,7 +21,12 @@ mod machine;
 mod parse;
 mod room;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
 use kraken_actors::{
@@ -33,6 +38,7 @@ use kraken_engine::model::{
     manifest::{Extension, Manifest, PathSpec, Type},
     path::{Path, Pattern},
     resource::RESOURCE_EXTENSION,
+    upgrade::VERSION_PATH,
     value::Value,
 };
 use serde::Deserialize;
@@ -54,6 +60,8 @@ const STATES: [&str; 6] = ["UP", "DOWN", "LOWER_LAYER_DOWN", "DORMANT", "TESTING
 
 /// The prefix of the facts about the distribution.
 const DISTRIBUTION: &str = "/host/distribution/";
+/// The version of this program.
+static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// What is seen here and declared for every node.
 const BASE_PATHS: [&str; 4] = ["/arch", "/platform", IMAGE, SPEC];
@@ -88,16 +96,16 @@ impl Module for Host {
     type Config = Config;
 
     fn manifest() -> Manifest {
-        let (paths, distribution) = (paths(), distribution());
+        let (paths, level4) = (paths(), level4_paths());
         paths
             .iter()
             .map(|path| path.path.as_str())
             .chain(BASE_PATHS)
-            .chain(distribution.iter().map(|path| path.path.as_str()))
+            .chain(level4.iter().map(|path| path.path.as_str()))
             .fold(Manifest::new("host"), Manifest::discovers)
             .doc("Discovers a machine's hardware and its condition.")
             .extension(Extension { paths, ..Extension::new("host") })
-            .extension(Extension { paths: distribution, ..Extension::new(RESOURCE_EXTENSION) })
+            .extension(Extension { paths: level4, ..Extension::new(RESOURCE_EXTENSION) })
             .poll(POLL_INTERVAL)
     }
 
@@ -150,6 +158,7 @@ impl Handler<Poll> for Host {
                     }
                 }
                 let mut found = machine.read(shown, rooms);
+                found.put(VERSION_PATH, VERSION.get().copied());
                 found.assess(assessor, &object, Instant::now());
                 let (now, values) = facts::compare(shown, found);
                 *shown = now;
@@ -219,7 +228,7 @@ fn paths() -> Vec<PathSpec> {
 }
 
 /// The facts that need feature level 4.
-fn distribution() -> Vec<PathSpec> {
+fn level4_paths() -> Vec<PathSpec> {
     let facts = [
         ("id", "The distribution, as debian or rocky."),
         ("family", "debian, rhel or suse for those and their derivatives; else its id."),
@@ -227,7 +236,13 @@ fn distribution() -> Vec<PathSpec> {
         ("codename", "The name of that version, as bookworm."),
     ];
     let fact = |(key, doc)| PathSpec::fact(&format!("{DISTRIBUTION}{key}"), Type::Text).doc(doc);
-    facts.into_iter().map(fact).collect()
+    let version = PathSpec::fact(VERSION_PATH, Type::Text).doc("The version of its Kraken.");
+    facts.into_iter().map(fact).chain([version]).collect()
+}
+
+/// Sets the version that this process reports. Only the program knows its commit.
+pub fn set_version(version: &'static str) {
+    VERSION.get_or_init(|| version);
 }
 
 /// The value of `/host/bootId` on this machine.

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeSet,
+    path::Path,
     sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -135,7 +136,7 @@ impl Core {
             node.links.retain(|member| members.contains(&member));
             if metrics.state == ServerState::Leader {
                 node.finish_change(&metrics).await;
-                node.raise_level(&metrics).await;
+                node.raise_level(&metrics, self.options.level_hold.as_deref()).await;
             }
         }
     }
@@ -242,12 +243,12 @@ impl Node {
         }
     }
 
-    /// The feature level is what every member knows, learners too.
-    async fn raise_level(&self, metrics: &RaftMetrics<Types>) {
+    /// Raises the feature level to what all members and learners support, unless `hold` exists.
+    async fn raise_level(&self, metrics: &RaftMetrics<Types>, hold: Option<&Path>) {
         let known = metrics.membership_config.nodes().map(|(_, peer)| peer.level).min();
         let held = self.shared.with(Store::level);
         let (Some(level), Some(held)) = (known, held) else { return };
-        if level <= held {
+        if level <= held || hold.is_some_and(|it| it.try_exists().unwrap_or(true)) {
             return;
         }
         let author = self.address(self.member).unwrap_or_default();

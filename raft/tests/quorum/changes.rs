@@ -88,6 +88,25 @@ async fn a_change_whose_asker_died_is_finished() {
     quorum.any().propose(put("n", "x")).await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_held_feature_level_lets_a_member_go_back_until_the_hold_is_removed() {
+    let (mut quorum, hold) = (Quorum::start(1).await, tempfile::NamedTempFile::new().unwrap());
+    wait_until("it is at its level", async || quorum.any().status().level == LEVEL).await;
+    for level in [LEVEL + 1, LEVEL, LEVEL + 1] {
+        quorum.stop(0).await;
+        let mut options = quorum.options(0);
+        (options.level, options.level_hold) = (level, Some(hold.path().to_owned()));
+        quorum.members.insert(0, Handle::start(options).await.unwrap());
+        let supported = async || quorum.any().status().members[0].level == level;
+        wait_until("it has recorded what it supports", supported).await;
+        // Without the hold, the leader would raise the level meanwhile.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        assert_eq!(quorum.any().status().level, LEVEL);
+    }
+    drop(hold);
+    wait_until("the level rises", async || quorum.any().status().level == LEVEL + 1).await;
+}
+
 /// As in a rolling upgrade: the members are replaced by a newer release one after the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_feature_level_is_raised_when_every_member_knows_it_and_not_before() {

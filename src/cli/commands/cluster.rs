@@ -164,7 +164,8 @@ fn describe(quorum: &ClusterView, now: SystemTime, look: Look) -> String {
         "cluster {cluster:x}, term {}, revision {}, led by {leader}, as {} sees it\n\n",
         quorum.term, quorum.revision, quorum.node
     );
-    let mut rows = table::table(["MEMBER", "ID", "ROLE", "STATE", "HELD", "HTTP", "RAFT", "SYNC"]);
+    let mut rows =
+        table::table(["MEMBER", "ID", "ROLE", "STATE", "HELD", "HTTP", "RAFT", "SYNC", "VERSION"]);
     for member in &quorum.members {
         let role = match (Some(member.id) == quorum.leader, member.voter) {
             (true, _) => "leader",
@@ -187,6 +188,7 @@ fn describe(quorum: &ClusterView, now: SystemTime, look: Look) -> String {
                 &member.http,
                 &member.raft,
                 &member.sync,
+                member.version.as_deref().unwrap_or_default(),
             ]
             .map(table::text),
         );
@@ -212,7 +214,14 @@ fn levels(quorum: &ClusterView) -> String {
     if newer.is_empty() {
         return String::new();
     }
-    let (level, newer) = (quorum.level, newer.join(", "));
+    let (level, is_everywhere) = (quorum.level, newer.len() == quorum.members.len());
+    if is_everywhere {
+        return format!(
+            "\nfeature level {level} is in use, and every member supports a higher one; to enable \
+             it for good: kraken upgrade --finish\n"
+        );
+    }
+    let newer = newer.join(", ");
     format!(
         "\nfeature level {level} is in use until every member supports a higher one; so far: \
          {newer}\n"
@@ -232,6 +241,7 @@ mod tests {
                 "id": id, "name": name, "raft": "h:1", "http": "http://h:2", "sync": "h:3",
                 "level": if name == "m3" { 2 } else { 1 }, "voter": voter, "matched": matched,
                 "state": if name == "m2" { "away" } else { "up" },
+                "version": (name != "m2").then_some("0.1.0 (ab12)"),
                 "awaySince": (name == "m2").then_some("1970-01-01T00:00:18.000Z"),
             })
         };
@@ -250,10 +260,10 @@ mod tests {
         insta::assert_snapshot!(describe(&quorum, now, Look::default()), @r"
         cluster ff, term 3, revision 20, led by m1, as m1 sees it
 
-        MEMBER   ID   ROLE      STATE          HELD   HTTP         RAFT   SYNC
-        m1       1    leader    up             21     http://h:2   h:1    h:3
-        m2       4    voter     away for 12s   21     http://h:2   h:1    h:3
-        m3       9    learner   up             2      http://h:2   h:1    h:3
+        MEMBER   ID   ROLE      STATE          HELD   HTTP         RAFT   SYNC   VERSION
+        m1       1    leader    up             21     http://h:2   h:1    h:3    0.1.0 (ab12)
+        m2       4    voter     away for 12s   21     http://h:2   h:1    h:3    -
+        m3       9    learner   up             2      http://h:2   h:1    h:3    0.1.0 (ab12)
 
         no other member may be restarted now: why not
 

@@ -145,7 +145,8 @@ impl Args {
 fn fields(kind: &str, format: Format) -> Option<&'static str> {
     match format {
         Format::Name => Some("name"),
-        Format::Table | Format::Wide if kind == NODE_KIND => Some("status,labels,dsc/link"),
+        Format::Table if kind == NODE_KIND => Some("status,labels,dsc/link"),
+        Format::Wide if kind == NODE_KIND => Some("status,labels,dsc/link,dsc/host/krakenVersion"),
         Format::Table | Format::Wide | Format::Json | Format::Yaml => None,
     }
 }
@@ -239,7 +240,9 @@ impl Shown {
             Format::Table | Format::Wide => {
                 let [phase, _, step, reason] = standing(object, SystemTime::UNIX_EPOCH);
                 let settings = site::cells(object).unwrap_or_default().join("\n");
-                [link(object), &phase, &step, &reason, &labels(object), &settings].join("\n")
+                let version = fleet::version(object);
+                [link(object), &phase, &step, &reason, &labels(object), &settings, version]
+                    .join("\n")
             }
             Format::Json | Format::Yaml => json_line(object)?,
             Format::Name => String::new(),
@@ -276,9 +279,10 @@ fn narrow(items: &[ObjectView], now: SystemTime, look: Look) -> table::Rows<6> {
     rows
 }
 
-fn wide(items: &[ObjectView], now: SystemTime) -> table::Rows<10> {
+fn wide(items: &[ObjectView], now: SystemTime) -> table::Rows<11> {
     let names = [
-        "NAME", "LINK", "PHASE", "SINCE", "REVISION", "LABELS", "ATTEMPTS", "STEP", "REASON", "UID",
+        "NAME", "LINK", "PHASE", "SINCE", "REVISION", "LABELS", "ATTEMPTS", "STEP", "REASON",
+        "UID", "VERSION",
     ];
     let mut rows = table::table(names);
     for object in items {
@@ -295,6 +299,7 @@ fn wide(items: &[ObjectView], now: SystemTime) -> table::Rows<10> {
             table::text(step),
             table::text(reason),
             table::text(&object.uid),
+            table::text(fleet::version(object)),
         ]);
     }
     rows
@@ -352,9 +357,9 @@ mod tests {
         n2     UP     -            -       -                    -
         "#);
         insta::assert_snapshot!(render(&list(), Format::Wide, Look::default()).unwrap(), @r#"
-        NAME   LINK   PHASE        SINCE   REVISION   LABELS    ATTEMPTS   STEP                 REASON                          UID
-        n1     UP     BackingOff   0s      9          rack=r1   2          service/Start(web)   command "nginx" was not found   u1
-        n2     UP     -            -       9          rack=r1   0          -                    -                               u1
+        NAME   LINK   PHASE        SINCE   REVISION   LABELS    ATTEMPTS   STEP                 REASON                          UID   VERSION
+        n1     UP     BackingOff   0s      9          rack=r1   2          service/Start(web)   command "nginx" was not found   u1    -
+        n2     UP     -            -       9          rack=r1   0          -                    -                               u1    -
         "#);
         insta::assert_snapshot!(render(&list(), Format::Name, Look::default()).unwrap(), @"
         node/n1

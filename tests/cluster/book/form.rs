@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 32] = [
+const TYPED: [(&str, &str); 33] = [
     ("examples/slurm", SLURM),
     ("image exec compute", "examples/slurm/check"),
     ("kraken rollback", SLURM),
@@ -37,6 +37,7 @@ const TYPED: [(&str, &str); 32] = [
     ("kraken doctor", MANUAL),
     ("kraken setup", MANUAL),
     ("kraken man", MANUAL),
+    ("kraken upgrade", MANUAL),
     ("packaging/build deb", "packaging/test"),
     ("packaging/build static", "packaging/test"),
     ("pdu=r1a", MACHINES),

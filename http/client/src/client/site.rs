@@ -158,7 +158,7 @@ impl Client {
     }
 
     /// A client of one ready member that repeats no request.
-    async fn once(&self) -> Result<Self, Error> {
+    pub(super) async fn once(&self) -> Result<Self, Error> {
         let ready = self.raw_get("/readyz").await?.server;
         self.like(
             &[ready],

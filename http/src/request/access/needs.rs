@@ -125,7 +125,8 @@ fn writes_profiles(grant: &Grant) -> bool {
 pub(super) fn is_audited(route: &str, method: &Method) -> bool {
     match route {
         "cluster.save" | "freeze" | "thaw" | "rollouts.pause" | "rollouts.resume" => true,
-        "blobs.add" | "graph.check" | "login.key" => false,
+        // A step of an upgrade records itself, with its program.
+        "blobs.add" | "graph.check" | "login.key" | "upgrade.send" | "upgrade.step" => false,
         name => !method.is_safe() && Need::of(name) != Need::Objects,
     }
 }

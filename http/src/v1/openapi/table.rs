@@ -8,6 +8,7 @@ mod objects;
 mod quorum;
 mod security;
 mod site;
+mod upgrade;
 
 use std::collections::BTreeSet;
 
@@ -157,6 +158,7 @@ pub(super) const fn write(
 /// Every route.
 pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
     let rest = fleet::OPERATIONS.iter().chain(images::OPERATIONS).chain(quorum::OPERATIONS);
+    let rest = rest.chain(upgrade::OPERATIONS);
     objects::OPERATIONS.iter().chain(rest).chain(security::OPERATIONS).chain(site::OPERATIONS)
 }
 

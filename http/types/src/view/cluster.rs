@@ -71,4 +71,7 @@ pub struct MemberView {
     /// When it answered last, RFC 3339, where it is away.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away_since: Option<String>,
+    /// The version and the commit of its program, if it has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }

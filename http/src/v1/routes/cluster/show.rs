@@ -1,6 +1,8 @@
 //! `GET /v1/cluster`: how the quorum is, and whether the next member may be restarted, whichever
 //! member is asked.
 
+use std::collections::BTreeMap;
+
 use kraken_actors::quorum::{Member, QuorumStatus, Standings};
 use kraken_engine::{
     fleet::Fleet,
@@ -9,6 +11,7 @@ use kraken_engine::{
         link::{LINK_PATH, Link},
         members::{self, Condition, advise},
         time::Millis,
+        upgrade::VERSION_PATH,
     },
 };
 use kraken_types::time;
@@ -39,8 +42,12 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
         body["mayRestart"] = json!(advice.may_restart);
         body["restartAdvice"] = json!(advice.text);
     }
+    let versions = versions(&call, &status).await?;
     let shown = status.members.iter().zip(&conditions).map(|(member, known)| {
         let mut shown = json!(member);
+        if let Some(version) = versions.get(&member.name) {
+            shown["version"] = json!(version);
+        }
         shown["state"] = json!(known.condition.as_str());
         if let Condition::Away(ms) = known.condition {
             let since = api.clock.wall().get().saturating_sub(ms);
@@ -53,6 +60,19 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
     });
     body["members"] = Json::Array(shown.collect());
     Ok(with_revision(reply::json(&body)?, status.revision))
+}
+
+/// The versions of Kraken that the members have reported.
+async fn versions(call: &Call, status: &QuorumStatus) -> Result<BTreeMap<Name, String>, Problem> {
+    let names: Vec<Name> = status.members.iter().map(|member| member.name.clone()).collect();
+    let read = move |fleet: &Fleet| {
+        let version = |name: Name| {
+            let seen = fleet.seen(fleet.node(&name)?.uid)?.get(VERSION_PATH)?;
+            Some((name, seen.value.as_ref()?.as_str()?.to_owned()))
+        };
+        names.into_iter().filter_map(version).collect()
+    };
+    Ok(call.shared.api.state.read(read).await?)
 }
 
 /// How the members are: as the leader says; where none does, as the links of their nodes tell.

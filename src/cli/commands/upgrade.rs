@@ -1,0 +1,262 @@
+//! `kraken upgrade`: surveys the nodes, and takes them through their trials stage by stage.
+
+mod plan;
+mod program;
+mod trial;
+
+use std::{path::PathBuf, time::Duration};
+
+use futures_util::{StreamExt as _, future::join_all, stream};
+use kraken_client::{Client, Error};
+use kraken_engine::model::{manifest::NODE_KIND, nodeset, upgrade::TRIAL_MS_MAX};
+use kraken_types::view::{ObjectView, cluster::ClusterView, upgrade::UpgradeStep};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    plan::{Machine, Plan},
+    program::Program,
+    trial::Trials,
+};
+use crate::{
+    cli::selection::NodeArgs,
+    exit::Failure,
+    remote::{
+        fleet::{self, link},
+        nodes::Nodes,
+        objects,
+    },
+    terminal::{age, console::Console, printable::printable},
+};
+
+/// How many nodes are asked for their program at a time.
+const SURVEYS_MAX: usize = 32;
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long `--finish` waits for the new feature level.
+const RAISED_WITHIN: Duration = Duration::from_secs(30);
+
+/// Replace the Kraken program on members, relays and agents
+///
+/// Members restart one at a time and the leader last, then relays one at a time, then agents in
+/// growing batches. Services keep running. Each node runs the program on trial first, and goes back
+/// by itself if the program does not start or attach. The first failure stops the upgrade. Run the
+/// command again to continue, or with the previous program to go back. It exits with status 1 if a
+/// node was not upgraded.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The new program
+    #[arg(required_unless_present = "finish")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    nodes: NodeArgs,
+    /// Refuse the file unless it has this SHA-256
+    #[arg(long, value_name = "HEX")]
+    sha256: Option<String>,
+    /// Show the order of the nodes, and change nothing
+    #[arg(long)]
+    plan: bool,
+    /// How long a node must be healthy with the program before it keeps it
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = age::read)]
+    bake: Duration,
+    /// The time after which a node goes back if it has not been healthy for that long
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = age::read_some)]
+    timeout: Duration,
+    /// The most agents that restart together
+    #[arg(long, value_name = "COUNT", default_value = "64")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=256))]
+    batch: u16,
+    /// Enable the feature level of the new program; after that, members cannot go back
+    #[arg(long, conflicts_with_all = ["file", "selector", "sha256", "plan"])]
+    finish: bool,
+}
+
+impl Args {
+    pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
+        let Some(file) = &self.file else { return finish(client, console).await };
+        if self.bake >= self.timeout || self.timeout > Duration::from_millis(TRIAL_MS_MAX) {
+            return Err(Failure::usage("--timeout must be longer than --bake, and at most 1h"));
+        }
+        let program = Program::open(file, self.sha256.as_deref())?;
+        let cluster = require_settled(client, None).await?;
+        let machines = survey(client, self.nodes.optional()?.as_ref()).await?;
+        let leader = cluster.leader_name.as_deref();
+        let plan = Plan::of(machines, (program.digest(), program.arch), leader, self.batch.into())?;
+        console.print(format!("{program}\n{plan}"))?;
+        if self.plan {
+            return Ok(());
+        }
+        let interrupt = CancellationToken::new();
+        let (bake, timeout) = (self.bake, self.timeout);
+        let trials =
+            Trials { client, console, program: &program, bake, timeout, interrupt: &interrupt };
+        let mut work = Box::pin(roll_out(&trials, &plan));
+        tokio::select! {
+            done = &mut work => done?,
+            Ok(()) = tokio::signal::ctrl_c() => {
+                console.note("interrupted; waiting for the nodes on trial to go back");
+                interrupt.cancel();
+                tokio::select! {
+                    done = work => done?,
+                    _ = tokio::signal::ctrl_c() => return Err(Failure::failed(
+                        "interrupted; nodes on trial go back by themselves after --timeout"
+                    )),
+                }
+            }
+        }
+        conclude(client, &plan, console).await
+    }
+}
+
+/// A node's refusal, without the name that the member puts before it.
+fn reason(node: &str, error: &Error) -> String {
+    let text = error.to_string();
+    printable(text.split_once(&format!("{node}: ")).map_or(&*text, |it| it.1)).to_string()
+}
+
+/// Asks the chosen nodes for their program. Objects that never had an agent are left out.
+async fn survey(client: &Client, nodes: Option<&Nodes>) -> Result<Vec<Machine>, Failure> {
+    let fields = Some("status,frozen,dsc/link");
+    let list = client.get_fields(NODE_KIND, &Nodes::listed(nodes), fields).await?;
+    if let Some(nodes) = nodes {
+        nodes.require(NODE_KIND, &list)?;
+        objects::somebody(client, nodes).await?;
+    }
+    let ask = async |node: ObjectView| {
+        let is_frozen = node.frozen.is_some() || trial::phase(&node) == "Frozen";
+        let state = if !fleet::is_attached(&node) {
+            Err("not connected".to_owned())
+        } else if is_frozen {
+            Err("frozen or paused".to_owned())
+        } else {
+            client.upgrade_state(&node.name).await.map_err(|it| reason(&node.name, &it))
+        };
+        Machine { name: node.name, state }
+    };
+    let items = list.items.into_iter().filter(|it| nodes.is_some() || !link(it).is_empty());
+    Ok(stream::iter(items).map(ask).buffered(SURVEYS_MAX).collect().await)
+}
+
+/// Returns the cluster if all members are up and none is in an upgrade. With `wait`, members get
+/// that long to catch up.
+async fn require_settled(client: &Client, wait: Option<Duration>) -> Result<ClusterView, Failure> {
+    let deadline = Instant::now() + wait.unwrap_or_default();
+    loop {
+        match check_members(client).await {
+            Err(_) if Instant::now() < deadline => sleep(POLL_EVERY).await,
+            checked => return checked,
+        }
+    }
+}
+
+async fn check_members(client: &Client) -> Result<ClusterView, Failure> {
+    let cluster = client.cluster().await?;
+    for member in &cluster.members {
+        let (name, state) = (&member.name, member.state.as_deref().unwrap_or("unknown"));
+        if state != "up" {
+            return Err(Failure::failed(format!(
+                "an upgrade needs all members, and {name} is {state}"
+            ))
+            .hint("start it or remove it; see kraken cluster status"));
+        }
+        match client.upgrade_state(name).await {
+            Ok(it) if it.on_trial || it.restarting => {
+                return Err(Failure::failed(format!("another upgrade is in progress on {name}"))
+                    .hint("wait until it has ended; an abandoned trial ends after its --timeout"));
+            }
+            Ok(_) => {}
+            Err(error) if error.code() == Some("no_such_route") => {
+                return Err(Failure::failed("the members run a release without this command")
+                    .hint("install the new program on each of them, one at a time"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(cluster)
+}
+
+async fn roll_out(trials: &Trials<'_>, plan: &Plan) -> Result<(), Failure> {
+    for stage in &plan.stages {
+        let names = &stage.nodes;
+        let failures = |results: Vec<Result<(), String>>| {
+            let failed = names.iter().zip(results).filter_map(|(name, it)| Some((name, it.err()?)));
+            let lines: Vec<String> = failed.map(|(name, why)| format!("{name}: {why}")).collect();
+            if lines.is_empty() {
+                return Ok(());
+            }
+            Err(Failure::failed(format!("the upgrade has stopped\n{}", lines.join("\n")))
+                .hint("run the command again to continue, or with the previous program to go back"))
+        };
+        failures(join_all(names.iter().map(|it| trials.send(it))).await)?;
+        if let ("member", [name]) = (stage.role, &names[..]) {
+            make_restartable(trials, name).await?;
+        }
+        let results = join_all(names.iter().map(|it| trials.run(it, stage.role))).await;
+        let upgraded = names.iter().zip(&results).filter(|it| it.1.is_ok());
+        let upgraded = nodeset::fold(upgraded.map(|it| it.0.as_str()));
+        if !upgraded.is_empty() {
+            trials.console.print(format!("upgraded: {upgraded}"))?;
+        }
+        failures(results)?;
+    }
+    Ok(())
+}
+
+/// Waits until the quorum can spare a member, and moves the leadership away from it.
+async fn make_restartable(trials: &Trials<'_>, name: &str) -> Result<(), Failure> {
+    let client = &fleet::patient(trials.client)?;
+    let settled = require_settled(client, Some(trials.timeout));
+    let Some(cluster) = trials.interrupt.run_until_cancelled(settled).await else { return Ok(()) };
+    let cluster = cluster?;
+    let successor = cluster.members.iter().find(|it| it.voter && it.name != name);
+    if let Some(successor) = successor.filter(|_| cluster.leader_name.as_deref() == Some(name)) {
+        client.cluster_leader(&successor.name).await?;
+    }
+    Ok(())
+}
+
+/// Reports what is left to do after the last stage.
+async fn conclude(client: &Client, plan: &Plan, console: &Console) -> Result<(), Failure> {
+    let cluster = fleet::patient(client)?.cluster().await?;
+    if supported_level(&cluster) > cluster.level {
+        console.print(format!(
+            "feature level {} stays in use, so that you can go back; to enable level {} for good: \
+             kraken upgrade --finish",
+            cluster.level,
+            supported_level(&cluster)
+        ))?;
+    }
+    let skipped = nodeset::fold(plan.skipped.values().flatten().map(String::as_str));
+    if skipped.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("not upgraded: {skipped}"))
+        .hint("run the command again when they are connected and not frozen"))
+}
+
+fn supported_level(cluster: &ClusterView) -> u32 {
+    cluster.members.iter().map(|it| it.level).min().unwrap_or_default()
+}
+
+async fn finish(client: &Client, console: &Console) -> Result<(), Failure> {
+    let mut cluster = require_settled(client, None).await?;
+    let level = supported_level(&cluster);
+    if cluster.members.iter().any(|it| it.level > level) {
+        return Err(Failure::failed("the members run programs of different feature levels")
+            .hint("upgrade all of them first: kraken upgrade FILE"));
+    }
+    for member in &cluster.members {
+        client.upgrade_step(&member.name, &UpgradeStep::Finish {}).await?;
+    }
+    let deadline = Instant::now() + RAISED_WITHIN;
+    while cluster.level < level && Instant::now() < deadline {
+        sleep(POLL_EVERY).await;
+        cluster = client.cluster().await?;
+    }
+    if cluster.level < level {
+        return Err(Failure::failed(format!(
+            "feature level {level} is allowed, but not in use yet"
+        ))
+        .hint("see kraken cluster status"));
+    }
+    console.print(format!("feature level {level} is in use"))
+}

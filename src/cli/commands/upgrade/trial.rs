@@ -1,0 +1,175 @@
+//! Takes one node through the trial of a program: send, try, judge, then confirm or abort.
+
+use std::time::Duration;
+
+use kraken_client::{Client, ListQuery};
+use kraken_engine::model::{manifest::NODE_KIND, time::whole_ms};
+use kraken_types::view::{
+    ObjectView,
+    upgrade::{UpgradeStep, UpgradeView},
+};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{POLL_EVERY, program::Program, reason};
+use crate::terminal::{console::Console, printable::printable};
+
+/// How long a node may take to stop one program and start another.
+const RESTART_WITHIN: Duration = Duration::from_mins(2);
+/// How long a transfer may make no progress.
+const STALL_MAX: Duration = Duration::from_secs(20);
+const INTERRUPTED: &str = "interrupted";
+
+/// What the trials of all nodes share.
+pub(super) struct Trials<'a> {
+    pub(super) client: &'a Client,
+    pub(super) console: &'a Console,
+    pub(super) program: &'a Program,
+    pub(super) bake: Duration,
+    pub(super) timeout: Duration,
+    pub(super) interrupt: &'a CancellationToken,
+}
+
+/// Where a node is, after it was asked to try a program.
+#[derive(Debug, PartialEq, Eq)]
+enum Progress {
+    /// It does not answer, or is about to restart.
+    Restarting,
+    OnTrial,
+    Upgraded,
+    /// It runs another program, for this reason if it knows one.
+    WentBack(Option<String>),
+}
+
+impl Progress {
+    fn of(state: Option<UpgradeView>, sha256: &str) -> Self {
+        match state.filter(|it| !it.restarting) {
+            None => Self::Restarting,
+            Some(it) if it.sha256 != sha256 => Self::WentBack(it.failure),
+            Some(it) if it.on_trial => Self::OnTrial,
+            Some(_) => Self::Upgraded,
+        }
+    }
+}
+
+pub(super) fn phase(node: &ObjectView) -> &str {
+    node.status.as_ref().map(|it| it.phase.as_str()).unwrap_or_default()
+}
+
+impl Trials<'_> {
+    /// Transfers the program to a node, from where an earlier transfer has ended.
+    pub(super) async fn send(&self, node: &str) -> Result<(), String> {
+        let sent = self.interrupt.run_until_cancelled(self.transfer(node)).await;
+        sent.unwrap_or_else(|| Err(INTERRUPTED.to_owned()))
+            .map_err(|why| format!("{why}; it is unchanged"))
+    }
+
+    async fn transfer(&self, node: &str) -> Result<(), String> {
+        let (blob, mut held, mut moved) = (&self.program.blob, 0, Instant::now());
+        loop {
+            let why = match self.client.upgrade_send(node, blob).await {
+                Ok(it) if it.held == blob.bytes => return Ok(()),
+                Ok(it) if it.held > held => {
+                    (held, moved) = (it.held, Instant::now());
+                    continue;
+                }
+                Ok(_) => "the transfer makes no progress".to_owned(),
+                Err(error)
+                    if error.code() == Some("no_such_thing") && moved.elapsed() < STALL_MAX =>
+                {
+                    let (began, upload) =
+                        (Instant::now(), self.program.upload(self.client, self.console));
+                    upload.await.map_err(|it| it.words().unwrap_or_default())?;
+                    moved += began.elapsed();
+                    reason(node, &error)
+                }
+                Err(error) => reason(node, &error),
+            };
+            if moved.elapsed() > STALL_MAX {
+                return Err(why);
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Returns when the node serves with the program. The error says why it does not, and what it
+    /// runs now.
+    pub(super) async fn run(&self, node: &str, role: &str) -> Result<(), String> {
+        let (sha256, unchanged) = (self.program.digest(), |why| format!("{why}; it is unchanged"));
+        let was_converged = self
+            .object(node)
+            .await
+            .map_err(unchanged)?
+            .status
+            .is_some_and(|it| it.phase == "Converged");
+        if self.interrupt.is_cancelled() {
+            return Err(unchanged(INTERRUPTED.to_owned()));
+        }
+        let step =
+            UpgradeStep::Try { sha256: sha256.to_owned(), timeout_ms: whole_ms(self.timeout) };
+        // After other errors the node may have begun, which the next answer shows.
+        let mut trouble = match self.client.upgrade_step(node, &step).await {
+            Err(error) if error.code().is_some() && !error.to_string().contains("is unknown") => {
+                return Err(unchanged(reason(node, &error)));
+            }
+            tried => tried.err().map(|it| reason(node, &it)),
+        };
+        let (began, mut healthy_since) = (Instant::now(), None);
+        while began.elapsed() < self.timeout + RESTART_WITHIN {
+            sleep(POLL_EVERY).await;
+            match Progress::of(self.client.upgrade_state(node).await.ok(), sha256) {
+                Progress::Upgraded => return Ok(()),
+                Progress::Restarting => healthy_since = None,
+                Progress::WentBack(failure) => {
+                    let failure = failure.map(|it| printable(&it).to_string());
+                    let why = trouble.into_iter().chain(failure).collect::<Vec<_>>().join("; ");
+                    return Err(format!(
+                        "{why}; it runs the previous program again, and its log has details"
+                    ));
+                }
+                Progress::OnTrial if self.interrupt.is_cancelled() => {
+                    self.end(node, UpgradeStep::Abort { sha256: sha256.to_owned() }).await;
+                }
+                Progress::OnTrial => {
+                    trouble = self.check(node, role, was_converged).await.err();
+                    healthy_since =
+                        healthy_since.or(Some(Instant::now())).filter(|_| trouble.is_none());
+                    if healthy_since.is_some_and(|it| it.elapsed() >= self.bake) {
+                        self.end(node, UpgradeStep::Confirm { sha256: sha256.to_owned() }).await;
+                    }
+                }
+            }
+        }
+        Err("it has not come back; run `kraken doctor` there".to_owned())
+    }
+
+    /// The next poll shows whether the step has arrived.
+    async fn end(&self, node: &str, step: UpgradeStep) {
+        drop(self.client.upgrade_step(node, &step).await);
+    }
+
+    async fn object(&self, node: &str) -> Result<ObjectView, String> {
+        let query = ListQuery { names: Some(node.to_owned()), ..ListQuery::default() };
+        let list = self.client.get_fields(NODE_KIND, &query, Some("status")).await;
+        list.map_err(|it| it.to_string())?.items.pop().ok_or_else(|| "it was deleted".to_owned())
+    }
+
+    /// Fails unless a member keeps up with the log, and a node that was converged is so again or
+    /// only waits for a rollout.
+    async fn check(&self, node: &str, role: &str, was_converged: bool) -> Result<(), String> {
+        if role == "member" {
+            let members = self.client.cluster().await.map_err(|it| it.to_string())?.members;
+            if !members.iter().any(|it| it.name == node && it.state.as_deref() == Some("up")) {
+                return Err("it does not keep up with the quorum".to_owned());
+            }
+        }
+        let object = self.object(node).await?;
+        if !was_converged || matches!(phase(&object), "Converged" | "Waiting") {
+            return Ok(());
+        }
+        let why =
+            object.status.as_ref().and_then(|it| it.last_error.as_ref().or(it.reason.as_ref()));
+        let why = why.map(|it| format!(" ({})", printable(it))).unwrap_or_default();
+        Err(format!("it was Converged, and is {} with the new program{why}", phase(&object)))
+    }
+}

@@ -1,0 +1,237 @@
+//! A node's part in `kraken upgrade`: it receives a program, checks it, and restarts to try it.
+//!
+//! The installed file is never changed, since a package or an image may own it. Programs are kept
+//! in the data folder, and the installed one [starts](launch) the one that was confirmed last.
+
+mod candidate;
+mod folder;
+mod launch;
+mod trial;
+
+use std::{
+    fs::{self, File, Permissions},
+    io,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kraken_actors::{node::Role, pause::Pause, shell::Upgrader, task};
+use kraken_engine::{
+    model::{
+        mutex::lock,
+        upgrade::{UpgradeRequest, UpgradeState},
+    },
+    store::LEVEL,
+};
+use kraken_template::isolated::loader_arguments;
+use kraken_types::blob::{Blob, Digest};
+use tokio::{sync::OnceCell, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    candidate::Identity,
+    folder::{Folder, OWN_PROGRAM, Record, own_digest},
+    trial::Trial,
+};
+pub(crate) use self::{
+    candidate::{IDENTIFY, identify},
+    launch::{Args, launch},
+};
+use crate::{config::VERSION, exit::Failure};
+
+/// The time between a request and the restart, in which the reply leaves.
+const REPLY_GRACE: Duration = Duration::from_millis(300);
+
+/// What follows when the process has stopped serving.
+#[derive(Debug, Clone)]
+enum Next {
+    /// It supervises the trial of another program.
+    Supervise(Trial),
+    /// It was on trial and exits. Its supervisor continues.
+    Exit,
+}
+
+/// The upgrades of one process.
+pub(crate) struct Upgrade {
+    folder: Folder,
+    pause: Pause,
+    args: Args,
+    digest: OnceCell<Digest>,
+    next: Mutex<Option<Next>>,
+    restart: CancellationToken,
+    /// Held during a step, so that two operators cannot both begin a trial.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// What a new program must be able to run.
+struct Duties {
+    role: &'static str,
+    modules: Vec<String>,
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    task::spawn_blocking(work).await.map_err(|it| it.to_string())?.map_err(|it| it.to_string())
+}
+
+fn parse(sha256: &str) -> Result<Digest, String> {
+    Digest::new(sha256).ok_or_else(|| format!("{sha256:.80} is not a SHA-256"))
+}
+
+impl Upgrade {
+    /// Deletes the programs that are no longer needed. The data folder must be locked.
+    pub(super) fn open(data: &Path, args: Args) -> Arc<Self> {
+        let folder = Folder::of(data);
+        if !args.on_trial
+            && let Err(error) = folder.keep_only(args.upgraded.as_ref())
+        {
+            tracing::warn!(%error, "cannot delete the programs of earlier upgrades");
+        }
+        let digest = OnceCell::new_with(args.upgraded.clone());
+        let (next, restart, turn) = <_>::default();
+        Arc::new(Self { folder, pause: Pause::of(data), args, digest, next, restart, turn })
+    }
+
+    /// The file that keeps a member from raising the feature level.
+    pub(super) fn level_hold(&self) -> PathBuf {
+        self.folder.level_hold()
+    }
+
+    /// What executes the requests to a node that has this role and runs these modules.
+    pub(super) fn upgrader(self: &Arc<Self>, role: &Role, modules: Vec<String>) -> Upgrader {
+        let role = match role {
+            Role::Member { .. } => "member",
+            Role::Relay { .. } => "relay",
+            Role::Leaf { .. } => "leaf",
+        };
+        let (upgrade, duties) = (self.clone(), Arc::new(Duties { role, modules }));
+        Box::new(move |request| {
+            let (upgrade, duties) = (upgrade.clone(), duties.clone());
+            // A step is completed even if its request is dropped.
+            let step = task::spawn(async move { upgrade.execute(request, &duties).await });
+            Box::pin(async { step.await.map_err(|it| it.to_string())? })
+        })
+    }
+
+    async fn execute(
+        &self,
+        request: UpgradeRequest,
+        duties: &Duties,
+    ) -> Result<UpgradeState, String> {
+        let _turn = self.turn.lock().await;
+        let running = self.digest.get_or_try_init(|| blocking(own_digest)).await?;
+        let (folder, mut held) = (self.folder.clone(), 0);
+        match request {
+            UpgradeRequest::Show => {}
+            UpgradeRequest::Piece { sha256, bytes, at, data } => {
+                let blob = Blob { digest: parse(&sha256)?, bytes };
+                let added = blocking(move || folder.add(&blob, at, &data)).await;
+                held = added.map_err(|why| format!("cannot store the program: {why}"))?;
+            }
+            UpgradeRequest::Try { sha256, timeout_ms, members_level } => {
+                self.require_upgradable()?;
+                let program = parse(&sha256)?;
+                let identity = self.examine(&program).await?;
+                identity
+                    .admit(&duties.modules, (duties.role != "member").then_some(members_level))?;
+                let holds_level = duties.role == "member" && identity.level > LEVEL;
+                let installed = self.args.upgraded.is_none().then(|| running.clone());
+                blocking(move || folder.begin_trial(installed, holds_level)).await?;
+                tracing::warn!(%program, version = identity.version, "restarting to try a program");
+                self.restart(Next::Supervise(Trial { program, level: identity.level, timeout_ms }));
+            }
+            UpgradeRequest::Confirm(sha256) => {
+                self.require_trial(running, &sha256)?;
+                blocking(move || File::create(folder.confirmation())).await?;
+                self.restart(Next::Exit);
+            }
+            UpgradeRequest::Abort(sha256) => {
+                self.require_trial(running, &sha256)?;
+                self.restart(Next::Exit);
+            }
+            UpgradeRequest::Finish => {
+                self.require_settled()?;
+                blocking(move || folder.release_level()).await?;
+            }
+        }
+        let folder = self.folder.clone();
+        let Record { failure, .. } = blocking(move || folder.read()).await?;
+        Ok(UpgradeState {
+            role: duties.role.to_owned(),
+            arch: std::env::consts::ARCH.to_owned(),
+            version: VERSION.to_owned(),
+            sha256: running.to_string(),
+            on_trial: self.args.on_trial,
+            restarting: self.is_restarting(),
+            failure: failure.filter(|_| !self.args.on_trial && !self.is_restarting()),
+            held,
+        })
+    }
+
+    fn require_settled(&self) -> Result<(), String> {
+        if self.args.on_trial || self.is_restarting() {
+            return Err("another upgrade is in progress there".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Fails unless a trial may begin.
+    fn require_upgradable(&self) -> Result<(), String> {
+        self.require_settled()?;
+        if self.pause.is_set() {
+            return Err("its agent is paused; run `kraken agent resume` there".to_owned());
+        }
+        if !loader_arguments().is_empty() {
+            return Err("it runs the program of its boot image; build a new image".to_owned());
+        }
+        Ok(())
+    }
+
+    fn require_trial(&self, running: &Digest, sha256: &str) -> Result<(), String> {
+        if self.args.on_trial && running.as_str() == sha256 && !self.is_restarting() {
+            return Ok(());
+        }
+        Err("that program is not on trial there".to_owned())
+    }
+
+    /// Verifies a received program, and asks it what it is.
+    async fn examine(&self, program: &Digest) -> Result<Identity, String> {
+        let (folder, program) = (self.folder.clone(), program.clone());
+        let path = blocking(move || {
+            let path = folder.verified(&program)?;
+            // Services start through it, also as other users.
+            fs::set_permissions(&path, Permissions::from_mode(0o755)).map(|()| path)
+        });
+        Identity::of(&path.await.map_err(|why| format!("cannot use the program: {why}"))?).await
+    }
+
+    fn restart(&self, next: Next) {
+        *lock(&self.next) = Some(next);
+        self.restart.cancel();
+    }
+
+    pub(super) fn is_restarting(&self) -> bool {
+        lock(&self.next).is_some()
+    }
+
+    /// Returns when the process has to stop serving.
+    pub(super) async fn restart_due(&self) {
+        self.restart.cancelled().await;
+        sleep(REPLY_GRACE).await;
+    }
+
+    /// The process was told to end, so it stays down.
+    pub(super) fn cancel_restart(&self) {
+        *lock(&self.next) = None;
+    }
+
+    /// Once the process has stopped serving: becomes the supervisor of a trial, if one is due.
+    pub(super) fn restart_if_asked(&self) -> Result<(), Failure> {
+        let Some(Next::Supervise(trial)) = lock(&self.next).take() else { return Ok(()) };
+        let args = Args { supervise: Some(trial), ..self.args.clone() };
+        Err(Failure::failed(format!("cannot restart: {}", args.exec(Path::new(OWN_PROGRAM)))))
+    }
+}

@@ -1,0 +1,196 @@
+//! The folder `upgrade` in a node's data folder.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `programs/SHA256` | a program that the node has received |
+//! | `record.json` | the [`Record`] |
+//! | `confirmed` | nothing; the program on trial creates it for its supervisor |
+//! | `level-hold` | nothing; while it exists, a member does not raise the feature level |
+
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use kraken_engine::store::LEVEL;
+use kraken_os::atomic_file::{replace, sync_folder};
+use kraken_provision::image::blobs::Blobs;
+use kraken_types::blob::{Blob, Digest};
+use nix::unistd::geteuid;
+use serde::{Deserialize, Serialize};
+
+/// Which program the node runs. The installed program, which may be much older, reads this too, so
+/// fields may only be added.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Record {
+    /// The program that was confirmed last.
+    pub(super) current: Option<Digest>,
+    /// Its feature level.
+    pub(super) level: u32,
+    /// The installed program whose place it takes.
+    pub(super) installed: Option<Digest>,
+    /// Why the last trial has failed.
+    pub(super) failure: Option<String>,
+}
+
+impl Record {
+    /// The program that runs in the place of an installed one. One that was installed since takes
+    /// over, unless its feature level is lower: it might not be able to open the data.
+    pub(super) fn replacement(&self, installed: &Digest, level: u32) -> Option<&Digest> {
+        self.current
+            .as_ref()
+            .filter(|_| self.installed.as_ref() == Some(installed) || level < self.level)
+    }
+}
+
+/// All methods block.
+#[derive(Debug, Clone)]
+pub(super) struct Folder {
+    data: PathBuf,
+    path: PathBuf,
+}
+
+/// This program, also if its file has been replaced or deleted.
+pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
+
+pub(super) fn own_digest() -> io::Result<Digest> {
+    Digest::of(File::open(OWN_PROGRAM)?)
+}
+
+/// Deletes a file if it exists.
+fn remove(file: &Path) -> io::Result<()> {
+    fs::remove_file(file)
+        .or_else(|it| if it.kind() == ErrorKind::NotFound { Ok(()) } else { Err(it) })
+}
+
+impl Folder {
+    pub(super) fn of(data: &Path) -> Self {
+        Self { data: data.to_owned(), path: data.join("upgrade") }
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
+    fn programs(&self) -> PathBuf {
+        self.path.join("programs")
+    }
+
+    pub(super) fn confirmation(&self) -> PathBuf {
+        self.path.join("confirmed")
+    }
+
+    pub(super) fn level_hold(&self) -> PathBuf {
+        self.path.join("level-hold")
+    }
+
+    pub(super) fn read(&self) -> io::Result<Record> {
+        match fs::read(self.path.join("record.json")) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Record::default()),
+            bytes => Ok(serde_json::from_slice(&bytes?)?),
+        }
+    }
+
+    pub(super) fn update(&self, change: impl FnOnce(&mut Record)) -> io::Result<()> {
+        let mut record = self.read().unwrap_or_default();
+        change(&mut record);
+        replace(&self.path.join("record.json"), &serde_json::to_vec(&record)?, 0o600, |_| Ok(()))?;
+        sync_folder(&self.path)
+    }
+
+    /// Adds a piece to a program, and returns how many of its bytes are here.
+    pub(super) fn add(&self, program: &Blob, at: u64, piece: &[u8]) -> io::Result<u64> {
+        let programs = Blobs::at(self.programs());
+        // A program that runs cannot be opened for writing.
+        if programs.holds(program) {
+            return Ok(program.bytes);
+        }
+        programs.add(program, at, piece).map_err(io::Error::other)
+    }
+
+    /// The path of a program that is intact. Root does not run a file that another user could
+    /// have put there.
+    pub(super) fn verified(&self, program: &Digest) -> io::Result<PathBuf> {
+        let path = Blobs::at(self.programs()).path(program);
+        for part in [&self.data, &self.path, &self.programs(), &path] {
+            let found = fs::metadata(part)?;
+            if ![0, geteuid().as_raw()].contains(&found.uid()) || found.mode() & 0o002 != 0 {
+                return Err(io::Error::other(format!(
+                    "another user can change {}",
+                    part.display()
+                )));
+            }
+        }
+        if Digest::of(File::open(&path)?)? != *program {
+            remove(&path)?;
+            return Err(io::Error::other("it was damaged, and is now deleted"));
+        }
+        Ok(path)
+    }
+
+    /// Records a trial as failed, which stands if the machine stops meanwhile. `installed` is the
+    /// running program, if that is the installed one.
+    pub(super) fn begin_trial(
+        &self,
+        installed: Option<Digest>,
+        holds_level: bool,
+    ) -> io::Result<()> {
+        if holds_level {
+            File::create(self.level_hold())?;
+        }
+        remove(&self.confirmation())?;
+        self.update(|record| {
+            record.installed = installed.or(record.installed.take());
+            record.failure = Some("the node was stopped during the trial".to_owned());
+        })?;
+        sync_folder(&self.data)
+    }
+
+    pub(super) fn release_level(&self) -> io::Result<()> {
+        remove(&self.level_hold())
+    }
+
+    /// Deletes all programs but the running one; `None`: the installed one runs.
+    pub(super) fn keep_only(&self, running: Option<&Digest>) -> io::Result<()> {
+        let Ok(programs) = fs::read_dir(self.programs()) else { return Ok(()) };
+        let record = self.read()?;
+        if running.is_none() && record.current.is_some() {
+            // It could not be started this time, which may pass.
+            if record.replacement(&own_digest()?, LEVEL).is_some() {
+                return Ok(());
+            }
+            self.update(|record| record.current = None)?;
+        }
+        for program in programs {
+            let program = program?;
+            if running.is_none_or(|it| program.file_name() != it.as_str()) {
+                remove(&program.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_was_installed_later_takes_over_unless_its_level_is_lower() {
+        let [old, sent, later] = [b"a", b"b", b"c"].map(|it| Digest::of_bytes(it));
+        let (current, installed) = (Some(sent.clone()), Some(old.clone()));
+        let record = Record { current, level: 5, installed, failure: None };
+        for (installed, level, expected) in [
+            (&old, 4, Some(&sent)),
+            (&old, 5, Some(&sent)),
+            (&later, 4, Some(&sent)),
+            (&later, 5, None),
+            (&later, 6, None),
+        ] {
+            assert_eq!(record.replacement(installed, level), expected, "{installed} {level}");
+        }
+    }
+}

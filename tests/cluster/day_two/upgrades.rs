@@ -1,0 +1,150 @@
+//! `kraken upgrade` replaces the program of running nodes. The programs here are small ones that
+//! run a script and then the real one; `packaging/manual` sends the real one under systemd.
+
+use std::fs;
+
+use anyhow::Result;
+use kraken_testkit::{
+    PATIENCE,
+    cluster::{Shape, TestCluster},
+    needs,
+    shell::Shell,
+    tool,
+    writer::{Writers, registers},
+};
+
+use crate::{
+    KRAKEN,
+    manifests::{CONVERGED_MAX, web},
+};
+
+const STUB: &str = r"#include <unistd.h>
+int main(int count, char **words) { (void)count; return execv(SCRIPT, words); }";
+
+/// Builds a program that runs a line of shell before it becomes Kraken.
+async fn program(cluster: &TestCluster, name: &str, line: &str) -> Result<()> {
+    let script = format!("#!/bin/bash\nreal={KRAKEN}\n{line}\nexec $real \"$@\"\n");
+    fs::write(cluster.folder().join(format!("{name}.txt")), script)?;
+    fs::write(cluster.folder().join("stub.c"), STUB)?;
+    let build = format!(r#"cc -DSCRIPT="\"$PWD/{name}.sh\"" -o {name} stub.c"#);
+    cluster.shell()?.run(&format!("install {name}.txt {name}.sh; {build}")).await.map(drop)
+}
+
+/// A line that edits what the program says about itself.
+fn identifies(filter: &str) -> String {
+    format!("[[ $1 != --identify* ]] || {{ $real $1 | jq -c '{filter}'; exit; }}")
+}
+
+async fn runs(shell: &Shell, program: &str, nodes: &str) -> Result<()> {
+    let plan = format!("kraken upgrade {program} {nodes} --plan");
+    shell.soon(&plan, &format!("already running this program: {}", nodes.trim_matches('\''))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Result<()> {
+    if !needs("cc", tool::has("cc"))? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(3, 2) }).await?;
+    cluster.edge()?.apply(&web("n[1-2]")).await?;
+    cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
+    let (shell, services) = (cluster.shell()?, cluster.services().await?);
+    program(&cluster, "new", &format!("echo \"$@\" >>{}/started", cluster.folder().display()))
+        .await?;
+    let last =
+        format!("stage 3: member {} stage 4: relay r1 stage 5: agent n1", cluster.leader().await?);
+    shell.says("kraken upgrade new --plan; test ! -e started", &last).await?;
+
+    let writers = Writers::start(2, |_| cluster.edge())?;
+    writers.progress(20, CONVERGED_MAX).await?;
+    for nodes in ["'m[1-3]'", "r1", ""] {
+        shell.says(&format!("kraken upgrade new {nodes} --bake 1s"), "upgraded:").await?;
+    }
+    writers.progress(20, CONVERGED_MAX).await?;
+    writers.stop().await?.check(&registers(&cluster.edge()?, "linearizable").await?)?;
+    cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
+    assert_eq!(cluster.services().await?, services);
+    shell.says("kraken upgrade new", "already running this program: m[1-3],n[1-2],r1").await?;
+    let version = shell.run("kraken --version | cut -d' ' -f2-").await?;
+    shell.soon("kraken get nodes n2 -o wide", &version).await?;
+    shell.soon(&format!("kraken cluster status | grep -cF '{version}'"), "3").await?;
+
+    // The installed program starts the new one.
+    cluster.kill9("n1")?;
+    shell.run("rm started").await?;
+    cluster.start_node("n1")?;
+    shell.soon("cat started", "--upgrade-program=").await?;
+    runs(&shell, "new", "n1").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()> {
+    if !needs("cc and jq", tool::has("cc") && tool::has("jq"))? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    let shell = cluster.shell()?;
+    let on_trial = |line: &str| format!("[[ $1 = --identify* ]] || {{ {line}; }}");
+    let started = format!("touch {}/started", cluster.folder().display());
+    for (name, line) in [
+        ("good", String::new()),
+        ("crashes", on_trial("exit 3")),
+        ("hangs", on_trial(&format!("{started}; exec sleep 600"))),
+        ("other", "echo unknown option >&2; exit 2".to_owned()),
+        ("lacks", identifies(r#".modules -= ["file"]"#)),
+        ("later", identifies(".level += 1")),
+    ] {
+        program(&cluster, name, &line).await?;
+    }
+    shell
+        .run(r"cp good foreign; printf '\x02\x01' | dd of=foreign bs=1 seek=18 conv=notrunc")
+        .await?;
+    for (arguments, cause) in [
+        ("good.sh", "is not a 64-bit Linux program"),
+        ("good --sha256 00", "not the given one"),
+        ("good n3", "there is no node n3"),
+        ("foreign", "not the architecture of m1,n[1-2]"),
+        ("other", "not a working Kraken"),
+        ("lacks", "lacks modules that the node runs: file"),
+        ("later n1", "upgrade them first; it is unchanged"),
+        ("crashes", "m1: it exited with status 3; it runs the previous program again"),
+        ("hangs 'n[1-2]' --bake 1s --timeout 2s", "n1: it was not confirmed within 2s"),
+    ] {
+        shell.fails(&format!("kraken upgrade {arguments}"), cause).await?;
+    }
+    assert!(!cluster.job("n2")?.errors().contains("restarting"));
+
+    // A machine that stops during a trial starts its previous program.
+    shell.run("rm started; kraken upgrade hangs n1 &>/dev/null & echo $! >pid").await?;
+    shell.soon("ls", "started").await?;
+    shell.run("kill $(<pid)").await?;
+    cluster.kill9("n1")?;
+    cluster.start_node("n1")?;
+    shell.soon("kraken upgrade good n1 --plan", "stage 1: agent n1").await?;
+
+    // A second operator is refused, and Ctrl-C takes the trial back.
+    shell.run("set -m; kraken upgrade good n1 --bake 1m &>first & echo $! >pid").await?;
+    shell.soon("! kraken upgrade good --plan", "another upgrade is in progress on n1").await?;
+    shell.run("kill -INT $(<pid)").await?;
+    shell.soon("cat first", "it runs the previous program again").await?;
+
+    shell.run("kraken freeze n2; kraken binding set op user/op --role operator").await?;
+    let (operator, token) =
+        (shell.of("op").with("KRAKEN_SERVER", ""), "kraken token create --for user --user op");
+    operator
+        .run(&format!("kraken setup login --join $HTTP --token {}", shell.run(token).await?))
+        .await?;
+    operator.fails("kraken upgrade good", "the role admin").await?;
+    cluster.linked(&["n1"], "UP", PATIENCE).await?;
+    shell.fails("kraken upgrade good --bake 0s", "upgraded: n1 kraken: not upgraded: n2").await?;
+    shell.says("kraken audit", "confirm the program").await?;
+
+    let hold = cluster.data("m1")?.join("upgrade/level-hold");
+    assert!(!hold.exists());
+    shell.run("kraken upgrade later m1 --bake 0s").await?;
+    assert!(hold.exists());
+    shell.says("kraken upgrade --finish", "is in use").await?;
+    assert!(!hold.exists());
+    cluster.pass()
+}
