@@ -204,7 +204,7 @@ fn form(value_type: &Type) -> Json {
         Type::Texts => json!({ "type": "array", "items": { "type": "string" } }),
         Type::Share => json!({ "anyOf": [
             { "type": "integer", "minimum": 0 },
-            { "type": "string", "pattern": "^[0-9]+%$" },
+            { "type": "string", "pattern": "^[0-9]+%?$" },
         ] }),
     }
 }

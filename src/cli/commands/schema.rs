@@ -78,7 +78,10 @@ mod tests {
         let mut refused = Vec::new();
         for (path, text) in found {
             let documents: Vec<Json> = serde_saphyr::from_multiple(&text).unwrap_or_default();
-            let is_ours = |it: &&Json| it.get("cfg").is_some() && it.get("kind").is_some();
+            // The tests of a module have a kind and a Cfg too, and steps.
+            let is_ours = |it: &&Json| {
+                it.get("cfg").and(it.get("kind")).is_some() && it.get("steps").is_none()
+            };
             for document in documents.iter().filter(is_ours) {
                 checked += 1;
                 let modules = || built_in_modules(Plugins::default()).unwrap();
