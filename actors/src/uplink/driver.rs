@@ -164,7 +164,7 @@ impl Owner for Driver {
         self.own.uplink().failures.insert(parent.to_owned(), why.to_owned());
         if self.logged.get(parent).is_none_or(|last| last.elapsed() >= LOG_FAILURE_EVERY) {
             self.logged.insert(parent.to_owned(), Instant::now());
-            tracing::warn!(%parent, "not attached: {why}");
+            tracing::warn!(%parent, "no connection to the parent: {why}");
         }
     }
 

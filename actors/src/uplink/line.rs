@@ -202,7 +202,7 @@ impl<O: Owner> Line<O> {
                 Over::Redial(why) => (why, None),
                 Over::Closed(why, deferred) => (why, deferred),
             };
-            tracing::debug!(%parent, %why, "not attached");
+            tracing::debug!(%parent, %why, "no connection to the parent");
             self.owner.failed(&parent, &why);
             let held = started.elapsed() > GOOD_AFTER;
             let ended = if held { Ended::Lost } else { Ended::Failed };

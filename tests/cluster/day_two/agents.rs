@@ -55,7 +55,7 @@ async fn an_agent_behind_a_relay_stays_there_and_says_why_it_is_not_attached() -
     shell.soon(&format!("! {status}"), &cause).await?;
     shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
     shell.says(&format!("({status} -o json 2>/dev/null || true) | jq -c .learned"), "[]").await?;
-    assert!(cluster.job("n1")?.errors().contains("not attached"));
+    assert!(cluster.job("n1")?.errors().contains("no connection to the parent"));
     cluster.pass()
 }
 
