@@ -58,7 +58,8 @@ pub(super) fn start(config: &Config, member: &Name, quorum: Arc<dyn Quorum>) {
         loop {
             if let Err(error) = backups.save_if_due(&*quorum, first).await {
                 backup_metrics::failed();
-                tracing::error!(folder = %backups.folder.display(), "no backup was saved: {error:#}");
+                let folder = backups.folder.display();
+                tracing::error!(%folder, "no backup was saved: {error:#}");
             }
             sleep(every.min(CHECK_EVERY)).await;
         }

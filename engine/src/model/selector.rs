@@ -256,7 +256,9 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn sets_do_not_change_how_other_selectors_are_read(text in "([ab=!,() é]| in | notin ){0,12}") {
+        fn sets_do_not_change_how_other_selectors_are_read(
+            text in "([ab=!,() é]| in | notin ){0,12}",
+        ) {
             let with_sets = Selector::with_sets(&text);
             if let Ok(plain) = text.parse::<Selector>() {
                 proptest::prop_assert_eq!(with_sets, Ok(plain));

@@ -38,8 +38,8 @@ pub fn of(catalog: &Catalog) -> Json {
     let cases: Vec<Json> = by_kind
         .iter()
         .map(|(kind, namespace, _)| {
-            let of_kind =
-                json!({ "type": "object", "properties": { "kind": { "const": kind } }, "required": ["kind"] });
+            let fields = json!({ "kind": { "const": kind } });
+            let of_kind = json!({ "type": "object", "properties": fields, "required": ["kind"] });
             json!({ "if": of_kind, "then": manifest(kind, *namespace) })
         })
         .collect();

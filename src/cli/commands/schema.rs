@@ -101,7 +101,7 @@ mod tests {
         let fits = checker();
         for (node, is_valid) in [
             (
-                json!({ "packages": { "jq": null, "vim": {} }, "vars": { "a b": [{ "c": null }] } }),
+                json!({ "packages": { "jq": null, "vi": {} }, "vars": { "a b": [{ "c": null }] } }),
                 true,
             ),
             (json!({ "sysctl": { "vm.swappiness": { "value": 10, "when": ["a", "b"] } } }), true),

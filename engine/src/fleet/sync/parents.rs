@@ -8,7 +8,8 @@
 //! A child that attaches to a member learns the addresses of all members. It dials those only when
 //! no configured parent answers.
 
-use std::{f64::consts::LN_2, fmt, net::SocketAddr, num::NonZero, str::FromStr};
+use core::net::SocketAddr;
+use std::{f64::consts::LN_2, fmt, num::NonZero, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

@@ -73,8 +73,9 @@ impl Operation {
 
 fn role(generator: &mut SchemaGenerator) -> Schema {
     let texts = of::<Vec<String>>(generator);
+    let verbs: Vec<_> = security::Verb::known().collect();
     let rule = json_schema!({ "type": "object", "required": ["verbs"], "properties": {
-        "verbs": { "type": "array", "items": { "enum": security::Verb::known().collect::<Vec<_>>() } },
+        "verbs": { "type": "array", "items": { "enum": verbs } },
         "selector": { "type": "string" },
         "kinds": texts, "paths": texts, "except": texts, "secrets": texts,
     } });
