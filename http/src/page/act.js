@@ -9,7 +9,7 @@ import { next, plan } from './plan.js';
 import { bare, count, flatten, many, nest, read } from './words.js';
 
 /** A dialog with a title, a body, and buttons; gone when it is closed. */
-function dialog(title, ...body) {
+export function dialog(title, ...body) {
   const id = 'dialog-title';
   const made = el('dialog', { 'aria-labelledby': id }, el('h2', { id }, title), body);
   made.addEventListener('close', () => made.remove());
@@ -23,7 +23,8 @@ function field(label, input, tells) {
   return el('label', { class: 'field' }, el('span', {}, label), input, tells && el('small', { class: 'muted' }, tells));
 }
 
-function authorField() {
+/** The field for the name that the history shows. */
+export function authorField() {
   const input = el('input', { name: 'author', value: author(), placeholder: 'page', maxlength: '100', pattern: '[ -~]*', title: 'ASCII characters only, because the name is sent in an HTTP header', autocomplete: 'username', onchange: () => setAuthor(input.value.trim()) });
   return field('Your name', input, 'Shown in the history, after your login if you have one.');
 }

@@ -24,9 +24,10 @@ const SETTINGS = new Set(['profile', 'image', 'policy']);
 
 /**
  * Shows the object `named`. `parent` is the name and title of the view that lists it, and
- * `cards(object, refresh)` returns the cards of its kind.
+ * `cards(object, refresh)` returns the cards of its kind. `resources(cfg, onSet)` may take
+ * paths out of the table of the state: it returns their `card` and the `rest`.
  */
-export function detail(main, named, { parent: [view, title], cards, pauseMs }) {
+export function detail(main, named, { parent: [view, title], cards, resources, pauseMs }) {
   const [kind, ...rest] = named.split('/');
   const path = `${pathOf(kind, rest.at(-2))}/${encodeURIComponent(rest.at(-1))}`;
   const hasStatus = !SETTINGS.has(kind);
@@ -39,7 +40,8 @@ export function detail(main, named, { parent: [view, title], cards, pauseMs }) {
     const hasManifest = ['application', 'placement'].includes(kind) && Array.isArray(object.cfg?.manifest);
     const [own, changes, events] = await Promise.all([
       cards(object, refresh), loadCard('History', () => history(object)), hasStatus && loadCard('Events', () => eventsOf(path))]);
-    const cfg = [...flatten(object.cfg)].filter(([at]) => !(hasManifest && at === '/manifest'));
+    const divided = await resources?.(flatten(object.cfg), onSet);
+    const cfg = [...divided?.rest ?? flatten(object.cfg)].filter(([at]) => !(hasManifest && at === '/manifest'));
     const state = stateTables({
       desired: new Map(cfg.filter(([at]) => !DERIVED.test(at))),
       derived: new Map(cfg.filter(([at]) => DERIVED.test(at))),
@@ -50,6 +52,7 @@ export function detail(main, named, { parent: [view, title], cards, pauseMs }) {
       head(object, named, hasStatus, onSet),
       hasStatus ? card('Status', explanation(why)) : el('div', { hidden: !why.warnings?.length }, warnings(why)),
       own,
+      divided?.card,
       hasManifest && kubernetesObjects(object),
       card(hasStatus ? 'State' : 'Settings', el('div', { class: 'state' }, state)),
       events ? el('div', { class: 'columns' }, changes, events) : changes,

@@ -14,7 +14,7 @@ export function el(tag, attributes = {}, ...children) {
     if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
     else made.setAttribute(name, value === true ? '' : READ.has(name) ? marked(value) : value);
   }
-  const given = children.flat().filter((child) => child !== null && child !== undefined && child !== false);
+  const given = children.flat(2).filter((child) => child !== null && child !== undefined && child !== false);
   made.append(...given.map((child) => (typeof child === 'string' ? marked(child) : child)));
   return made;
 }
@@ -44,13 +44,24 @@ export function facts(rows) {
   return el('div', { class: 'facts' }, rows.map(([name, value, tone = '']) => el('dl', { class: `fact ${tone}` }, el('dt', {}, name), el('dd', {}, value))));
 }
 
+/** Elements that update themselves. */
+const KEPT = new WeakSet();
+
+/** Marks an element that `patch` is to put into its parent as it is. */
+export function kept(element) {
+  KEPT.add(element);
+  return element;
+}
+
 /** Updates the children of `parent` in place, which keeps focus, selection, scrolling and open details. */
 export function patch(parent, children) {
   children.forEach((fresh, index) => {
     const old = parent.childNodes[index];
+    if (old === fresh) return;
     if (!old) parent.append(fresh);
-    else if (old.nodeName !== fresh.nodeName) old.replaceWith(fresh);
-    else if (old instanceof Element) {
+    else if (old.nodeName !== fresh.nodeName || KEPT.has(old) || KEPT.has(fresh)) {
+      old.replaceWith(fresh);
+    } else if (old instanceof Element) {
       for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
         const value = fresh.getAttribute(name);
         if (name === 'open' || old.getAttribute(name) === value) continue;

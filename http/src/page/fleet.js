@@ -4,6 +4,7 @@ import * as act from './act.js';
 import { Board } from './board.js';
 import { button, el, setText } from './dom.js';
 import { filter } from './filter.js';
+import { halted } from './halted.js';
 import { link, remember } from './hash.js';
 import { List } from './list.js';
 import { expand, fold } from './nodeset.js';
@@ -51,7 +52,7 @@ class Fleet {
     this.board = new Board({ chosen: this.chosen, onOpen, onChoose });
     this.list = new List({ chosen: this.chosen, onChoose });
     main.append(
-      el('h1', { class: 'unseen' }, 'Fleet'),
+      el('h1', { class: 'unseen' }, 'Fleet'), halted(),
       el('div', { class: 'toolbar' }, this.search, this.by, this.form, this.selecting, this.told),
       this.legend, this.body, this.hint, this.bar);
   }

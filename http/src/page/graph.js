@@ -10,22 +10,40 @@ const LEGEND = [
   ['toDo', 'planned'], ['failure', 'on failure'], ['waits', 'waits for a dependency'],
 ];
 
-/** The picture as an element. */
+/** Fetches the graph. `draw(resource)` returns the part of one resource, or else all of it. */
 export async function graph(node) {
   const text = await getText(`/v1/graph?node=${encodeURIComponent(node)}&format=svg`);
-  return { text, draw: () => drawn(text) };
+  return { text, draw: (resource) => drawn(text, resource) };
 }
 
-function drawn(text) {
+/** Keeps only the frames of one resource. A frame is followed by its title and its content. */
+function crop(svg, resource) {
+  let [isKept, top, bottom] = [false, Infinity, 0];
+  const kept = [...svg.children].filter((child) => {
+    if (child.matches('.frame')) {
+      isKept = child.nextElementSibling.textContent.includes(`/${resource}/`);
+      const [y, height] = ['y', 'height'].map((name) => Number(child.getAttribute(name)));
+      if (isKept) [top, bottom] = [Math.min(top, y - 1), y + height + 1];
+    }
+    return isKept;
+  });
+  svg.replaceChildren(...kept);
+  if (kept.length === 0) return;
+  svg.setAttribute('height', bottom - top);
+  svg.setAttribute('viewBox', `0 ${top} ${svg.getAttribute('width')} ${bottom - top}`);
+}
+
+function drawn(text, resource) {
   // Its own style is for when it stands alone; here that of the page holds, and its policy allows no other.
   const bare = text.replace(/<style>[^]*?<\/style>/g, '');
   const parsed = new DOMParser().parseFromString(bare, 'image/svg+xml').documentElement;
   if (parsed.nodeName !== 'svg') return el('p', { class: 'muted' }, 'No graph is available.');
   parsed.setAttribute('class', 'graph');
+  if (resource) crop(parsed, resource);
   const isEmpty = !parsed.querySelector('.state');
-  if (isEmpty) return el('p', { class: 'muted' }, 'No mutations apply to this node.');
+  if (isEmpty) return el('p', { class: 'muted' }, `No mutations apply to ${resource ?? 'this node'}.`);
   const legend = el('ul', { class: 'graph-legend', 'aria-label': 'Legend' },
     LEGEND.map(([name, tells]) => el('li', {}, el('i', { class: name, 'aria-hidden': 'true' }), tells)));
   return el('div', {}, legend,
-    el('div', { class: 'scroll', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' }, document.importNode(parsed, true)));
+    el('div', { class: 'scroll tall', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' }, document.importNode(parsed, true)));
 }

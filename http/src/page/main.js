@@ -7,6 +7,7 @@ import { Live } from './live.js';
 import { identify } from './login.js';
 import { showConnection, showLeaderless } from './notice.js';
 import { NEEDS_HELP, count } from './words.js';
+import * as drift from './drift.js';
 import * as events from './events.js';
 import * as fleet from './fleet.js';
 import * as images from './images.js';
@@ -17,7 +18,9 @@ import * as quorum from './quorum.js';
 import * as rollouts from './rollouts.js';
 import * as work from './work.js';
 
-const VIEWS = { fleet, node, logs, workloads: work, profiles, images, rollouts, quorum, events };
+const VIEWS = {
+  fleet, node, logs, workloads: work, profiles, images, rollouts, drift, quorum, events,
+};
 /** How often the quorum is looked at for the header. */
 const QUORUM_MS = 5_000;
 

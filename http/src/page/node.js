@@ -1,17 +1,19 @@
-// The node view: status, plan, services and tasks, desired and actual state, mutation graph, history
-// and events.
+// The node view: status, plan, resources, the other paths of its state, tasks, history, events, and
+// on demand the mutation graph.
 
 import * as act from './act.js';
 import { get } from './api.js';
 import { button, card, el, muted, patch, setText } from './dom.js';
 import { row } from './events.js';
 import { graph } from './graph.js';
-import { link } from './hash.js';
+import { link, remember } from './hash.js';
 import { writes } from './history.js';
 import { problem } from './notice.js';
-import { SLOW_POLL_MS, linkTo, listAll, records, statuses } from './objects.js';
+import { SLOW_POLL_MS, linkTo, listAll, statuses } from './objects.js';
 import { steps } from './plan.js';
 import { poll } from './poll.js';
+import { divide, ofNode, resourceTypes } from './resource.js';
+import { NodeResources } from './resources.js';
 import { stateTables } from './state.js';
 import { follow } from './stream.js';
 import { explanation } from './why.js';
@@ -22,26 +24,33 @@ const LOOK_MS = 400;
 /** Writes and events that are shown. */
 const WRITES = 20;
 const EVENTS = 50;
+/** Events that are kept to find the errors of resources. */
+const KEPT_EVENTS = 1_000;
 
 /** Opens the view. */
 export function open(main, place, live) {
-  return new NodeView(main, place.name, live);
+  return new NodeView(main, place, live);
 }
 
 class NodeView {
-  constructor(main, name, live) {
-    Object.assign(this, { name, live, dirty: true });
+  constructor(main, { name, params }, live) {
+    Object.assign(this, { name, live, dirty: true, recent: [] });
     this.title = el('h1', { tabindex: '-1' }, name);
     this.badges = el('div', { class: 'badges' });
     this.labels = el('p', { class: 'muted labels' });
     this.buttons = el('div', { class: 'buttons' });
     this.problem = el('div');
     this.why = el('div', {}, muted('Loading…'));
-    this.plan = el('div');
-    this.services = el('div');
+    this.plan = el('div', { class: 'tall', tabindex: '0', role: 'group', 'aria-label': 'Steps' });
+    this.resources = new NodeResources(name, {
+      search: params.get('q') ?? '', onSearch: (q) => remember('node', name, { q }),
+      onSet: (field) => act.set(this.#nodes(), field),
+    });
     const tasks = el('div');
     this.state = el('div', { class: 'state' });
-    this.graph = el('div', {}, el('p', { class: 'muted' }, 'Loading…'));
+    this.graph = el('div', {}, muted('Loading…'));
+    this.drawing = el('details', { ontoggle: () => this.#graph() },
+      el('summary', {}, 'Show the graph'), this.graph);
     this.history = el('div');
     this.events = el('ol', { class: 'events', tabindex: '0', 'aria-label': 'Events of this node, newest first' });
     this.only = el('input', { type: 'checkbox', onchange: () => this.#state() });
@@ -51,11 +60,12 @@ class NodeView {
       this.problem,
       this.cards = el('div', { class: 'columns' },
         card('Status', this.why), card('Plan', this.plan),
-        card('Services', this.services), card('Tasks', tasks),
-        el('div', { class: 'wide' }, card('State', el('label', { class: 'tick' }, this.only, ' Differences only'), this.state)),
-        el('div', { class: 'wide' }, card('Mutation graph', this.graph)),
-        card('History', this.history), card('Events', this.events)));
-    this.stop = follow({ object: `node/${name}`, limit: EVENTS }, (events) => this.#happened(events));
+        el('div', { class: 'wide' }, card('Resources', this.resources.element)),
+        el('div', { class: 'wide' }, card('Other state', el('label', { class: 'tick' }, this.only, ' Differences only'), this.state)),
+        card('History', this.history), card('Events', this.events),
+        el('div', { class: 'wide' }, card('Tasks', tasks)),
+        el('div', { class: 'wide' }, card('Mutation graph', this.drawing))));
+    this.stop = follow({ object: `node/${name}`, limit: KEPT_EVENTS }, (events) => this.#happened(events));
     poll(tasks, () => this.#tasks(), SLOW_POLL_MS);
     this.#look();
     this.ticking = setInterval(() => this.#ages(), 1_000);
@@ -85,10 +95,11 @@ class NodeView {
 
   async #ask() {
     const path = `/v1/nodes/${encodeURIComponent(this.name)}`;
-    const [object, why, picture] = await Promise.all([
-      get(`${path}?view=effective&consistency=stale`), get(`${path}/why?consistency=stale`), graph(this.name)]);
+    const [object, why, types] = await Promise.all([
+      get(`${path}?view=effective&consistency=stale`), get(`${path}/why?consistency=stale`),
+      this.types ?? resourceTypes()]);
     if (this.closed) return;
-    Object.assign(this, { object, explained: why });
+    Object.assign(this, { object, explained: why, types });
     if (this.revision !== object.revision) {
       const history = await get(`${path}/history?limit=${WRITES}&consistency=stale`).catch((error) => ({ error }));
       if (this.closed) return;
@@ -97,13 +108,18 @@ class NodeView {
     }
     this.#head();
     patch(this.why, [explanation(why)]);
-    this.#services();
-    this.plan.replaceChildren(steps(why.plan));
+    patch(this.plan, [steps(why.plan)]);
     this.#state();
-    if (this.picture !== picture.text) {
-      this.picture = picture.text;
-      this.graph.replaceChildren(picture.draw());
-    }
+    await this.#graph();
+  }
+
+  /** The graph has a part for each resource, so it is fetched only while it is open. */
+  async #graph() {
+    if (!this.drawing.open) return;
+    const picture = await graph(this.name).catch((error) => ({ draw: () => problem(error) }));
+    if (picture.text && this.picture === picture.text) return;
+    this.picture = picture.text;
+    this.graph.replaceChildren(picture.draw());
   }
 
   #gone(error) {
@@ -138,17 +154,6 @@ class NodeView {
     return [{ name: this.name, frozen: this.object.frozen ?? null }];
   }
 
-  #services() {
-    const { state, dsc } = this.object;
-    const all = ['services', 'units'].flatMap((type) => Object.keys(state?.[type] ?? {}).map((name) => ({ type, name })));
-    patch(this.services, [all.length === 0 ? muted('No services or systemd units are declared.') : records('Services', all, {
-      Name: ({ type, name }) => (type === 'units' ? `${name} (unit)` : name),
-      Desired: ({ type, name }) => state[type][name].state,
-      Actual: ({ type, name }) => dsc?.[type]?.[name]?.state ?? 'unknown',
-      '': ({ type, name }) => el('a', { href: link('logs', this.name, { service: `${type}/${name}` }), 'aria-label': `Logs of ${name}` }, 'Logs'),
-    })]);
-  }
-
   async #tasks() {
     const lists = await Promise.all(['task', 'solo'].map((kind) => listAll(kind, { fields: 'deleting,frozen,owner,status,cfg/host,dsc/check' })));
     const here = lists.flat().filter(({ cfg }) => cfg?.host === this.name);
@@ -160,11 +165,18 @@ class NodeView {
   }
 
   #state() {
-    const { object, explained } = this;
+    const { object, explained: why, types, recent: events } = this;
     if (!object) return;
+    const [desired, actual] = [object.state, object.dsc].map((it) => divide(flatten(it), types));
+    this.resources.show(ofNode({ object, why, events, types, desired, actual }), object);
+    // What a node still reports of an undeclared resource has no row, so it is shown here.
+    const undeclared = [...actual.resources].filter(([name]) => !desired.resources.has(name));
     patch(this.state, stateTables({
-      desired: flatten(object.state), actual: flatten(object.dsc), differences: explained.differences, stale: object.stale ?? [],
-      origins: object.origins, onlyDifferences: this.only.checked, onSet: (field) => act.set(this.#nodes(), field),
+      desired: desired.rest, actual: new Map([actual.rest, ...undeclared.map(([, it]) => it)]
+        .flatMap((paths) => [...paths])),
+      differences: why.differences, stale: object.stale ?? [], origins: object.origins,
+      onlyDifferences: this.only.checked, isFolded: true,
+      onSet: (field) => act.set(this.#nodes(), field),
     }));
   }
 
@@ -175,6 +187,13 @@ class NodeView {
   #happened(events) {
     this.events.prepend(...events.slice(-EVENTS).reverse().map((event) => row(event, false)));
     while (this.events.children.length > EVENTS) this.events.lastChild.remove();
+    this.recent = [...this.recent, ...events].slice(-KEPT_EVENTS);
+    if (events.some(({ kind }) => kind === 'attemptFailed')) this.#state();
+  }
+
+  /** Takes the search from the address. */
+  place({ params }) {
+    this.resources.rows.find(params.get('q') ?? '');
   }
 
   /** A frame with changes: the node is looked at again where it is among them. */

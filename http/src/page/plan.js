@@ -26,6 +26,21 @@ export function plan({ objects, outlook, revision }) {
     isNode.includes(true) && el('p', { class: 'outlook' }, foresee(outlook)));
 }
 
+/** What nodes would do after a write, without its changes of Cfg. */
+export function effects({ objects, outlook }) {
+  const nodes = objects.filter(({ object }) => object.startsWith('node/'));
+  const keyOf = ({ plan: { moves, steps: all }, held }) => JSON.stringify([moves, all, held]);
+  const groups = [...Map.groupBy(nodes, keyOf).values()];
+  const withoutCfg = (some) => group(some.map((object) => ({ ...object, cfg: [] })));
+  const rest = groups.length - GROUPS_MAX;
+  return [
+    ...groups.slice(0, GROUPS_MAX).map(withoutCfg),
+    rest > 0 && el('p', { class: 'muted' }, `and ${many(rest, 'other plan')}`),
+    ...(outlook.sideEffects ?? []).map((text) => el('p', { class: 'warn' }, text)),
+    nodes.length > 0 && el('p', {}, foresee(outlook)),
+  ];
+}
+
 /** Next steps for nodes by their plans, and how many more there are. */
 export function next(plans, more) {
   const groups = Map.groupBy(plans, (found) => JSON.stringify([found.steps, found.blocked, found.waitsFor]));

@@ -1,9 +1,11 @@
 // The profiles view: all profiles by priority, or one with the nodes that it selects.
 
 import { detail } from './detail.js';
-import { card, el, muted } from './dom.js';
+import { card, el, kept, muted } from './dom.js';
 import { SLOW_POLL_MS, empty, linkTo, listAll, loadCard, records, reference, statuses } from './objects.js';
 import { poll } from './poll.js';
+import { divide, resourceTypes } from './resource.js';
+import { ProfileResources } from './resources.js';
 import { count } from './words.js';
 
 const EXAMPLE = 'kind: profile\nname: compute\ncfg:\n  selector: role=compute\n  node:\n    packages: {chrony: {}}';
@@ -33,9 +35,27 @@ function cards({ cfg }) {
   });
 }
 
+/** Returns a function that moves the resources of a profile into a card of their own. */
+function resourceCard() {
+  const table = new ProfileResources();
+  const element = kept(card('Resources', table.element));
+  let types = null;
+  return async (cfg, onSet) => {
+    types ??= await resourceTypes();
+    const { resources, rest } = divide(cfg, types, '/node');
+    table.show(resources, onSet);
+    element.hidden = resources.size === 0;
+    return { card: element, rest };
+  };
+}
+
 /** Opens the view. */
 export function open(main, { name }) {
-  if (name) return detail(main, `profile/${name}`, { parent: ['profiles', 'Profiles'], cards, pauseMs: SLOW_POLL_MS });
+  if (name) {
+    return detail(main, `profile/${name}`, {
+      parent: ['profiles', 'Profiles'], cards, resources: resourceCard(), pauseMs: SLOW_POLL_MS,
+    });
+  }
   main.append(el('h1', { class: 'unseen' }, 'Profiles'));
   return poll(main, all, SLOW_POLL_MS);
 }

@@ -1,13 +1,17 @@
-// The rollouts view: the latest rollout of each policy, with buttons to pause and resume it.
+// The rollouts view: the latest rollout of each policy, with its writes, the verdicts of its nodes,
+// and buttons to pause, resume, retry and undo it.
 
 import { confirm } from './act.js';
 import { get, send } from './api.js';
 import { detail } from './detail.js';
+import { changes } from './diff.js';
 import { button, el, muted, pairs } from './dom.js';
 import { expand } from './nodeset.js';
-import { empty, linkTo, listAll, nodesLink, pathOf } from './objects.js';
+import { problem } from './notice.js';
+import { empty, linkTo, listAll, nodesLink, pathOf, records } from './objects.js';
 import { poll } from './poll.js';
-import { count } from './words.js';
+import { undo } from './undo.js';
+import { ago, count, many } from './words.js';
 
 const EXAMPLE = 'kind: policy\nname: web\ncfg:\n  selector: role=web\n  scope: all\n  canary: 1 pause';
 
@@ -17,12 +21,20 @@ const STATES = {
   Baking: ['busy', 'A stage has converged. The next one starts after its wait time.'],
   Paused: ['cold', 'No more nodes get the change until you resume the rollout.'],
   Scheduled: ['', 'The rollout waits for one of the time windows of the policy.'],
-  Stopped: ['bad', 'Too many nodes have failed. Fix the change, or revert it with kraken rollout undo.'],
+  Stopped: ['bad', 'Too many nodes have failed. Apply a correction, undo the change, or retry it.'],
   Done: ['good', 'All connected nodes have the change.'],
   Active: ['', 'Disruptive changes are rolled out in stages.'],
 };
 /** Below feature level 4, only its Cfg shows the rollout of a policy with the default scope. */
 const DISRUPTIVE = { PAUSED: 'Paused', BAKING: 'Baking' };
+
+/** The colour of each result of a write. */
+const RESULTS = { Open: 'busy', Done: 'good', Failing: 'bad', Reverted: 'bad' };
+/** The results of writes that are under way. */
+const UNFINISHED = new Set(['Open', 'Failing', 'Reverted']);
+/** Most unfinished writes whose diffs are shown without a click, and most distinct errors. */
+const DIFFS_MAX = 3;
+const ERRORS_MAX = 10;
 
 /** The rollouts of those policies that have stages or scope all. */
 async function rolloutsOf(policies) {
@@ -51,43 +63,154 @@ function control({ name, cfg, nodes, state }, refresh) {
   }), { class: resumes && 'main', 'aria-label': `${verb} the rollout of policy ${name}` });
 }
 
-function progress({ updated, inFlight, waiting, skipped, failed, revision }) {
-  const sets = [['Updated', updated], ['In flight', inFlight], ['Waiting', waiting], ['Skipped', skipped]].filter(([, set]) => set);
+function retry({ name, state }, refresh) {
+  return state === 'Stopped' && button('Retry…', () => confirm({
+    title: `Retry the rollout of policy ${name}`, verb: 'Retry',
+    tells: 'The failed nodes try the change again. If it works, the rollout continues.',
+    act: async () => {
+      await send('POST', `/v1/rollouts/${encodeURIComponent(name)}/retry`);
+      refresh();
+      return `Retry requested for the rollout of policy ${name}.`;
+    },
+  }), { 'aria-label': `Retry the rollout of policy ${name}` });
+}
+
+/** The verdict on each node, failures first. */
+function verdicts({ updated, inFlight, waiting, skipped, failed }) {
+  const sets = [
+    ['Updated', updated], ['In flight', inFlight], ['Waiting', waiting], ['Skipped', skipped],
+  ].filter(([, set]) => set);
   const names = (set) => (set && expand(set)) || [];
-  const [done, total] = [names(updated).length, new Set([...sets.flatMap(([, set]) => names(set)), ...Object.keys(failed)]).size];
-  const errors = Map.groupBy(Object.keys(failed), (node) => failed[node]);
+  const done = names(updated).length;
+  const total = new Set([...sets.flatMap(([, set]) => names(set)), ...Object.keys(failed)]).size;
+  const errors = [...Map.groupBy(Object.keys(failed), (node) => failed[node])];
+  const others = errors.slice(ERRORS_MAX).flatMap(([, nodes]) => nodes);
+  const failure = ([error, nodes]) => ['Failed', el('span', {},
+    nodes.length === 1 ? linkTo(`node/${nodes[0]}`) : nodesLink(nodes), ' ',
+    el('span', { class: 'warn' }, error))];
   return [
-    total > 0 && ['Progress', el('label', {}, el('progress', { value: done, max: total }), ` ${count(done)} of ${count(total)} updated`)],
+    total > 0 && ['Progress', el('label', {}, el('progress', { value: done, max: total }),
+      ` ${count(done)} of ${count(total)} updated`)],
+    ...errors.slice(0, ERRORS_MAX).map(failure),
+    others.length > 0 && failure(['with other errors', others]),
     ...sets.map(([title, set]) => [title, nodesLink(set)]),
-    ...[...errors].map(([error, nodes]) => ['Failed', el('span', {}, nodesLink(nodes), ' ', el('span', { class: 'warn' }, error))]),
-    revision > 0 && ['Revision', count(revision)],
   ];
 }
 
-function rolloutCard(rollout, refresh, title = linkTo(`policy/${rollout.name}`)) {
-  const { name, cfg, nodes, state } = rollout;
-  const [tone, meaning] = STATES[state] ?? ['', ''];
-  return el('section', { class: 'card rollout', 'aria-label': `Rollout of policy ${name}`, 'data-state': state },
-    el('div', { class: 'head' }, el('h2', {}, title), el('span', { class: `badge ${tone}` }, state), el('div', { class: 'buttons' }, control(rollout, refresh))),
+const pathsOf = ({ paths, morePaths }) => (
+  `${paths.join(', ')}${morePaths > 0 ? ` and ${count(morePaths)} more` : ''}`);
+const result = (write) => el('span', { class: `badge ${RESULTS[write.result] ?? ''}` },
+  write.result);
+
+/** The cards of rollouts. It keeps the diffs that are open, because a write never changes. */
+class Cards {
+  /** With `isDetailed`, a card lists all writes of its policy. */
+  constructor(isDetailed) {
+    Object.assign(this, { isDetailed, opened: new Set(), diffs: new Map() });
+  }
+
+  async of(policies, refresh) {
+    return Promise.all((await rolloutsOf(policies)).map((it) => this.#card(it, refresh)));
+  }
+
+  async #card(rollout, refresh) {
+    const { name, cfg, nodes, state } = rollout;
+    const [tone, meaning] = STATES[state] ?? ['', ''];
+    const path = `/v1/rollouts/${encodeURIComponent(name)}/history`;
+    const { items: history = [], error } = nodes
+      ? await get(path).catch((thrown) => ({ error: thrown })) : {};
+    const target = { policy: name, history, onWritten: refresh };
+    const unfinished = history.filter((it) => UNFINISHED.has(it.result)).slice(0, DIFFS_MAX);
+    const current = unfinished.length > 0 ? unfinished : history.slice(0, 1);
+    const hasDiff = (it) => unfinished.includes(it) || this.opened.has(it.revision);
+    const shown = history.filter((it) => current.includes(it) || hasDiff(it));
+    const diffs = await Promise.all(shown.map((it) => hasDiff(it) && this.#diff(it.revision)));
+    const canUndo = nodes && (state !== 'Done' || current.some((it) => it.result !== 'Undone'));
+    const label = `rollout of policy ${name}`;
+    return el('section', {
+      class: 'card rollout', 'aria-label': `Rollout of policy ${name}`, 'data-state': state,
+    },
+    el('div', { class: 'head' },
+      el('h2', {}, this.isDetailed ? 'Rollout' : linkTo(`policy/${name}`)),
+      el('span', { class: `badge ${tone}` }, state),
+      el('div', { class: 'buttons' }, control(rollout, refresh), retry(rollout, refresh),
+        canUndo && button('Undo…', () => undo(target), {
+          class: state === 'Stopped' && 'main', 'aria-label': `Undo the ${label}`,
+        }))),
     muted(meaning),
     pairs([
       ['Selector', cfg.selector ? el('code', {}, cfg.selector) : 'all'],
       cfg.canary && ['Stages', String(cfg.canary)],
-      ...(nodes ? progress(nodes) : [cfg.rollout?.base && ['Revision', count(cfg.rollout.base)]]),
-    ]));
-}
+      nodes?.reason && ['Reason', nodes.reason],
+      ...(nodes ? verdicts(nodes) : [cfg.rollout?.base && ['Revision', count(cfg.rollout.base)]]),
+    ]),
+    error && problem(error),
+    el('div', {}, shown.map((it, index) => this.#write(it, diffs[index], refresh))),
+    this.isDetailed && history.length > 0 && this.#history(target));
+  }
 
-async function all(refresh) {
-  const rollouts = await rolloutsOf(await listAll('policy'));
-  if (rollouts.length === 0) return [empty('No rollouts yet', 'A policy with stages gives each change to a few nodes first. Apply one with kraken apply -f FILE:', EXAMPLE)];
-  return rollouts.map((rollout) => rolloutCard(rollout, refresh));
-}
+  /** The changes of a write, or why they cannot be shown. */
+  async #diff(revision) {
+    if (!this.diffs.has(revision)) {
+      const reply = await get(`/v1/revisions/${revision}`).catch((error) => ({ error }));
+      const { status } = reply.error ?? {};
+      // A member that is unreachable or busy is asked again at the next poll.
+      if (status === 0 || status === 429 || status >= 500) return problem(reply.error);
+      this.diffs.set(revision, reply.error
+        ? muted(`The diff is not available: ${reply.error.message}`) : changes(reply.objects));
+    }
+    return this.diffs.get(revision).cloneNode(true);
+  }
 
-const cards = async (policy, refresh) => (await rolloutsOf([policy])).map((rollout) => rolloutCard(rollout, refresh, 'Rollout'));
+  #toggle({ revision }, refresh) {
+    const isOpen = this.opened.has(revision);
+    return button(isOpen ? 'Hide diff' : 'Diff', () => {
+      this.opened[isOpen ? 'delete' : 'add'](revision);
+      refresh();
+    }, { class: 'small', 'aria-label': `${isOpen ? 'Hide diff' : 'Diff'} of revision ${revision}` });
+  }
+
+  #write(write, diff, refresh) {
+    const { revision, author, at, note, nodes, failure } = write;
+    return el('div', { class: 'write' },
+      el('h3', {}, `Revision ${count(revision)} by ${author} `, result(write)),
+      el('p', { class: 'muted' }, el('time', { datetime: at, title: at }, ago(at)),
+        ` · ${many(nodes, 'node')} · ${pathsOf(write)} `,
+        (!diff || this.opened.has(revision)) && this.#toggle(write, refresh)),
+      note && el('p', { class: 'note' }, note),
+      failure && el('p', {}, 'First failure: ', el('span', { class: 'warn' }, failure)),
+      diff);
+  }
+
+  #history(target) {
+    const { history, onWritten: refresh } = target;
+    const canUndo = (it) => UNFINISHED.has(it.result) || (it === history[0] && it.result === 'Done');
+    const undoOne = ({ revision }) => button('Undo…', () => undo({ ...target, revision }), {
+      class: 'small', 'aria-label': `Undo revision ${revision}`,
+    });
+    return el('div', { class: 'write' }, el('h3', {}, 'Writes'),
+      records('Writes of this policy, newest first', history, {
+        Revision: ({ revision }) => count(revision), Since: ({ at }) => ago(at),
+        Author: ({ author }) => author, Nodes: ({ nodes }) => count(nodes), Result: result,
+        Changes: pathsOf, Note: ({ note, failure }) => [note, failure].filter(Boolean).join('; '),
+        '': (it) => el('div', { class: 'buttons' },
+          this.#toggle(it, refresh), canUndo(it) && undoOne(it)),
+      }));
+  }
+}
 
 /** Opens the view. */
 export function open(main, { name }) {
-  if (name) return detail(main, `policy/${name}`, { parent: ['rollouts', 'Rollouts'], cards });
+  const rollouts = new Cards(Boolean(name));
+  if (name) {
+    const cards = (policy, refresh) => rollouts.of([policy], refresh);
+    return detail(main, `policy/${name}`, { parent: ['rollouts', 'Rollouts'], cards });
+  }
   main.append(el('h1', { class: 'unseen' }, 'Rollouts'));
-  return poll(main, all);
+  return poll(main, async (refresh) => {
+    const cards = await rollouts.of(await listAll('policy'), refresh);
+    const text = 'A policy with stages gives each change to a few nodes first. '
+      + 'Apply one with kraken apply -f FILE:';
+    return cards.length > 0 ? cards : [empty('No rollouts yet', text, EXAMPLE)];
+  });
 }

@@ -17,12 +17,16 @@ function value(of) {
 
 /**
  * The tables of a state. `desired`, `actual` and `derived` (values that Kraken sets) map paths to
- * values. `onSet({path, value})` is called to edit one; without it they are read-only.
+ * values. `onSet({path, value})` is called to edit one; without it they are read-only. With
+ * `isFolded`, paths that have only an actual state start closed even if there are no others.
  */
-export function stateTables({ desired, actual, derived = new Map(), differences, stale = [], origins = {}, onlyDifferences, hasActual = true, onSet }) {
+export function stateTables({
+  desired, actual, derived = new Map(), differences, stale = [], origins = {}, onlyDifferences,
+  hasActual = true, isFolded, onSet,
+}) {
   const differing = new Set(differences.map(({ path }) => path));
   const paths = [...new Set([...desired.keys(), ...actual.keys()])].sort().filter((path) => !onlyDifferences || differing.has(path));
-  if (paths.length === 0) return [muted(onlyDifferences ? 'The actual state matches the desired state.' : 'There is no desired or actual state.')];
+  if (paths.length === 0) return [muted(onlyDifferences ? 'None of these paths differs.' : 'There is no desired or actual state.')];
   const code = (path) => el('code', {}, path);
   const wanted = (path) => (desired.has(path)
     ? el('div', {}, value(desired.get(path)), origins[path]?.startsWith('profile/') && el('span', { class: 'muted' }, ' from ', linkTo(origins[path], origins[path])))
@@ -35,7 +39,7 @@ export function stateTables({ desired, actual, derived = new Map(), differences,
   const columns = [['Path', code], ['Desired (Cfg)', wanted], hasActual && ['Actual (Dsc)', observed], ['', edit]].filter(Boolean);
   return [
     el('div', {}, main.length > 0 && table('Desired and actual state', columns.map(([head]) => head), main.map((path) => columns.map(([, cell]) => cell(path))))),
-    facts.length > 0 && el('details', { open: main.length === 0 }, el('summary', {}, `${many(facts.length, 'path')} with actual state only`),
+    facts.length > 0 && el('details', { open: main.length === 0 && !isFolded }, el('summary', {}, `${many(facts.length, 'path')} with actual state only`),
       table('Actual state only', ['Path', 'Actual (Dsc)'], facts.map((path) => [code(path), observed(path)]))),
     derived.size > 0 && el('details', {}, el('summary', {}, `${many(derived.size, 'path')} set by Kraken`),
       table('Set by Kraken', ['Path', 'Value'], [...derived].map(([path, of]) => [code(path), value(of)]))),

@@ -36,12 +36,13 @@ macro_rules! file {
 }
 
 /// Every file of the page.
-const FILES: [(&str, &str); 39] = [
+const FILES: [(&str, &str); 47] = [
     file!("index.html"),
     file!("icon.svg"),
     file!("theme.css"),
     file!("page.css"),
     file!("fleet.css"),
+    file!("resources.css"),
     file!("theme.js"),
     file!("main.js"),
     file!("manifest.js"),
@@ -50,11 +51,14 @@ const FILES: [(&str, &str); 39] = [
     file!("board.js"),
     file!("cells.js"),
     file!("detail.js"),
+    file!("diff.js"),
     file!("dom.js"),
+    file!("drift.js"),
     file!("events.js"),
     file!("filter.js"),
     file!("fleet.js"),
     file!("graph.js"),
+    file!("halted.js"),
     file!("hash.js"),
     file!("history.js"),
     file!("images.js"),
@@ -70,9 +74,13 @@ const FILES: [(&str, &str); 39] = [
     file!("poll.js"),
     file!("profiles.js"),
     file!("quorum.js"),
+    file!("resource.js"),
+    file!("resources.js"),
     file!("rollouts.js"),
+    file!("rows.js"),
     file!("state.js"),
     file!("stream.js"),
+    file!("undo.js"),
     file!("why.js"),
     file!("words.js"),
     file!("work.js"),
