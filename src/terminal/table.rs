@@ -151,7 +151,12 @@ pub(crate) fn text(text: impl ToString) -> Cell {
 
 /// A cell for a phase, in the colour of the attention it asks for.
 pub(crate) fn phase(phase: &str) -> Cell {
-    Cell { ink: Ink::of_phase(phase), ..text(phase) }
+    inked(phase, Ink::of_phase(phase))
+}
+
+/// A cell in a colour, or a plain one.
+pub(crate) fn inked(word: &str, ink: Option<Ink>) -> Cell {
+    Cell { ink, ..text(word) }
 }
 
 #[cfg(test)]

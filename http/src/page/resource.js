@@ -45,7 +45,8 @@ function failures({ status, revision }, events, types) {
   const found = new Map();
   for (const event of events.filter((it) => it.revision === revision)) {
     const resource = resourceOf(event.text, types);
-    if (event.kind === 'attemptFailed') found.set(resource, event.text.replace(/^.*?: /, ''));
+    const error = event.kind === 'attemptFailed' && /^\S+ failed.*?: (.*)/s.exec(event.text)?.[1];
+    if (error) found.set(resource, error);
     if (event.kind === 'stepDone') found.delete(resource);
   }
   if (status?.lastError) found.set(resourceOf(status.step, types), status.lastError);
@@ -62,8 +63,8 @@ function judge({ wanted, seen, differs, failure }) {
   if (state === undefined && (differs || isObserved)) {
     return ['Unknown', seen('error') || 'the node has not reported it'];
   }
-  if (wanted('kraken.leaving') || wanted('released')) {
-    return differs ? ['Pending', 'it has yet to be cleaned up or restored'] : ['Converged', ''];
+  if (differs && (wanted('kraken.leaving') || wanted('released'))) {
+    return ['Pending', 'it has yet to be cleaned up or restored'];
   }
   if (seen('drift') || (isObserved && mismatch)) return ['Drifted', seen('drift') || mismatch];
   if (differs) return ['Pending', mismatch || 'it has earlier settings'];

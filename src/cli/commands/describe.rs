@@ -1,13 +1,17 @@
-//! `kraken describe`: everything about one object, what is asked beside what was seen.
+//! `kraken describe`: the desired and the actual state of objects, by resource or by path.
+
+mod resources;
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use kraken_client::Client;
+use kraken_client::{Client, TargetsQuery};
 use kraken_engine::model::manifest::NODE_KIND;
 use kraken_types::view::{ObjectView, StatusView};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use self::resources::Resources;
+use super::drift;
 use crate::{
     cli::{
         complete,
@@ -31,6 +35,9 @@ use crate::{
 const VALUE_CHARS_MAX: usize = 60;
 
 /// Show the desired and the actual state of objects
+///
+/// On a terminal, a node has one row for each resource, failures first. A pipe or a file gets one
+/// row for each path, which scripts can rely on.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The objects: n1, 'n[1-64,70]', @rack=r1, KIND NAME or KIND/NAME
@@ -38,6 +45,18 @@ pub(crate) struct Args {
     words: Vec<Word>,
     #[command(flatten)]
     scope: Scope,
+    /// Show one row for each path, also on a terminal
+    #[arg(long, conflicts_with_all = ["resources", "search", "diff"])]
+    paths: bool,
+    /// Show one row for each resource of a node, also in a pipe
+    #[arg(long)]
+    resources: bool,
+    /// Show only the resources with these words in their name, status, profile or values
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
+    /// Also compare the resources with the machine, as `kraken drift` does
+    #[arg(long)]
+    diff: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -55,12 +74,7 @@ impl Args {
                 Format::Name => format!("{}\n", fleet::reference(object)),
                 Format::Table | Format::Wide => {
                     let gap = if index == 0 { "" } else { "\n" };
-                    let (look, inherited) =
-                        (console.look_of(self.output.output), inherited(object, client).await?);
-                    format!(
-                        "{gap}{}",
-                        describe(object, inherited.as_ref(), SystemTime::now(), look)
-                    )
+                    format!("{gap}{}", self.tables(object, client, console).await?)
                 }
             };
             console.print(text)?;
@@ -70,6 +84,51 @@ impl Args {
         }
         names.require(client, kind, &found).await
     }
+
+    /// The status of an object, and its resources or its paths.
+    async fn tables(
+        &self,
+        object: &ObjectView,
+        client: &Client,
+        console: &Console,
+    ) -> Result<String, Failure> {
+        let effective = effective(object, client).await?;
+        let inherited = effective.as_ref().filter(|it| it.origins.values().any(|it| it != "node"));
+        let (look, now) = (console.look_of(self.output.output), SystemTime::now());
+        // Scripts of earlier releases read paths from a pipe.
+        let is_default = console.is_terminal() && !self.paths;
+        let by_resource = is_default || self.resources || self.diff || self.search.is_some();
+        let Some(effective) = effective.as_ref().filter(|_| by_resource) else {
+            return Ok(describe(object, inherited, now, look));
+        };
+        let mut resources = Resources::fetch(object, effective, client).await?;
+        let mut parts = vec![head(object, now)];
+        if let Some(words) = &self.search {
+            resources.search(words);
+        } else {
+            let is_shown = |path: &str| {
+                !resources.covers(path)
+                    && !is_of_healthy_module(path, &effective.state, object.dsc.as_ref())
+            };
+            let others = paths(object, inherited, look, is_shown);
+            parts.extend((!others.is_empty()).then(|| others.render(look)));
+        }
+        parts.extend(resources.table(look));
+        if self.diff {
+            let mut found = client.drift(&TargetsQuery::Names(object.name.clone())).await?;
+            drift::complete(&mut found, client).await?;
+            for (why, nodes) in &found.estimated {
+                console.note(format!("{nodes}: as last reported: {why}"));
+            }
+            found.items.retain(|it| self.search.is_none() || resources.has(&it.resource));
+            // After a search, "no drift" would be wrong for the resources that it has left out.
+            if self.search.is_none() || !found.items.is_empty() {
+                parts.push(format!("{}\n", drift::format_drift(&found).trim_end()));
+            }
+        }
+        parts.push(resources.summary());
+        Ok(parts.join("\n"))
+    }
 }
 
 fn describe(
@@ -78,6 +137,11 @@ fn describe(
     now: SystemTime,
     look: Look,
 ) -> String {
+    let (head, paths) = (head(object, now), paths(object, inherited, look, |_| true));
+    if paths.is_empty() { head } else { format!("{head}\n{}", paths.render(look)) }
+}
+
+fn head(object: &ObjectView, now: SystemTime) -> String {
     let mut lines = vec![
         ("kind", object.kind.clone()),
         ("name", called(object)),
@@ -99,8 +163,7 @@ fn describe(
         lines.push(("frozen", format!("by {} ({}), {ago} ago", frozen.by, frozen.scope)));
     }
     lines.extend(object.status.iter().flat_map(|status| status_lines(status, now)));
-    let (head, paths) = (named(lines), paths(object, inherited, look));
-    if paths.is_empty() { head } else { format!("{head}\n{}", paths.render(look)) }
+    named(lines)
 }
 
 fn labels(object: &ObjectView) -> String {
@@ -127,13 +190,18 @@ pub(crate) fn status_lines(status: &StatusView, now: SystemTime) -> Vec<(&'stati
     ]
 }
 
-fn paths(object: &ObjectView, inherited: Option<&Effective>, look: Look) -> table::Rows<4> {
+fn paths(
+    object: &ObjectView,
+    inherited: Option<&Effective>,
+    look: Look,
+    is_shown: impl Fn(&str) -> bool,
+) -> table::Rows<4> {
     let mut rows = table::table(["PATH", "CFG", "DSC", inherited.map_or("", |_| "FROM")]);
     let cfg = inherited.map(|it| &it.state).or(object.cfg.as_ref()).map(flat).unwrap_or_default();
     let dsc = object.dsc.as_ref().map(flat).unwrap_or_default();
     let all: std::collections::BTreeSet<&String> = cfg.keys().chain(dsc.keys()).collect();
     let stale = object.stale.clone().unwrap_or_default();
-    for path in all {
+    for path in all.into_iter().filter(|it| is_shown(it.as_str())) {
         let shown = |values: &BTreeMap<String, String>| {
             values.get(path).map(|value| look.short(value, VALUE_CHARS_MAX)).unwrap_or_default()
         };
@@ -144,6 +212,15 @@ fn paths(object: &ObjectView, inherited: Option<&Effective>, look: Look) -> tabl
         rows.row([path.clone(), shown(&cfg), shown(&dsc), mark].map(table::text));
     }
     rows
+}
+
+/// Whether a path belongs to a module that runs, has never restarted, and has no desired state.
+fn is_of_healthy_module(path: &str, cfg: &Json, dsc: Option<&Json>) -> bool {
+    let Some((name, _)) = path.strip_prefix("/modules/").and_then(|it| it.split_once('/')) else {
+        return false;
+    };
+    let healthy = serde_json::json!({ "restarts": 0, "state": "RUN" });
+    cfg["modules"][name].is_null() && dsc.is_some_and(|it| it["modules"][name] == healthy)
 }
 
 /// A nested state as paths and values.
@@ -178,8 +255,8 @@ struct Effective {
     origins: BTreeMap<String, String>,
 }
 
-/// The effective Cfg of a node that has more than its own values.
-async fn inherited(object: &ObjectView, client: &Client) -> Result<Option<Effective>, Failure> {
+/// The effective Cfg of a node.
+async fn effective(object: &ObjectView, client: &Client) -> Result<Option<Effective>, Failure> {
     if object.kind != NODE_KIND {
         return Ok(None);
     }
@@ -191,7 +268,7 @@ async fn inherited(object: &ObjectView, client: &Client) -> Result<Option<Effect
             }
             response => response?.json()?,
         };
-    Ok(effective.origins.values().any(|origin| origin != "node").then_some(effective))
+    Ok(Some(effective))
 }
 
 #[cfg(test)]
@@ -250,7 +327,7 @@ mod tests {
         }))
         .unwrap();
         let look = Look { columns: Some(60), ..Look::default() };
-        insta::assert_snapshot!(paths(&object, None, look).render(look), @r"
+        insta::assert_snapshot!(paths(&object, None, look, |_| true).render(look), @r"
         PATH                        CFG   DSC
         /host/interfaces/eth0/mac   -     the address of an int…
         /host/interfaces/eth0/mtu   -     1500

@@ -63,7 +63,7 @@ impl Args {
 }
 
 /// Asks those nodes again whose checks are still running, and replaces their results.
-async fn complete(drift: &mut DriftView, client: &Client) -> Result<(), Failure> {
+pub(super) async fn complete(drift: &mut DriftView, client: &Client) -> Result<(), Failure> {
     let since = Instant::now();
     let names = |set: &str| nodeset::expand(set).unwrap_or_default();
     while since.elapsed() < SLOW_CHECKS_TIMEOUT {
@@ -89,7 +89,7 @@ async fn complete(drift: &mut DriftView, client: &Client) -> Result<(), Failure>
     Ok(())
 }
 
-fn format_drift(drift: &DriftView) -> String {
+pub(super) fn format_drift(drift: &DriftView) -> String {
     let mut groups = BTreeMap::<&str, Vec<String>>::new();
     for item in &drift.items {
         let text = item
