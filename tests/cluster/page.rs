@@ -2,6 +2,9 @@
 //!
 //! Pictures of every view, light and dark, wide and on a phone, are left in `target/tmp/page`.
 
+mod resources;
+mod rollouts;
+
 use std::{
     collections::BTreeSet,
     fs,
@@ -183,6 +186,7 @@ async fn every_view_is_shown_read_and_linked() -> Result<()> {
     scene.turn("#/node/n1").await?;
     page.shows("Who must act").await?;
     page.shows("/services/web/state").await?;
+    page.click_text("Show the graph").await?;
     page.until("its graph is drawn", "document.querySelector('svg.graph .state') !== null").await?;
     page.until("its events are told", "document.querySelectorAll('.event').length > 0").await?;
     page.shows("testkit").await?;

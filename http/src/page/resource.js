@@ -6,7 +6,7 @@ import { byName, show } from './words.js';
 
 /** The colour of each status, in the order in which resources are listed. */
 export const STATUSES = {
-  Failed: 'bad', Drifted: 'cold', Pending: 'busy', Unknown: '', Converged: 'good',
+  Failed: 'bad', Drifted: 'cold', Pending: 'busy', Unknown: '', Unmanaged: '', Converged: 'good',
 };
 const ORDER = Object.keys(STATUSES);
 
@@ -60,6 +60,9 @@ function judge({ wanted, seen, differs, failure }) {
   const mismatch = isOther && `state is ${show(state)}, should be ${show(wanted('state'))}`;
   const error = differs && (failure || seen('error'));
   if (error) return ['Failed', error];
+  if (!differs && wanted('state') === undefined) {
+    return ['Unmanaged', 'it has no effect without a desired state'];
+  }
   if (state === undefined && (differs || isObserved)) {
     return ['Unknown', seen('error') || 'the node has not reported it'];
   }

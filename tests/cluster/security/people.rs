@@ -215,3 +215,32 @@ async fn a_browser_logs_in_by_link_or_issuer_and_every_member_knows_it() -> Resu
     page.shows("kraken login --browser").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_sees_a_stopped_rollout_and_drift_on_the_page_but_cannot_undo() -> Result<()> {
+    if !has_clients()? || !needs("chromium", Browser::program().is_some())? {
+        return Ok(());
+    }
+    let (cluster, shell) = required(&Shape::of(1, 2)).await?;
+    let policy = "{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 10m}}";
+    shell.run("kraken label 'n[1-2]' role=web").await?;
+    shell.run(&format!("echo '{policy}' | kraken apply -f -")).await?;
+    shell.run("kraken set 'n[1-2]' services/web/state=RUN services/web/command=/no/such").await?;
+    shell.soon("kraken rollout status", "Stopped").await?;
+
+    let browser = Browser::start().await?;
+    let page = browser.page().await?;
+    page.call("Security.setIgnoreCertificateErrors", json!({ "ignore": true })).await?;
+    page.size((1_440, 900), false).await?;
+    page.go(&user(&shell, "eve", "viewer").await?.run("kraken login --browser").await?).await?;
+    page.click_text("Show the rollout").await?;
+    page.shows("/services/web/command").await?;
+    page.click_text("Undo…").await?;
+    page.shows("Permission denied").await?;
+    assert_eq!(page.eval("document.querySelector('dialog button.main').disabled").await?, true);
+    page.click_text("Cancel").await?;
+    page.click_text("Drift").await?;
+    page.shows("you may not run commands there").await?;
+    shell.says("kraken rollout status", "Stopped").await?;
+    cluster.pass()
+}

@@ -25,6 +25,7 @@ enum Status {
     Drifted,
     Pending,
     Unknown,
+    Unmanaged,
     Converged,
 }
 
@@ -35,6 +36,7 @@ impl Status {
             Self::Drifted => "Drifted",
             Self::Pending => "Pending",
             Self::Unknown => "Unknown",
+            Self::Unmanaged => "Unmanaged",
             Self::Converged => "Converged",
         }
     }
@@ -43,7 +45,7 @@ impl Status {
         match self {
             Self::Failed => Some(Ink::Bad),
             Self::Drifted => Some(Ink::Warning),
-            Self::Pending | Self::Unknown => None,
+            Self::Pending | Self::Unknown | Self::Unmanaged => None,
             Self::Converged => Some(Ink::Good),
         }
     }
@@ -152,6 +154,8 @@ fn judge(name: &str, cfg: &Values<'_>, dsc: &Values<'_>, findings: &Findings) ->
     let drift = seen("drift").or_else(|| mismatch.clone().filter(|_| is_observed));
     if let Some(error) = error.filter(|_| differs) {
         (Status::Failed, error)
+    } else if !differs && !cfg.contains_key("state") {
+        (Status::Unmanaged, "it has no effect without a desired state".to_owned())
     } else if !dsc.contains_key("state") && (differs || is_observed) {
         let reason = seen("error").unwrap_or_else(|| "the node has not reported it".to_owned());
         (Status::Unknown, reason)
@@ -288,6 +292,7 @@ mod tests {
                 "files": {
                     "a": { "state": "PRESENT", "path": "/etc/Motd" }, "b": present, "c": present,
                     "d": { "state": "PRESENT", "kraken.observed": true }, "e": present,
+                    "f": { "path": "f" },
                 },
                 "vars": { "ntp": { "server": "one" } },
             },
@@ -319,18 +324,19 @@ mod tests {
         files/d    Drifted     DRIFTED   -                  observed: content differs
         files/c    Pending     ABSENT    -                  state is ABSENT, should be PRESENT
         files/b    Unknown     -         -                  the node has not reported it
+        files/f    Unmanaged   -         -                  it has no effect without a desired state
         files/a    Converged   PRESENT   profile/base       -
         ");
-        assert!(resources.summary().starts_with("5 resources: 1 failed, 1 drifted, 1 pending"));
+        assert!(resources.summary().starts_with("6 resources: 1 failed, 1 drifted, 1 pending"));
         assert!(resources.covers("/files/a/path") && !resources.covers("/vars/ntp/server"));
     }
 
     #[test]
     fn search_matches_all_words_in_names_statuses_sources_and_values() {
         for (words, summary) in [
-            ("/etc/motd", "1 of 5 resources: 1 converged;"),
-            ("FAILED profile/web", "1 of 5 resources: 1 failed;"),
-            ("failed profile/base", "0 of 5 resources;"),
+            ("/etc/motd", "1 of 6 resources: 1 converged;"),
+            ("FAILED profile/web", "1 of 6 resources: 1 failed;"),
+            ("failed profile/base", "0 of 6 resources;"),
         ] {
             let mut resources = resources();
             resources.search(words);
