@@ -95,9 +95,19 @@ function group(objects) {
     all.length > PATHS_MAX && muted(`and ${many(all.length - PATHS_MAX, 'more path')}`));
 }
 
+/** The objects whose values or labels change, nodes last, without the paths that Kraken records. */
+export function edited(objects) {
+  const isNode = ({ object }) => object.startsWith('node/');
+  const isOwn = ({ path }) => !path.startsWith('/effective/');
+  return objects
+    .map(({ object, cfg = [], labels = [] }) => ({ object, cfg: cfg.filter(isOwn), labels }))
+    .filter(({ cfg, labels }) => cfg.length + labels.length > 0)
+    .sort((one, other) => isNode(one) - isNode(other));
+}
+
 /** What a write changes in the Cfg and labels of objects. Equal changes are shown once. */
 export function changes(objects) {
-  const changed = objects.filter(({ cfg, labels }) => cfg.length + labels.length > 0);
+  const changed = edited(objects);
   if (changed.length === 0) return muted('It changes no value or label that you can read.');
   const keyOf = ({ object, cfg, labels }) => JSON.stringify([object.split('/')[0], cfg, labels]);
   const groups = [...Map.groupBy(changed, keyOf).values()];

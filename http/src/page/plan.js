@@ -29,11 +29,13 @@ export function plan({ objects, outlook, revision }) {
 /** What nodes would do after a write, without its changes of Cfg. */
 export function effects({ objects, outlook }) {
   const nodes = objects.filter(({ object }) => object.startsWith('node/'));
-  const keyOf = ({ plan: { moves, steps: all }, held }) => JSON.stringify([moves, all, held]);
+  const keyOf = ({ plan: { moves, steps: all, blocked }, held }) => JSON.stringify([
+    moves, all.map(({ step }) => step), blocked.map(({ text }) => text), held]);
   const groups = [...Map.groupBy(nodes, keyOf).values()];
   const withoutCfg = (some) => group(some.map((object) => ({ ...object, cfg: [] })));
   const rest = groups.length - GROUPS_MAX;
   return [
+    nodes.length > 0 && el('h3', {}, 'What the nodes will do'),
     ...groups.slice(0, GROUPS_MAX).map(withoutCfg),
     rest > 0 && el('p', { class: 'muted' }, `and ${many(rest, 'other plan')}`),
     ...(outlook.sideEffects ?? []).map((text) => el('p', { class: 'warn' }, text)),
@@ -71,7 +73,7 @@ export function steps({ steps: all, blocked, waitsFor, moves = [] }) {
     disruptive && el('span', { class: 'badge bad' }, 'disruptive'));
   return el('div', {},
     all.length > 0 ? el('ol', { class: 'steps' }, all.map(one)) : blocked.length + moves.length === 0 && el('p', { class: 'muted' }, 'No steps are needed.'),
-    moves.length > 0 && el('ul', {}, moves.map((move) => el('li', {}, move))),
+    moves.length > 0 && el('ul', { class: 'moves' }, moves.map((move) => el('li', {}, move))),
     waitsFor.length > 0 && el('p', {}, `Waits for ${waitsFor.join(', ')}`),
     blocked.length > 0 && el('ul', { class: 'warn' }, blocked.map(({ text }) => el('li', {}, text))));
 }

@@ -80,6 +80,19 @@ function sourcesOf(paths, origins) {
   return [...all].filter((origin) => origin && origin !== 'default').sort();
 }
 
+/** The resources whose conditions, loops or expressions have no result. They have no paths. */
+function unevaluated(paths) {
+  const row = (status, name, detail) => ({
+    name, status, detail, cfg: new Map(), dsc: new Map(), differences: [], sources: [],
+  });
+  const [failed, pending] = ['failed', 'pending']
+    .map((which) => [paths.get(`/effective/${which}Expressions`) ?? []].flat());
+  return [
+    ...failed.map((text) => row('Failed', ...text.split(/: (.*)/s))),
+    ...pending.map((name) => row('Unknown', name, 'the node has not reported its facts')),
+  ];
+}
+
 /** The resources of a node, failures first. `desired` and `actual` are results of `divide`. */
 export function ofNode({ object, why, events, types, desired, actual }) {
   const failed = failures(object, events, types);
@@ -96,6 +109,7 @@ export function ofNode({ object, why, events, types, desired, actual }) {
       isObserved: wanted('kraken.observed') === true, sources: sourcesOf(cfg, object.origins ?? {}),
     };
   });
+  all.push(...unevaluated(desired.rest).filter(({ name }) => !desired.resources.has(name)));
   const rank = ({ status }) => ORDER.indexOf(status);
   return all.sort((one, other) => rank(one) - rank(other) || byName(one.name, other.name));
 }

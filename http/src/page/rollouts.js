@@ -126,6 +126,8 @@ class Cards {
     const shown = history.filter((it) => current.includes(it) || hasDiff(it));
     const diffs = await Promise.all(shown.map((it) => hasDiff(it) && this.#diff(it.revision)));
     const canUndo = nodes && (state !== 'Done' || current.some((it) => it.result !== 'Undone'));
+    // The verdicts have the current failures, and a write's first one would repeat them.
+    const hasFailures = Object.keys(nodes?.failed ?? {}).length > 0;
     const label = `rollout of policy ${name}`;
     return el('section', {
       class: 'card rollout', 'aria-label': `Rollout of policy ${name}`, 'data-state': state,
@@ -145,8 +147,9 @@ class Cards {
       ...(nodes ? verdicts(nodes) : [cfg.rollout?.base && ['Revision', count(cfg.rollout.base)]]),
     ]),
     error && problem(error),
-    el('div', {}, shown.map((it, index) => this.#write(it, diffs[index], refresh))),
-    this.isDetailed && history.length > 0 && this.#history(target));
+    el('div', {}, shown.map((it, index) => this.#write(
+      hasFailures ? { ...it, failure: null } : it, diffs[index], refresh))),
+    this.isDetailed && history.length > 0 && this.#history(target, unfinished));
   }
 
   /** The changes of a write, or why they cannot be shown. */
@@ -182,7 +185,7 @@ class Cards {
       diff);
   }
 
-  #history(target) {
+  #history(target, withDiffs) {
     const { history, onWritten: refresh } = target;
     const canUndo = (it) => UNFINISHED.has(it.result) || (it === history[0] && it.result === 'Done');
     const undoOne = ({ revision }) => button('Undo…', () => undo({ ...target, revision }), {
@@ -190,11 +193,11 @@ class Cards {
     });
     return el('div', { class: 'write' }, el('h3', {}, 'Writes'),
       records('Writes of this policy, newest first', history, {
-        Revision: ({ revision }) => count(revision), Since: ({ at }) => ago(at),
+        Revision: ({ revision }) => count(revision), Written: ({ at }) => ago(at),
         Author: ({ author }) => author, Nodes: ({ nodes }) => count(nodes), Result: result,
         Changes: pathsOf, Note: ({ note, failure }) => [note, failure].filter(Boolean).join('; '),
         '': (it) => el('div', { class: 'buttons' },
-          this.#toggle(it, refresh), canUndo(it) && undoOne(it)),
+          !withDiffs.includes(it) && this.#toggle(it, refresh), canUndo(it) && undoOne(it)),
       }));
   }
 }

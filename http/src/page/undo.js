@@ -2,7 +2,7 @@
 
 import { authorField, dialog } from './act.js';
 import { get, query, send } from './api.js';
-import { changes } from './diff.js';
+import { changes, edited } from './diff.js';
 import { button, el, muted } from './dom.js';
 import { notice, problem } from './notice.js';
 import { effects } from './plan.js';
@@ -10,6 +10,9 @@ import { count, many } from './words.js';
 
 /** How often an undo is sent while the revision moves and its plan stays the same. */
 const TRIES_MAX = 3;
+/** A part of the server's warning about an undo without effect. */
+const NOTHING = 'nothing that an undo restores';
+const REMINDER = 'If you apply a folder, revert it too, or the next apply brings the change back.';
 
 const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
@@ -19,9 +22,7 @@ const writesOf = (history) => history.map(({ revision, result }) => (
 
 /** What a user confirms: the writes of the rollout, which one is undone, and the values. */
 function essence({ plan, history }) {
-  const changed = plan.objects.filter(({ cfg, labels }) => cfg.length + labels.length > 0);
-  const values = changed.map(({ object, change, cfg, labels }) => [object, change, cfg, labels]);
-  return JSON.stringify([writesOf(history), plan.warnings, values]);
+  return JSON.stringify([writesOf(history), plan.warnings, edited(plan.objects)]);
 }
 
 class Undo {
@@ -67,12 +68,18 @@ class Undo {
   #show(planned, alert) {
     const { plan, history } = planned;
     Object.assign(this, { planned, seen: history });
-    this.shown.replaceChildren(el('section', { 'aria-label': 'Plan' },
+    const warnings = plan.warnings ?? [];
+    // The undo of a secret changes no object, so only a warning says that there is nothing to do.
+    const isIdle = plan.objects.length === 0 && warnings.some((text) => text.includes(NOTHING));
+    const section = el('section', { 'aria-label': 'Plan', tabindex: '-1' },
       alert && el('p', { class: 'problem', role: 'alert' }, `${alert} Review this plan.`),
-      (plan.warnings ?? []).map((text) => el('p', { class: 'outlook' }, `${sentence(text)}.`)),
-      plan.objects.length > 0 && [changes(plan.objects), ...effects(plan)],
-      muted('If you apply a folder, revert it too, or the next apply brings the change back.')));
-    this.go.disabled = false;
+      warnings.map((text) => el('p', { class: 'outlook' }, `${sentence(text)}.`)),
+      plan.objects.length > 0 && [changes(plan.objects), ...effects(plan), muted(REMINDER)]);
+    this.shown.replaceChildren(section);
+    this.go.disabled = isIdle;
+    if (!alert) return;
+    section.focus({ preventScroll: true });
+    this.dialog.scrollTo(0, 0);
   }
 
   async #confirm() {

@@ -53,6 +53,9 @@ async fn stopped_rollout_is_shown_on_the_fleet_with_its_diff_and_is_undone() -> 
     page.shows("Undone: revision").await?;
     shell.says(CONTENT, "port 80").await?;
     shell.soon("kraken rollout status", "Done").await?;
+    page.click_text("Undo…").await?;
+    page.shows("nothing that an undo restores").await?;
+    assert_eq!(page.eval("document.querySelector('dialog button.main').disabled").await?, true);
     scene.pass()
 }
 

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kraken_client::{Client, EventsQuery};
-use kraken_engine::model::{event::EventKind, resource};
+use kraken_engine::model::{event::EventKind, expression, resource};
 use kraken_types::view::{EventView, List, ModuleView, ObjectView};
+use serde_json::Value as Json;
 
 use super::{Effective, flat};
 use crate::{
@@ -182,6 +183,28 @@ struct Row {
     text: String,
 }
 
+/// The resources whose conditions, loops or expressions have no result. They have no paths.
+fn unevaluated(cfg: &Json) -> Vec<Row> {
+    let mut rows = Vec::new();
+    let lists = [(expression::FAILED, Status::Failed), (expression::PENDING, Status::Unknown)];
+    for (path, status) in lists {
+        let entries = cfg.pointer(path).and_then(Json::as_array).into_iter().flatten();
+        for entry in entries.filter_map(Json::as_str) {
+            let (name, detail) =
+                entry.split_once(": ").unwrap_or((entry, "the node has not reported its facts"));
+            rows.push(Row {
+                status,
+                name: name.to_owned(),
+                state: String::new(),
+                sources: String::new(),
+                detail: detail.to_owned(),
+                text: format!("{name}\n{}\n{detail}", status.as_str()).to_lowercase(),
+            });
+        }
+    }
+    rows
+}
+
 /// The resources of one node, failures first.
 pub(super) struct Resources {
     rows: Vec<Row>,
@@ -226,7 +249,8 @@ impl Resources {
             let text = texts.join("\n").to_lowercase();
             rows.push(Row { status, name: name.to_owned(), state, sources, detail, text });
         }
-        rows.sort_by_key(|it| it.status);
+        rows.extend(unevaluated(&effective.state));
+        rows.sort_by(|one, other| (one.status, &one.name).cmp(&(other.status, &other.name)));
         Self { total: rows.len(), rows }
     }
 
@@ -294,6 +318,7 @@ mod tests {
                     "d": { "state": "PRESENT", "kraken.observed": true }, "e": present,
                     "f": { "path": "f" },
                 },
+                "effective": { "failedExpressions": ["files/g: when: x is undefined"] },
                 "vars": { "ntp": { "server": "one" } },
             },
             "origins": {
@@ -321,22 +346,23 @@ mod tests {
         insta::assert_snapshot!(resources.table(Look::default()).unwrap(), @r"
         RESOURCE   STATUS      STATE     FROM               DETAIL
         files/e    Failed      ABSENT    node,profile/web   no space
+        files/g    Failed      -         -                  when: x is undefined
         files/d    Drifted     DRIFTED   -                  observed: content differs
         files/c    Pending     ABSENT    -                  state is ABSENT, should be PRESENT
         files/b    Unknown     -         -                  the node has not reported it
         files/f    Unmanaged   -         -                  it has no effect without a desired state
         files/a    Converged   PRESENT   profile/base       -
         ");
-        assert!(resources.summary().starts_with("6 resources: 1 failed, 1 drifted, 1 pending"));
+        assert!(resources.summary().starts_with("7 resources: 2 failed, 1 drifted, 1 pending"));
         assert!(resources.covers("/files/a/path") && !resources.covers("/vars/ntp/server"));
     }
 
     #[test]
     fn search_matches_all_words_in_names_statuses_sources_and_values() {
         for (words, summary) in [
-            ("/etc/motd", "1 of 6 resources: 1 converged;"),
-            ("FAILED profile/web", "1 of 6 resources: 1 failed;"),
-            ("failed profile/base", "0 of 6 resources;"),
+            ("/etc/motd", "1 of 7 resources: 1 converged;"),
+            ("FAILED profile/web", "1 of 7 resources: 1 failed;"),
+            ("failed profile/base", "0 of 7 resources;"),
         ] {
             let mut resources = resources();
             resources.search(words);
