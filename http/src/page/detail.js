@@ -41,7 +41,8 @@ export function detail(main, named, { parent: [view, title], cards, resources, p
     const [own, changes, events] = await Promise.all([
       cards(object, refresh), loadCard('History', () => history(object)), hasStatus && loadCard('Events', () => eventsOf(path))]);
     const divided = await resources?.(flatten(object.cfg), onSet);
-    const cfg = [...divided?.rest ?? flatten(object.cfg)].filter(([at]) => !(hasManifest && at === '/manifest'));
+    const cfg = [...divided?.rest ?? flatten(object.cfg)]
+      .filter(([at]) => !(hasManifest && at === '/manifest'));
     const state = stateTables({
       desired: new Map(cfg.filter(([at]) => !DERIVED.test(at))),
       derived: new Map(cfg.filter(([at]) => DERIVED.test(at))),

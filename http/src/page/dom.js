@@ -14,7 +14,8 @@ export function el(tag, attributes = {}, ...children) {
     if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
     else made.setAttribute(name, value === true ? '' : READ.has(name) ? marked(value) : value);
   }
-  const given = children.flat(2).filter((child) => child !== null && child !== undefined && child !== false);
+  const given = children.flat(2)
+    .filter((child) => child !== null && child !== undefined && child !== false);
   made.append(...given.map((child) => (typeof child === 'string' ? marked(child) : child)));
   return made;
 }

@@ -2,7 +2,7 @@
 // the page's theme and its words can be read and found.
 
 import { getText } from './api.js';
-import { el } from './dom.js';
+import { el, muted } from './dom.js';
 
 /** Legend. */
 const LEGEND = [
@@ -41,9 +41,10 @@ function drawn(text, resource) {
   parsed.setAttribute('class', 'graph');
   if (resource) crop(parsed, resource);
   const isEmpty = !parsed.querySelector('.state');
-  if (isEmpty) return el('p', { class: 'muted' }, `No mutations apply to ${resource ?? 'this node'}.`);
+  if (isEmpty) return muted(`No mutations apply to ${resource ?? 'this node'}.`);
   const legend = el('ul', { class: 'graph-legend', 'aria-label': 'Legend' },
     LEGEND.map(([name, tells]) => el('li', {}, el('i', { class: name, 'aria-hidden': 'true' }), tells)));
   return el('div', {}, legend,
-    el('div', { class: 'scroll tall', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' }, document.importNode(parsed, true)));
+    el('div', { class: 'scroll tall', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' },
+      document.importNode(parsed, true)));
 }

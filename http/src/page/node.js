@@ -61,11 +61,13 @@ class NodeView {
       this.cards = el('div', { class: 'columns' },
         card('Status', this.why), card('Plan', this.plan),
         el('div', { class: 'wide' }, card('Resources', this.resources.element)),
-        el('div', { class: 'wide' }, card('Other state', el('label', { class: 'tick' }, this.only, ' Differences only'), this.state)),
+        el('div', { class: 'wide' }, card('Other state',
+          el('label', { class: 'tick' }, this.only, ' Differences only'), this.state)),
         card('History', this.history), card('Events', this.events),
         el('div', { class: 'wide' }, card('Tasks', tasks)),
         el('div', { class: 'wide' }, card('Mutation graph', this.drawing))));
-    this.stop = follow({ object: `node/${name}`, limit: KEPT_EVENTS }, (events) => this.#happened(events));
+    this.stop = follow({ object: `node/${name}`, limit: KEPT_EVENTS },
+      (events) => this.#happened(events));
     poll(tasks, () => this.#tasks(), SLOW_POLL_MS);
     this.#look();
     this.ticking = setInterval(() => this.#ages(), 1_000);

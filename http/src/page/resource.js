@@ -1,5 +1,5 @@
-// The resources in the paths of a node or a profile, each with its status. `kraken describe` decides
-// the status by the same rules.
+// The resources in the paths of a node or a profile, each with its status. `kraken describe`
+// decides the status by the same rules.
 
 import { get } from './api.js';
 import { byName, show } from './words.js';

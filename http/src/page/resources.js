@@ -94,7 +94,8 @@ export class NodeResources {
   #details(resource) {
     const { name, cfg, dsc, differences } = resource;
     const { origins, stale, onSet } = this;
-    const fetched = (what) => el('div', { 'aria-live': 'polite' }, this.fetched[what].get(name)?.());
+    const fetched = (what) => el('div', { 'aria-live': 'polite' },
+      this.fetched[what].get(name)?.());
     return [
       fetched('diff'),
       el('div', { class: 'state' },
@@ -152,7 +153,8 @@ export class ProfileResources {
   /** Shows the `resources` of `divide`. */
   show(resources, onSet) {
     this.onSet = onSet;
-    this.rows.show([...resources].sort(([one], [other]) => byName(one, other)).map(([name, cfg]) => (
-      { key: name, name, cfg, text: searchable(name, [...cfg.values()].map(show)) })));
+    const rows = [...resources].map(([name, cfg]) => (
+      { key: name, name, cfg, text: searchable(name, [...cfg.values()].map(show)) }));
+    this.rows.show(rows.sort((one, other) => byName(one.name, other.name)));
   }
 }

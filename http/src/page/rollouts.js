@@ -167,10 +167,11 @@ class Cards {
 
   #toggle({ revision }, refresh) {
     const isOpen = this.opened.has(revision);
-    return button(isOpen ? 'Hide diff' : 'Diff', () => {
+    const text = isOpen ? 'Hide diff' : 'Diff';
+    return button(text, () => {
       this.opened[isOpen ? 'delete' : 'add'](revision);
       refresh();
-    }, { class: 'small', 'aria-label': `${isOpen ? 'Hide diff' : 'Diff'} of revision ${revision}` });
+    }, { class: 'small', 'aria-label': `${text} of revision ${revision}` });
   }
 
   #write(write, diff, refresh) {
@@ -187,7 +188,8 @@ class Cards {
 
   #history(target, withDiffs) {
     const { history, onWritten: refresh } = target;
-    const canUndo = (it) => UNFINISHED.has(it.result) || (it === history[0] && it.result === 'Done');
+    const canUndo = (it) => UNFINISHED.has(it.result)
+      || (it === history[0] && it.result === 'Done');
     const undoOne = ({ revision }) => button('Undo…', () => undo({ ...target, revision }), {
       class: 'small', 'aria-label': `Undo revision ${revision}`,
     });

@@ -26,7 +26,8 @@ export function stateTables({
 }) {
   const differing = new Set(differences.map(({ path }) => path));
   const paths = [...new Set([...desired.keys(), ...actual.keys()])].sort().filter((path) => !onlyDifferences || differing.has(path));
-  if (paths.length === 0) return [muted(onlyDifferences ? 'None of these paths differs.' : 'There is no desired or actual state.')];
+  const none = onlyDifferences ? 'None of these paths differs.' : 'There are no paths to show.';
+  if (paths.length === 0) return [muted(none)];
   const code = (path) => el('code', {}, path);
   const wanted = (path) => (desired.has(path)
     ? el('div', {}, value(desired.get(path)), origins[path]?.startsWith('profile/') && el('span', { class: 'muted' }, ' from ', linkTo(origins[path], origins[path])))
@@ -39,7 +40,8 @@ export function stateTables({
   const columns = [['Path', code], ['Desired (Cfg)', wanted], hasActual && ['Actual (Dsc)', observed], ['', edit]].filter(Boolean);
   return [
     el('div', {}, main.length > 0 && table('Desired and actual state', columns.map(([head]) => head), main.map((path) => columns.map(([, cell]) => cell(path))))),
-    facts.length > 0 && el('details', { open: main.length === 0 && !isFolded }, el('summary', {}, `${many(facts.length, 'path')} with actual state only`),
+    facts.length > 0 && el('details', { open: main.length === 0 && !isFolded },
+      el('summary', {}, `${many(facts.length, 'path')} with actual state only`),
       table('Actual state only', ['Path', 'Actual (Dsc)'], facts.map((path) => [code(path), observed(path)]))),
     derived.size > 0 && el('details', {}, el('summary', {}, `${many(derived.size, 'path')} set by Kraken`),
       table('Set by Kraken', ['Path', 'Value'], [...derived].map(([path, of]) => [code(path), value(of)]))),

@@ -119,7 +119,7 @@ class Undo {
 }
 
 /**
- * Opens the dialog. Without a `revision`, the server chooses the write as for `kraken rollout undo`.
+ * Opens the dialog. Without a `revision`, the server chooses the write.
  * `history` is what the page shows of the policy's writes.
  */
 export function undo(target) {
