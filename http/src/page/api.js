@@ -2,6 +2,8 @@
 
 /** How long an answer may take. */
 const ANSWER_MS_MAX = 20_000;
+/** The same for requests that compare or plan for the whole fleet. */
+export const FLEET_MS_MAX = 120_000;
 const AUTHOR_KEY = 'kraken.author';
 
 /** What writes carry in a browser session. */
@@ -41,7 +43,8 @@ export function setAuthor(name) {
 }
 
 /** Reads JSON. */
-export const get = async (path) => (await request('GET', path)).json();
+export const get = async (path, timeoutMs = ANSWER_MS_MAX) => (
+  await request('GET', path, {}, timeoutMs)).json();
 
 /** Reads a text. */
 export const getText = async (path) => (await request('GET', path)).text();
@@ -62,27 +65,27 @@ export async function* stream(path, signal) {
 }
 
 /** Writes JSON, in somebody's name, once however often it is sent. */
-export async function send(method, path, body) {
+export async function send(method, path, body, timeoutMs = ANSWER_MS_MAX) {
   const headers = {
     'content-type': 'application/json',
     'kraken-author': author().replace(/[^\x21-\x7e ]/g, '') || 'page',
     'kraken-request-id': Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join(''),
   };
   if (csrf) headers['kraken-csrf'] = csrf;
-  const response = await request(method, path, { headers, body: JSON.stringify(body) });
+  const response = await request(method, path, { headers, body: JSON.stringify(body) }, timeoutMs);
   return response.status === 204 ? null : response.json();
 }
 
 const hex = (byte) => byte.toString(16).padStart(2, '0');
 
-async function request(method, path, more = {}) {
+async function request(method, path, more = {}, timeoutMs = ANSWER_MS_MAX) {
   let response;
   try {
-    response = await fetch(path, { method, signal: AbortSignal.timeout(ANSWER_MS_MAX), ...more });
+    response = await fetch(path, { method, signal: AbortSignal.timeout(timeoutMs), ...more });
   } catch (error) {
     const late = error.name === 'TimeoutError';
     throw late
-      ? new Problem(0, 'no_answer', `This member did not respond within ${ANSWER_MS_MAX / 1000} s.`)
+      ? new Problem(0, 'no_answer', `This member did not respond within ${timeoutMs / 1000} s.`)
       : new Problem(0, 'unreachable', 'This member cannot be reached.');
   }
   if (response.ok) return response;

@@ -1,7 +1,7 @@
 // The drift view: how machines differ from their declared resources. A comparison reads files and
 // runs checks on the nodes, so it is made on request and is not repeated by itself.
 
-import { get, query } from './api.js';
+import { FLEET_MS_MAX, get, query } from './api.js';
 import { unified } from './diff.js';
 import { card, el, facts, muted } from './dom.js';
 import { link, remember } from './hash.js';
@@ -18,7 +18,7 @@ const LINKS_MAX = 10;
 export function compare(nodes) {
   const isSelector = /^@|[=!(]/.test(nodes);
   const which = isSelector ? { selector: nodes.replace(/^@/, '') } : { names: nodes };
-  return get(`/v1/drift${query(which)}`);
+  return get(`/v1/drift${query(which)}`, FLEET_MS_MAX);
 }
 
 const summary = ({ error, differences }) => (error ? `unknown: ${error}` : differences.join('; '));
@@ -46,9 +46,14 @@ function details({ resource, names, diff }) {
 
 /** Known differences come first, and among them those of the most nodes. */
 function rowsOf({ items }) {
+  // Hundreds of rows may have the same thousand nodes.
+  const sets = new Map([...new Set(items.map(({ nodes }) => nodes))].map((set) => {
+    const names = expand(set) ?? [];
+    return [set, { names, words: searchable(set, names) }];
+  }));
   const rows = items.map((item) => {
-    const names = expand(item.nodes) ?? [];
-    const text = searchable(item.resource, item.nodes, names, summary(item), item.diff);
+    const { names, words } = sets.get(item.nodes);
+    const text = `${searchable(item.resource, summary(item), item.diff)}\n${words}`;
     return { ...item, names, text, name: item.resource, key: `${item.resource} ${item.nodes}` };
   });
   return rows.sort((one, other) => Boolean(one.error) - Boolean(other.error)
@@ -56,7 +61,7 @@ function rowsOf({ items }) {
 }
 
 function figures(report, rows) {
-  const nodes = (some) => new Set(some.flatMap(({ names }) => names));
+  const nodes = (some) => new Set([...new Set(some.map(({ names }) => names))].flat());
   const drifted = rows.filter(({ error }) => !error);
   const unknown = nodes(rows.filter(({ error }) => error));
   for (const name of expand(report.disconnected) ?? []) unknown.add(name);

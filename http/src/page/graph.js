@@ -45,6 +45,7 @@ function drawn(text, resource) {
   const legend = el('ul', { class: 'graph-legend', 'aria-label': 'Legend' },
     LEGEND.map(([name, tells]) => el('li', {}, el('i', { class: name, 'aria-hidden': 'true' }), tells)));
   return el('div', {}, legend,
-    el('div', { class: 'scroll tall', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' },
+    el('div',
+      { class: 'scroll tall', tabindex: '0', role: 'group', 'aria-label': 'Mutation graph' },
       document.importNode(parsed, true)));
 }

@@ -6,6 +6,8 @@ import { bare, count, duration, many, show } from './words.js';
 
 /** Groups of nodes with the same plan that are shown one by one. */
 const GROUPS_MAX = 20;
+/** Steps of one plan that a dialog shows. */
+const STEPS_MAX = 10;
 
 /** What a write would do. */
 export function plan({ objects, outlook, revision }) {
@@ -35,7 +37,7 @@ export function effects({ objects, outlook }) {
   const withoutCfg = (some) => group(some.map((object) => ({ ...object, cfg: [] })));
   const rest = groups.length - GROUPS_MAX;
   return [
-    nodes.length > 0 && el('h3', {}, 'What the nodes will do'),
+    nodes.length > 0 && el('h3', {}, `Plan for ${many(nodes.length, 'node')}`),
     ...groups.slice(0, GROUPS_MAX).map(withoutCfg),
     rest > 0 && el('p', { class: 'muted' }, `and ${many(rest, 'other plan')}`),
     ...(outlook.sideEffects ?? []).map((text) => el('p', { class: 'warn' }, text)),
@@ -48,7 +50,7 @@ export function next(plans, more) {
   const groups = Map.groupBy(plans, (found) => JSON.stringify([found.steps, found.blocked, found.waitsFor]));
   const one = ([first, ...others]) => el('div', { class: 'plan' },
     el('h4', {}, el('code', {}, fold([first, ...others].map(({ object }) => bare(object))))),
-    steps(first));
+    steps(first, STEPS_MAX));
   return el('section', { 'aria-label': 'Next steps' },
     el('h3', {}, 'Next steps'),
     [...groups.values()].map(one),
@@ -62,20 +64,23 @@ function group(objects) {
     el('h4', {}, el('code', {}, names), objects.length > 1 && el('span', { class: 'muted' }, ` ${many(objects.length, first.object.startsWith('node/') ? 'node' : 'object')}`)),
     el('ul', { class: 'changes' }, first.cfg.map(({ path, from, to }) => el('li', {},
       el('code', {}, path), ' ', el('del', {}, from === null ? 'not set' : show(from)), ' → ', el('ins', {}, to === null ? 'not set' : show(to))))),
-    steps(first.plan),
+    steps(first.plan, STEPS_MAX),
     first.held && el('p', { class: 'warn' }, `Held: ${first.held}`));
 }
 
 /** The steps of a plan, and what of its goal cannot be reached. */
-export function steps({ steps: all, blocked, waitsFor, moves = [] }) {
+export function steps({ steps: all, blocked, waitsFor, moves = [] }, most = Infinity) {
   const one = ({ step, context, disruptive, costMs }) => el('li', {},
     el('code', {}, step), el('span', { class: 'muted' }, ` on ${context}, about ${duration(costMs)}`),
     disruptive && el('span', { class: 'badge bad' }, 'disruptive'));
   return el('div', {},
-    all.length > 0 ? el('ol', { class: 'steps' }, all.map(one)) : blocked.length + moves.length === 0 && el('p', { class: 'muted' }, 'No steps are needed.'),
+    all.length > 0 ? el('ol', { class: 'steps' }, all.slice(0, most).map(one))
+      : blocked.length + moves.length === 0 && el('p', { class: 'muted' }, 'No steps are needed.'),
+    all.length > most && el('p', { class: 'muted' }, `and ${many(all.length - most, 'more step')}`),
     moves.length > 0 && el('ul', { class: 'moves' }, moves.map((move) => el('li', {}, move))),
     waitsFor.length > 0 && el('p', {}, `Waits for ${waitsFor.join(', ')}`),
-    blocked.length > 0 && el('ul', { class: 'warn' }, blocked.map(({ text }) => el('li', {}, text))));
+    blocked.length > 0 && el('ul', { class: 'warn' },
+      [...new Set(blocked.map(({ text }) => text))].map((text) => el('li', {}, text))));
 }
 
 function foresee({ endsAfterMs, waveCount, held, still, pauses, cut }) {

@@ -1,7 +1,7 @@
 // The dialog that undoes a write of a rollout. It shows the server's plan, and writes only that.
 
 import { authorField, dialog } from './act.js';
-import { get, query, send } from './api.js';
+import { FLEET_MS_MAX, get, query, send } from './api.js';
 import { changes, edited } from './diff.js';
 import { button, el, muted } from './dom.js';
 import { notice, problem } from './notice.js';
@@ -25,6 +25,12 @@ function essence({ plan, history }) {
   return JSON.stringify([writesOf(history), plan.warnings, edited(plan.objects)]);
 }
 
+/** A large plan has the inherited values of only its first nodes. */
+function unlisted({ objects }) {
+  const rest = objects.length - edited(objects).length;
+  return rest > 0 && muted(`It also changes ${many(rest, 'object')} whose values are not listed.`);
+}
+
 class Undo {
   constructor({ policy, revision, history, onWritten }) {
     Object.assign(this, { policy, revision, onWritten, seen: history });
@@ -40,7 +46,8 @@ class Undo {
   }
 
   #send(params) {
-    return send('POST', `${this.path}/undo${query({ revision: this.revision, ...params })}`);
+    const path = `${this.path}/undo${query({ revision: this.revision, ...params })}`;
+    return send('POST', path, undefined, FLEET_MS_MAX);
   }
 
   /** The history is read last: a write in between then outdates the plan, and is not missed. */
@@ -74,7 +81,8 @@ class Undo {
     const section = el('section', { 'aria-label': 'Plan', tabindex: '-1' },
       alert && el('p', { class: 'problem', role: 'alert' }, `${alert} Review this plan.`),
       warnings.map((text) => el('p', { class: 'outlook' }, `${sentence(text)}.`)),
-      plan.objects.length > 0 && [changes(plan.objects), ...effects(plan), muted(REMINDER)]);
+      plan.objects.length > 0 && [
+        changes(plan.objects), unlisted(plan), ...effects(plan), muted(REMINDER)]);
     this.shown.replaceChildren(section);
     this.go.disabled = isIdle;
     if (!alert) return;
