@@ -9,7 +9,11 @@ use std::{path::PathBuf, time::Duration};
 use futures_util::{StreamExt as _, future::join_all, stream};
 use kraken_client::{Client, Error};
 use kraken_engine::model::{manifest::NODE_KIND, nodeset, upgrade::TRIAL_MS_MAX};
-use kraken_types::view::{ObjectView, cluster::ClusterView, upgrade::UpgradeStep};
+use kraken_types::view::{
+    ObjectView,
+    cluster::ClusterView,
+    upgrade::{UpgradeStep, UpgradeView},
+};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +36,9 @@ use crate::{
 /// How many nodes are asked for their program at a time.
 const SURVEYS_MAX: usize = 32;
 const POLL_EVERY: Duration = Duration::from_millis(250);
+const NOT_CONNECTED: &str = "not connected";
+/// How long a node may take to attach again after its parent has restarted.
+const REATTACH_WITHIN: Duration = Duration::from_secs(30);
 /// How long `--finish` waits for the new feature level.
 const RAISED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -78,7 +85,7 @@ impl Args {
         }
         let program = Program::open(file, self.sha256.as_deref())?;
         let cluster = require_settled(client, None).await?;
-        let machines = survey(client, self.nodes.optional()?.as_ref()).await?;
+        let machines = survey(client, &cluster, self.nodes.optional()?.as_ref()).await?;
         let leader = cluster.leader_name.as_deref();
         let plan = Plan::of(machines, (program.digest(), program.arch), leader, self.batch.into())?;
         console.print(format!("{program}\n{plan}"))?;
@@ -110,30 +117,52 @@ impl Args {
 /// A node's refusal, without the name that the member puts before it.
 fn reason(node: &str, error: &Error) -> String {
     let text = error.to_string();
-    printable(text.split_once(&format!("{node}: ")).map_or(&*text, |it| it.1)).to_string()
+    let why = text.split_once(&format!("{node}: ")).map_or(&*text, |it| it.1);
+    let why = why.trim_start_matches("unreachable: ").trim_end_matches("; nothing was changed");
+    printable(why).to_string()
 }
 
 /// Asks the chosen nodes for their program. Objects that never had an agent are left out.
-async fn survey(client: &Client, nodes: Option<&Nodes>) -> Result<Vec<Machine>, Failure> {
+async fn survey(
+    client: &Client,
+    cluster: &ClusterView,
+    nodes: Option<&Nodes>,
+) -> Result<Vec<Machine>, Failure> {
     let fields = Some("status,frozen,dsc/link");
     let list = client.get_fields(NODE_KIND, &Nodes::listed(nodes), fields).await?;
     if let Some(nodes) = nodes {
         nodes.require(NODE_KIND, &list)?;
         objects::somebody(client, nodes).await?;
     }
+    // A member that is alone has no link.
+    let is_member = |node: &ObjectView| cluster.members.iter().any(|it| it.name == node.name);
+    let deadline = Instant::now() + REATTACH_WITHIN;
     let ask = async |node: ObjectView| {
-        let is_frozen = node.frozen.is_some() || trial::phase(&node) == "Frozen";
-        let state = if !fleet::is_attached(&node) {
-            Err("not connected".to_owned())
-        } else if is_frozen {
+        let state = if !fleet::is_attached(&node) && !is_member(&node) {
+            Err(NOT_CONNECTED.to_owned())
+        } else if node.frozen.is_some() || trial::phase(&node) == "Frozen" {
             Err("frozen or paused".to_owned())
         } else {
-            client.upgrade_state(&node.name).await.map_err(|it| reason(&node.name, &it))
+            program_of(client, &node.name, deadline).await
         };
         Machine { name: node.name, state }
     };
-    let items = list.items.into_iter().filter(|it| nodes.is_some() || !link(it).is_empty());
+    let has_agent =
+        |node: &ObjectView| nodes.is_some() || !link(node).is_empty() || is_member(node);
+    let items = list.items.into_iter().filter(has_agent);
     Ok(stream::iter(items).map(ask).buffered(SURVEYS_MAX).collect().await)
+}
+
+/// The link of a node stays up for a while when its parent restarts, so it gets until `deadline`.
+async fn program_of(client: &Client, node: &str, deadline: Instant) -> Result<UpgradeView, String> {
+    loop {
+        match client.upgrade_state(node).await.map_err(|it| reason(node, &it)) {
+            Err(why) if why == NOT_CONNECTED && Instant::now() < deadline => {
+                sleep(POLL_EVERY).await
+            }
+            state => return state,
+        }
+    }
 }
 
 /// Returns the cluster if all members are up and none is in an upgrade. With `wait`, members get

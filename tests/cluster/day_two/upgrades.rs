@@ -57,9 +57,7 @@ async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Res
 
     let writers = Writers::start(2, |_| cluster.edge())?;
     writers.progress(20, CONVERGED_MAX).await?;
-    for nodes in ["'m[1-3]'", "r1", ""] {
-        shell.says(&format!("kraken upgrade new {nodes} --bake 1s"), "upgraded:").await?;
-    }
+    shell.says("kraken upgrade new --bake 1s", "upgraded: r1 upgraded: n1 upgraded: n2").await?;
     writers.progress(20, CONVERGED_MAX).await?;
     writers.stop().await?.check(&registers(&cluster.edge()?, "linearizable").await?)?;
     cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
@@ -68,6 +66,11 @@ async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Res
     let version = shell.run("kraken --version | cut -d' ' -f2-").await?;
     shell.soon("kraken get nodes n2 -o wide", &version).await?;
     shell.soon(&format!("kraken cluster status | grep -cF '{version}'"), "3").await?;
+
+    // This relay is healthy, but listens where its leaves do not look for it.
+    program(&cluster, "deaf", r#"[[ $1 = --ident* ]] || set -- "$@" -s sync.listen=127.0.0.1:0"#)
+        .await?;
+    shell.fails("kraken upgrade deaf r1 --timeout 15s", "n[1-2] did not attach again").await?;
 
     // The installed program starts the new one.
     cluster.kill9("n1")?;

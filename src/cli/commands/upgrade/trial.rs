@@ -1,9 +1,9 @@
 //! Takes one node through the trial of a program: send, try, judge, then confirm or abort.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use kraken_client::{Client, ListQuery};
-use kraken_engine::model::{manifest::NODE_KIND, time::whole_ms};
+use kraken_engine::model::{manifest::NODE_KIND, nodeset, time::whole_ms};
 use kraken_types::view::{
     ObjectView,
     upgrade::{UpgradeStep, UpgradeView},
@@ -11,13 +11,16 @@ use kraken_types::view::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{POLL_EVERY, program::Program, reason};
-use crate::terminal::{console::Console, printable::printable};
+use super::{POLL_EVERY, REATTACH_WITHIN, program::Program, reason};
+use crate::{
+    remote::fleet::is_attached,
+    terminal::{console::Console, printable::printable},
+};
 
 /// How long a node may take to stop one program and start another.
 const RESTART_WITHIN: Duration = Duration::from_mins(2);
-/// How long a transfer may make no progress.
-const STALL_MAX: Duration = Duration::from_secs(20);
+/// In a large fleet, one node of so many may go away during a trial for reasons of its own.
+const LOST_ONE_IN: usize = 500;
 const INTERRUPTED: &str = "interrupted";
 
 /// What the trials of all nodes share.
@@ -75,7 +78,8 @@ impl Trials<'_> {
                 }
                 Ok(_) => "the transfer makes no progress".to_owned(),
                 Err(error)
-                    if error.code() == Some("no_such_thing") && moved.elapsed() < STALL_MAX =>
+                    if error.code() == Some("no_such_thing")
+                        && moved.elapsed() < REATTACH_WITHIN =>
                 {
                     let (began, upload) =
                         (Instant::now(), self.program.upload(self.client, self.console));
@@ -85,7 +89,7 @@ impl Trials<'_> {
                 }
                 Err(error) => reason(node, &error),
             };
-            if moved.elapsed() > STALL_MAX {
+            if moved.elapsed() > REATTACH_WITHIN {
                 return Err(why);
             }
             sleep(POLL_EVERY).await;
@@ -96,12 +100,11 @@ impl Trials<'_> {
     /// runs now.
     pub(super) async fn run(&self, node: &str, role: &str) -> Result<(), String> {
         let (sha256, unchanged) = (self.program.digest(), |why| format!("{why}; it is unchanged"));
-        let was_converged = self
-            .object(node)
-            .await
-            .map_err(unchanged)?
-            .status
-            .is_some_and(|it| it.phase == "Converged");
+        let was_converged = phase(&self.object(node).await.map_err(unchanged)?) == "Converged";
+        let attached = match role {
+            "agent" => BTreeSet::new(),
+            _ => self.attached().await.map_err(unchanged)?,
+        };
         if self.interrupt.is_cancelled() {
             return Err(unchanged(INTERRUPTED.to_owned()));
         }
@@ -135,12 +138,30 @@ impl Trials<'_> {
                     healthy_since =
                         healthy_since.or(Some(Instant::now())).filter(|_| trouble.is_none());
                     if healthy_since.is_some_and(|it| it.elapsed() >= self.bake) {
-                        self.end(node, UpgradeStep::Confirm { sha256: sha256.to_owned() }).await;
+                        trouble = self.confirm(node, &attached).await.err();
                     }
                 }
             }
         }
         Err("it has not come back; run `kraken doctor` there".to_owned())
+    }
+
+    /// Confirms a trial, unless nodes that were attached before it no longer are: a member or a
+    /// relay may be healthy itself, and not serve its children.
+    async fn confirm(&self, node: &str, before: &BTreeSet<String>) -> Result<(), String> {
+        let now = if before.is_empty() { BTreeSet::new() } else { self.attached().await? };
+        let lost: Vec<&str> = before.difference(&now).map(String::as_str).collect();
+        if lost.len() > before.len() / LOST_ONE_IN {
+            return Err(format!("{} did not attach again", nodeset::fold(lost)));
+        }
+        self.end(node, UpgradeStep::Confirm { sha256: self.program.digest().to_owned() }).await;
+        Ok(())
+    }
+
+    async fn attached(&self) -> Result<BTreeSet<String>, String> {
+        let all = self.client.get_fields(NODE_KIND, &ListQuery::default(), Some("dsc/link")).await;
+        let all = all.map_err(|it| it.to_string())?.items;
+        Ok(all.into_iter().filter(is_attached).map(|it| it.name).collect())
     }
 
     /// The next poll shows whether the step has arrived.
