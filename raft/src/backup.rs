@@ -10,7 +10,8 @@ use std::io::{self, Read, Write};
 use bytes::{BufMut, Bytes, BytesMut};
 use kraken_engine::{
     model::{
-        id::{ClusterId, Epoch, Revision, Term},
+        id::{ClusterId, Epoch, Name, Revision, Term},
+        security::Class,
         time::Millis,
     },
     store::Store,
@@ -92,12 +93,16 @@ pub struct Verified {
     pub header: BackupHeader,
     /// Its size in bytes.
     pub bytes: u64,
+    /// The members that had a key when it was saved.
+    #[serde(skip)]
+    pub members: Vec<Name>,
 }
 
 /// Reads a backup to its end, all of Cfg included: what passes can be restored by this release.
 pub fn verify(mut backup: impl Read) -> Result<Verified, BackupError> {
-    let (header, _, bytes) = read(&mut backup)?;
-    Ok(Verified { header, bytes })
+    let (header, store, bytes) = read(&mut backup)?;
+    let members = store.security().anchors.pins.values().filter(|it| it.1 == Class::Member);
+    Ok(Verified { header, bytes, members: members.map(|it| it.0.clone()).collect() })
 }
 
 /// Writes a backup in pieces to whoever takes them.

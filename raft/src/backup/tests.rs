@@ -28,7 +28,10 @@ fn backup() -> Vec<u8> {
 fn a_whole_backup_is_read_and_its_bytes_are_what_they_were() {
     let bytes = backup();
     let verified = verify(&bytes[..]).unwrap();
-    assert_eq!(verified, Verified { header: header(), bytes: bytes.len() as u64 });
+    assert_eq!(
+        verified,
+        Verified { header: header(), bytes: bytes.len() as u64, members: Vec::new() }
+    );
     assert!(bytes.starts_with(b"KRAKNBAK\x01\0\0\0"));
     // What older releases wrote is read for ever: head, header and end have these bytes.
     let header = rmp_serde::to_vec_named(&header()).unwrap();

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use kraken_client::{Call, Client, ClusterView, MemberView};
-use kraken_engine::model::{id::Name, security::Binding};
+use kraken_engine::model::{id::Name, nodeset, security::Binding};
 use kraken_types::view::{
     List,
     security::{NewToken, TokenView},
@@ -48,6 +48,26 @@ pub(super) async fn for_members(client: &Client, cluster: &ClusterView) -> Resul
     ))
 }
 
+/// The command for members whose nodes exist, which only a token that names them admits.
+pub(super) async fn for_former_members(
+    client: &Client,
+    cluster: &ClusterView,
+    names: &[Name],
+) -> Result<Option<String>, Failure> {
+    let names = nodeset::fold(names.iter().map(Name::as_str).filter(|it| *it != cluster.node));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let nodes = Some(names.clone());
+    let token =
+        request_token(client, NewToken { r#for: "member".to_owned(), nodes, ..<_>::default() })
+            .await?;
+    Ok(Some(format!(
+        "To bring {names} back, run this as root there instead:\n\n{}",
+        command("server", &token, &hosts(cluster, |it| &it.raft, RAFT_PORT))
+    )))
+}
+
 /// The command for agents.
 pub(super) async fn for_agents(client: &Client, cluster: &ClusterView) -> Result<String, Failure> {
     let token = create_token(client, "leaf", Some(AGENT_USES), None).await?;
@@ -76,7 +96,11 @@ async fn create_token(
     uses: Option<u32>,
     user: Option<Name>,
 ) -> Result<String, Failure> {
-    let asked = NewToken { r#for: whom.to_owned(), uses, user, ..NewToken::default() };
+    request_token(client, NewToken { r#for: whom.to_owned(), uses, user, ..NewToken::default() })
+        .await
+}
+
+async fn request_token(client: &Client, asked: NewToken) -> Result<String, Failure> {
     let token: TokenView = client.raw_post("/v1/security/tokens", &json!(asked)).await?.json()?;
     Ok(token.token.unwrap_or_default())
 }

@@ -155,7 +155,7 @@ impl Args {
         machine.start()?;
         let client = connect()?;
         // A member whose configuration has `cluster.join` joins by itself.
-        if client.cluster().await?.cluster.is_none()
+        if local_view(&client, &machine).await?.cluster.is_none()
             && existing.is_none_or(|it| it.cluster.join.is_empty())
         {
             client.cluster_join(&self.join, false).await.map_err(|error| {
@@ -268,11 +268,18 @@ pub(super) fn connect() -> Result<Client, Failure> {
     Ok(Client::with(&[socket], settings)?)
 }
 
+/// A member exits if the cluster refuses it, and only its log has the cause.
+async fn local_view(client: &Client, machine: &Machine<'_>) -> Result<ClusterView, Failure> {
+    client.cluster().await.map_err(|error| {
+        Failure::failed(format!("the member does not answer: {error}")).hint(machine.diagnose())
+    })
+}
+
 /// Waits until the local member votes in a quorum that works.
 async fn await_vote(client: &Client, machine: &Machine<'_>) -> Result<ClusterView, Failure> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let cluster = client.cluster().await?;
+        let cluster = local_view(client, machine).await?;
         let votes = cluster.members.iter().any(|it| Some(it.id) == cluster.member && it.voter);
         if votes && client.ready().await.is_ok() {
             return Ok(cluster);

@@ -81,7 +81,10 @@ impl Restore {
         }
         let cluster = await_vote(&client, machine).await?;
         self.recover_key(&client).await?;
-        let parts = vec![invitation::for_members(&client, &cluster).await?, AGENTS.to_owned()];
+        let mut parts = vec![invitation::for_members(&client, &cluster).await?];
+        parts
+            .extend(invitation::for_former_members(&client, &cluster, &self.backup.members).await?);
+        parts.push(AGENTS.to_owned());
         console.print(report(&cluster, parts))?;
         Ok(fs::remove_file(restoring_file()).context("cannot write to the data folder")?)
     }
