@@ -28,6 +28,7 @@ use anyhow::Context as _;
 use futures_util::{FutureExt as _, future::OptionFuture};
 use kraken_actors::{clock::Clock, node::Node, task};
 use kraken_engine::model::id::Name;
+use kraken_modules::node::service::OnShutdown;
 use sd_notify::NotifyState;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -141,9 +142,13 @@ impl Daemon {
         Ok(Some(Self { config, name, clock: Clock::new(), args, upgrade, _lock: lock }))
     }
 
-    /// Tells systemd that the process ends, unless it only restarts for an upgrade.
+    /// Tells systemd that the process ends. A restart for an upgrade is no end, to systemd or to
+    /// the services.
     fn announce_end(&self) {
         let is_restart = self.upgrade.is_restarting();
+        if is_restart {
+            OnShutdown::suspend();
+        }
         tell_systemd(if is_restart { NotifyState::Watchdog } else { NotifyState::Stopping });
     }
 

@@ -129,16 +129,16 @@ const ENDED_BOOT: &str = "/power/endedBoot";
 /// The actor: a mailbox round the switch.
 pub struct Power {
     switch: Arc<Switch>,
-    /// The folder of virtual machines that end with this member.
-    ends: Option<PathBuf>,
+    /// Its virtual machines may end with this member.
+    qemu: Option<Qemu>,
 }
 
 impl Power {
     /// The module with the built-in drivers and `drivers`.
     pub(crate) fn with_drivers(config: Config, kit: Kit, mut drivers: Drivers) -> Self {
         drivers.extend(driver::drivers(&config, &kit.data));
-        let ends = config.qemu.as_ref().and_then(Qemu::ends);
-        Self { switch: Arc::new(Switch::new(config, kit.reporter, drivers)), ends }
+        let qemu = config.qemu.clone();
+        Self { switch: Arc::new(Switch::new(config, kit.reporter, drivers)), qemu }
     }
 }
 
@@ -164,7 +164,7 @@ impl Module for Power {
     }
 
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
-        let ends = self.ends.clone().filter(|_| why == Stopping::Node);
+        let ends = self.qemu.as_ref().and_then(Qemu::ends).filter(|_| why == Stopping::Node);
         let switch = self.switch.clone();
         Box::pin(async move {
             drop(timeout(LOOKS_MAX, switch.close()).await);

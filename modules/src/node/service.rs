@@ -63,6 +63,7 @@ pub(crate) mod tasks;
 mod upkeep;
 mod writer;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, time::Duration};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
@@ -151,6 +152,22 @@ pub enum OnShutdown {
     Stop,
 }
 
+/// Whether this process ends only to start again at once.
+static IS_RESTARTING: AtomicBool = AtomicBool::new(false);
+
+impl OnShutdown {
+    /// Leaves everything running at the next shutdown, which is a restart for an upgrade.
+    #[doc(hidden)]
+    pub fn suspend() {
+        IS_RESTARTING.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the shutdown that is under way stops what the module runs.
+    pub(crate) fn stops(self) -> bool {
+        self == Self::Stop && !IS_RESTARTING.load(Ordering::SeqCst)
+    }
+}
+
 impl Module for Service {
     type Config = Config;
 
@@ -233,7 +250,7 @@ impl Module for Service {
 
     fn shutdown(&mut self, why: Stopping) -> ResponseFuture<()> {
         let keeper = self.keeper.clone();
-        let stops = self.on_shutdown == OnShutdown::Stop && why == Stopping::Node;
+        let stops = self.on_shutdown.stops() && why == Stopping::Node;
         Box::pin(async move {
             if stops {
                 keeper.shut_down(SHUTDOWN_GRACE).await;

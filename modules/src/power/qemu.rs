@@ -102,7 +102,7 @@ impl Qemu {
 
     /// The folder of machines that end with the member.
     pub(crate) fn ends(&self) -> Option<PathBuf> {
-        (self.on_shutdown == OnShutdown::Stop).then(|| self.folder.clone())
+        self.on_shutdown.stops().then(|| self.folder.clone())
     }
 }
 

@@ -15,7 +15,7 @@ use kraken_engine::model::{
     workload::{CHECK, ONCE, PASS, SOLO, kinds},
 };
 
-use super::{Config, OnShutdown, SHUTDOWN_GRACE, keeper::Keeper};
+use super::{Config, SHUTDOWN_GRACE, keeper::Keeper};
 use crate::runtime::{
     cgroup::Place,
     tracker::{Backend, Tracked, is_workload, report},
@@ -188,7 +188,7 @@ impl Backend for Tasks {
     /// Without its agent nobody would stop a solo when its lease is over.
     async fn shut_down(&self, tasks: Vec<Rc<Task>>) {
         let ending = tasks.iter().filter(|task| {
-            self.config.on_shutdown == OnShutdown::Stop || task.view().key.kind.as_str() == SOLO
+            self.config.on_shutdown.stops() || task.view().key.kind.as_str() == SOLO
         });
         join_all(
             ending
