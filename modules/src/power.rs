@@ -63,7 +63,7 @@ mod switch;
 mod tests;
 mod tracked;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
 use futures_util::future::join_all;

@@ -152,6 +152,8 @@ impl Upgrade {
                 self.require_trial(running, &sha256)?;
                 self.restart(Next::Exit);
             }
+            UpgradeRequest::Lock(owner) => blocking(move || folder.lock(&owner)).await?,
+            UpgradeRequest::Unlock(owner) => blocking(move || folder.unlock(&owner)).await?,
             UpgradeRequest::Finish => {
                 self.require_settled()?;
                 blocking(move || folder.release_level()).await?;

@@ -8,6 +8,8 @@ use serde_bytes::ByteBuf;
 pub const VERSION_PATH: &str = "/host/krakenVersion";
 /// The longest trial of a program, in milliseconds.
 pub const TRIAL_MS_MAX: u64 = 3_600_000;
+/// How long a member keeps other upgrades away after a lock, in milliseconds.
+pub const LEASE_MS: u64 = 20_000;
 
 /// What a member asks of a node. A program is named by its SHA-256.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +42,10 @@ pub enum UpgradeRequest {
     Abort(String),
     /// Lets a member raise the feature level.
     Finish,
+    /// Reserves the fleet for one run of the command for [`LEASE_MS`], or renews that.
+    Lock(String),
+    /// Ends the lease of that run.
+    Unlock(String),
 }
 
 /// What a node replies to each request.

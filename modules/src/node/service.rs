@@ -63,8 +63,14 @@ pub(crate) mod tasks;
 mod upkeep;
 mod writer;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use actix::{Actor, Context, Handler, ResponseFuture};
 use kraken_actors::module::{

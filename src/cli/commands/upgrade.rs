@@ -1,5 +1,6 @@
 //! `kraken upgrade`: surveys the nodes, and takes them through their trials stage by stage.
 
+mod lease;
 mod plan;
 mod program;
 mod trial;
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::{
+    lease::Lease,
     plan::{Machine, Plan},
     program::Program,
     trial::Trials,
@@ -79,38 +81,50 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let Some(file) = &self.file else { return finish(client, console).await };
         if self.bake >= self.timeout || self.timeout > Duration::from_millis(TRIAL_MS_MAX) {
             return Err(Failure::usage("--timeout must be longer than --bake, and at most 1h"));
         }
-        let program = Program::open(file, self.sha256.as_deref())?;
+        let open = |file: &PathBuf| Program::open(file, self.sha256.as_deref());
+        let program = self.file.as_ref().map(open).transpose()?;
         let cluster = require_settled(client, None).await?;
-        let machines = survey(client, &cluster, self.nodes.optional()?.as_ref()).await?;
+        if let Some(program) = program.as_ref().filter(|_| self.plan) {
+            return self.print_plan((client, console), &cluster, program).await.map(drop);
+        }
+        let (lease, interrupt) =
+            (Lease::acquire(client, &cluster).await?, CancellationToken::new());
+        let work = async {
+            let Some(program) = &program else { return finish(client, cluster, console).await };
+            let plan = self.print_plan((client, console), &cluster, program).await?;
+            let (bake, timeout, interrupt) = (self.bake, self.timeout, &interrupt);
+            roll_out(&Trials { client, console, program, bake, timeout, interrupt }, &plan).await?;
+            conclude(client, &plan, console).await
+        };
+        let interrupts = async {
+            let _first = tokio::signal::ctrl_c().await;
+            console.note("interrupted; waiting for the nodes on trial to go back");
+            interrupt.cancel();
+            tokio::signal::ctrl_c().await
+        };
+        let by_themselves = "nodes on trial go back by themselves after --timeout";
+        let done = tokio::select! {
+            done = Box::pin(work) => done,
+            _ = interrupts => Err(Failure::failed(format!("interrupted; {by_themselves}"))),
+            () = lease.lost() => Err(Failure::failed("another upgrade has taken over").hint(by_themselves)),
+        };
+        lease.release().await;
+        done
+    }
+
+    async fn print_plan(
+        &self,
+        (client, console): (&Client, &Console),
+        cluster: &ClusterView,
+        program: &Program,
+    ) -> Result<Plan, Failure> {
+        let machines = survey(client, cluster, self.nodes.optional()?.as_ref()).await?;
         let leader = cluster.leader_name.as_deref();
         let plan = Plan::of(machines, (program.digest(), program.arch), leader, self.batch.into())?;
-        console.print(format!("{program}\n{plan}"))?;
-        if self.plan {
-            return Ok(());
-        }
-        let interrupt = CancellationToken::new();
-        let (bake, timeout) = (self.bake, self.timeout);
-        let trials =
-            Trials { client, console, program: &program, bake, timeout, interrupt: &interrupt };
-        let mut work = Box::pin(roll_out(&trials, &plan));
-        tokio::select! {
-            done = &mut work => done?,
-            Ok(()) = tokio::signal::ctrl_c() => {
-                console.note("interrupted; waiting for the nodes on trial to go back");
-                interrupt.cancel();
-                tokio::select! {
-                    done = work => done?,
-                    _ = tokio::signal::ctrl_c() => return Err(Failure::failed(
-                        "interrupted; nodes on trial go back by themselves after --timeout"
-                    )),
-                }
-            }
-        }
-        conclude(client, &plan, console).await
+        console.print(format!("{program}\n{plan}")).map(|()| plan)
     }
 }
 
@@ -158,7 +172,7 @@ async fn program_of(client: &Client, node: &str, deadline: Instant) -> Result<Up
     loop {
         match client.upgrade_state(node).await.map_err(|it| reason(node, &it)) {
             Err(why) if why == NOT_CONNECTED && Instant::now() < deadline => {
-                sleep(POLL_EVERY).await
+                sleep(POLL_EVERY).await;
             }
             state => return state,
         }
@@ -266,8 +280,11 @@ fn supported_level(cluster: &ClusterView) -> u32 {
     cluster.members.iter().map(|it| it.level).min().unwrap_or_default()
 }
 
-async fn finish(client: &Client, console: &Console) -> Result<(), Failure> {
-    let mut cluster = require_settled(client, None).await?;
+async fn finish(
+    client: &Client,
+    mut cluster: ClusterView,
+    console: &Console,
+) -> Result<(), Failure> {
     let level = supported_level(&cluster);
     if cluster.members.iter().any(|it| it.level > level) {
         return Err(Failure::failed("the members run programs of different feature levels")

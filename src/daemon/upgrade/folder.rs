@@ -5,6 +5,7 @@
 //! | `programs/SHA256` | a program that the node has received |
 //! | `record.json` | the [`Record`] |
 //! | `confirmed` | nothing; the program on trial creates it for its supervisor |
+//! | `lock` | on a member, the run of the command that has locked the fleet last |
 //! | `level-hold` | nothing; while it exists, a member does not raise the feature level |
 
 use std::{
@@ -12,9 +13,10 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use kraken_engine::store::LEVEL;
+use kraken_engine::{model::upgrade::LEASE_MS, store::LEVEL};
 use kraken_os::atomic_file::{replace, sync_folder};
 use kraken_provision::image::blobs::Blobs;
 use kraken_types::blob::{Blob, Digest};
@@ -147,6 +149,28 @@ impl Folder {
             record.failure = Some("the node was stopped during the trial".to_owned());
         })?;
         sync_folder(&self.data)
+    }
+
+    /// The owner of the lock, unless its lease has expired.
+    fn lock_owner(&self) -> Option<String> {
+        let file = self.path.join("lock");
+        let age = fs::metadata(&file).ok()?.modified().ok()?.elapsed();
+        let is_valid = age.unwrap_or_else(|it| it.duration()) < Duration::from_millis(LEASE_MS);
+        fs::read_to_string(file).ok().filter(|it| is_valid && !it.is_empty())
+    }
+
+    /// Takes or renews the lock. It is a file, so that it outlasts the member's own restart.
+    pub(super) fn lock(&self, owner: &str) -> io::Result<()> {
+        if let Some(other) = self.lock_owner().filter(|it| it != owner) {
+            return Err(io::Error::other(format!("another upgrade is in progress, by {other}")));
+        }
+        fs::create_dir_all(&self.path)?;
+        fs::write(self.path.join("lock"), owner)
+    }
+
+    pub(super) fn unlock(&self, owner: &str) -> io::Result<()> {
+        let is_own = self.lock_owner().is_some_and(|it| it == owner);
+        if is_own { remove(&self.path.join("lock")) } else { Ok(()) }
     }
 
     pub(super) fn release_level(&self) -> io::Result<()> {

@@ -45,9 +45,11 @@ async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Res
     if !needs("cc", tool::has("cc"))? {
         return Ok(());
     }
-    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(3, 2) }).await?;
-    cluster.edge()?.apply(&web("n[1-2]")).await?;
-    cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
+    let more = "[modules.service]\non_shutdown = \"stop\"\n".to_owned();
+    let mut cluster =
+        TestCluster::start(KRAKEN, &Shape { relays: 1, more, ..Shape::of(3, 2) }).await?;
+    cluster.edge()?.apply(&web("m1,n[1-2]")).await?;
+    cluster.converged(&["m1", "n1", "n2"], CONVERGED_MAX).await?;
     let (shell, services) = (cluster.shell()?, cluster.services().await?);
     program(&cluster, "new", &format!("echo \"$@\" >>{}/started", cluster.folder().display()))
         .await?;
@@ -121,10 +123,12 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     // A machine that stops during a trial starts its previous program.
     shell.run("rm started; kraken upgrade hangs n1 &>/dev/null & echo $! >pid").await?;
     shell.soon("ls", "started").await?;
+    shell.fails("kraken upgrade good n2", "another upgrade is in progress, by").await?;
     shell.run("kill $(<pid)").await?;
     cluster.kill9("n1")?;
     cluster.start_node("n1")?;
     shell.soon("kraken upgrade good n1 --plan", "stage 1: agent n1").await?;
+    shell.soon("kraken upgrade --finish", "is in use").await?;
 
     // A second operator is refused, and Ctrl-C takes the trial back.
     shell.run("set -m; kraken upgrade good n1 --bake 1m &>first & echo $! >pid").await?;

@@ -36,6 +36,7 @@ use crate::{
 
 /// How long one request sends pieces.
 const SEND_FOR: Duration = Duration::from_secs(2);
+const OWNER_BYTES: usize = 200;
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("upgrade.show", show);
@@ -126,6 +127,18 @@ async fn step(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         }
         UpgradeStep::Abort { sha256 } => {
             (format!("abort the trial of {}", digest(&sha256)?), UpgradeRequest::Abort(sha256))
+        }
+        UpgradeStep::Lock { owner } | UpgradeStep::Unlock { owner }
+            if owner.len() > OWNER_BYTES =>
+        {
+            return Err(Problem::body(format!("an owner has at most {OWNER_BYTES} bytes")));
+        }
+        // Locks are renewed all the time, and change no program.
+        UpgradeStep::Lock { owner } => {
+            return answer(ask(&call, &node, UpgradeRequest::Lock(owner)).await?);
+        }
+        UpgradeStep::Unlock { owner } => {
+            return answer(ask(&call, &node, UpgradeRequest::Unlock(owner)).await?);
         }
         UpgradeStep::Finish {} => ("finish the upgrade".to_owned(), UpgradeRequest::Finish),
     };

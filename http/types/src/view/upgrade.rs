@@ -61,4 +61,14 @@ pub enum UpgradeStep {
     },
     /// Lets a member raise the feature level.
     Finish {},
+    /// Has a member refuse the locks of other owners for 20 s.
+    Lock {
+        /// Names one run of an upgrade, in at most 200 bytes.
+        owner: String,
+    },
+    /// Ends a lock.
+    Unlock {
+        /// The owner of the lock.
+        owner: String,
+    },
 }
