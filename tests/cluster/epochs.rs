@@ -97,6 +97,27 @@ async fn first_bytes(cluster: &TestCluster, path: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn running_agents_give_up_a_write_that_the_backup_lacks() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(1, 1) }).await?;
+    let shell = cluster.shell()?;
+    let set = |content: &str| format!("kraken set n1 r1 files/f/content={content}");
+    let file = "files/f/state=PRESENT files/f/path=$PWD/'${node.name}.txt'";
+    shell.run(&format!("{} {file}; kraken cluster snapshot save b", set("saved"))).await?;
+    shell.run(&set("lost")).await?;
+    shell.soon("cat n1.txt r1.txt", "lostlost").await?;
+
+    cluster.kill9("m1")?;
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken cluster snapshot restore b", "restored").await?;
+    shell.soon("cat n1.txt r1.txt", "savedsaved").await?;
+    shell.soon(&set("later"), "revision").await?;
+    shell.soon("cat n1.txt r1.txt", "laterlater").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn last_member_goes_on_alone_and_others_come_anew() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 1)).await?;
     cluster.edge()?.apply(&web("n1")).await?;

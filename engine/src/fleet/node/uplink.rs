@@ -10,7 +10,7 @@
 //! | an answer about a node below | it goes to whoever has asked |
 //! | the end of the connection | a leaf is cut off; a relay is in no session |
 
-use std::mem::take;
+use std::{mem::take, sync::Arc};
 
 use super::{Clock, Node};
 use crate::{
@@ -26,9 +26,10 @@ use crate::{
     model::{
         confirmation::CONFIRMATION_PATH,
         dsc::Sighting,
-        id::{ClusterId, Name, Uid},
+        id::{ClusterId, Epoch, Name, Revision, Uid},
         installation::{INSTALLATION_PATH, Installation},
         link::latest_ms,
+        object::Object,
         path::Path,
         time::Millis,
     },
@@ -167,6 +168,7 @@ impl Node {
     fn attached(&mut self, by: &Uplink, welcome: &Welcome, clock: &mut dyn Clock) -> Action {
         clock.advance_to(welcome.hybrid_ms);
         if by.member().is_none() {
+            self.is_restored = welcome.cfg_epoch > Epoch::FIRST;
             self.fleet.set_cut_off(None);
             self.renew_status(clock);
         }
@@ -180,7 +182,20 @@ impl Node {
         Action::Attached(welcome.cluster)
     }
 
-    fn take_cfg(&mut self, by: &Uplink, cfg: CfgUpdate, clock: &mut dyn Clock) {
+    /// A restored object may be older than the one that is held, whose write is lost. It gets the
+    /// next revision here, so that it replaces that one. Writes after a restore are far above both.
+    fn supersede(&self, object: &mut Arc<Object>) {
+        let held = self.fleet.object(object.uid).filter(|it| it.revision > object.revision);
+        let Some(held) = held else { return };
+        let is_same =
+            held.cfg == object.cfg && held.labels == object.labels && held.frozen == object.frozen;
+        Arc::make_mut(object).revision = Revision::new(held.revision.get() + u64::from(!is_same));
+    }
+
+    fn take_cfg(&mut self, by: &Uplink, mut cfg: CfgUpdate, clock: &mut dyn Clock) {
+        if self.is_restored {
+            cfg.set.iter_mut().for_each(|object| self.supersede(object));
+        }
         let is_told = !cfg.set.is_empty();
         if !cfg.is_empty() {
             self.update(cfg, clock);
