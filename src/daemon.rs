@@ -28,7 +28,7 @@ use anyhow::Context as _;
 use futures_util::{FutureExt as _, future::OptionFuture};
 use kraken_actors::{clock::Clock, node::Node, task};
 use kraken_engine::model::id::Name;
-use kraken_modules::node::service::OnShutdown;
+use kraken_modules::{Plugins, node::service::OnShutdown};
 use sd_notify::NotifyState;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -84,6 +84,15 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    /// Fails if this program would refuse the configuration at its start.
+    fn check(&self, plugins: Plugins) -> Result<(), Failure> {
+        let (overrides, _) = self.overrides().map_err(misconfigured)?;
+        let config = load(self.config.as_deref(), overrides).map_err(misconfigured)?;
+        config.name().map_err(misconfigured)?;
+        level::filter(&config.log.level).map_err(Failure::usage)?;
+        agent::Modules::of(&config, plugins).map(drop)
+    }
+
     /// What the environment and the flags set, and which variables are passed over.
     pub(crate) fn overrides(&self) -> Result<(Overrides, Vec<String>), ConfigError> {
         let Environment { mut overrides, strange } = Environment::read(std::env::vars_os())?;

@@ -3,7 +3,10 @@
 
 mod control;
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context as _;
 use kraken_actors::{
@@ -11,7 +14,10 @@ use kraken_actors::{
     node::{Node, NodeOptions, Role},
     spans::Spans,
 };
-use kraken_engine::{fleet::sync::parents::Parent, model::security::Class};
+use kraken_engine::{
+    fleet::sync::parents::Parent,
+    model::{manifest::Manifest, security::Class},
+};
 use kraken_modules::{Plugins, external::installer};
 use kraken_outbound::download::download;
 use kraken_tls::Tls;
@@ -22,7 +28,7 @@ use tokio::net::TcpListener;
 use self::control::Control;
 use super::{boot, identity, local, reload, server, traces::Traces};
 use crate::{
-    config::{VERSION, words},
+    config::{Config, VERSION, words},
     daemon::{self, Daemon, keep_watchdog, tell_systemd},
     exit::Failure,
     runtime::on_tokio,
@@ -48,6 +54,9 @@ impl Args {
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
         if let Some(control) = self.control {
             return on_tokio(control.run(console));
+        }
+        if self.daemon.upgrade.check {
+            return self.daemon.check(plugins);
         }
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
         if daemon.config.agent.parents.is_empty() {
@@ -100,6 +109,28 @@ fn listen(daemon: &Daemon) -> Result<TcpListener, Failure> {
     Ok(TcpListener::from_std(listener).context("sync.listen")?)
 }
 
+/// The modules of a node, with their checked configurations.
+pub(super) struct Modules {
+    factories: Vec<Factory>,
+    base: Vec<Manifest>,
+    module_configs: BTreeMap<String, Json>,
+}
+
+impl Modules {
+    pub(super) fn of(config: &Config, plugins: Plugins) -> Result<Self, Failure> {
+        let is_configured = |module: &str| config.modules.keys().any(|it| it.as_str() == module);
+        let (factories, mut base) = plugins.assemble(is_configured).map_err(Failure::failed)?;
+        base.extend([kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]);
+        let mut module_configs = config.modules().context("modules")?;
+        for factory in &factories {
+            if let Some(config) = module_configs.get_mut(&factory.manifest().module) {
+                *config = fitting(factory, config)?;
+            }
+        }
+        Ok(Self { factories, base, module_configs })
+    }
+}
+
 /// Starts the node of a process, with the built-in modules and these of an author.
 pub(crate) async fn start_node(
     daemon: &Daemon,
@@ -109,15 +140,7 @@ pub(crate) async fn start_node(
     tls: Tls,
 ) -> Result<Node, Failure> {
     kraken_modules::node::host::set_version(VERSION);
-    let is_configured = |module: &str| daemon.config.modules.keys().any(|it| it.as_str() == module);
-    let (factories, mut base) = plugins.assemble(is_configured).map_err(Failure::failed)?;
-    base.extend([kraken_engine::store::policy::manifest(), kraken_http::old::manifest()]);
-    let mut module_configs = daemon.config.modules().context("modules")?;
-    for factory in &factories {
-        if let Some(config) = module_configs.get_mut(&factory.manifest().module) {
-            *config = fitting(factory, config)?;
-        }
-    }
+    let Modules { factories, base, module_configs } = Modules::of(&daemon.config, plugins)?;
     let modules = factories.iter().map(|it| it.manifest().module.clone()).collect();
     let upgrader = daemon.upgrade.upgrader(&role, modules);
     let options = NodeOptions {

@@ -54,6 +54,9 @@ pub(crate) struct Args {
 impl Args {
     /// Serves until told to end.
     pub(crate) fn run(self, plugins: Plugins, console: &Console) -> Result<(), Failure> {
+        if self.daemon.upgrade.check {
+            return self.daemon.check(plugins);
+        }
         let Some(daemon) = Daemon::prepare(self.daemon, console)? else { return Ok(()) };
         daemon::run(None, serve(&daemon, plugins))?;
         daemon.upgrade.restart_if_asked()

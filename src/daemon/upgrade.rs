@@ -9,6 +9,7 @@ mod launch;
 mod trial;
 
 use std::{
+    env,
     fs::{self, File, Permissions},
     io,
     os::unix::fs::PermissionsExt as _,
@@ -30,19 +31,21 @@ use kraken_types::blob::{Blob, Digest};
 use tokio::{sync::OnceCell, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::{
-    candidate::Identity,
-    folder::{Folder, OWN_PROGRAM, Record, own_digest},
-    trial::Trial,
-};
 pub(crate) use self::{
     candidate::{IDENTIFY, identify},
     launch::{Args, launch},
+};
+use self::{
+    candidate::{Identity, check_config},
+    folder::{Folder, OWN_PROGRAM, Record, own_digest},
+    trial::Trial,
 };
 use crate::{config::VERSION, exit::Failure};
 
 /// The time between a request and the restart, in which the reply leaves.
 const REPLY_GRACE: Duration = Duration::from_millis(300);
+/// How long a confirmed program has to run, unless a request reaches it before.
+const SETTLED_AFTER: Duration = Duration::from_secs(30);
 
 /// What follows when the process has stopped serving.
 #[derive(Debug, Clone)]
@@ -108,6 +111,13 @@ impl Upgrade {
             Role::Leaf { .. } => "leaf",
         };
         let (upgrade, duties) = (self.clone(), Arc::new(Duties { role, modules }));
+        // The command may have ended since it confirmed this program.
+        let unasked = self.clone();
+        task::spawn(async move {
+            sleep(SETTLED_AFTER).await;
+            let _turn = unasked.turn.lock().await;
+            unasked.settle().await;
+        });
         Box::new(move |request| {
             let (upgrade, duties) = (upgrade.clone(), duties.clone());
             // A step is completed even if its request is dropped.
@@ -123,6 +133,7 @@ impl Upgrade {
     ) -> Result<UpgradeState, String> {
         let _turn = self.turn.lock().await;
         let running = self.digest.get_or_try_init(|| blocking(own_digest)).await?;
+        self.settle().await;
         let (folder, mut held) = (self.folder.clone(), 0);
         match request {
             UpgradeRequest::Show => {}
@@ -138,7 +149,8 @@ impl Upgrade {
                 identity
                     .admit(&duties.modules, (duties.role != "member").then_some(members_level))?;
                 let holds_level = duties.role == "member" && identity.level > LEVEL;
-                let installed = self.args.upgraded.is_none().then(|| running.clone());
+                let is_installed = self.args.upgraded.is_none();
+                let installed = is_installed.then(env::current_exe).and_then(Result::ok);
                 blocking(move || folder.begin_trial(installed, holds_level)).await?;
                 tracing::warn!(%program, version = identity.version, "restarting to try a program");
                 self.restart(Next::Supervise(Trial { program, level: identity.level, timeout_ms }));
@@ -173,6 +185,15 @@ impl Upgrade {
         })
     }
 
+    /// Records that this program has started after its confirmation, so the node stays with it.
+    async fn settle(&self) {
+        let running = self.args.upgraded.clone().filter(|_| !self.args.on_trial);
+        let (Some(running), folder) = (running, self.folder.clone()) else { return };
+        if let Err(error) = blocking(move || folder.settle(&running)).await {
+            tracing::warn!(%error, "cannot record that the upgrade is complete");
+        }
+    }
+
     fn require_settled(&self) -> Result<(), String> {
         if self.args.on_trial || self.is_restarting() {
             return Err("another upgrade is in progress there".to_owned());
@@ -199,7 +220,7 @@ impl Upgrade {
         Err("that program is not on trial there".to_owned())
     }
 
-    /// Verifies a received program, and asks it what it is.
+    /// Verifies a received program, asks it what it is, and has it check the configuration.
     async fn examine(&self, program: &Digest) -> Result<Identity, String> {
         let (folder, program) = (self.folder.clone(), program.clone());
         let path = blocking(move || {
@@ -207,7 +228,11 @@ impl Upgrade {
             // Services start through it, also as other users.
             fs::set_permissions(&path, Permissions::from_mode(0o755)).map(|()| path)
         });
-        Identity::of(&path.await.map_err(|why| format!("cannot use the program: {why}"))?).await
+        let path = path.await.map_err(|why| format!("cannot use the program: {why}"))?;
+        // This program has to start again if the other one fails.
+        let own = check_config(Path::new(OWN_PROGRAM));
+        let (identity, own, other) = tokio::join!(Identity::of(&path), own, check_config(&path));
+        identity.and_then(|it| own.and(other).map(|()| it))
     }
 
     fn restart(&self, next: Next) {

@@ -7,6 +7,7 @@ use kraken_modules::Plugins;
 use serde::{Deserialize, Serialize};
 use tokio::{process::Command, time::timeout};
 
+use super::Args;
 use crate::{
     config::VERSION,
     exit::Failure,
@@ -15,6 +16,7 @@ use crate::{
 
 /// The first argument with which the program prints its [`Identity`].
 pub(crate) const IDENTIFY: &str = "--identify-for-upgrade";
+const SILENT: &str = "the program does not answer when it is started";
 /// Less than a member waits for the reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 
@@ -35,13 +37,28 @@ pub(crate) fn identify(plugins: Plugins, console: &Console) -> Result<(), Failur
     console.print(json_line(&Identity { version: VERSION.to_owned(), level: LEVEL, modules })?)
 }
 
+/// Fails unless a program accepts this node's configuration, which may have been edited since the
+/// node started.
+pub(super) async fn check_config(program: &Path) -> Result<(), String> {
+    let mut command = Command::from(Args { check: true, ..Args::default() }.command(program));
+    let output = timeout(ANSWER_WITHIN, command.stdin(Stdio::null()).kill_on_drop(true).output());
+    let output = output.await.map_err(|_| SILENT)?.map_err(|it| it.to_string())?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let said = said.lines().next().unwrap_or_default().trim_start_matches("kraken: ");
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("it could not start again: {said:.300}"))
+    }
+}
+
 impl Identity {
     /// Runs a program to ask it.
     pub(super) async fn of(program: &Path) -> Result<Self, String> {
         let mut command = Command::new(program);
         let output = command.arg(IDENTIFY).stdin(Stdio::null()).kill_on_drop(true).output();
         let output = timeout(ANSWER_WITHIN, output).await;
-        let output = output.map_err(|_| "the program does not answer when it is started")?;
+        let output = output.map_err(|_| SILENT)?;
         let output = output.map_err(|error| {
             format!(
                 "the program cannot be started: {error}; check its architecture and C library, \

@@ -34,6 +34,10 @@ pub(super) struct Record {
     pub(super) level: u32,
     /// The installed program whose place it takes.
     pub(super) installed: Option<Digest>,
+    /// The file of the installed program.
+    pub(super) installed_path: Option<PathBuf>,
+    /// The record from before, until `current` has started after its confirmation.
+    pub(super) fallback: Option<Box<Record>>,
     /// Why the last trial has failed.
     pub(super) failure: Option<String>,
 }
@@ -137,7 +141,7 @@ impl Folder {
     /// running program, if that is the installed one.
     pub(super) fn begin_trial(
         &self,
-        installed: Option<Digest>,
+        installed: Option<PathBuf>,
         holds_level: bool,
     ) -> io::Result<()> {
         if holds_level {
@@ -145,10 +149,41 @@ impl Folder {
         }
         remove(&self.confirmation())?;
         self.update(|record| {
-            record.installed = installed.or(record.installed.take());
+            // Linux marks the path of a program whose file has been replaced.
+            let path = installed.as_ref().and_then(|it| it.to_str());
+            let path = path.map(|it| PathBuf::from(it.trim_end_matches(" (deleted)")));
+            record.installed_path = path.or(record.installed_path.take());
             record.failure = Some("the node was stopped during the trial".to_owned());
         })?;
         sync_folder(&self.data)
+    }
+
+    /// Makes a confirmed program the current one. It also takes the place of a file that was
+    /// installed before this moment, and has not run yet.
+    pub(super) fn confirm(&self, program: &Digest, level: u32) -> io::Result<()> {
+        let before = self.read()?;
+        let file =
+            before.installed_path.as_ref().and_then(|it| Digest::of(File::open(it).ok()?).ok());
+        let failure = Some("it passed its trial, but failed when it was started again".to_owned());
+        self.update(|record| {
+            *record = Record {
+                current: Some(program.clone()),
+                level,
+                installed: file.or_else(|| before.installed.clone()).or_else(|| own_digest().ok()),
+                installed_path: before.installed_path.clone(),
+                fallback: Some(Box::new(Record { failure, fallback: None, ..before })),
+                failure: None,
+            };
+        })
+    }
+
+    /// Drops the fallback, if `running` is the current program.
+    pub(super) fn settle(&self, running: &Digest) -> io::Result<()> {
+        let record = self.read()?;
+        if record.fallback.is_none() || record.current.as_ref() != Some(running) {
+            return Ok(());
+        }
+        self.update(|record| record.fallback = None)
     }
 
     /// The owner of the lock, unless its lease has expired.
@@ -177,10 +212,18 @@ impl Folder {
         remove(&self.level_hold())
     }
 
-    /// Deletes all programs but the running one; `None`: the installed one runs.
+    /// Records which program has started, and deletes those that are no longer needed. `None` is
+    /// the installed one.
     pub(super) fn keep_only(&self, running: Option<&Digest>) -> io::Result<()> {
         let Ok(programs) = fs::read_dir(self.programs()) else { return Ok(()) };
-        let record = self.read()?;
+        let mut record = self.read()?;
+        if let Some(fallback) = record.fallback.take() {
+            if record.current.as_ref() == running {
+                return Ok(());
+            }
+            record = *fallback;
+            self.update(|it| it.clone_from(&record))?;
+        }
         if running.is_none() && record.current.is_some() {
             // It could not be started this time, which may pass.
             if record.replacement(&own_digest()?, LEVEL).is_some() {
@@ -206,7 +249,7 @@ mod tests {
     fn a_program_that_was_installed_later_takes_over_unless_its_level_is_lower() {
         let [old, sent, later] = [b"a", b"b", b"c"].map(|it| Digest::of_bytes(it));
         let (current, installed) = (Some(sent.clone()), Some(old.clone()));
-        let record = Record { current, level: 5, installed, failure: None };
+        let record = Record { current, level: 5, installed, ..Record::default() };
         for (installed, level, expected) in [
             (&old, 4, Some(&sent)),
             (&old, 5, Some(&sent)),

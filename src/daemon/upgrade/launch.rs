@@ -29,6 +29,9 @@ pub(crate) struct Args {
     /// This program is on trial, and its parent is the supervisor
     #[arg(long = "upgrade-trial", hide = true)]
     pub(super) on_trial: bool,
+    /// Only check the configuration
+    #[arg(long = "upgrade-check", hide = true)]
+    pub(crate) check: bool,
     /// Supervise this trial first
     #[arg(long = "upgrade-supervise", hide = true, value_parser = Trial::parse)]
     pub(super) supervise: Option<Trial>,
@@ -42,6 +45,7 @@ impl Args {
         command.arg0(words.next().unwrap_or_default()).args(words.filter(is_kept));
         command.args(self.upgraded.iter().map(|it| format!("{PREFIX}program={it}")));
         command.args(self.on_trial.then(|| format!("{PREFIX}trial")));
+        command.args(self.check.then(|| format!("{PREFIX}check")));
         command.args(self.supervise.iter().map(|it| format!("{PREFIX}supervise={it}")));
         command
     }
@@ -79,6 +83,11 @@ pub(crate) fn launch(data: &Path, args: &Args, console: &Console) -> ControlFlow
 /// Returns only if the installed program is to serve.
 fn start_replacement(folder: &Folder, console: &Console) -> io::Result<()> {
     let record = folder.exists().then(|| folder.read()).transpose()?;
+    if record.as_ref().is_some_and(|it| it.fallback.is_some()) {
+        console
+            .note("warning: the program of the last upgrade has failed, so the previous one runs");
+    }
+    let record = record.map(|mut it| it.fallback.take().map_or(it, |fallback| *fallback));
     let Some(record) = record.filter(|it| it.current.is_some()) else { return Ok(()) };
     let Some(program) = record.replacement(&own_digest()?, LEVEL) else {
         console.note("this program was installed after the last `kraken upgrade`, and takes over");

@@ -91,20 +91,18 @@ impl Trial {
     /// Records the program as the current one, and becomes it unless the process has to end.
     fn keep(&self, folder: &Folder, is_stopped: bool) -> io::Result<()> {
         let (path, before) = (folder.verified(&self.program)?, folder.read()?);
-        let upgraded = Some(self.program.clone());
-        folder.update(|it| {
-            (it.current, it.level, it.failure) = (upgraded.clone(), self.level, None);
-        })?;
+        folder.confirm(&self.program, self.level)?;
         if is_stopped {
-            return Ok(());
+            return folder.settle(&self.program);
         }
+        let upgraded = Some(self.program.clone());
         tell_systemd(NotifyState::Watchdog);
         let error = Args { upgraded, ..Args::default() }.exec(&path);
         folder.update(|record| *record = before).and(Err(error))
     }
 
     fn run(&self, folder: &Folder, signals: &SigSet) -> io::Result<End> {
-        let args = Args { upgraded: Some(self.program.clone()), on_trial: true, supervise: None };
+        let args = Args { upgraded: Some(self.program.clone()), on_trial: true, ..Args::default() };
         let mut command = args.command(&folder.verified(&self.program)?);
         signals.thread_block()?;
         let signals =

@@ -90,7 +90,7 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     }
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
     let shell = cluster.shell()?;
-    let on_trial = |line: &str| format!("[[ $1 = --identify* ]] || {{ {line}; }}");
+    let on_trial = |line: &str| format!("[[ $* != *--upgrade-trial* ]] || {{ {line}; }}");
     let started = format!("touch {}/started", cluster.folder().display());
     for (name, line) in [
         ("good", String::new()),
@@ -116,6 +116,7 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
         ("crashes", "m1: it exited with status 3; it runs the previous program again"),
         ("hangs 'n[1-2]' --bake 1s --timeout 2s", "n1: it was not confirmed within 2s"),
     ] {
+        cluster.linked(&["n1", "n2"], "UP", PATIENCE).await?;
         shell.fails(&format!("kraken upgrade {arguments}"), cause).await?;
     }
     assert!(!cluster.job("n2")?.errors().contains("restarting"));
@@ -153,5 +154,44 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     assert!(hold.exists());
     shell.says("kraken upgrade --finish", "is in use").await?;
     assert!(!hold.exists());
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_waits_for_steps_and_leaves_no_node_that_cannot_start() -> Result<()> {
+    if !needs("cc", tool::has("cc"))? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    program(&cluster, "good", "").await?;
+    program(
+        &cluster,
+        "once",
+        "[[ $* != *--upgrade-program* || $* = *--upgrade-trial* ]] || exit 3",
+    )
+    .await?;
+    shell.run("cp n1/kraken.toml right; echo 'levle = 1' >>n1/kraken.toml").await?;
+    shell.fails("kraken upgrade good n1", "n1: it could not start again").await?;
+    shell.run("cp right n1/kraken.toml").await?;
+
+    let job = "cd ${0%/*}; echo start >>job; until [ -e go ]; do sleep 0.1; done";
+    fs::write(cluster.folder().join("job.sh"), job)?;
+    shell
+        .run(r#"kraken set n1 execs/job/state=DONE execs/job/apply="[\"sh\",\"$PWD/job.sh\"]""#)
+        .await?;
+    shell.soon("cat job; kraken get nodes n1", "InFlight").await?;
+    shell
+        .fails("kraken upgrade good n1 --bake 0s --timeout 1s", "n1: it is busy with exec/")
+        .await?;
+    shell.says("touch go; kraken upgrade good n1 --bake 0s", "upgraded: n1").await?;
+    assert_eq!(shell.run("cat job").await?, "start");
+
+    // Here the test does what a service manager would.
+    shell.run("kraken upgrade once n1 --bake 0s &>said &").await?;
+    assert_eq!(cluster.ended("n1", PATIENCE).await?, Some(3));
+    cluster.start_node("n1")?;
+    shell.soon("cat said", "failed when it was started again").await?;
+    runs(&shell, "good", "n1").await?;
     cluster.pass()
 }

@@ -59,6 +59,13 @@ pub(super) fn phase(node: &ObjectView) -> &str {
     node.status.as_ref().map(|it| it.phase.as_str()).unwrap_or_default()
 }
 
+fn require_idle(node: &ObjectView) -> Result<(), String> {
+    let Some(status) = node.status.as_ref().filter(|it| it.phase == "InFlight") else {
+        return Ok(());
+    };
+    Err(format!("it is busy with {}", printable(status.step.as_deref().unwrap_or("a step"))))
+}
+
 impl Trials<'_> {
     /// Transfers the program to a node, from where an earlier transfer has ended.
     pub(super) async fn send(&self, node: &str) -> Result<(), String> {
@@ -100,7 +107,7 @@ impl Trials<'_> {
     /// runs now.
     pub(super) async fn run(&self, node: &str, role: &str) -> Result<(), String> {
         let (sha256, unchanged) = (self.program.digest(), |why| format!("{why}; it is unchanged"));
-        let was_converged = phase(&self.object(node).await.map_err(unchanged)?) == "Converged";
+        let was_converged = phase(&self.idle(node).await.map_err(unchanged)?) == "Converged";
         let attached = match role {
             "agent" => BTreeSet::new(),
             _ => self.attached().await.map_err(unchanged)?,
@@ -146,6 +153,19 @@ impl Trials<'_> {
         Err("it has not come back; run `kraken doctor` there".to_owned())
     }
 
+    /// Waits until a node has no step in flight, which a restart would kill.
+    async fn idle(&self, node: &str) -> Result<ObjectView, String> {
+        let began = Instant::now();
+        loop {
+            let object = self.object(node).await?;
+            match require_idle(&object) {
+                Err(why) if began.elapsed() > self.timeout => return Err(why),
+                Err(_) if !self.interrupt.is_cancelled() => sleep(POLL_EVERY).await,
+                Ok(()) | Err(_) => return Ok(object),
+            }
+        }
+    }
+
     /// Confirms a trial, unless nodes that were attached before it no longer are: a member or a
     /// relay may be healthy itself, and not serve its children.
     async fn confirm(&self, node: &str, before: &BTreeSet<String>) -> Result<(), String> {
@@ -185,6 +205,7 @@ impl Trials<'_> {
             }
         }
         let object = self.object(node).await?;
+        require_idle(&object)?;
         if !was_converged || matches!(phase(&object), "Converged" | "Waiting") {
             return Ok(());
         }
