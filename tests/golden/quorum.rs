@@ -128,6 +128,15 @@ async fn a_member_that_does_not_vote_at_first() -> Result<()> {
     let (first, second, mut book) = stage.two().await?;
     first.cli.run(&["cluster", "init"]).await?;
     first.sees(1).await?;
+    wait_until("it is at the highest feature level", PATIENCE, async || {
+        ensure!(first.cli.run(&["upgrade", "--finish"]).await?.contains("level 4"));
+        Ok(())
+    })
+    .await?;
+    book.ends(&first.cli, "upgrade", "upgrade --finish", 0).await?;
+    book.ends(&first.cli, "upgrade", "upgrade nothing", 1).await?;
+    book.ends(&first.cli, "upgrade", "upgrade /dev/null", 2).await?;
+    book.ends(&first.cli, "upgrade", "upgrade /dev/null --bake 5m", 2).await?;
     let join = format!("cluster join --learner {}", first.raft);
     book.ends(&second.cli, "cluster_promote", &join, 0).await?;
     first.sees(1).await?;

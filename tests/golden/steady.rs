@@ -46,6 +46,8 @@ const RULES: &[(&str, &str)] = &[
     (r"within [0-9.]+m?s", "within <time>"),
     // Who asks soon after another was in vain is told so.
     (r"(127\.0\.0\.1:\S+) did not answer a moment ago", "cannot connect to $1"),
+    // A member reports its version a moment after it has joined.
+    (r#"("state": "up"),\n +"version": "[^"]*""#, "$1"),
     (r"attached to m[0-9]", "attached to <member>"),
     (r#""(value|ratio)":[0-9.e-]+"#, "\"$1\":<$1>"),
     (r"after [0-9]+\.[0-9]{3} s", "after <time>"),

@@ -80,6 +80,12 @@ fn cells(head: &[(usize, String)], row: &str) -> Result<Vec<String>> {
 
 /// A row with placeholders in the place of what varies by its column or its path.
 fn placeholders(head: &[(usize, String)], mut row: Vec<String>) -> Vec<String> {
+    // A node reports its version a moment after it has joined.
+    if head.iter().any(|it| it.1 == "SYNC" || it.1 == "ATTEMPTS")
+        && let Some(version) = head.iter().position(|it| it.1 == "VERSION")
+    {
+        row[version] = "<version>".to_owned();
+    }
     let path = row.first().cloned().unwrap_or_default();
     let by_path = VOLATILE_ROWS.iter().find(|end| path.starts_with('/') && path.ends_with(*end));
     for (index, cell) in row.iter_mut().enumerate().filter(|(_, cell)| *cell != "-") {

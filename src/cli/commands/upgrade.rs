@@ -109,7 +109,9 @@ impl Args {
         let done = tokio::select! {
             done = Box::pin(work) => done,
             _ = interrupts => Err(Failure::failed(format!("interrupted; {by_themselves}"))),
-            () = lease.lost() => Err(Failure::failed("another upgrade has taken over").hint(by_themselves)),
+            () = lease.lost() => {
+                Err(Failure::failed("another upgrade has taken over").hint(by_themselves))
+            }
         };
         lease.release().await;
         done
