@@ -103,7 +103,8 @@ moved_files() {
   converged n1
   kraken rollback "$before" --all
   converged n1
-  [[ $(cat "$folder"/{v1/conf,{v2,app}/*} | xargs) = 'first second second second' && ! -e $folder/swapped ]]
+  [[ $(cat "$folder"/{v1/conf,{v2,app}/*} | xargs) = 'first second second second' && ! -e $folder/swapped ]] ||
+    { ls -lR "$folder" && grep -r . "$folder" && kraken events n1 && false; }
 
   # A mistyped label interrupts a takeover.
   echo mine >"$folder/conf"
