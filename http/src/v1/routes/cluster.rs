@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use warp::{http::StatusCode, reply::Response};
 
 use self::show::show;
-use super::handlers::Handlers;
+use super::{handlers::Handlers, security::status::has_only_root_key};
 use crate::{
     problem::Problem,
     request::call::Call,
@@ -136,8 +136,17 @@ async fn remove(name: String, mut call: Call) -> Result<Response, Problem> {
     let id = member(&status, &IdOrName::Name(name))?;
     let (registrar, node) = (&call.shared.api.registrar, &call.shared.api.node);
     let before = registrar.tls().registry();
-    within(&call, quorum.remove(id)).await?;
     let removed = status.members.iter().find(|member| member.id == id);
+    if let Some(name) = removed.map(|it| &it.name)
+        && has_only_root_key(&call, name.as_str()).await
+    {
+        let why = format!(
+            "only {name} has the root key, which opens the secrets; try again when `kraken \
+             security status` shows that another member has fetched it"
+        );
+        return Err(QuorumError::Refused(why).into());
+    }
+    within(&call, quorum.remove(id)).await?;
     // A member that has removed itself receives no further entries.
     if let Some(removed) = removed.filter(|member| member.name != *node)
         && timeout(KEY_RETIRED_WITHIN, key_retired(&call, &removed.name)).await.is_err()

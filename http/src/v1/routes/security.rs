@@ -6,7 +6,7 @@ mod keys;
 mod login;
 mod rights;
 mod secrets;
-mod status;
+pub(super) mod status;
 mod tokens;
 
 use bytes::Bytes;

@@ -71,6 +71,15 @@ pub(super) async fn with_root_keys(call: &Call) -> Result<SecurityView, Problem>
     }
 }
 
+/// Whether only this member has the root key, after the others have had time to fetch it.
+pub(in crate::v1::routes) async fn has_only_root_key(call: &Call, member: &str) -> bool {
+    if of_this_member(call).members.iter().any(|it| it.has_root_key && it.name != member) {
+        return false;
+    }
+    let members = with_root_keys(call).await.map(|it| it.members).unwrap_or_default();
+    members.len() > 1 && members.iter().all(|it| it.has_root_key == (it.name == member))
+}
+
 pub(super) async fn of_cluster(call: &Call) -> Result<SecurityView, Problem> {
     let (nodes, mut view) = (keys::of_nodes(call).await?, of_this_member(call));
     for node in &nodes {
