@@ -255,7 +255,9 @@ impl TestCluster {
         for member in &members {
             let edge = self.edge_of(member)?;
             wait_until(&format!("{member} can serve"), PATIENCE, async || {
-                Ok(edge.client().ready().await?)
+                edge.client().ready().await?;
+                // A member registers its own node a moment later.
+                Ok(edge.client().get("node", member).await.map(drop)?)
             })
             .await?;
         }
