@@ -84,7 +84,7 @@ fn placeholders(head: &[(usize, String)], mut row: Vec<String>) -> Vec<String> {
     if head.iter().any(|it| it.1 == "SYNC" || it.1 == "ATTEMPTS")
         && let Some(version) = head.iter().position(|it| it.1 == "VERSION")
     {
-        row[version] = "<version>".to_owned();
+        "<version>".clone_into(&mut row[version]);
     }
     let path = row.first().cloned().unwrap_or_default();
     let by_path = VOLATILE_ROWS.iter().find(|end| path.starts_with('/') && path.ends_with(*end));

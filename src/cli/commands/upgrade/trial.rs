@@ -170,7 +170,8 @@ impl Trials<'_> {
     /// relay may be healthy itself, and not serve its children.
     async fn confirm(&self, node: &str, before: &BTreeSet<String>) -> Result<(), String> {
         let now = if before.is_empty() { BTreeSet::new() } else { self.attached().await? };
-        let lost: Vec<&str> = before.difference(&now).map(String::as_str).collect();
+        let lost: Vec<&str> =
+            before.difference(&now).map(String::as_str).filter(|it| *it != node).collect();
         if lost.len() > before.len() / LOST_ONE_IN {
             return Err(format!("{} did not attach again", nodeset::fold(lost)));
         }
