@@ -109,7 +109,7 @@ hooks() {
     declares "files: {$1: {path: $PWD/f, content: e, notify: [hooks/$1]}}, hooks: {$1: {command: [sh, -c, '$2']}}"
   }
   renamed wrong false
-  soon says 'hooks/Apply(wrong)' kraken why n1
+  soon says 'hooks/Apply(wrong)*sh failed' kraken why n1
   renamed right "test -d \"\$HOME\" && echo >>$PWD/inherited"
   converged n1
   renamed later "echo >>$PWD/inherited"
