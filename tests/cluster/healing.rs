@@ -165,8 +165,13 @@ async fn wait_does_not_accept_the_status_of_a_node_that_died_with_its_parent() -
             let wait = format!("kraken --server {} wait n1", cluster.url(&member)?);
             cluster.shell()?.run(&wait).await?;
         }
-        let log = cluster.shell()?.run("kraken events n1 --type link").await?;
-        let parent = log.rsplit("n1 attached to ").next().unwrap()[..2].to_owned();
+        let parent = if relays == 1 {
+            "r1".to_owned()
+        } else {
+            let (shell, events) = (cluster.shell()?, "kraken events n1 --type link");
+            shell.soon(events, "n1 attached to ").await?;
+            shell.run(events).await?.rsplit("n1 attached to ").next().unwrap()[..2].to_owned()
+        };
         cluster.kill9(&parent)?;
         cluster.kill9("n1")?;
         std::fs::remove_file(&file)?;
