@@ -364,7 +364,7 @@ impl Status {
         let is_down = dsc.value(LINK_PATH) == Some(&Link::Down.as_str().into());
         if said.phase == PhaseName::Converged && dsc.is_orphaned() && !is_down {
             said.phase = PhaseName::Waiting;
-            said.reason = Some("it has not reported since it lost its parent".to_owned());
+            said.reason = Some("it is reconnecting, and has not reported yet".to_owned());
             said.waits_for = Some("the node to attach again".to_owned());
         }
         // When it was lost is noted here, and everything else by who says it.

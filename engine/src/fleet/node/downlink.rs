@@ -296,6 +296,9 @@ impl Downlink {
         if role.is_below() && self.is_known_above(own) {
             own.set_attached(node, true);
         }
+        if role.is_below() {
+            own.doubt_status(uid, epoch.get(), now);
+        }
         let me = own.fleet.me().clone();
         own.set_link((uid, epoch), Link::Up, format!("{node} attached to {me}"), now);
         match role {

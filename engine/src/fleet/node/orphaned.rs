@@ -8,11 +8,15 @@
 //! |---|---|
 //! | marked | the session of its member begins or ends here, or that of its relay ends anywhere |
 //! | marked | it attaches to another member that does not know its status, as after a restart |
-//! | unmarked | it attaches here, or a parent passes on its status |
+//! | marked | it begins a session, and its `Converged` is older than that |
+//! | unmarked | it attaches here, or a parent passes on a status that is new enough |
 //! | unmarked | it has had its time, and its link shows whether it is lost |
 //!
 //! A relay's new session may reach the other members after the statuses of its children. So the
 //! member to which they are attached repeats those a moment later.
+//!
+//! Before level 4, an agent does not say that it has restarted, and a relay does not pass that on.
+//! So a status from before a session counts only after [`FIRST_REPORT_MS`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +31,24 @@ use crate::{
         id::{Name, Uid},
         link::{LINK_PATH, says_up},
         mutation::Lane,
+        status::Status,
         time::Millis,
     },
 };
 
+/// How long a restarted agent may take from attaching to its first status.
+pub(super) const FIRST_REPORT_MS: u64 = 5_000;
+
+#[derive(Debug)]
+struct Mark {
+    until: Millis,
+    /// A status with an older stamp does not remove it.
+    fresh_from_ms: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Marks {
-    /// When each mark expires.
-    until: BTreeMap<Uid, Millis>,
+    nodes: BTreeMap<Uid, Mark>,
     /// The nodes that have reported a link.
     parents: BTreeSet<Name>,
     /// When the statuses below each relay are repeated.
@@ -61,14 +75,27 @@ impl Node {
 
     fn mark(&mut self, uid: Uid, now: Millis) {
         let pace = self.fleet.object(uid).map(|it| Pace::of(&it.labels)).unwrap_or_default();
-        if self.marks.until.insert(uid, now.after_ms(lasts_ms(pace))).is_none() {
+        self.set_mark(uid, Mark { until: now.after_ms(lasts_ms(pace)), fresh_from_ms: 0 });
+    }
+
+    /// Marks a node that has begun a session, if its `Converged` may be from an earlier process.
+    pub(super) fn doubt_status(&mut self, uid: Uid, session_ms: u64, now: Millis) {
+        let report = self.fleet.seen(uid).and_then(Status::converged_report);
+        if self.standing.is_none() && report.is_some_and(|it| it.1.stamp.ms < session_ms) {
+            let until = now.after_ms(FIRST_REPORT_MS);
+            self.set_mark(uid, Mark { until, fresh_from_ms: session_ms });
+        }
+    }
+
+    fn set_mark(&mut self, uid: Uid, mark: Mark) {
+        if self.marks.nodes.insert(uid, mark).is_none() {
             self.fleet.set_orphaned(uid, true);
             self.changes.published.push(uid);
         }
     }
 
     pub(super) fn unmark(&mut self, uid: Uid) {
-        if self.marks.until.remove(&uid).is_some() {
+        if self.marks.nodes.remove(&uid).is_some() {
             self.fleet.set_orphaned(uid, false);
             self.changes.published.push(uid);
         }
@@ -89,7 +116,7 @@ impl Node {
             let attached = below.into_iter().filter(|it| fleet.is_authoritative_for_node(&it.1));
             self.changes.outgoing.extend(attached.map(|it| (it.0, phase.clone())));
         }
-        let expired = self.marks.until.iter().filter(|it| *it.1 <= now).map(|it| *it.0);
+        let expired = self.marks.nodes.iter().filter(|it| it.1.until <= now).map(|it| *it.0);
         for uid in expired.collect::<Vec<_>>() {
             self.unmark(uid);
         }
@@ -99,11 +126,12 @@ impl Node {
     pub(super) fn update_marks(&mut self, reports: &[(Uid, Vec<Sighting>)], now: Millis) {
         for (uid, sightings) in reports {
             if let Some((_, link)) = sightings.iter().find(|it| it.0.as_str() == LINK_PATH) {
-                self.follow_link(*uid, link, has_status(sightings), now);
+                self.follow_link(*uid, link, status_ms(sightings).is_some(), now);
             }
         }
         for (uid, sightings) in reports {
-            if self.marks.until.contains_key(uid) && has_status(sightings) {
+            let Some(mark) = self.marks.nodes.get(uid) else { continue };
+            if status_ms(sightings).is_some_and(|it| it >= mark.fresh_from_ms) {
                 self.unmark(*uid);
             }
         }
@@ -123,6 +151,9 @@ impl Node {
         if is_new && !has_status && fleet.has_met(&link.stamp.writer) {
             self.mark(uid, now);
         }
+        if is_new {
+            self.doubt_status(uid, link.stamp.ms, now);
+        }
         if was_relay {
             self.mark_children(&name, now);
         }
@@ -132,6 +163,7 @@ impl Node {
     }
 }
 
-fn has_status(sightings: &[Sighting]) -> bool {
-    sightings.iter().any(|it| it.0 == *Lane::Itself.phase_path())
+/// The time of the status among some reports.
+fn status_ms(sightings: &[Sighting]) -> Option<u64> {
+    sightings.iter().find(|it| it.0 == *Lane::Itself.phase_path()).map(|it| it.1.stamp.ms)
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     Clock, Node,
     downlink::{Action, Down, Downlink, Parent, Readmitted},
+    orphaned::FIRST_REPORT_MS,
     uplink::Uplink,
 };
 use crate::{
@@ -137,6 +138,37 @@ fn an_agent_that_has_started_again_is_not_converged_until_it_says_so() {
     report(&mut bench, 2);
     attach(&mut bench, 7, Some(2));
     assert_eq!(phase(&bench), Some("Converged".into()), "a repeated Hello changes nothing");
+}
+
+#[test]
+fn a_status_from_before_a_session_counts_once_it_is_renewed_or_the_agent_has_had_its_time() {
+    for (is_here, is_renewed) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut bench = Bench::new("m1");
+        let tell = |bench: &mut Bench, reports: &[(&str, &str, u64)]| {
+            let mut reports: Vec<_> = reports.iter().map(|it| sighting(it.0, it.1, it.2)).collect();
+            for link in reports.iter_mut().filter(|it| it.0.as_str() == "/link") {
+                link.1.stamp.writer = name("m2");
+            }
+            bench.node.merge(&name("m2"), vec![(uid(1), reports)], &mut bench.clock);
+            bench.node.fleet.dsc(uid(1)).is_orphaned()
+        };
+        let converged = |ms| ("/engine/self/phase", "Converged", ms);
+        assert!(!tell(&mut bench, &[("/link", "UP", 1), converged(2)]));
+        if is_here {
+            bench.attach(5, Role::Leaf);
+        } else {
+            tell(&mut bench, &[("/link", "UP", 5), converged(2)]);
+        }
+        assert!(tell(&mut bench, &[converged(2)]), "a relay may repeat the old report");
+        if is_renewed {
+            assert!(!tell(&mut bench, &[converged(5)]));
+            continue;
+        }
+        for (after_ms, is_marked) in [(FIRST_REPORT_MS - 1, true), (FIRST_REPORT_MS, false)] {
+            bench.node.tend_marks(NOW.after_ms(after_ms));
+            assert_eq!(bench.node.fleet.dsc(uid(1)).is_orphaned(), is_marked);
+        }
+    }
 }
 
 #[test]

@@ -138,6 +138,15 @@ impl Files {
         (std::mem::take(&mut self.reports), std::mem::take(&mut self.events))
     }
 
+    /// Repeats that it is converged, as an agent does in each new session.
+    pub(super) fn renew_status(&mut self) {
+        let path = Path::constant("/engine/self/phase");
+        let last = self.dsc.get(path.as_str()).filter(|_| self.pending.is_empty()).cloned();
+        if let Some(last) = last {
+            self.dsc.merge(path, Observed { stamp: self.stamps.next(), ..last });
+        }
+    }
+
     /// Takes the node's new Cfg, which the next poll reads.
     pub(super) fn set(&mut self, node: &Arc<Object>) {
         self.next = Some(node.clone());

@@ -316,6 +316,7 @@ impl Owner for Leaf {
                 Effect::Attached(welcome) => {
                     self.own.uid = welcome.uid.or(self.own.uid);
                     self.stamps.advance_to(welcome.hybrid_ms);
+                    self.files.iter_mut().for_each(|it| it.renew_status());
                     self.attached();
                 }
                 Effect::SendAll => {
