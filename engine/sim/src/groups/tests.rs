@@ -440,3 +440,15 @@ fn a_provider_stays_until_its_machines_are_gone_and_what_goes_is_not_changed() {
     fleet.run(1);
     fleet.delete(key("provider/p")).unwrap();
 }
+
+#[test]
+fn a_new_task_stays_when_its_retry_has_succeeded() {
+    let mut fleet = Fleet::with(TASKS, "size=1; steadyMs=60000");
+    let before = fleet.live("task");
+    let done = fleet.status(&before[0]).unwrap();
+    let retry = Status { phase: PhaseName::InFlight, last_error: Some("busy".to_owned()), ..done };
+    fleet.see(&before[0].key, "state=RUN");
+    fleet.tell(before[0].uid, retry.to_values(Lane::Itself));
+    fleet.run(5);
+    assert_eq!(fleet.live("task"), before);
+}

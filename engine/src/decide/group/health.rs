@@ -141,6 +141,11 @@ impl Health {
         let has_failed = last_error.is_some()
             || matches!(phase, PhaseName::Stuck | PhaseName::Quarantined | PhaseName::BackingOff);
         let why = || last_error.or(reason).or(step).unwrap_or_else(|| phase.to_string());
+        let has_arrived = match kind {
+            Some(TASK | SOLO) => text("/state") == Some("RUN"),
+            Some(PLACEMENT) => text(PRESENCE) == Some("PRESENT"),
+            _ => false,
+        };
         let is_checked = || match kind {
             Some(TASK | SOLO) => {
                 text("/state") == Some("RUN") && object.cfg.below("/health/").next().is_some()
@@ -163,9 +168,7 @@ impl Health {
             }
             _ if serves_despite_errors(world, object) => Self::Pending(why()),
             // A retry reports its result before it ends, and has the earlier error until then.
-            PhaseName::InFlight if kind == Some(PLACEMENT) && text(PRESENCE) == Some("PRESENT") => {
-                Self::Pending(why())
-            }
+            PhaseName::InFlight if has_arrived => Self::Pending(why()),
             // Another writer is no sign that it cannot run here: it has its time to be repaired.
             _ if has_failed && phase != PhaseName::Frozen && text(PRESENCE) == Some("DRIFTED") => {
                 Self::Unready(why())
