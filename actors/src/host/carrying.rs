@@ -83,6 +83,7 @@ impl ModuleHost {
             run: cancel.clone(),
         };
         let run = Run::begin(start.span, &start.attempt, &start.mutation, &self.options);
+        let (reporter, no_op) = slot.reporter().for_attempt();
         let mutate = Mutate {
             attempt: start.attempt.clone(),
             mutation: start.mutation.name,
@@ -90,7 +91,7 @@ impl ModuleHost {
             object: start.object,
             deadline: deadline_in(start.timeout),
             cancel,
-            reporter: slot.reporter(),
+            reporter,
         };
         let work = carry_out(running.mutate.clone(), mutate, slot.ends.clone());
         let generation = slot.supervision.generation();
@@ -101,7 +102,8 @@ impl ModuleHost {
         task::spawn_local(async move {
             let (outcome, conduct) = work.await;
             run.end(&outcome);
-            let ended = AttemptEnded { attempt: start.attempt, outcome };
+            let is_no_op = no_op.get().is_some();
+            let ended = AttemptEnded { attempt: start.attempt, outcome, is_no_op };
             if ends.send(ended.clone()).await.is_err() {
                 tracing::debug!(attempt = %ended.attempt, "ended after the node has stopped");
             }

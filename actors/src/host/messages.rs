@@ -58,6 +58,8 @@ pub struct AttemptEnded {
     pub attempt: AttemptId,
     /// What came of it, in the words of the module or of its host.
     pub outcome: Result<(), AttemptError>,
+    /// Whether its module has found nothing to change.
+    pub is_no_op: bool,
 }
 
 /// Cancel an attempt. From the reconciler; answered with whether one runs that may be cancelled.

@@ -106,7 +106,7 @@ impl ModuleHost {
     }
 
     fn end_own(&mut self, attempt: AttemptId, outcome: Result<(), AttemptError>) {
-        let ended = AttemptEnded { attempt: attempt.clone(), outcome };
+        let ended = AttemptEnded { attempt: attempt.clone(), outcome, is_no_op: false };
         self.attempts.end(&attempt, ended.clone());
         let ends = self.options.ends.clone();
         task::spawn_local(async move {

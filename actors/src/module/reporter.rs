@@ -1,7 +1,10 @@
 //! Where a module reports what it sees. Reports go into a bounded queue; at the bound the reporting
 //! module waits, so that a chatty one slows itself and nobody else.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use kraken_engine::model::{
     dsc::Stamp,
@@ -74,6 +77,8 @@ pub struct Reporter {
     secrets: Secrets,
     upstream: Upstream,
     pub(crate) panel: Arc<Panel>,
+    /// In the reporter of an attempt: set if that has found nothing to change.
+    no_op: Option<Arc<OnceLock<()>>>,
 }
 
 /// An observation in progress. Its values carry the time at which it began, so that a slow
@@ -95,6 +100,21 @@ impl Reporter {
             secrets: Secrets::default(),
             upstream: Upstream::default(),
             panel: Arc::default(),
+            no_op: None,
+        }
+    }
+
+    /// The reporter of one attempt, and the cell that [`Self::nothing_to_change`] sets.
+    pub(crate) fn for_attempt(self) -> (Self, Arc<OnceLock<()>>) {
+        let cell = Arc::<OnceLock<()>>::default();
+        (Self { no_op: Some(cell.clone()), ..self }, cell)
+    }
+
+    /// Call it on the reporter of a `Mutate` if the machine was already as desired. A staged
+    /// rollout does not rely on a canary whose attempts have all changed nothing.
+    pub fn nothing_to_change(&self) {
+        if let Some(cell) = &self.no_op {
+            cell.get_or_init(|| ());
         }
     }
 

@@ -326,6 +326,7 @@ fn fingerprint(dsc: &Dsc) -> u64 {
 /// What the end of an attempt says about it.
 fn answer_of(ended: AttemptEnded) -> (AttemptId, Attempted) {
     let what = match ended.outcome {
+        Ok(()) if ended.is_no_op => Attempted::FoundDone,
         Ok(()) => Attempted::Succeeded,
         Err(error) => match error.fault {
             Fault::Cancelled => Attempted::Abandoned,

@@ -190,6 +190,7 @@ impl Decider {
             | Attempted::Busy
             | Attempted::NoService(_)
             | Attempted::Succeeded
+            | Attempted::FoundDone
             | Attempted::Failed { .. }
             | Attempted::Abandoned
             | Attempted::IntentRefused(_) => Vec::new(),

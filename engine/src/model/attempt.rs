@@ -46,6 +46,8 @@ pub enum Attempted {
     NoService(String),
     /// It ended well, says the module.
     Succeeded,
+    /// The same, and the machine was already as it was to be.
+    FoundDone,
     /// It ended with an error; `permanent`: trying again cannot help.
     Failed {
         /// The error.

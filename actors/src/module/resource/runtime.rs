@@ -76,6 +76,8 @@ struct Core {
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
     busy: RefCell<BTreeMap<String, Instance>>,
+    /// The keys of the instances whose last change has found nothing to do.
+    no_ops: RefCell<BTreeSet<String>>,
     /// The digests of the tombstones and marked instances that have been dealt with, by key.
     reverted: RefCell<BTreeMap<String, Value>>,
     /// The originals from before urgent work that the ledger has yet to take, by identity. Only
@@ -99,7 +101,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, reverted, ending) = <_>::default();
+        let (latest, templates, busy, no_ops, reverted, ending) = <_>::default();
         let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
@@ -112,6 +114,7 @@ impl Runtime {
             latest,
             templates,
             busy,
+            no_ops,
             reverted,
             unsaved,
             ending,
@@ -170,17 +173,24 @@ impl Core {
         request: &Mutate,
         batcher: &Batcher<Request>,
     ) -> Result<(), MutateError> {
+        let mut is_no_op = true;
         loop {
             let (instance, is_recovery) = self.admit(request).await?;
             let (prefix, known) = (instance.prefix.clone(), instance.refreshes.clone());
-            let outdated = instance.outdated.clone();
+            let (outdated, name) = (instance.outdated.clone(), instance.name.clone());
+            self.no_ops.borrow_mut().remove(&name);
+            is_no_op &= known.is_empty() && !self.awaits_revert(&instance);
             let result = batcher.submit((instance, is_recovery)).await;
+            is_no_op &= self.no_ops.borrow_mut().remove(&name);
             if result.is_err() && outdated.is_cancelled() {
                 return Err(MutateError::Cancelled);
             }
             let is_current =
                 || self.refreshes.due(&prefix).iter().all(|(how, id)| known.get(how) == Some(id));
             if is_recovery || !self.of.refresh || is_current() {
+                if is_no_op {
+                    request.reporter.nothing_to_change();
+                }
                 return result;
             }
         }

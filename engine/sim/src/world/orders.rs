@@ -106,7 +106,7 @@ impl World {
         how: &Attempted,
     ) -> bool {
         let said = match how.clone() {
-            Attempted::Succeeded => Said::Succeeded,
+            Attempted::Succeeded | Attempted::FoundDone => Said::Succeeded,
             Attempted::Failed { error, permanent } => Said::Failed { error, permanent },
             Attempted::Acknowledged
             | Attempted::Progressed(_)

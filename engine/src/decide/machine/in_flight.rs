@@ -140,7 +140,7 @@ impl Machine {
             }
             Attempted::Moved(why) => self.moved(&flight, &why, subject, scope),
             Attempted::Lost => self.lost(flight, scope),
-            Attempted::Succeeded => {
+            Attempted::Succeeded | Attempted::FoundDone => {
                 flight.progress = Progress::Ended;
                 self.poll(flight, subject, scope);
             }
@@ -258,6 +258,7 @@ impl Machine {
             | Attempted::Busy
             | Attempted::NoService(_)
             | Attempted::Succeeded
+            | Attempted::FoundDone
             | Attempted::Failed { .. }
             | Attempted::Abandoned
             | Attempted::Progressed(_)

@@ -330,7 +330,10 @@ impl Resources {
         if ended == begun {
             return;
         }
-        ended.as_ref().map(|attempt| self.attempts.remove(attempt));
+        if let Some(attempt) = &ended {
+            self.attempts.remove(attempt);
+            self.renderings.note_end(attempt);
+        }
         let flying = self.in_flight.entry(resource.of.name.clone()).or_default();
         if let Some(attempt) = &begun {
             self.attempts.insert(attempt.clone(), prefix.clone());
@@ -398,6 +401,9 @@ impl Machine {
         }
         let Some(resources) = &mut self.resources else { return false };
         let Some(prefix) = resources.attempts.get(attempt).cloned() else { return false };
+        if what == Attempted::FoundDone {
+            resources.renderings.note_no_op(attempt);
+        }
         resources.step(&prefix, Some(what), subject, scope);
         // The report that ended the last attempt may have outdated another resource.
         if resources.attempts.is_empty() {

@@ -43,7 +43,8 @@ impl Machine {
             scope.effects.push(Effect::Presume(self.uid, values));
         }
         let mut status = self.status();
-        if let Some(resources) = &self.resources {
+        if let Some(resources) = &mut self.resources {
+            resources.renderings.note_rest(status.phase);
             status = resources.summarize(status);
         }
         let moved = self.published.as_ref().is_none_or(|before| {

@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::module::{Mutate, MutateError, ObjectView, resource::batcher::Batcher};
+use kraken_actors::module::{
+    Mutate, MutateError, ObjectView, Reporter, resource::batcher::Batcher,
+};
 use kraken_engine::model::{blob::BlobRef, id::Name, resource, value::Value};
 
 use super::{
@@ -42,6 +44,8 @@ pub(super) struct Change {
     action: Action,
     target: Arc<Target>,
     object: Arc<ObjectView>,
+    /// That of its attempt.
+    reporter: Reporter,
     _busy: Busy,
 }
 
@@ -104,7 +108,8 @@ impl Keeper {
             fetched.await.map_err(MutateError::transient)?;
         }
         let is_checked = action == Action::Write && !check_command(&target).is_empty();
-        let change = Change { action, target, object: ask.object.clone(), _busy: busy };
+        let (object, reporter) = (ask.object.clone(), ask.reporter.clone());
+        let change = Change { action, target, object, reporter, _busy: busy };
         // A slow check must not hold up other files.
         if is_checked {
             Box::pin(self.change(vec![change])).await.swap_remove(0)
@@ -135,7 +140,11 @@ impl Keeper {
                 outcomes[index] = self.folder.end_takeover(&target).map_err(MutateError::Transient);
             }
         }
-        self.write(of(Action::Write), object, &mut outcomes).await;
+        let no_ops = self.write(of(Action::Write), object, &mut outcomes).await;
+        let no_ops = no_ops.into_iter().filter(|_| undone.is_empty());
+        for index in of(Action::Look).into_iter().map(|it| it.0).chain(no_ops) {
+            changes[index].reporter.nothing_to_change();
+        }
         let look = self.reporter.look();
         let seen = self.see(changes.iter().map(|it| it.target.clone()).collect()).await;
         for ((change, seen), outcome) in changes.iter().zip(&seen).zip(&mut outcomes) {
@@ -218,12 +227,13 @@ impl Keeper {
             .collect()
     }
 
+    /// Returns the indexes of the files that were already as declared.
     async fn write(
         self: &Arc<Self>,
         targets: Vec<(usize, Arc<Target>)>,
         object: &ObjectView,
         outcomes: &mut [Outcome],
-    ) {
+    ) -> Vec<usize> {
         let (keeper, syncs) = (self.clone(), targets.len() < SYNC_TOGETHER_MIN);
         let stage = move |_: &Path, it: Arc<Target>| {
             keeper.folder.stage(&keeper.node, &it.name, &it.cfg, syncs)
@@ -233,6 +243,7 @@ impl Keeper {
             .run_each(targets.iter().map(|(_, it)| (it.at.clone(), it.clone())), WRITE_MAX, stage)
             .await;
         let (mut indexes, mut files, mut systems) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut no_ops = Vec::new();
         for (result, (index, target)) in results.into_iter().zip(targets) {
             match check(flatten(result), &target).await {
                 Ok(Some(staged)) => {
@@ -241,7 +252,8 @@ impl Keeper {
                     indexes.push((index, staged.device));
                     files.push((target.at.clone(), (staged, target)));
                 }
-                other => outcomes[index] = other.map(drop),
+                Ok(None) => no_ops.push(index),
+                Err(error) => outcomes[index] = Err(error),
             }
         }
         let (keeper, unsynced) = (self.clone(), Arc::new(self.sync(&systems).await));
@@ -272,6 +284,7 @@ impl Keeper {
         for error in removed.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a file remains at its old path");
         }
+        no_ops
     }
 
     /// Syncs file systems, each given by a file on it, and that of the records. Returns the errors.

@@ -95,6 +95,7 @@ impl Core {
         let (mut differing, mut announced) = (Vec::new(), Vec::new());
         for (instance, seen) in all.iter().zip(&before) {
             if self.compare(instance, seen).is_equal() {
+                self.no_ops.borrow_mut().insert(instance.name.clone());
                 self.adopt(instance, seen).await;
                 errors.extend(
                     self.save_pending(instance).err().map(|why| (instance.name.clone(), why)),
