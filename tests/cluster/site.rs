@@ -306,6 +306,11 @@ async fn a_node_that_does_not_run_a_change_is_not_its_canary() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_canary_that_a_change_does_not_alter_proves_nothing() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "unchanged_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_keeps_a_module_stopped_is_not_the_canary_of_its_release() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "stopped_modules").await
 }

@@ -22,7 +22,11 @@ mod survey;
 mod trial;
 mod variants;
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub(super) use self::guard::dry_run;
 pub use self::{
@@ -255,7 +259,8 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
         advance.progress = steps.map(|it| (it.policy, it.progress)).collect();
     }
     if !advance.steps.iter().any(Step::is_final) {
-        advance.release = releases(&facts, budgets);
+        let canaries;
+        (advance.release, canaries) = releases(&facts, budgets);
         let nodes = advance.release.iter().filter_map(|it| store.object(*it));
         let mut nodes: Vec<_> = nodes.filter(|_| store.staging().is_migrated).collect();
         nodes.sort_by_key(|it| it.uid);
@@ -268,6 +273,10 @@ pub fn decide(facts: Facts<'_>, observe: impl FnMut(&Survey<'_>)) -> Option<Adva
             let is_unusable = facts.scheduler_obstacle(node).is_some()
                 || batch::is_parked(&facts.store.effective(node).cfg);
             advance.unusable.extend(is_unusable.then_some(node.uid));
+            let dsc = facts.seen.get(&node.uid).filter(|_| canaries.contains(&node.uid));
+            let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
+            let own = own.filter(|it| it.phase == PhaseName::Converged);
+            advance.converged.extend(own.map(|it| (node.uid, it.since)));
         }
     }
     (advance != Advance { sequence: advance.sequence, ..Advance::default() }).then_some(advance)
@@ -285,8 +294,9 @@ fn stops_steps(facts: &Facts<'_>, node: &Object) -> bool {
     rules.policies().any(has_stopped) && of_leader().is_some_and(|it| trial::is_failing(&it))
 }
 
-fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
-    let (mut held, mut released) = (Vec::new(), Vec::new());
+/// The nodes to release, and those of them that are to prove a change.
+fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> (Vec<Uid>, BTreeSet<Uid>) {
+    let (mut held, mut released, mut canaries) = (Vec::new(), Vec::new(), BTreeSet::new());
     for node in facts.store.staging().held.keys().filter_map(|it| facts.store.object(*it)) {
         let covers =
             |it: &Survey<'_>| it.waiting.contains(&node.uid) || it.skipped.contains(&node.uid);
@@ -317,7 +327,7 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
             let worth =
                 (is_connected, is_usable, runs_all, is_troubled, is_exposed, changes().count());
             let is_idle = !facts.seen.get(&node.uid).is_some_and(|it| batch::has_jobs(it));
-            let rank = (is_urgent, worth, is_idle);
+            let rank = (is_urgent, worth, is_idle, changes().map(|it| it.lot(node)).max());
             held.push((Reverse(rank), node, policies));
         }
     }
@@ -326,9 +336,12 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> Vec<Uid> {
         if is_urgent || policies.iter().all(|it| budgets[*it].admits(node)) {
             released.push(node.uid);
             for index in policies {
+                if budgets[index].survey.changes_of(node.uid).any(|it| it.needs_canary(node.uid)) {
+                    canaries.insert(node.uid);
+                }
                 budgets[index].spend(node);
             }
         }
     }
-    released
+    (released, canaries)
 }

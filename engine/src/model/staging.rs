@@ -20,6 +20,9 @@ pub struct Advance {
     /// From feature level 4: those of them that are already failing, or repairing something.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<Uid>,
+    /// From feature level 4: since when those of them are converged that are to prove a change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub converged: Vec<(Uid, Millis)>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
     /// From feature level 4: those of them that keep the settings of their former batch scheduler.
@@ -88,6 +91,9 @@ pub struct Verdict {
     /// that differs between nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_passed: bool,
+    /// Whether it has converged on the change without changing anything on its machine.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchanged: bool,
     /// The resource whose step has failed, as `TYPE/NAME`.
     pub culprit: Option<String>,
     /// The resources whose changes restart or reload that one.

@@ -748,6 +748,37 @@ poor_canaries() {
   holds n1 conf good
 }
 
+# The bad change alters nothing on n1: first as its template has no use for the variable, and then
+# as n1 already has the line.
+unchanged_canary() {
+  kraken label 'n[1-3]' role=app
+  kraken label 'n[2-3]' gpu=a100
+  local conf="files: {conf: {template: 'good{% if node.labels.gpu is defined %} {{ vars.word }}{% endif %}'}}"
+  local line="lines: {l: {path: '$PWD/{{ node.name }}.conf', match: ^mode, line: mode new}}"
+  profile app role=app "vars: {word: one}, $conf"
+  converged 'n[1-3]'
+  kraken apply -f - <<<"{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 2s,
+    check: [sh, -c, '! grep -qs -e bad -e new $PWD/n[23]/$FILES/conf $PWD/n[23].conf']}}"
+  profile app role=app "vars: {word: bad}, $conf"
+  soon says 'Stopped*n2: ' kraken rollout status
+  holds n3 conf 'good one'
+  kraken rollout undo
+  kraken rollout status --wait
+
+  echo 'mode new' >n1.conf
+  echo 'mode old' | tee n2.conf >n3.conf
+  kraken apply -f - <<<"{kind: profile, name: line, cfg: {selector: role=app, expressions: true, node: {$line}}}"
+  soon says 'Stopped*n2: ' kraken rollout status
+  grep old n3.conf
+  kraken rollout undo
+  kraken rollout status --wait
+
+  # A change that alters no node gets through.
+  profile app role=app "vars: {word: one, unused: 1}, $conf"
+  kraken rollout status --wait
+  converged 'n[1-3]'
+}
+
 # The only node that runs the service is frozen.
 only_poor_canaries() {
   staged 'canary: 1 pause'

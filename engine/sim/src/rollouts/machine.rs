@@ -47,6 +47,8 @@ pub(super) struct Machine {
     pub(super) down_until: u64,
     /// Whether somebody works at its console, which gives it a link whatever it runs.
     pub(super) has_console: bool,
+    /// Whether no version makes a difference to it.
+    pub(super) is_immune: bool,
     /// Whether there is a Cfg for it that it has not got.
     pub(super) is_behind: bool,
     session: u64,
@@ -145,7 +147,7 @@ impl Machine {
             .filter(|it| !it.starts_with('{'))
             .chain(inputs)
             .collect();
-        if !self.is_frozen && running != self.running {
+        if !self.is_frozen && !self.is_immune && running != self.running {
             (self.running, self.started, self.crashed_at) = (running, now, None);
         }
     }

@@ -66,6 +66,32 @@ fn a_bad_version_stays_on_its_canary_or_is_reverted() {
 }
 
 #[test]
+fn machines_that_a_version_does_not_alter_are_no_canaries() {
+    for (joining, immune) in [(0, 1), (0, 4), (0, 6), (120, 100), (120, 126)] {
+        for behaviour in ["fails", "seldom", "good"] {
+            let mut world = World::new(Rules::default()).unwrap();
+            for step in vec![Step::Join("web"); joining].iter().chain([&Step::Wait(90)]) {
+                world.take(step).unwrap();
+            }
+            let mut nodes: Vec<_> = world.log.store.of_kind("node").collect();
+            nodes.sort_by_key(|it| &it.key.name);
+            let (total, uids) = (nodes.len(), nodes.iter().map(|it| it.uid));
+            for uid in uids.take(immune).collect::<Vec<_>>() {
+                world.machines.get_mut(&uid).unwrap().is_immune = true;
+            }
+            world.take(&Step::Edit(vec![(2, true, behaviour)])).unwrap();
+            let before: Vec<_> = world.machines.values().map(|it| it.running.clone()).collect();
+            world.pass(150).unwrap();
+            let altered = world.machines.values().zip(before).filter(|it| it.0.running != it.1);
+            let rest = total.saturating_sub(immune);
+            let expected = if behaviour == "good" { rest } else { rest.min(1) };
+            assert_eq!(altered.count(), expected, "{behaviour}, {immune} of {total}");
+            assert_eq!(is_pending(&world.log.store), behaviour != "good" && rest > 0);
+        }
+    }
+}
+
+#[test]
 fn an_undo_takes_back_the_failed_write_and_keeps_a_later_one() {
     let mut world =
         World::new(Rules { pauses: false, reverts: false, guards: false, inputs: false }).unwrap();

@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::{
     check::{self, DueCheck},
     coverage::poor_canaries,
@@ -16,8 +18,9 @@ use crate::{
         batch,
         confirmation::notice_ms,
         id::{Name, Uid},
+        object::Object,
         path::Path,
-        staging::{RolloutProgress, Steady, Verdict},
+        staging::{RolloutProgress, Verdict},
         time::whole_ms,
     },
     store::{
@@ -93,8 +96,10 @@ impl Standing {
         let last = stages.iter().take(change.progress.stage + 1).rev().find_map(bake);
         let (bake, is_due) = (last.unwrap_or_default(), stage.and_then(bake).is_some());
         // It lasts until a node would have reported a cut in its last moment.
-        let within = policy.confirm_within().filter(|_| !bake.is_zero());
-        let bake = bake + Duration::from_millis(within.map_or(0, |it| notice_ms(whole_ms(it))));
+        let [bake, first_bake] = [bake, first_bake].map(|bake| {
+            let within = policy.confirm_within().filter(|_| !bake.is_zero());
+            bake + Duration::from_millis(within.map_or(0, |it| notice_ms(whole_ms(it))))
+        });
         let asleep = if needs_canaries { asleep(facts, change) } else { BTreeSet::new() };
         let stage = stage.map(|it| (it.then, it.most.at_least(total).max(1) as usize));
         let poor =
@@ -184,12 +189,15 @@ impl Standing {
         facts: &Facts<'_>,
         (uid, trial): (Uid, &Trial),
         policy: &Governor,
-        (bake, is_due): (Duration, bool),
+        of_stage: (Duration, bool),
     ) {
         let (old, key, is_migrated) =
             (&trial.verdict, (policy.uid, uid), facts.store.staging().is_migrated);
         let (mut health, mut check) = (facts.health(uid, trial), None);
         let converged = if let Health::Converged(it) = health { Some(it.revision) } else { None };
+        let is_unchanged = facts.is_unchanged(uid, trial);
+        let is_proving = !is_unchanged && !self.variants.is_proven(uid);
+        let (bake, is_due) = self.bake_of(is_proving, of_stage);
         let commands = if self.change.is_staged() { policy.checks() } else { <_>::default() };
         if !commands.is_empty() {
             (health, check) = facts.with_check(key, health, old);
@@ -197,7 +205,7 @@ impl Standing {
         health = facts.with_comparison(key, health, old, bake);
         let verdict = facts.judge(old, &health, (bake, is_due), policy.deadline());
         let has_recovered = old.has_recovered || trial.was_failing && converged.is_some();
-        let mut verdict = Verdict { check, has_recovered, ..verdict };
+        let mut verdict = Verdict { check, has_recovered, is_unchanged, ..verdict };
         // The attempts between its failures do not prolong the time that it has to recover.
         if trial.was_failing && matches!(health, Health::Pending(_)) {
             verdict.lost_since = old.lost_since;
@@ -233,6 +241,7 @@ impl Standing {
         match (&verdict.failure, health) {
             (Some(why), _) => drop(self.failed.insert(trial.name.clone(), why.clone())),
             (None, Health::Converged(now)) => {
+                let (bake, is_due) = of_stage;
                 let by_own_clock = || facts.watched_ms(now.converged_at) >= whole_ms(bake);
                 self.is_baking |=
                     is_due && !steady.map_or_else(by_own_clock, |it| facts.has_baked(&it, bake));
@@ -243,6 +252,17 @@ impl Standing {
             (None, _) => self.in_flight.push(uid),
         }
         self.verdicts.extend((verdict != trial.verdict).then_some((uid, verdict)));
+    }
+
+    /// How long a node has to be healthy, and whether that is due. The canary of a variant has the
+    /// first bake before that of its stage.
+    fn bake_of(&self, is_proving: bool, (bake, is_due): (Duration, bool)) -> (Duration, bool) {
+        let is_first = is_proving && !self.first_bake.is_zero();
+        if is_first && (!is_due || self.first_bake < bake) {
+            (self.first_bake, true)
+        } else {
+            (bake, is_due)
+        }
     }
 
     /// Notes what a node shows of its variant. Returns whether it has proven that.
@@ -258,12 +278,16 @@ impl Standing {
         if self.variants.is_empty() || proves_nothing {
             return trial.verdict.has_passed;
         }
-        let has_baked =
-            |it: &Steady| facts.watched_ms(it.converged_at) >= whole_ms(self.first_bake);
+        if verdict.is_unchanged {
+            self.variants.note_unchanged(uid);
+            return false;
+        }
+        let has_baked = self.first_bake.is_zero()
+            || verdict.steady.is_some_and(|it| facts.has_baked(&it, self.first_bake));
         let proof = match health {
             _ if verdict.failure.is_some() => Proof::Failed,
             _ if trial.verdict.has_passed => Proof::Passed,
-            Health::Converged(it) if has_baked(it) => Proof::Passed,
+            Health::Converged(_) if has_baked => Proof::Passed,
             Health::Unknown => Proof::Untried,
             _ => Proof::Pending,
         };
@@ -282,7 +306,7 @@ impl Standing {
     pub(super) fn note_release(&mut self, node: Uid) {
         if self.change.waiting.contains(&node) {
             self.begun += 1;
-            self.variants.note(node, Proof::Pending);
+            self.variants.note_release(node);
         }
     }
 
@@ -370,11 +394,23 @@ impl Standing {
     pub(super) fn admits(&self, facts: &Facts<'_>, node: Uid) -> bool {
         let progress = self.change.progress;
         !self.is_full()
-            && (progress.stage == 0
-                || matches!(self.variants.proof(node), Proof::Untried | Proof::Passed))
+            && (progress.stage == 0 || self.variants.admits(node))
             && !progress.awaits_resume
             && facts.now >= progress.bakes_until
             && self.change.reverted.is_empty()
+    }
+
+    /// Whether a node that gets it now is to prove it, or its variant.
+    pub(super) fn needs_canary(&self, node: Uid) -> bool {
+        self.stage.is_some() && self.change.progress.stage == 0
+            || self.variants.proof(node) != Proof::Passed
+    }
+
+    /// Orders the nodes of a variant that is tried on several at a time. Neighbours by name are
+    /// often alike, and must not get it together.
+    pub(super) fn lot(&self, node: &Object) -> u64 {
+        let is_drawn = self.variants.tries_several(node.uid);
+        if is_drawn { xxh3_64(node.key.name.as_str().as_bytes()) } else { 0 }
     }
 
     /// Whether the nodes that it has skipped have to prove a variant among themselves.

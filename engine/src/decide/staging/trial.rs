@@ -204,6 +204,13 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Whether a node has converged on a change that has altered nothing on its machine.
+    pub(super) fn is_unchanged(&self, uid: Uid, trial: &Trial) -> bool {
+        let has_stayed =
+            |at| matches!(self.health(uid, trial), Health::Converged(it) if it.converged_at == at);
+        trial.verdict.is_unchanged || trial.converged_at.is_some_and(has_stayed)
+    }
+
     /// The resources whose changes restart or reload one on a node, and its prototype, all as
     /// `TYPE/NAME`.
     pub(super) fn sources(&self, node: Uid, reference: &str) -> Vec<String> {

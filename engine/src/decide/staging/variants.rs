@@ -1,6 +1,9 @@
 //! Gives each variant of a change a canary of its own. Nodes have different variants if the write
 //! gives them different values, or if a template or an expression of the change may take
 //! different branches on them.
+//!
+//! A node whose machine the change does not alter proves nothing, so the next one is tried. To get
+//! through a large fleet, several are tried at a time once many have stayed unchanged.
 
 mod names;
 
@@ -16,6 +19,9 @@ use crate::{
     store::staging::StagedChange,
 };
 
+/// For each this many unchanged nodes of a variant, one more may try it at the same time.
+const UNCHANGED_A_CANARY: usize = 16;
+
 /// How far a variant is, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Proof {
@@ -29,11 +35,33 @@ pub(super) enum Proof {
     Passed,
 }
 
-/// The variants of one change. It is empty if all nodes have the same.
+#[derive(Debug, Clone)]
+struct Variant {
+    proof: Proof,
+    /// How many nodes the present decision releases to try it.
+    released: usize,
+    /// How many have got it, and have stayed as they were.
+    unchanged: usize,
+    /// Whether a committed verdict has proven it.
+    is_proven: bool,
+}
+
+impl Variant {
+    const UNTRIED: Self =
+        Self { proof: Proof::Untried, released: 0, unchanged: 0, is_proven: false };
+
+    /// How many nodes may try it at a time.
+    fn canaries_max(&self) -> usize {
+        (self.unchanged / UNCHANGED_A_CANARY).max(1)
+    }
+}
+
+/// The variants of one change. It is empty if all nodes have the same, and no canary has stayed
+/// unchanged.
 #[derive(Debug, Default)]
 pub(super) struct Variants {
     of_node: BTreeMap<Uid, usize>,
-    proofs: Vec<Proof>,
+    all: Vec<Variant>,
 }
 
 fn words(code: &str) -> impl Iterator<Item = &str> {
@@ -125,7 +153,8 @@ impl Variants {
         let code = code.join(" ");
         let words: BTreeSet<&str> = words(&code).collect();
         let written = change.own_paths();
-        if written.is_empty() && words.is_empty() {
+        let has_unchanged = change.trials.iter().any(|it| facts.is_unchanged(*it.0, it.1));
+        if written.is_empty() && words.is_empty() && !has_unchanged {
             return Self::default();
         }
         let mentions = Mentions::of(cfg, &code, &words);
@@ -149,33 +178,79 @@ impl Variants {
             let index = indexes.entry(key).or_insert(next);
             of_node.insert(node.uid, *index);
         }
-        if indexes.len() < 2 {
+        if indexes.len() < 2 && !has_unchanged {
             return Self::default();
         }
-        Self { of_node, proofs: vec![Proof::Untried; indexes.len()] }
+        let mut all = vec![Variant::UNTRIED; indexes.len()];
+        let passed = change.trials.iter().filter(|it| it.1.verdict.has_passed);
+        for index in passed.filter_map(|it| of_node.get(it.0)) {
+            all[*index].is_proven = true;
+        }
+        Self { of_node, all }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.proofs.is_empty()
+        self.all.is_empty()
     }
 
     /// Notes how far a node is with its variant.
     pub(super) fn note(&mut self, node: Uid, proof: Proof) {
-        if let Some(index) = self.of_node.get(&node) {
-            self.proofs[*index] = proof.max(self.proofs[*index]);
+        if let Some(it) = self.get_mut(node) {
+            it.proof = proof.max(it.proof);
         }
+    }
+
+    /// Notes a node that the present decision releases.
+    pub(super) fn note_release(&mut self, node: Uid) {
+        if let Some(it) = self.get_mut(node) {
+            it.released += 1;
+        }
+    }
+
+    /// Notes a node that has its variant, and has stayed as it was.
+    pub(super) fn note_unchanged(&mut self, node: Uid) {
+        if let Some(it) = self.get_mut(node) {
+            it.unchanged += 1;
+        }
+    }
+
+    fn get(&self, node: Uid) -> Option<&Variant> {
+        self.all.get(*self.of_node.get(&node)?)
+    }
+
+    fn get_mut(&mut self, node: Uid) -> Option<&mut Variant> {
+        self.all.get_mut(*self.of_node.get(&node)?)
+    }
+
+    /// Whether the variant of a node is proven, or needs it as a canary.
+    pub(super) fn admits(&self, node: Uid) -> bool {
+        self.get(node).is_none_or(|it| match it.proof {
+            Proof::Passed => true,
+            Proof::Untried => it.released < it.canaries_max(),
+            Proof::Pending | Proof::Failed => false,
+        })
+    }
+
+    /// Whether the variant of a node was proven before the present decision, or needs no proof.
+    pub(super) fn is_proven(&self, node: Uid) -> bool {
+        self.get(node).is_none_or(|it| it.is_proven)
+    }
+
+    /// Whether several nodes may try the variant of a node at a time.
+    pub(super) fn tries_several(&self, node: Uid) -> bool {
+        self.get(node).is_some_and(|it| it.proof != Proof::Passed && it.canaries_max() > 1)
     }
 
     /// Whether several of these nodes have a variant that no node is trying.
     pub(super) fn lacks_canary<'a>(&self, nodes: impl IntoIterator<Item = &'a Uid>) -> bool {
         let variants = nodes.into_iter().filter_map(|it| self.of_node.get(it));
         let mut met = BTreeSet::new();
-        variants.filter(|it| self.proofs[**it] == Proof::Untried).any(|it| !met.insert(it))
+        variants.filter(|it| self.all[**it].proof == Proof::Untried).any(|it| !met.insert(it))
     }
 
     /// How far the variant of a node is.
     pub(super) fn proof(&self, node: Uid) -> Proof {
-        self.of_node.get(&node).map_or(Proof::Passed, |it| self.proofs[*it])
+        self.get(node).map_or(Proof::Passed, |it| it.proof)
     }
 }
 

@@ -14,11 +14,32 @@ use crate::{
         object::Object,
         staging::{Advance, Step},
         state::State,
+        time::Millis,
     },
     store::{Applied, Store},
 };
 
 type Touched = BTreeMap<Uid, Option<Object>>;
+
+/// How the leader has found a node that it releases.
+#[derive(Clone, Copy)]
+struct Condition {
+    is_unusable: bool,
+    is_failing: bool,
+    converged_at: Option<Millis>,
+}
+
+impl Condition {
+    fn of(advance: &Advance, node: Uid) -> Self {
+        let is_in = |all: &[Uid]| all.binary_search(&node).is_ok();
+        let converged = advance.converged.binary_search_by_key(&node, |it| it.0).ok();
+        Self {
+            is_unusable: is_in(&advance.unusable),
+            is_failing: is_in(&advance.failing),
+            converged_at: converged.map(|it| advance.converged[it].1),
+        }
+    }
+}
 
 pub(super) fn rewritten(node: &Object, index: Revision, cfg: State) -> Object {
     Object { revision: index, generation: node.generation + 1, ..node.with_cfg(cfg) }
@@ -63,7 +84,7 @@ impl Rollout {
         index: Revision,
         held: &Arc<Object>,
         policy: &Governor,
-        (is_unusable, is_failing): (bool, bool),
+        Condition { is_unusable, is_failing, converged_at }: Condition,
     ) {
         let uid = held.uid;
         let trials = || self.changes.iter().filter_map(|it| it.trials.get(&uid));
@@ -102,6 +123,8 @@ impl Rollout {
             // A correction or an undo finds its node in the back-off of the earlier failure.
             let was_failing = was_failing
                 || is_failing && (change.is_exempt() || change.exposed.contains_key(&uid));
+            // One that has an earlier version may already have all that this one changes.
+            let converged_at = converged_at.filter(|_| !change.exposed.contains_key(&uid));
             let previous = change.exposed.get(&uid).cloned().flatten();
             let previous = policy.reverts().then(|| previous.unwrap_or_else(|| held.clone()));
             change.stop_waiting(uid);
@@ -111,6 +134,7 @@ impl Rollout {
                 had_failed,
                 was_unusable,
                 was_failing,
+                converged_at,
                 previous,
                 ..Trial::new(index, held.key.name.clone())
             };
@@ -152,11 +176,9 @@ impl Store {
         for uid in &advance.release {
             let held = self.staging.held.remove(uid);
             let Some((held, node)) = held.zip(self.objects.get(uid).cloned()) else { continue };
-            let is_in = |all: &[Uid]| all.binary_search(uid).is_ok();
-            let troubles = (is_in(&advance.unusable), is_in(&advance.failing));
             let mut cfg = node.cfg.filtered(|it| it.as_str() != inherit::HELD_BY);
             self.leave_unread_inputs(&node, &mut cfg);
-            self.release_node(index, (&held, &node), &governors, troubles);
+            self.release_node(index, (&held, &node), &governors, Condition::of(advance, *uid));
             Mark::renew(&mut cfg, index, self.confirm_within_ms(*uid, &governors));
             touched.insert(*uid, Some(rewritten(&node, index, cfg)));
         }
@@ -226,7 +248,7 @@ impl Store {
         index: Revision,
         (held, node): (&Arc<Object>, &Object),
         governors: &[Governor],
-        troubles: (bool, bool),
+        condition: Condition,
     ) {
         for policy in governors {
             let covers = policy.covers(held) || policy.covers(node);
@@ -238,7 +260,7 @@ impl Store {
                 for change in rollout.changes.iter_mut().filter(|_| !covers) {
                     change.stop_waiting(node.uid);
                 }
-                rollout.release(index, held, policy, troubles);
+                rollout.release(index, held, policy, condition);
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::model::{
     object::Object,
     path::Path,
     staging::{RolloutProgress, Verdict},
+    time::Millis,
 };
 
 /// A path of a node's effective Cfg; the profile that sets it, or `None` for the node itself; and
@@ -106,6 +107,10 @@ pub(crate) struct Trial {
     /// Whether it has failed, and has then got a write that the waiting nodes do not get.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_local_fix: bool,
+    /// If it is to prove the change: since when it was converged before, by its own clock. That
+    /// time stays if the change alters nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) converged_at: Option<Millis>,
     /// Whether it loses the change when it is next released.
     pub(super) loss: Option<Loss>,
     /// With `onFailure: revert`: what it enforced before.
@@ -153,6 +158,7 @@ impl Trial {
             was_unusable,
             was_failing,
             has_local_fix: false,
+            converged_at: None,
             loss,
             previous,
             overtaken: BTreeMap::new(),

@@ -136,6 +136,7 @@ fn roll(fleet: &mut Fleet, reports: &str, hour: u64) -> String {
         let values = [
             ("phase", phases.iter().find(|it| it.0 == report)?.1.into()),
             ("revision", Value::count(node.revision.get())),
+            ("since", Value::count(node.revision.get())),
         ];
         let mut dsc = Dsc::new();
         for (key, value) in values {
