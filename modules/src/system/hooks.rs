@@ -6,7 +6,9 @@ use std::{env, path::PathBuf, time::Duration};
 
 use kraken_actors::module::{
     Kit, Resource,
-    resource::{Actual, Instance, Refresh, ResourceType, Result, Setting, Values},
+    resource::{
+        Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes,
+    },
 };
 use kraken_engine::model::{manifest::Type, value::Value};
 
@@ -21,6 +23,7 @@ const HOOK_TIMEOUT_MS_MAX: i64 = 3_600_000;
 pub(super) struct Hooks {
     /// The file of the [`Debts`].
     file: PathBuf,
+    refreshes: Refreshes,
 }
 
 /// The agent's `HOME`, `USER` and `LOGNAME`. A system service may have none of them.
@@ -35,7 +38,11 @@ fn account() -> Vec<(String, String)> {
 
 impl Hooks {
     pub(super) fn new(kit: &Kit) -> Self {
-        Self { file: kit.data.join("debts.json") }
+        Self { file: kit.data.join("debts.json"), refreshes: Refreshes::beside(&kit.data) }
+    }
+
+    fn is_due(&self, hook: &str) -> bool {
+        !self.refreshes.due(hook).is_empty()
     }
 
     pub(super) fn declaration() -> ResourceType {
@@ -81,19 +88,21 @@ impl Resource for Hooks {
     /// The runtime keeps track of what is due for a hook's own name.
     async fn observe(&self, hook: &Instance) -> Result<Actual> {
         let (cfg, prefix) = (&hook.node.cfg, hook.prefix());
-        let debts = self.update(|all| {
-            if hook.is_enforced {
-                all.note(cfg, prefix, hook.is_present && !hook.refreshes.is_empty());
-            }
+        let is_due = |it: &str| self.is_due(it);
+        let debts = self.update(|all| match (hook.is_enforced, hook.is_present) {
+            (true, true) => all.note(cfg, prefix, &is_due),
+            (true, false) => all.cancel(prefix),
+            (false, _) => {}
         })?;
-        let debtor = debts.inherited(cfg, prefix).filter(|_| hook.is_present);
+        let debtor = debts.inherited(cfg, prefix, &is_due).filter(|_| hook.is_present);
         let drift = debtor.map(|it| format!("it has to run in place of {}", it.trim_matches('/')));
         Ok(Actual::new(hook.is_present, Values::new()).drift(drift))
     }
 
     /// Runs it in place of another, unless it is about to run anyway.
     async fn apply(&self, hook: &Instance) -> Result {
-        let is_heir = self.update(|_| ())?.inherited(&hook.node.cfg, hook.prefix()).is_some();
+        let (debts, is_due) = (self.update(|_| ())?, |it: &str| self.is_due(it));
+        let is_heir = debts.inherited(&hook.node.cfg, hook.prefix(), &is_due).is_some();
         if is_heir && hook.is_present && hook.refreshes.is_empty() {
             self.refresh(hook, Refresh::Restart).await?;
         }
@@ -111,6 +120,6 @@ impl Resource for Hooks {
         let limit = Duration::from_millis(limit.unsigned_abs());
         // A corrected command must not wait for one that hangs.
         hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
-        self.update(|all| all.pay(&hook.node.cfg, hook.prefix())).map(drop)
+        self.update(|all| all.pay(&hook.node.cfg, hook.prefix(), &|it| self.is_due(it))).map(drop)
     }
 }

@@ -1,10 +1,18 @@
 //! The runs that hooks owe. If such a hook is renamed or replaced, the new one owes the run, as the
 //! change that asked for it has not taken effect.
+//!
+//! What a hook follows is recorded before it is due, because it may be gone by its next poll.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kraken_engine::model::{resource, state::State};
 use serde::{Deserialize, Serialize};
+
+/// From this number of hooks, those are forgotten that are gone and owe nothing.
+const KEPT_MAX: usize = 1_024;
+
+/// Whether a run of the hook with this prefix is due.
+pub(super) type IsDue<'a> = &'a dyn Fn(&str) -> bool;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Debt {
@@ -34,34 +42,79 @@ fn hooks_of(cfg: &State, sources: &BTreeSet<String>) -> BTreeSet<String> {
 }
 
 impl Debts {
-    /// Notes whether a declared hook is due.
-    pub(super) fn note(&mut self, cfg: &State, hook: &str, is_due: bool) {
-        if is_due {
-            let sources = resource::followers(cfg, |it| it == hook).into_keys();
-            let sources = sources.map(|it| thing(cfg, &it)).collect();
-            self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources });
-        } else {
-            self.0.remove(hook);
+    /// Notes what a declared hook follows.
+    pub(super) fn note(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) {
+        if self.0.len() >= KEPT_MAX {
+            self.0.retain(|it, _| resource::exists(cfg, it) || is_due(it));
         }
+        let sources = resource::followers(cfg, |it| it == hook).into_keys();
+        let sources = sources.map(|it| thing(cfg, &it)).collect();
+        self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources });
+    }
+
+    /// Notes that a hook is declared absent.
+    pub(super) fn cancel(&mut self, hook: &str) {
+        self.0.remove(hook);
     }
 
     /// The hook that is gone, and in whose place this one has to run.
-    pub(super) fn inherited(&self, cfg: &State, hook: &str) -> Option<&str> {
-        let mut gone = self.0.iter().filter(|it| !resource::exists(cfg, it.0));
+    pub(super) fn inherited(&self, cfg: &State, hook: &str, is_due: IsDue<'_>) -> Option<&str> {
+        let mut gone = self.0.iter().filter(|it| !resource::exists(cfg, it.0) && is_due(it.0));
         let owes =
             |it: &Debt| !it.settled.contains(hook) && hooks_of(cfg, &it.sources).contains(hook);
         Some(gone.find(|it| owes(it.1))?.0)
     }
 
     /// Notes that a hook has run.
-    pub(super) fn pay(&mut self, cfg: &State, hook: &str) {
-        self.0.remove(hook);
+    pub(super) fn pay(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) {
         self.0.retain(|debtor, debt| {
-            let heirs = hooks_of(cfg, &debt.sources);
-            let is_paid = !resource::exists(cfg, debtor)
-                && heirs.contains(hook)
-                && debt.settled.insert(hook.to_owned());
-            !is_paid || !heirs.is_subset(&debt.settled)
+            let is_paid = !resource::exists(cfg, debtor) && is_due(debtor) && {
+                let heirs = hooks_of(cfg, &debt.sources);
+                heirs.contains(hook)
+                    && debt.settled.insert(hook.to_owned())
+                    && heirs.is_subset(&debt.settled)
+            };
+            !is_paid
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kraken_engine::model::value::Value;
+
+    use super::*;
+
+    /// A file that notifies one hook.
+    fn cfg(hook: &str) -> State {
+        let mut cfg = State::new();
+        cfg.put("/files/f/state", Some("PRESENT".into()));
+        let notify = [Value::from(format!("hooks/{hook}"))].into_iter().collect();
+        cfg.put("/files/f/notify", Some(notify));
+        cfg.put(&format!("/hooks/{hook}/state"), Some("PRESENT".into()));
+        cfg
+    }
+
+    #[test]
+    fn a_hook_that_became_due_after_its_last_poll_is_inherited_once() {
+        let (mut debts, new) = (Debts::default(), cfg("new"));
+        debts.note(&cfg("old"), "/hooks/old/", &|_| false);
+        assert_eq!(debts.inherited(&new, "/hooks/new/", &|_| false), None);
+        let is_due: IsDue<'_> = &|it| it == "/hooks/old/";
+        debts.note(&new, "/hooks/new/", is_due);
+        assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), Some("/hooks/old/"));
+        debts.pay(&new, "/hooks/new/", is_due);
+        assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), None);
+    }
+
+    #[test]
+    fn hooks_that_are_gone_are_forgotten_at_the_limit_unless_they_are_due() {
+        let mut debts = Debts::default();
+        for number in 0..=KEPT_MAX {
+            assert_eq!(debts.0.len(), number);
+            let is_due: IsDue<'_> = &|it| it == "/hooks/h0/";
+            debts.note(&cfg(&format!("h{number}")), &format!("/hooks/h{number}/"), is_due);
+        }
+        assert_eq!(debts.0.len(), 2);
     }
 }
