@@ -1454,6 +1454,7 @@ unusual_server() {
 conforms() {
   samples "${@:2}" >m1/root/test.yaml
   [[ $1 != @(services|execs) ]] || echo '  createdOnly: true' >>m1/root/test.yaml
+  [[ $1 != hooks ]] || echo '  refreshOnly: true' >>m1/root/test.yaml
   on m1 /usr/local/bin/kraken module test --type "$1" /root
 }
 
@@ -1501,5 +1502,6 @@ conformance() {
   conforms units u 'name: probe, enabled: true' 'name: probe, enabled: false' 'systemctl is-active probe; systemctl is-enabled probe'
   conforms services s 'command: sleep, args: ["7001"]' 'command: sleep, args: ["7002"]' 'pgrep -afx "sleep 700." | cut -d" " -f2-'
   conforms execs e 'apply: [sh, -c, "echo one >/e"]' 'apply: [sh, -c, "echo two >/e"]' 'cat /e'
+  conforms hooks h 'command: [sh, -c, "echo one >>/h"]' 'command: [sh, -c, "echo two >>/h"]' 'cat /h'
   conforms files c 'path: /c, directory: true, mode: "0700"' 'path: /c, directory: true, mode: "1777"' 'stat -c %a /c'
 }

@@ -26,6 +26,9 @@ pub struct Samples {
     /// Whether instances exist only through Kraken, as services do, so that none can be taken over.
     #[serde(default)]
     pub created_only: bool,
+    /// Whether instances act only when a resource that they follow changes, as hooks do.
+    #[serde(default)]
+    pub refresh_only: bool,
 }
 
 /// Runs all checks, calls `passed` with the name of each, and returns the first broken rule.
@@ -42,6 +45,12 @@ pub async fn check(
     }
     let mut trial =
         Trial { node: Node::start(factory, config, of, samples).await?, samples: &samples.samples };
+    if samples.refresh_only {
+        let rule = "act once after a change, and never otherwise";
+        Box::pin(trial.refreshes()).await.map_err(|why| format!("{rule}: {why}"))?;
+        passed(rule);
+        return Ok(());
+    }
     // A command that has run cannot be made absent.
     let is_removable = !(samples.created_only && trial.node.of.irreversible);
     if is_removable && !trial.node.preview(Write::Set(&trial.absent())).await?.is_equal() {
@@ -125,6 +134,25 @@ impl Trial<'_> {
         } else {
             Err(format!("after leaving, {}", rest.differences.join("; ")))
         }
+    }
+
+    async fn refreshes(&mut self) -> Result<(), String> {
+        let node = &mut self.node;
+        for values in self.samples {
+            let before = node.show().await?;
+            node.write(Write::Set(values)).await?;
+            node.expect(&before, "after declaring it").await?;
+            node.notify()?;
+            node.write(Write::Observe(values)).await?;
+            node.expect(&before, "in observe mode").await?;
+            node.write(Write::Set(values)).await?;
+            if node.show().await? == before {
+                return Err(format!("show prints the same before and after a change: {before:?}"));
+            }
+        }
+        let last = node.show().await?;
+        node.write(Write::Undo(None)).await?;
+        node.expect(&last, "after the undo").await
     }
 
     async fn changes(&mut self) -> Result<(), String> {

@@ -28,7 +28,7 @@ use super::Samples;
 use crate::module::{
     Factory, Inspect, ObjectView, Stopping, fake,
     harness::Harness,
-    resource::{ResourceType, STILL_RUNNING, Values, ledger},
+    resource::{Refresh, ResourceType, STILL_RUNNING, Values, ledger, refreshes::Refreshes},
 };
 
 /// Most steps of one write.
@@ -112,6 +112,12 @@ impl Node {
         } else {
             Err(format!("{when}, show prints {found:?} and not {expected:?}"))
         }
+    }
+
+    /// Does what a resource does that the instance follows, when it changes.
+    pub(super) fn notify(&self) -> Result<(), String> {
+        let followers = [(format!("/{}/{}/", self.of.name, self.name), Refresh::Restart)];
+        Refreshes::beside(self.module.data()).announce(&followers).map(|it| it.end(true))
     }
 
     fn view(&self, cfg: &State) -> Arc<ObjectView> {
