@@ -18,3 +18,7 @@ pub(crate) mod web;
 #[derive(Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoConfig {}
+
+/// What a plan says of a file with several names that is to get new content.
+pub(crate) const SPLITS_HARD_LINKS: &str =
+    "it has other hard links, which keep the old content and are not linked again by an undo";

@@ -14,6 +14,7 @@ mod tests;
 use std::{
     collections::BTreeMap,
     marker::PhantomData,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -42,7 +43,7 @@ use super::{
     target::{aside, check_path, digest},
     values,
 };
-use crate::runtime::tool;
+use crate::runtime::{SPLITS_HARD_LINKS, tool};
 
 /// How long a file system may take to read or write a file.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -273,7 +274,7 @@ impl<P: Part> Resource for Edits<P> {
     type Settings = Values;
 
     fn check(&self, instance: &Instance) -> Result {
-        path(instance)?;
+        check_owner(instance, [path(instance)?; 2])?;
         let words = instance.list("check").unwrap_or_default();
         if !words.is_empty() && !words.iter().any(|it| it.contains("${file}")) {
             return Err("check would not see the new content; pass it \"${file}\"".into());
@@ -304,12 +305,14 @@ impl<P: Part> Resource for Edits<P> {
         }
         let found = edit.part.get(&edit.file).map_err(located)?;
         let is_secret = found.as_ref().is_some_and(|it| self.secret_marker(instance, it).exists());
-        let actual = self.describe(instance, found);
+        let mut actual = self.describe(instance, found);
+        // What it has found may be the line of another resource, with a secret in any encoding.
+        actual.is_secret = !is_secret && self.has_had_secrets(instance, &edit.resolved);
         if new == edit.file {
             return Ok(actual);
         }
         claims::check(instance, &edit.resolved, &edit.file)?;
-        if instance.is_polled || is_secret || self.has_had_secrets(instance, &edit.resolved) {
+        if instance.is_polled || is_secret || actual.is_secret {
             return Ok(actual);
         }
         let [old, new] = [&edit.file, &new].map(Document::bytes);
@@ -346,9 +349,13 @@ impl<P: Part> Resource for Edits<P> {
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
         let mut remarks = BTreeMap::new();
-        for it in differing.iter().filter(|it| it.is_present && it.flag("create") != Some(true)) {
-            if let Some(edit) = self.read(it).await.ok().filter(|it| !it.exists) {
-                remarks.insert(it.name.clone(), missing(&edit.resolved));
+        for it in differing {
+            let Ok(Edit { resolved, exists, .. }) = self.read(it).await else { continue };
+            let links = aside(&resolved, FILE_TIMEOUT, |it| Ok(it.metadata()?.nlink())).await;
+            if !exists && it.is_present && it.flag("create") != Some(true) {
+                remarks.insert(it.name.clone(), missing(&resolved));
+            } else if links.is_ok_and(|it| it > 1) {
+                remarks.insert(it.name.clone(), SPLITS_HARD_LINKS.to_owned());
             }
         }
         remarks

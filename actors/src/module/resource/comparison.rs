@@ -66,7 +66,8 @@ pub(super) fn compare<S>(of: &ResourceType, desired: &Instance<S>, actual: &Actu
         if found.is_some_and(|it| is_same(it, wanted)) {
             continue;
         }
-        let is_secret = setting.secret || setting.template && desired.has_secrets();
+        let is_secret =
+            setting.secret || actual.is_secret || setting.template && desired.has_secrets();
         let both = found.map_or_else(|| Some("not set".to_owned()), quoted).zip(quoted(wanted));
         if both.is_none() && !is_secret && actual.diff.is_empty() {
             let (name, old) = ([&desired.prefix[1..], key].concat(), found.map(lines));

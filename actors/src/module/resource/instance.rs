@@ -186,6 +186,8 @@ pub struct Actual<S = Values> {
     pub restart_remark: Option<String>,
     /// Whether it is restarted in place of a reload, so that plans announce a restart.
     pub cannot_reload: bool,
+    /// Whether its settings may hold a secret, so that plans and drift reports do not show them.
+    pub is_secret: bool,
 }
 
 impl<S> Actual<S> {
@@ -202,6 +204,7 @@ impl<S> Actual<S> {
             is_urgent: false,
             was_created: false,
             skips_refresh: false,
+            is_secret: false,
             restart_remark: None,
             cannot_reload: false,
         }
@@ -267,6 +270,7 @@ impl<S: Serialize> Actual<S> {
             skips_refresh,
             restart_remark,
             cannot_reload,
+            is_secret,
             ..
         } = self;
         let read = serde_json::to_value(self.settings).and_then(serde_json::from_value);
@@ -286,6 +290,7 @@ impl<S: Serialize> Actual<S> {
             skips_refresh,
             restart_remark,
             cannot_reload,
+            is_secret,
         })
     }
 }
