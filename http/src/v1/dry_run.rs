@@ -90,7 +90,7 @@ pub(crate) async fn answer(
         let mut plan = plan_change(proposed, |done, of| told.tell(done, of))?;
         let mut moves = moves::of(&store, &plan, &members, now);
         let (evaluated, mut unrenderable) = instances::add(&store, &mut plan, &mut moves);
-        let answered = preview::add(asker, (&store, &evaluated), &mut plan, &mut moves);
+        let (answered, invalid) = preview::add(asker, (&store, &evaluated), &mut plan, &mut moves);
         resources::describe(&store, &plan, &answered, &mut moves);
         unrenderable.extend(resources::unrenderable(&plan));
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
@@ -103,6 +103,7 @@ pub(crate) async fn answer(
             plan,
             declares,
             unrenderable,
+            invalid,
             side_effects,
             warnings,
             is_urgent: scope.is_urgent,
@@ -141,6 +142,7 @@ struct Foreseen {
     plan: ChangePlan,
     declares: Vec<Declares>,
     unrenderable: Vec<String>,
+    invalid: Vec<String>,
     side_effects: Vec<String>,
     warnings: Vec<String>,
     /// Whether the write skips the stages.
@@ -270,6 +272,7 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
         writes: plan.writes,
         declares: declares.clone(),
         unrenderable: foreseen.unrenderable.clone(),
+        invalid: foreseen.invalid.clone(),
         side_effects: foreseen.side_effects.clone(),
     }
 }

@@ -117,7 +117,7 @@ async fn print(
         let planned = plans.whole_with(|done, of| bar.set(done, of)).await.map_err(named)?;
         drop(bar);
         console.print(if format == Format::Json { json(&planned) } else { yaml(&planned) }?)?;
-        check_templates(&planned.outlook)?;
+        check_feasible(&planned.outlook)?;
         return Ok(!planned.objects.is_empty() || !planned.outlook.declares.is_empty());
     }
     let (mut bar, mut rows, mut count) = (PlanProgress::new(console), String::new(), 0);
@@ -141,12 +141,12 @@ async fn print(
                 bar.clear();
                 if format != Format::Name {
                     console.print(rows + &lines(end(count, revision, &outlook)))?;
-                    check_templates(&outlook)?;
+                    check_feasible(&outlook)?;
                     console.note(advice(revision, &outlook, command));
                 } else if !rows.is_empty() {
                     console.print(rows)?;
                 }
-                return check_templates(&outlook)
+                return check_feasible(&outlook)
                     .map(|()| count > 0 || !outlook.declares.is_empty());
             }
         }
@@ -154,10 +154,12 @@ async fn print(
     Err(named(plans.cut()))
 }
 
-fn check_templates(outlook: &Outlook) -> Result<(), Failure> {
-    match outlook.unrenderable.as_slice() {
-        [] => Ok(()),
-        all => Err(Failure::failed(format!("cannot render {}", all.join("; ")))),
+/// Fails if nodes could not do what the write declares.
+fn check_feasible(outlook: &Outlook) -> Result<(), Failure> {
+    match (outlook.unrenderable.as_slice(), outlook.invalid.as_slice()) {
+        ([], []) => Ok(()),
+        ([], all) => Err(Failure::failed(format!("cannot apply {}", all.join("; ")))),
+        (all, _) => Err(Failure::failed(format!("cannot render {}", all.join("; ")))),
     }
 }
 

@@ -36,6 +36,17 @@ edited_files() {
   [[ -L link && $(stat -c %a conf) = 640 && $(wc -l <sub/new) = 3 ]]
   kraken drift n1 --exit-code
   says 'value is (secret), should be plain' kraken set profile/edits node/iniKeys/k/value=plain --plan
+  # Another resource finds the secret, in an encoding that no mask knows.
+  local token="path: $PWD/token, create: true, match: ^token" plan
+  kraken set n1 lines/token/{state=PRESENT,path="$PWD/token",create=true,match=^token} \
+    'lines/token/line=token {{ secret("db") | reverse }}'
+  soon grep -q 2retnuh token
+  plan=$(kraken plan -f - <<<"{kind: node, name: n1, labels: {role: web}, cfg: {lines: {other: {state: PRESENT, $token., line: token plain}}}}")
+  [[ $plan = *'lines/other: line differs'* && $plan != *2retnuh* ]]
+  kraken set n1 lines/token-
+  ln conf linked
+  says 'other hard links' kraken set profile/edits node/lines/port/line='Port 3' --plan
+  rm linked
   sed -i 's/^Port 2222/Port 1/; s/^\[s\]/theirs\r\n&/' conf
   soon grep -q 'Port 2222' conf
   kraken rollback "$before" --all
@@ -71,6 +82,7 @@ edited_files() {
   cmp original conf
   declares "files: {f: {path: $PWD/conf, content: all}}, lines: {l: {$at, match: ^a, line: a, after: [files/f]}}"
   soon says 'files/f declares all' kraken why n1
+  fails 'cannot apply lines/l on n1: files/f declares all' kraken set profile/edits node/lines/l/path="$PWD/conf" --plan
 
   printf 'server old\nserver older\nrest\n' | tee original >ntp
   settles ''
@@ -115,6 +127,23 @@ hooks() {
   renamed later "echo >>$PWD/inherited"
   converged n1
   (($(wc -l <inherited) == 1))
+
+  # The hook becomes due while it waits for a file that fails, and is renamed at once.
+  waits() {
+    declares "files: {f: {path: $PWD/f, content: $2, notify: [hooks/$1]},
+      g: {path: $PWD/g, content: $2, check: [$3, '\${file}'], notify: [hooks/$1]}},
+      hooks: {$1: {command: [sh, -c, 'echo $1 >>$PWD/waited']}}"
+  }
+  waits early one '"true"'
+  converged n1
+  waits early two '"false"'
+  soon grep -q two f
+  declares "files: {f: {path: $PWD/f, content: two, notify: [hooks/late]}},
+    hooks: {late: {command: [sh, -c, 'echo late >>$PWD/waited']}}"
+  converged n1
+  [[ $(<waited) = $'early\nlate' ]]
+
+  fails 'cannot apply hooks/late on n1: folder must be' kraken set profile/edits node/hooks/late/folder=here --plan
 }
 
 downloads() {

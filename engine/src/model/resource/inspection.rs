@@ -38,6 +38,7 @@ pub enum Inspected {
 
 /// How a resource on the machine differs from its declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Comparison {
     /// Its actual state, such as `PRESENT`.
     pub state: Option<String>,
@@ -55,6 +56,9 @@ pub struct Comparison {
     pub missing_original: Option<String>,
     /// Why it cannot be compared.
     pub error: Option<String>,
+    /// Whether that is a mistake in its declaration, so that it can never be applied.
+    #[serde(default)]
+    pub is_invalid: bool,
     /// Whether it takes up the changes of others without a restart or a reload.
     #[serde(default)]
     pub skips_refresh: bool,
@@ -70,6 +74,11 @@ impl Comparison {
     /// The result for a resource that cannot be observed.
     pub fn failed(error: impl ToString) -> Self {
         Self { error: Some(error.to_string()), ..Self::default() }
+    }
+
+    /// The result for a resource whose declaration its module refuses.
+    pub fn invalid(error: impl ToString) -> Self {
+        Self { is_invalid: true, ..Self::failed(error) }
     }
 
     /// Whether the resource is known to be as declared.

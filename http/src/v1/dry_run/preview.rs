@@ -105,15 +105,16 @@ fn questions(
     all
 }
 
-/// Blocks until the nodes have answered.
+/// Blocks until the nodes have answered. Also returns the declarations that they refuse.
 pub(super) fn add(
     asker: Asker,
     (before, evaluated): (&Store, &Evaluated),
     plan: &mut ChangePlan,
     moves: &mut Moves,
-) -> Answered {
-    let (catalog, mut answered) = (plan.scene.store.catalog().clone(), Answered::new());
-    let Some(schema) = catalog.node_schema() else { return answered };
+) -> (Answered, Vec<String>) {
+    let catalog = plan.scene.store.catalog().clone();
+    let Some(schema) = catalog.node_schema() else { return <_>::default() };
+    let (mut answered, mut invalid) = (Answered::new(), BTreeMap::new());
     let (indexes, questions): (Vec<_>, Vec<_>) =
         questions(&asker, (before, evaluated), plan, schema).into_iter().unzip();
     let mut groups = BTreeMap::<Vec<String>, Vec<usize>>::new();
@@ -129,6 +130,11 @@ pub(super) fn add(
         ];
         if let Ok(compared) = &answer {
             plan.correct(index, compared);
+            for (prefix, found) in compared.iter().filter(|it| it.1.is_invalid) {
+                let (name, why) = (prefix.trim_matches('/'), found.error.iter().cloned());
+                let text = format!("{name} on {}: {}", node.key.name, why.collect::<String>());
+                invalid.entry(prefix.clone()).or_insert(text);
+            }
             // A node shows no content with a secret, whereas the member's diff has it masked.
             let is_shown = |prefix: &str, it: &Comparison| {
                 it.is_equal()
@@ -154,7 +160,7 @@ pub(super) fn add(
             format!("on {}:{}", nodeset::fold(nodes().map(|it| it.key.name.as_str())), lines[0]);
         moves.entry(plan.objects[indexes[0]].object.uid).or_default().extend(lines);
     }
-    answered
+    (answered, invalid.into_values().collect())
 }
 
 fn describe(cfg: &State, answer: Answer) -> Vec<String> {
@@ -169,6 +175,7 @@ fn describe(cfg: &State, answer: Answer) -> Vec<String> {
         let remarks =
             [found.differences, Vec::from_iter(found.missing_original), found.warnings].concat();
         let text = match found.error {
+            Some(why) if found.is_invalid => format!("invalid: {why}"),
             Some(why) => format!("unknown: {why}"),
             None if remarks.is_empty() => "nothing to change".to_owned(),
             None => remarks.join("; "),

@@ -1,6 +1,6 @@
 //! Answers previews, drift reports and requests for saved versions.
 
-use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc};
 
 use futures_util::future::join_all;
 use kraken_actors::module::{Inspect, ObjectView};
@@ -18,7 +18,7 @@ use super::{
     snapshot::{self, Body, Item, SHOWN_BYTES_MAX},
     wanted::{self, has_secrets, wanted},
 };
-use crate::runtime::secrets::AGE_FOR_LOOKS;
+use crate::runtime::{SPLITS_HARD_LINKS, secrets::AGE_FOR_LOOKS};
 
 /// A file below a link that changes has been compared in the wrong directory.
 fn withdraw_below_links(targets: &[Arc<Target>], results: &mut BTreeMap<String, Comparison>) {
@@ -103,10 +103,10 @@ impl Keeper {
         {
             match target {
                 Ok(target) => targets.push(target),
-                Err(seen) => drop(results.insert(
-                    prefix.clone(),
-                    Comparison::failed(seen.error.or(seen.drift).unwrap_or_default()),
-                )),
+                Err(seen) => {
+                    let invalid = Comparison::invalid(seen.drift.unwrap_or_default());
+                    results.insert(prefix.clone(), seen.error.map_or(invalid, Comparison::failed));
+                }
             }
         }
         let keeper = self.clone();
@@ -203,6 +203,10 @@ impl Keeper {
         if is_blob && is_file && !has_content(&wanted) {
             result.differences.insert(0, "content differs".to_owned());
             result.refreshes = true;
+        }
+        let is_replaced = is_present && is_file && !wanted.keeps_content && !result.is_equal();
+        if is_replaced && fs::symlink_metadata(at).is_ok_and(|it| it.nlink() > 1) {
+            result.warnings.push(SPLITS_HARD_LINKS.to_owned());
         }
         if snapshot::is_special(at) {
             result.differences = vec![snapshot::SPECIAL.to_owned()];

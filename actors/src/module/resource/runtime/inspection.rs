@@ -6,7 +6,7 @@ use kraken_engine::model::resource::inspection::{Comparison, Inspected, Inspecti
 
 use super::{Core, is_leaving, is_undone, reverts::Target};
 use crate::module::{
-    Inspect, ObjectView,
+    Inspect, MutateError, ObjectView,
     resource::{Actual, Instance, ledger::Revert, roster::Roster},
 };
 
@@ -52,6 +52,9 @@ impl Core {
             let name = prefix.split('/').nth(2).unwrap_or_default();
             match self.instance(node, name, &roster).await {
                 Ok(instance) => all.push(Instance { is_enforced: false, ..instance }),
+                Err(MutateError::Permanent(why)) => {
+                    results.insert(prefix.clone(), Comparison::invalid(why));
+                }
                 Err(why) => drop(results.insert(prefix.clone(), Comparison::failed(why))),
             }
         }
