@@ -135,22 +135,7 @@ async fn members_agree(cluster: &TestCluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_does_not_accept_the_status_of_an_agent_before_its_restart() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(1, 1) }).await?;
-    let files = (0..100).map(|it| format!("f{it}: {{state: PRESENT, content: x}}"));
-    let files = files.collect::<Vec<_>>().join(", ");
-    cluster
-        .edge()?
-        .apply(&format!("{{kind: node, name: n1, cfg: {{files: {{{files}}}}}}}"))
-        .await?;
-    let (shell, folder) = (cluster.shell()?, cluster.data("n1")?.join("modules/file/files"));
-    shell.run("kraken wait n1").await?;
-    for _ in 0..2 {
-        cluster.kill9("n1")?;
-        cluster.linked(&["n1"], "DOWN", CONVERGED_MAX).await?;
-        std::fs::remove_dir_all(&folder)?;
-        cluster.start_node("n1")?;
-        let count = format!("kraken wait n1 >/dev/null 2>&1 && ls {} | wc -l", folder.display());
-        assert_eq!(shell.run(&count).await?, "100");
-    }
+    restart_without_files(&mut cluster).await?;
     cluster.pass()
 }
 
@@ -207,4 +192,25 @@ async fn a_member_that_was_stopped_catches_up_before_it_answers() -> Result<()> 
     cluster.start_node("n1")?;
     shell.run("kraken wait n1").await?;
     cluster.pass()
+}
+
+/// Starts n1 again without its files, and checks that `kraken wait` returns only once it has them.
+pub(crate) async fn restart_without_files(cluster: &mut TestCluster) -> Result<()> {
+    let files = (0..100).map(|it| format!("f{it}: {{state: PRESENT, content: x}}"));
+    let files = files.collect::<Vec<_>>().join(", ");
+    cluster
+        .edge()?
+        .apply(&format!("{{kind: node, name: n1, cfg: {{files: {{{files}}}}}}}"))
+        .await?;
+    let (shell, folder) = (cluster.shell()?, cluster.data("n1")?.join("modules/file/files"));
+    shell.run("kraken wait n1").await?;
+    for _ in 0..2 {
+        cluster.kill9("n1")?;
+        cluster.linked(&["n1"], "DOWN", CONVERGED_MAX).await?;
+        std::fs::remove_dir_all(&folder)?;
+        cluster.start_node("n1")?;
+        let count = format!("kraken wait n1 >/dev/null 2>&1 && ls {} | wc -l", folder.display());
+        assert_eq!(shell.run(&count).await?, "100");
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
@@ -71,6 +71,22 @@ fn verbs_and_options_of_earlier_releases_are_there() -> Result<()> {
         ensure!(missing.is_empty(), "{release:?} had these: {missing:#?}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries of earlier releases: run tests/upgrade"]
+async fn wait_does_not_accept_the_status_of_an_older_agent_before_its_restart() -> Result<()> {
+    let release = releases()?.into_iter().find(|it| it.commit() == "f904faa");
+    let (old, directory) = (release.context("no f904faa")?.binary()?, tempfile::tempdir()?);
+    let link = directory.path().join("kraken");
+    symlink(KRAKEN, &link)?;
+    let mut cluster = TestCluster::start(&link.to_string_lossy(), &Shape::of(1, 1)).await?;
+    cluster.terminate("n1", PATIENCE).await?;
+    fs::remove_file(&link)?;
+    symlink(old, &link)?;
+    cluster.start_node("n1")?;
+    crate::healing::restart_without_files(&mut cluster).await?;
+    cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
