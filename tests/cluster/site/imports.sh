@@ -42,6 +42,23 @@ END
   [[ $(<out/a) = found && $(<out/generated) = $'generated\nadded' && $(<out/folder/motd) = copied ]]
   [[ $(<out/order) = $'one\n#BEGIN\ntwo\n#END' && $(<out/ini) = $'[s]\nk=True' ]]
 
+  mkdir -p roles/r/handlers
+  printf -- '- {name: %s, shell: echo %s >>'"$PWD"'/out/log, listen: %s}\n' same role-same none \
+    dup role-dup topic early role-early topic >roles/r/handlers/main.yml
+  rm -r first
+  import_as first <<'END'
+- hosts: web
+  roles: [r]
+  tasks:
+    - {name: d, copy: {dest: "@/d", content: d}, notify: [same, topic]}
+  handlers:
+    - {name: same, shell: "echo play-same >>@/log"}
+    - {name: dup, shell: "echo play-dup >>@/log", listen: topic}
+END
+  kraken apply -f first
+  converged n1
+  [[ $(<out/log) = $'role-early\nplay-same\nplay-dup' ]]
+
   mkdir group_vars
   printf '$ANSIBLE_VAULT;1.1;AES256\n6162\n' >group_vars/web.yml
   import_as second --vault-names <<'END'

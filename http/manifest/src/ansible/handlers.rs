@@ -45,7 +45,8 @@ impl Walk<'_> {
         }
     }
 
-    /// The handlers that a name reaches: the last of that name, and all that listen to it.
+    /// The handlers that a name reaches: the last of that name, and those that listen to it. Of
+    /// listeners with one name, only the last counts.
     fn reached(&self, name: &Yaml) -> Vec<usize> {
         let wanted = self.constant(name);
         let is_named = |it: &Yaml| {
@@ -62,7 +63,15 @@ impl Walk<'_> {
         let listens = |task: &Task| {
             task.written.get("listen").is_some_and(|it| it.listed().iter().any(is_named))
         };
-        named.into_iter().chain(all().filter(|it| listens(&it.1.0))).map(|it| it.0).collect()
+        let listeners: Vec<_> = all().filter(|it| listens(&it.1.0)).collect();
+        let is_shadowed = |index: usize, task: &Task| {
+            let mut later = listeners.iter().filter(|it| it.0 > index);
+            let own = task.written.get("name").and_then(Yaml::literal);
+            own.is_some()
+                && later.any(|it| it.1.0.written.get("name").and_then(Yaml::literal) == own)
+        };
+        let listeners = listeners.iter().filter(|it| !is_shadowed(it.0, &it.1.0));
+        named.iter().chain(listeners).map(|it| it.0).collect()
     }
 
     /// A restart or a reload of a unit that the play keeps running on all of its hosts. A unit

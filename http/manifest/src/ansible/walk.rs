@@ -76,9 +76,12 @@ impl Walk<'_> {
         self.add_handlers(listed("handlers"), &context);
         self.tasks(listed("pre_tasks"), &context);
         self.play.flush();
+        let own_handlers = self.play.handlers.len();
         for it in listed("roles") {
             self.listed_role(it, &context);
         }
+        // Those of the listed roles run first, and lose to the play's own of the same name.
+        self.play.handlers.rotate_left(own_handlers);
         self.tasks(listed("tasks"), &context);
         self.play.flush();
         self.tasks(listed("post_tasks"), &context);
