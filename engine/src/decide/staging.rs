@@ -317,7 +317,8 @@ fn releases(facts: &Facts<'_>, mut budgets: Vec<Budget<'_>>) -> (Vec<Uid>, BTree
             let is_urgent = status.as_ref().is_some_and(trial::is_failing)
                 && confirmation != Some(Confirmation::Returned)
                 && changes().all(|it| it.change.removes == 0);
-            let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged);
+            let is_troubled = status.is_some_and(|it| it.phase != PhaseName::Converged)
+                || is_exposed && changes().any(|it| it.change.failed_before.contains(&node.uid));
             let is_usable = is_exposed
                 || !facts.seen.get(&node.uid).is_some_and(|it| batch::is_unusable(it))
                     && !facts.status(node).as_ref().is_some_and(trial::is_failing);

@@ -92,6 +92,20 @@ fn machines_that_a_version_does_not_alter_are_no_canaries() {
 }
 
 #[test]
+fn a_correction_that_alters_no_failed_machine_reaches_no_further_one() {
+    let mut world = World::new(Rules::default()).unwrap();
+    world.pass(5).unwrap();
+    let first = world.log.store.of_kind("node").min_by_key(|it| &it.key.name).unwrap().uid;
+    world.machines.get_mut(&first).unwrap().is_immune = true;
+    for _ in 0..2 {
+        world.take(&Step::Edit(vec![(2, true, "crashes")])).unwrap();
+        world.pass(120).unwrap();
+        assert_eq!(world.machines.values().filter(|it| it.is_bad()).count(), 1);
+        world.machines.values_mut().for_each(|it| it.is_immune |= it.is_bad());
+    }
+}
+
+#[test]
 fn an_undo_takes_back_the_failed_write_and_keeps_a_later_one() {
     let mut world =
         World::new(Rules { pauses: false, reverts: false, guards: false, inputs: false }).unwrap();

@@ -31,6 +31,7 @@ use crate::{
 
 /// A change, with its nodes as they are now.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Standing {
     pub(super) change: StagedChange,
     /// The stage that it has yet to pass, and how many nodes that allows.
@@ -58,6 +59,8 @@ pub(super) struct Standing {
     asleep: BTreeSet<Uid>,
     /// How long the canary of a variant must be healthy.
     first_bake: Duration,
+    /// Whether its first stage ends with a pause, and it has altered no node of that stage.
+    pub(super) owes_pause: bool,
 }
 
 /// Whether another write has drained a canary or powered it off.
@@ -67,6 +70,13 @@ fn is_parked_since(facts: &Facts<'_>, change: &StagedChange, (uid, trial): (Uid,
         && (trial.verdict.failure.is_some() || !change.waiting.is_empty())
         && facts.is_parked(uid)
         && !batch::PARKING.iter().any(|it| change.has_path(&Path::constant(it)))
+}
+
+/// Whether the first nodes of a change have stayed as they were, and no other has proven it.
+fn has_altered_no_canary(change: &StagedChange) -> bool {
+    let all = || change.trials.values();
+    let Some(first) = all().map(|it| it.revision).min() else { return false };
+    all().all(|it| !it.verdict.has_passed && (it.revision > first || it.verdict.is_unchanged))
 }
 
 /// The nodes of a change that are powered off, unless that is what it changes.
@@ -126,6 +136,8 @@ impl Standing {
             variants,
             first_bake,
             asleep,
+            owes_pause: stages.first().is_some_and(|it| it.then == Then::Pause)
+                && has_altered_no_canary(change),
         };
         this.count_waiting(policy, reachable);
         for (uid, trial) in &change.trials {
@@ -279,6 +291,8 @@ impl Standing {
             return trial.verdict.has_passed;
         }
         if verdict.is_unchanged {
+            let awaits_check = matches!(health, Health::Pending(_)) && verdict.check.is_none();
+            self.variants.note(uid, if awaits_check { Proof::Pending } else { Proof::Untried });
             self.variants.note_unchanged(uid);
             return false;
         }
@@ -376,6 +390,11 @@ impl Standing {
         self.failed.insert(node.clone(), failure);
     }
 
+    /// Whether the first node that it has altered has just proven it, and is to have the pause.
+    fn pauses_again(&self) -> bool {
+        self.owes_pause && self.has_waiting && self.verdicts.iter().any(|it| it.1.has_passed)
+    }
+
     fn is_full(&self) -> bool {
         self.stage.is_some_and(|it| self.begun >= it.1)
     }
@@ -396,6 +415,7 @@ impl Standing {
         !self.is_full()
             && (progress.stage == 0 || self.variants.admits(node))
             && !progress.awaits_resume
+            && !self.pauses_again()
             && facts.now >= progress.bakes_until
             && self.change.reverted.is_empty()
     }
@@ -421,6 +441,9 @@ impl Standing {
     /// Its progress, if the rollout is neither stopped nor paused.
     pub(super) fn next_progress(&self) -> RolloutProgress {
         let mut next = self.change.progress;
+        if next.stage > 0 && self.pauses_again() {
+            return RolloutProgress { awaits_resume: true, ..next };
+        }
         let has_skipped = self.needs_proof && !self.change.waiting.is_empty();
         if !self.in_flight.is_empty() || self.is_baking && (self.is_full() || !self.has_waiting) {
             return next;

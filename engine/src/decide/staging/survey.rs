@@ -218,7 +218,13 @@ impl<'a> Survey<'a> {
     /// Why it waits for an operator, if it does.
     pub(super) fn obstacle(&self) -> Option<String> {
         let waits = matches!(self.state(), RolloutState::Stopped | RolloutState::Paused);
-        self.facts.store.rollout_obstacle(self.policy.uid, |_| waits).or_else(|| {
+        let mut obstacle = self.facts.store.rollout_obstacle(self.policy.uid, |_| waits);
+        let is_early = |it: &Standing| it.owes_pause && it.change.progress.awaits_resume;
+        if let Some(text) = obstacle.as_mut().filter(|_| self.changes.iter().any(is_early)) {
+            *text +=
+                "; a change has altered no canary, and pauses again at the first node it alters";
+        }
+        obstacle.or_else(|| {
             let nodes = self.in_flight.iter().filter_map(|it| self.facts.store.object(*it));
             let (frozen, paused): (Vec<_>, Vec<_>) =
                 nodes.filter(|it| self.facts.is_frozen(it)).partition(|it| it.frozen.is_some());

@@ -123,8 +123,9 @@ impl Rollout {
             // A correction or an undo finds its node in the back-off of the earlier failure.
             let was_failing = was_failing
                 || is_failing && (change.is_exempt() || change.exposed.contains_key(&uid));
-            // One that has an earlier version may already have all that this one changes.
-            let converged_at = converged_at.filter(|_| !change.exposed.contains_key(&uid));
+            // What has made it fail may still be there, so it bakes even if it stays as it is.
+            let has_failed_before = change.failed_before.contains(&uid);
+            let converged_at = converged_at.filter(|_| !has_failed_before);
             let previous = change.exposed.get(&uid).cloned().flatten();
             let previous = policy.reverts().then(|| previous.unwrap_or_else(|| held.clone()));
             change.stop_waiting(uid);

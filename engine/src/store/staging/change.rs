@@ -76,6 +76,9 @@ pub(crate) struct StagedChange {
     /// The waiting nodes that have had an earlier version of it, until a resume.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub(crate) former_canaries: OrdSet<Uid>,
+    /// The waiting nodes that have failed on an earlier version of it.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) failed_before: OrdSet<Uid>,
     /// The canaries that a write has taken it from, each with its release, until they have that.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) leaving: OrdMap<Uid, Revision>,
@@ -303,6 +306,9 @@ impl StagedChange {
         let had = self.exposed.keys().chain(&old.returned).chain(&old.former_canaries);
         let had: Vec<Uid> = had.filter(|it| self.waiting.contains(*it)).copied().collect();
         self.former_canaries.extend(had);
+        let failed = old.trials.iter().filter(|it| it.1.verdict.failure.is_some()).map(|it| it.0);
+        let failed = failed.chain(&old.failed_before).filter(|it| self.waiting.contains(*it));
+        self.failed_before.extend(failed.copied());
         let lost = old.trials.iter().filter(|it| it.1.verdict.lost_since.is_some());
         let lost = lost.map(|(uid, it)| (*uid, it.revision)).chain(old.leaving.clone());
         self.leaving.extend(lost.filter(|it| !is_new && self.waiting.contains(&it.0)));
@@ -326,6 +332,7 @@ impl StagedChange {
     pub(super) fn stop_waiting(&mut self, node: Uid) {
         self.waiting.remove(&node);
         self.former_canaries.remove(&node);
+        self.failed_before.remove(&node);
         self.exposed.remove(&node);
     }
 
