@@ -754,11 +754,11 @@ unchanged_canary() {
   kraken label 'n[1-3]' role=app
   kraken label 'n[2-3]' gpu=a100
   local conf="files: {conf: {template: 'good{% if node.labels.gpu is defined %} {{ vars.word }}{% endif %}'}}"
-  local line="lines: {l: {path: '$PWD/{{ node.name }}.conf', match: ^mode, line: mode new}}"
+  local line="lines: {l: {path: '$PWD/{{ node.name }}.conf', match: ^mode, line: mode new, onLeave: RESTORE}}"
   profile app role=app "vars: {word: one}, $conf"
   converged 'n[1-3]'
   kraken apply -f - <<<"{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 2s,
-    check: [sh, -c, '! grep -qs -e bad -e new $PWD/n[23]/$FILES/conf $PWD/n[23].conf']}}"
+    check: [sh, -c, 'cd $PWD; test \$KRAKEN_NODE = n1 || ! grep -qs -e bad -e new \$KRAKEN_NODE/$FILES/conf \$KRAKEN_NODE.conf']}}"
   profile app role=app "vars: {word: bad}, $conf"
   soon says 'Stopped*n2: ' kraken rollout status
   holds n3 conf 'good one'
@@ -772,6 +772,40 @@ unchanged_canary() {
   grep old n3.conf
   kraken rollout undo
   kraken rollout status --wait
+
+  # An exec that has nothing to do on n1, and its correction.
+  for word in new newer; do
+    kraken apply -f - <<<"{kind: profile, name: exec, cfg: {selector: role=app, expressions: true, node: {execs: {e: {
+      check: [grep, -q, new, '$PWD/{{ node.name }}.conf'], apply: [sh, -c, 'echo $word >$PWD/{{ node.name }}.conf']}}}}}"
+    soon says 'Stopped*n2: ' kraken rollout status
+    sleep 4
+    grep old n3.conf
+  done
+  kraken rollout undo
+  echo 'mode old' >n2.conf
+  kraken rollout status --wait
+
+  # The pause comes again at the first node that is altered.
+  kraken set policy/app canary='1 pause' check-
+  kraken apply -f - <<<"{kind: profile, name: line, cfg: {selector: role=app, expressions: true, node: {$line}}}"
+  soon says 'Paused*altered no canary' kraken rollout status
+  kraken rollout resume
+  soon grep new n2.conf
+  soon says 'Paused*waiting:   n3' kraken rollout status
+  sleep 2
+  grep old n3.conf
+  kraken rollout resume
+  kraken rollout status --wait
+
+  # The original of n1 is what it has.
+  kraken delete profile/line
+  soon says 'Paused*altered no canary' kraken rollout status
+  kraken rollout resume
+  soon grep old n2.conf
+  soon says 'Paused*waiting:   n3' kraken rollout status
+  kraken rollout resume
+  kraken rollout status --wait
+  kraken set policy/app canary='1 1s'
 
   # A change that alters no node gets through.
   profile app role=app "vars: {word: one, unused: 1}, $conf"

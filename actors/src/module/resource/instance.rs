@@ -13,6 +13,7 @@ use crate::module::ObjectView;
 /// The desired state of one resource.
 #[derive(Clone)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Instance<S = Values> {
     /// Its key in Cfg.
     pub name: String,
@@ -37,6 +38,8 @@ pub struct Instance<S = Values> {
     pub(super) values: Values,
     pub(super) prefix: String,
     pub(super) outdated: CancellationToken,
+    /// Whether it leaves without ever having been valid, so that there is nothing to take back.
+    pub(super) is_void: bool,
 }
 
 impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
@@ -58,6 +61,7 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
             values: Values::new(),
             prefix,
             outdated: CancellationToken::new(),
+            is_void: false,
         };
         empty.with(values)
     }
@@ -105,6 +109,7 @@ impl Instance {
             values: it.values,
             prefix: it.prefix,
             outdated: it.outdated,
+            is_void: it.is_void,
         };
         empty.with(it.settings)
     }

@@ -76,8 +76,8 @@ struct Core {
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
     busy: RefCell<BTreeMap<String, Instance>>,
-    /// The keys of the instances whose last change has found nothing to do.
-    no_ops: RefCell<BTreeSet<String>>,
+    /// The keys of the instances that their present attempts have altered.
+    altered: RefCell<BTreeSet<String>>,
     /// The digests of the tombstones and marked instances that have been dealt with, by key.
     reverted: RefCell<BTreeMap<String, Value>>,
     /// The originals from before urgent work that the ledger has yet to take, by identity. Only
@@ -101,7 +101,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, no_ops, reverted, ending) = <_>::default();
+        let (latest, templates, busy, altered, reverted, ending) = <_>::default();
         let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
@@ -114,7 +114,7 @@ impl Runtime {
             latest,
             templates,
             busy,
-            no_ops,
+            altered,
             reverted,
             unsaved,
             ending,
@@ -178,17 +178,16 @@ impl Core {
             let (instance, is_recovery) = self.admit(request).await?;
             let (prefix, known) = (instance.prefix.clone(), instance.refreshes.clone());
             let (outdated, name) = (instance.outdated.clone(), instance.name.clone());
-            self.no_ops.borrow_mut().remove(&name);
-            is_no_op &= known.is_empty() && !self.awaits_revert(&instance);
+            is_no_op &= known.is_empty() && !is_recovery;
             let result = batcher.submit((instance, is_recovery)).await;
-            is_no_op &= self.no_ops.borrow_mut().remove(&name);
+            is_no_op &= !self.altered.borrow_mut().remove(&name);
             if result.is_err() && outdated.is_cancelled() {
                 return Err(MutateError::Cancelled);
             }
             let is_current =
                 || self.refreshes.due(&prefix).iter().all(|(how, id)| known.get(how) == Some(id));
             if is_recovery || !self.of.refresh || is_current() {
-                if is_no_op {
+                if is_no_op && result.is_ok() {
                     request.reporter.nothing_to_change();
                 }
                 return result;
@@ -285,8 +284,13 @@ impl Core {
         if self.of.refresh {
             instance.refreshes = self.refreshes.due(prefix);
         }
-        let instance = instance.with(values).and_then(|it| self.driver.check(&it).map(|()| it));
-        instance.map_err(MutateError::Permanent)
+        let instance = instance.with(values).map_err(MutateError::Permanent)?;
+        match self.driver.check(&instance) {
+            Err(_) if is_leaving(&instance) && !self.ledger.knows(&instance.identity) => {
+                Ok(Instance { is_void: true, ..instance })
+            }
+            checked => checked.map(|()| instance).map_err(MutateError::Permanent),
+        }
     }
 
     async fn observe(&self, all: &[Instance]) -> Vec<Observation> {
@@ -305,8 +309,7 @@ impl Core {
     async fn poll(&self, node: &Arc<ObjectView>) {
         let (look, roster) = (self.reporter.look(), self.roster(node));
         for instance in self.busy.borrow().values().filter(|_| self.latest.is_current(node)) {
-            let key = vec![instance.name.as_str().into()];
-            if digest_of(&node.cfg, &self.inputs, &key) != self.digest(instance) {
+            if self.outdates(node, instance) {
                 instance.outdated.cancel();
             }
         }
@@ -334,6 +337,19 @@ impl Core {
             values.extend(self.values(instance, &seen));
         }
         look.saw(node.uid, values).await;
+    }
+
+    /// Whether a Cfg makes the running work of an instance useless. A command that runs after a
+    /// change is left to finish, unless it is that command which is corrected.
+    fn outdates(&self, node: &ObjectView, instance: &Instance) -> bool {
+        if self.of.refresh && self.of.irreversible {
+            return self.of.settings.iter().filter(|it| it.1.required).any(|(key, _)| {
+                let path = [&instance.prefix, &**key].concat();
+                node.cfg.get(&path).is_some_and(|it| Some(it) != instance.node.cfg.get(&path))
+            });
+        }
+        let key = vec![instance.name.as_str().into()];
+        digest_of(&node.cfg, &self.inputs, &key) != self.digest(instance)
     }
 
     fn digest(&self, instance: &Instance) -> Value {

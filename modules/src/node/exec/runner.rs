@@ -238,12 +238,16 @@ impl Runner {
             .map_err(MutateError::transient)?;
         check(slot, desired, known).await;
         match (known.checked(desired), &known.past) {
-            (Some(Checked::Passed), _) => return Ok(()),
+            (Some(Checked::Passed), _) => {
+                ask.reporter.nothing_to_change();
+                return Ok(());
+            }
             (Some(Checked::Unclear(failure)), _) => {
                 return Err(MutateError::transient(failure.line()));
             }
             (None, Past::Unreadable(why)) => return Err(MutateError::transient(why)),
             (None, Past::Ran(record)) if record.has_done(&desired.digest) => {
+                ask.reporter.nothing_to_change();
                 return save(slot, known).await;
             }
             (None | Some(Checked::Failed(_)), _) => {}

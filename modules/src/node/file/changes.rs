@@ -15,9 +15,9 @@ use kraken_actors::module::{
 use kraken_engine::model::{blob::BlobRef, id::Name, resource, value::Value};
 
 use super::{
-    Keeper, TOP, Target, WRITE_MAX,
+    Keeper, LOOK_MAX, TOP, Target, WRITE_MAX,
     disk::{Record, Staged},
-    polling::Busy,
+    polling::{Busy, checksum},
     wanted::place,
 };
 use crate::runtime::{
@@ -122,6 +122,7 @@ impl Keeper {
     pub(super) async fn change(self: &Arc<Self>, changes: Vec<Change>) -> Vec<Outcome> {
         let mut outcomes = vec![Ok(()); changes.len()];
         let Some(object) = changes.last().map(|it| &it.object) else { return outcomes };
+        let before = self.checksums_of_returns(&changes).await;
         let undone = self.undo(&changes, &mut outcomes).await;
         let is_due: Vec<bool> = outcomes.iter().map(Result::is_ok).collect();
         let of = |action| {
@@ -141,7 +142,9 @@ impl Keeper {
             }
         }
         let no_ops = self.write(of(Action::Write), object, &mut outcomes).await;
-        let no_ops = no_ops.into_iter().filter(|_| undone.is_empty());
+        let after = self.checksums_of_returns(&changes).await;
+        let kept = before.iter().filter(|it| after.get(it.0) == Some(it.1)).map(|it| *it.0);
+        let no_ops = no_ops.into_iter().filter(|it| !before.contains_key(it)).chain(kept);
         for index in of(Action::Look).into_iter().map(|it| it.0).chain(no_ops) {
             changes[index].reporter.nothing_to_change();
         }
@@ -160,6 +163,19 @@ impl Keeper {
         .await;
         tracker::report(&self.reporter.look(), object.uid, undone).await;
         outcomes
+    }
+
+    /// The checksums of the files that a batch removes or restores, by index.
+    async fn checksums_of_returns(&self, changes: &[Change]) -> BTreeMap<usize, Option<u64>> {
+        let returns = |(_, it): &(usize, &Change)| match it.action {
+            Action::Write => resource::undo_mark(&it.target.cfg, &it.target.prefix()).is_some(),
+            Action::Remove | Action::Restore => true,
+            Action::Look => false,
+        };
+        let paths = changes.iter().enumerate().filter(returns);
+        let paths: Vec<_> = paths.map(|(index, it)| (it.target.at.clone(), index)).collect();
+        let read = |path: &Path, index| (index, checksum(path, true));
+        self.mounts.run_each(paths, LOOK_MAX, read).await.into_iter().flatten().collect()
     }
 
     /// Restores the files that an undo has marked. Returns the marks that are done.

@@ -93,7 +93,7 @@ fn fingerprint(path: &Path, now: Duration) -> Option<Fingerprint> {
     }
 }
 
-fn checksum(path: &Path, has_content: bool) -> Option<u64> {
+pub(super) fn checksum(path: &Path, has_content: bool) -> Option<u64> {
     let (Found::File(it) | Found::Directory(it) | Found::Link(it)) =
         look(path, has_content).ok()?
     else {

@@ -95,7 +95,6 @@ impl Core {
         let (mut differing, mut announced) = (Vec::new(), Vec::new());
         for (instance, seen) in all.iter().zip(&before) {
             if self.compare(instance, seen).is_equal() {
-                self.no_ops.borrow_mut().insert(instance.name.clone());
                 self.adopt(instance, seen).await;
                 errors.extend(
                     self.save_pending(instance).err().map(|why| (instance.name.clone(), why)),
@@ -109,6 +108,7 @@ impl Core {
             match self.save(instance, seen).await.and_then(|()| self.refreshes.announce(followers))
             {
                 Ok(announcement) => {
+                    self.altered.borrow_mut().insert(instance.name.clone());
                     differing.push(instance.clone());
                     announced.push((announcement, seen, !followers.is_empty(), is_new));
                 }
@@ -288,7 +288,8 @@ impl Core {
         } else {
             serde_json::to_vec(&saved).unwrap_or_default()
         };
-        Ok(Snapshot { exists: actual.exists, settings, data, is_secret: instance.has_secrets() })
+        let is_secret = instance.has_secrets() || actual.is_secret;
+        Ok(Snapshot { exists: actual.exists, settings, data, is_secret })
     }
 }
 

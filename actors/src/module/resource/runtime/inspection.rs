@@ -51,6 +51,9 @@ impl Core {
         for prefix in prefixes {
             let name = prefix.split('/').nth(2).unwrap_or_default();
             match self.instance(node, name, &roster).await {
+                Ok(instance) if instance.is_void => {
+                    results.insert(prefix.clone(), Comparison::default());
+                }
                 Ok(instance) => all.push(Instance { is_enforced: false, ..instance }),
                 Err(MutateError::Permanent(why)) => {
                     results.insert(prefix.clone(), Comparison::invalid(why));

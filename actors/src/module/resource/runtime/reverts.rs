@@ -62,6 +62,9 @@ impl Core {
     }
 
     async fn revert(&self, instance: &Instance, roster: &Roster) -> Result<(), String> {
+        if instance.is_void {
+            return Ok(());
+        }
         self.save_pending(instance)?;
         let runs = async || {
             !instance.refreshes.is_empty()
@@ -114,7 +117,9 @@ impl Core {
         let announcement = self.refreshes.announce(roster.followers(&instance.prefix))?;
         let (result, after) =
             (self.driver.act(instance, action).await, self.observe_one(instance).await);
-        announcement.end(after.as_ref() != Ok(actual));
+        let is_altered = after.as_ref() != Ok(actual);
+        self.altered.borrow_mut().extend(is_altered.then(|| instance.name.clone()));
+        announcement.end(is_altered);
         result.and(after)
     }
 
