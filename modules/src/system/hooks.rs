@@ -11,6 +11,7 @@ use kraken_actors::module::{
     },
 };
 use kraken_engine::model::{manifest::Type, value::Value};
+use tokio::sync::RwLock;
 
 use self::debts::Debts;
 use super::config_file;
@@ -24,6 +25,8 @@ pub(super) struct Hooks {
     /// The file of the [`Debts`].
     file: PathBuf,
     refreshes: Refreshes,
+    /// Each run shares it. A hook that takes the place of another runs alone.
+    running: RwLock<()>,
 }
 
 /// The agent's `HOME`, `USER` and `LOGNAME`. A system service may have none of them.
@@ -38,7 +41,8 @@ fn account() -> Vec<(String, String)> {
 
 impl Hooks {
     pub(super) fn new(kit: &Kit) -> Self {
-        Self { file: kit.data.join("debts.json"), refreshes: Refreshes::beside(&kit.data) }
+        let (file, refreshes) = (kit.data.join("debts.json"), Refreshes::beside(&kit.data));
+        Self { file, refreshes, running: RwLock::default() }
     }
 
     fn is_due(&self, hook: &str) -> bool {
@@ -58,6 +62,29 @@ impl Hooks {
             .setting("env/*", Setting::text("An environment variable.").parameter())
             .setting("folder", Setting::text("Its working directory; / by default.").parameter())
             .setting("timeoutMs", timeout.parameter())
+    }
+
+    /// Runs the command, and records that.
+    async fn run(&self, hook: &Instance) -> Result {
+        let mut call = tool::call(&hook.list("command").unwrap_or_default());
+        call.env.extend(account());
+        for (key, value) in &hook.settings {
+            call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
+        }
+        call.folder = hook.text("folder").unwrap_or("/").into();
+        let limit = hook.value("timeoutMs").and_then(Value::as_int).unwrap_or(HOOK_DEFAULT_MS);
+        let limit = Duration::from_millis(limit.unsigned_abs());
+        // A corrected command must not wait for one that hangs.
+        hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
+        let (mut paid, is_due) = (Vec::new(), |it: &str| self.is_due(it));
+        self.update(|all| paid = all.pay(&hook.node.cfg, hook.prefix(), &is_due))?;
+        let paid = paid.iter().map(|it| (it.as_str(), self.refreshes.due(it)));
+        for (prefix, due) in paid.chain([(hook.prefix(), hook.refreshes.clone())]) {
+            for (how, id) in due {
+                self.refreshes.finish(prefix, how, &id);
+            }
+        }
+        Ok(())
     }
 
     /// Reads the debts, changes them, and returns the result.
@@ -101,25 +128,19 @@ impl Resource for Hooks {
 
     /// Runs it in place of another, unless it is about to run anyway.
     async fn apply(&self, hook: &Instance) -> Result {
+        // The one that it replaces may still be running, and succeed.
+        let _alone = self.running.write().await;
         let (debts, is_due) = (self.update(|_| ())?, |it: &str| self.is_due(it));
         let is_heir = debts.inherited(&hook.node.cfg, hook.prefix(), &is_due).is_some();
         if is_heir && hook.is_present && hook.refreshes.is_empty() {
-            self.refresh(hook, Refresh::Restart).await?;
+            self.run(hook).await?;
         }
         Ok(())
     }
 
     async fn refresh(&self, hook: &Instance, _: Refresh) -> Result {
-        let mut call = tool::call(&hook.list("command").unwrap_or_default());
-        call.env.extend(account());
-        for (key, value) in &hook.settings {
-            call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
-        }
-        call.folder = hook.text("folder").unwrap_or("/").into();
-        let limit = hook.value("timeoutMs").and_then(Value::as_int).unwrap_or(HOOK_DEFAULT_MS);
-        let limit = Duration::from_millis(limit.unsigned_abs());
-        // A corrected command must not wait for one that hangs.
-        hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
-        self.update(|all| all.pay(&hook.node.cfg, hook.prefix(), &|it| self.is_due(it))).map(drop)
+        let _running = self.running.read().await;
+        // Another may have run in its place meanwhile.
+        if self.is_due(hook.prefix()) { self.run(hook).await } else { Ok(()) }
     }
 }

@@ -48,8 +48,14 @@ impl Debts {
             self.0.retain(|it, _| resource::exists(cfg, it) || is_due(it));
         }
         let sources = resource::followers(cfg, |it| it == hook).into_keys();
-        let sources = sources.map(|it| thing(cfg, &it)).collect();
-        self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources });
+        let sources: BTreeSet<String> = sources.map(|it| thing(cfg, &it)).collect();
+        // While it is due, neither a new link nor a new hook makes up for the run.
+        match self.0.get_mut(hook).filter(|_| is_due(hook)) {
+            Some(debt) => debt.sources.extend(sources),
+            None => drop(
+                self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources }),
+            ),
+        }
     }
 
     /// Notes that a hook is declared absent.
@@ -65,17 +71,18 @@ impl Debts {
         Some(gone.find(|it| owes(it.1))?.0)
     }
 
-    /// Notes that a hook has run.
-    pub(super) fn pay(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) {
-        self.0.retain(|debtor, debt| {
-            let is_paid = !resource::exists(cfg, debtor) && is_due(debtor) && {
+    /// Notes that a hook has run. Returns the hooks that are gone, and now owe nothing.
+    pub(super) fn pay(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) -> Vec<String> {
+        let is_paid = |debtor: &String, debt: &mut Debt| {
+            is_due(debtor) && {
                 let heirs = hooks_of(cfg, &debt.sources);
                 heirs.contains(hook)
                     && debt.settled.insert(hook.to_owned())
                     && heirs.is_subset(&debt.settled)
-            };
-            !is_paid
-        });
+                    && !resource::exists(cfg, debtor)
+            }
+        };
+        self.0.extract_if(.., is_paid).map(|it| it.0).collect()
     }
 }
 
@@ -103,7 +110,7 @@ mod tests {
         let is_due: IsDue<'_> = &|it| it == "/hooks/old/";
         debts.note(&new, "/hooks/new/", is_due);
         assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), Some("/hooks/old/"));
-        debts.pay(&new, "/hooks/new/", is_due);
+        assert_eq!(debts.pay(&new, "/hooks/new/", is_due), ["/hooks/old/"]);
         assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), None);
     }
 
