@@ -34,7 +34,7 @@ use super::{
     target::{self, Target, aside, check_path, copy_attributes, digest, found},
     values,
 };
-use crate::runtime::tool;
+use crate::runtime::{SPLITS_HARD_LINKS, tool};
 
 /// How long hashing, copying or unpacking may take.
 const WORK_TIMEOUT: Duration = Duration::from_mins(10);
@@ -306,7 +306,12 @@ impl Downloads {
     /// What a change would do to files that are not its own.
     async fn remark(&self, download: &Instance) -> Result<Option<String>> {
         if !self.is_archive(download) {
-            return self.refusal(download).await;
+            let found = self.inspect(path(download)?).await?.filter(|it| it.1.nlink() > 1);
+            let is_other =
+                |sum: &str| download.text("sha256").is_some_and(|it| !it.eq_ignore_ascii_case(sum));
+            let splits = download.is_present && found.is_some_and(|it| is_other(&it.0));
+            let refusal = self.refusal(download).await?;
+            return Ok(refusal.or(splits.then(|| SPLITS_HARD_LINKS.to_owned())));
         }
         let is_first =
             download.is_present && self.record(download)?.is_none_or(|it| it.items.is_empty());
