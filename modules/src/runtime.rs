@@ -6,6 +6,7 @@ pub(crate) mod limits;
 pub(crate) mod location;
 pub(crate) mod mounts;
 pub(crate) mod processes;
+pub(crate) mod secret_files;
 pub(crate) mod secrets;
 pub(crate) mod shim;
 pub(crate) mod spec_reader;

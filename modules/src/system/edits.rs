@@ -43,7 +43,7 @@ use super::{
     target::{aside, check_path, digest},
     values,
 };
-use crate::runtime::{SPLITS_HARD_LINKS, tool};
+use crate::runtime::{SPLITS_HARD_LINKS, secret_files::SecretFiles, tool};
 
 /// How long a file system may take to read or write a file.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -158,26 +158,21 @@ impl<P: Part> Edits<P> {
         self.data.join(format!("{}.secret", digest(bytes)))
     }
 
-    /// A file that says that one of the three modules has put a secret into a file.
-    fn secret_file_marker(&self, file: &Path) -> PathBuf {
-        self.marker(file, None).with_extension("secrets")
-    }
-
-    /// Writes both markers, if the content of a resource has a secret.
+    /// Marks the content of a resource and its file, if that has a secret.
     fn note_secret(&self, instance: &Instance, content: &str, file: &Path) -> Result {
         if has_secrets(instance) {
-            let all =
-                [self.secret_marker(instance, content.as_bytes()), self.secret_file_marker(file)];
-            for marker in all.into_iter().filter(|it| !it.exists()) {
+            let marker = self.secret_marker(instance, content.as_bytes());
+            if !marker.exists() {
                 config_file::write(marker, Some(""))?;
             }
+            SecretFiles::beside(&self.data).add(file)?;
         }
         Ok(())
     }
 
     /// Whether a diff of a file could show a secret.
     fn has_had_secrets(&self, instance: &Instance, file: &Path) -> bool {
-        may_have_secrets(instance) || self.secret_file_marker(file).exists()
+        may_have_secrets(instance) || SecretFiles::beside(&self.data).contains(file)
     }
 
     /// The state of a resource whose file has this content, or none, and differs from it.
@@ -218,7 +213,7 @@ impl<P: Part> Edits<P> {
         if !words.is_empty()
             && let Err(mut why) = tool::run_within(&words, CHECK_TIMEOUT).await
         {
-            if may_have_secrets(instance) {
+            if self.has_had_secrets(instance, &edit.resolved) {
                 "its output is hidden because the file contains a secret".clone_into(&mut why);
             }
             return Err(format!("the check failed, so the file is unchanged: {why}").into());

@@ -44,6 +44,21 @@ edited_files() {
   plan=$(kraken plan -f - <<<"{kind: node, name: n1, labels: {role: web}, cfg: {lines: {other: {state: PRESENT, $token., line: token plain}}}}")
   [[ $plan = *'lines/other: line differs'* && $plan != *2retnuh* ]]
   kraken set n1 lines/token-
+  plan=$(kraken set n1 files/token/{state=PRESENT,path="$PWD/token",content=x} --plan)
+  [[ $plan = *'files/token: content differs'* && $plan != *2retnuh* ]]
+  kraken set n1 files/whole/{state=PRESENT,path="$PWD/whole",onLeave=KEEP} 'files/whole/template=token {{ secret("db") | reverse }}'
+  converged n1
+  plan=$(kraken set n1 files/whole- lines/part/{state=PRESENT,path="$PWD/whole",match=^token,line=token} --plan)
+  [[ $plan = *'lines/part: line differs'* && $plan != *2retnuh* ]]
+  plan=$(kraken set n1 files/whole/path="$PWD/moved" --plan)
+  [[ $plan != *'is removed'* ]]
+  # The secret comes back with an original.
+  kraken set n1 files/plain/{state=PRESENT,path="$PWD/token",content=x,onLeave=RESTORE}
+  converged n1
+  kraken set n1 files/plain-
+  soon grep -q 2retnuh token
+  plan=$(kraken set n1 lines/part/{state=PRESENT,path="$PWD/token",match=^tok,line=token} --plan)
+  [[ $plan = *'lines/part: line differs'* && $plan != *2retnuh* ]]
   ln conf linked
   says 'other hard links' kraken set profile/edits node/lines/port/line='Port 3' --plan
   rm linked
@@ -69,6 +84,12 @@ edited_files() {
   converged n1
   [[ $(<n1.conf) = k=1 ]]
   not says 'did not last' kraken events n1
+
+  before=$(revision)
+  declares "lines: {unmatched: {$at, line: a}}"
+  soon says match kraken why n1
+  kraken rollback "$before" --all
+  converged n1
 
   fails 'regular expression' declares "lines: {l: {$at, match: '^(Port', line: a}}"
   echo '# BEGIN KRAKEN b' >lone
@@ -142,6 +163,44 @@ hooks() {
     hooks: {late: {command: [sh, -c, 'echo late >>$PWD/waited']}}"
   converged n1
   [[ $(<waited) = $'early\nlate' ]]
+
+  # A hook is added beside one that keeps failing, and takes its place in the next write.
+  local file="path: $PWD/f, content: three" heir="b: {command: [sh, -c, 'echo >>$PWD/beside']}"
+  declares "files: {f: {$file, notify: [hooks/a]}}, hooks: {a: {command: ['false']}}"
+  soon says 'hooks/Apply(a)*failed' kraken why n1
+  declares "files: {f: {$file, notify: [hooks/a, hooks/b]}}, hooks: {a: {command: ['false']}, $heir}"
+  sleep 2
+  declares "files: {f: {$file, notify: [hooks/b]}}, hooks: {a: {command: ['false']}, $heir}"
+  sleep 2
+  settles "files: {f: {$file, notify: [hooks/b]}}, hooks: {$heir}"
+  settles "files: {f: {$file, notify: [hooks/a]}}, hooks: {${heir/b:/a:}}"
+  (($(wc -l <beside) == 1))
+
+  # slow KEY TIMEOUT [CONTENT]
+  slow() {
+    declares "files: {f: {path: $PWD/f, content: ${3:-four}, notify: [hooks/$1]}}, hooks: {$1: {timeoutMs: $2, folder: $PWD,
+      command: [sh, -c, 'echo start >>slow; until test -e go; do sleep 0.1; done; echo end >>slow']}}"
+  }
+  slow one 200000
+  soon test -e slow
+  slow one 300000
+  sleep 1
+  slow late 300000
+  sleep 2
+  touch go
+  converged n1
+  [[ $(<slow) = $'start\nend' ]]
+  # A second change during the run asks for one more, whatever its name is by then.
+  rm go slow
+  slow one 200000 five
+  soon test -e slow
+  slow one 200000 six
+  soon grep -q six f
+  slow late 200000 six
+  sleep 1
+  touch go
+  converged n1
+  [[ $(<slow) = $'start\nend\nstart\nend' ]]
 
   fails 'cannot apply hooks/late on n1: folder must be' kraken set profile/edits node/hooks/late/folder=here --plan
 }

@@ -35,6 +35,7 @@ use super::{
     wanted::{self, Wanted, only_reports, place, wanted},
 };
 use crate::node::file::wanted::Form;
+use crate::runtime::secret_files::SecretFiles;
 
 /// Where records are, below the module's folder.
 const RECORDS: &str = "records";
@@ -125,6 +126,7 @@ pub(super) enum Error {
 pub(super) struct Folder {
     ledger: Ledger,
     refreshes: Refreshes,
+    secrets: SecretFiles,
     records: PathBuf,
     blobs: PathBuf,
     root: PathBuf,
@@ -162,7 +164,8 @@ impl Folder {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
         fs::create_dir_all(&root)?;
         let (ledger, blobs) = (Ledger::open(data)?, data.join(blobs::FOLDER));
-        Ok(Self { ledger, refreshes: Refreshes::beside(data), records, blobs, root })
+        let (refreshes, secrets) = (Refreshes::beside(data), SecretFiles::beside(data));
+        Ok(Self { ledger, refreshes, secrets, records, blobs, root })
     }
 
     pub(super) fn ledger(&self) -> &Ledger {

@@ -192,7 +192,7 @@ impl Keeper {
             .filter(|_| is_present)
             .map(|it| self.folder.needs_removal(name, &it, &wanted))
             .transpose()?;
-        let is_secret = has_secrets(name, &cfg) || self.folder.has_written_secret(name);
+        let is_secret = has_secrets(name, &cfg) || self.folder.has_written_secret(name, at);
         let new = is_present.then(|| Item::declared(&wanted, found.as_ref()));
         let mut result = snapshot::compare(
             found.as_ref(),

@@ -21,7 +21,11 @@ impl Keeper {
         let keeper = self.clone();
         let work = move |at: &std::path::Path, it: Arc<Target>| {
             if !it.is_released {
-                return keeper.folder.see(&keeper.node, &it.name, &it.cfg);
+                let seen = keeper.folder.see(&keeper.node, &it.name, &it.cfg);
+                if seen.state == Some(FileState::Present) && seen.spec.is_some() {
+                    keeper.folder.share_secrecy(&it);
+                }
+                return seen;
             }
             let state = keeper
                 .folder

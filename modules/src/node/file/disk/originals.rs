@@ -105,7 +105,9 @@ impl Folder {
         let (mut claim, is_removal) = (claim(name, at, cfg), wanted.is_none());
         let with_content = is_removal || claim.keys.contains(CONTENT);
         let record = self.record(name).filter(|it| it.written.at == at);
-        let is_secret = has_secrets(name, cfg) || record.as_ref().is_some_and(Record::has_secret);
+        let is_secret = has_secrets(name, cfg)
+            || record.as_ref().is_some_and(Record::has_secret)
+            || self.secrets.contains_path(at);
         if record.is_none() {
             claim.changes.clone_from(&claim.keys);
         }
@@ -291,11 +293,11 @@ impl Folder {
             (Some(false), true) => fs::remove_file(&route.path),
             _ => Ok(()),
         };
-        cleared.and_then(|()| original.write(&route.path)).map_err(|source| Error::Io {
-            what: "restore",
-            path,
-            source,
-        })
+        let mut written = cleared.and_then(|()| original.write(&route.path));
+        if is_secret && matches!(original.body, Body::File(_)) {
+            written = written.and_then(|()| self.secrets.add(&route.path.canonicalize()?));
+        }
+        written.map_err(|source| Error::Io { what: "restore", path, source })
     }
 
     /// `None` if the file cannot be found.
@@ -305,7 +307,8 @@ impl Folder {
         revert: &Revert,
     ) -> Result<Option<Restoration>, Error> {
         let Some(route) = route(revert) else { return Ok(None) };
-        let (path, mut is_secret) = (Path::new(&revert.identity), self.has_written_secret(name));
+        let path = Path::new(&revert.identity);
+        let mut is_secret = self.has_written_secret(name, path);
         let mut load = |key| {
             let number =
                 revert.versions.get(key).copied().or(revert.base().filter(|_| revert.is_exact));
@@ -353,12 +356,27 @@ impl Folder {
             self.record(&target.name).filter(|it| target.is_released || !it.is_unmanaged)?;
         let at = &record.written.at;
         let is_left = !target.roster.claims.contains_key(&identity(at))
-            && !resource::is_observed(&target.cfg, &target.prefix());
+            && !resource::is_observed(&target.cfg, &target.prefix())
+            && (target.is_released
+                || target.cfg.text(&(target.prefix() + "onLeave")) != Some("KEEP"));
         (is_left && record.removable().any(|it| it.path == *at)).then(|| at.clone())
     }
 
-    /// Whether the last content that was written of a file is a secret.
-    pub(in crate::node::file) fn has_written_secret(&self, name: &Name) -> bool {
-        self.record(name).is_some_and(|it| it.has_secret())
+    /// Whether this or another module has written a secret into a file.
+    pub(in crate::node::file) fn has_written_secret(&self, name: &Name, at: &Path) -> bool {
+        self.record(name).is_some_and(|it| it.has_secret()) || self.secrets.contains_path(at)
+    }
+
+    /// Tells other modules whether a file that is as declared holds a secret.
+    pub(in crate::node::file) fn share_secrecy(&self, target: &Target) {
+        let Target { name, at, cfg, .. } = target;
+        let is_set = |key: &str| cfg.get(&format!("{TOP}/{name}/{key}")).is_some();
+        if has_secrets(name, cfg) {
+            if let Err(error) = at.canonicalize().and_then(|it| self.secrets.add(&it)) {
+                tracing::warn!(file = %name, %error, "cannot record that it holds a secret");
+            }
+        } else if ["content", "base64", "template"].into_iter().any(is_set) {
+            self.secrets.remove_path(at);
+        }
     }
 }
