@@ -99,6 +99,12 @@ impl Shell {
         self.0.upgrader.get_or_init(|| upgrader);
     }
 
+    /// Whether a restart would end a step or a remote command on this node.
+    pub async fn is_busy(&self) -> bool {
+        !self.0.jobs.is_empty()
+            || self.0.host.observe().await.is_some_and(|it| !it.attempts.is_empty())
+    }
+
     /// Sends a request from this member to a node, once.
     pub async fn ask(&self, to: &Name, request: ShellRequest) -> ShellReply {
         let (members, node) = (self.0.connections.members(), to.clone());

@@ -158,6 +158,7 @@ pub(crate) async fn start_node(
     };
     let node = Node::start(options).await.context("cannot start the node")?;
     node.shell().accept_upgrades(upgrader);
+    daemon.upgrade.follow_work(node.shell().clone());
     Ok(node)
 }
 

@@ -18,7 +18,12 @@ use std::{
     time::Duration,
 };
 
-use kraken_actors::{node::Role, pause::Pause, shell::Upgrader, task};
+use kraken_actors::{
+    node::Role,
+    pause::Pause,
+    shell::{Shell, Upgrader},
+    task,
+};
 use kraken_engine::{
     model::{
         mutex::lock,
@@ -28,7 +33,10 @@ use kraken_engine::{
 };
 use kraken_template::isolated::loader_arguments;
 use kraken_types::blob::{Blob, Digest};
-use tokio::{sync::OnceCell, time::sleep};
+use tokio::{
+    sync::{OnceCell, watch},
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
@@ -47,6 +55,10 @@ const REPLY_GRACE: Duration = Duration::from_millis(300);
 /// How long a confirmed program has to run, unless a request reaches it before.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 
+/// How long a restart waits for running steps and remote commands.
+const WORK_MAX: Duration = Duration::from_hours(1);
+const WORK_POLL: Duration = Duration::from_millis(100);
+
 /// What follows when the process has stopped serving.
 #[derive(Debug, Clone)]
 enum Next {
@@ -64,6 +76,8 @@ pub(crate) struct Upgrade {
     digest: OnceCell<Digest>,
     next: Mutex<Option<Next>>,
     restart: CancellationToken,
+    /// During a trial and before a restart: whether a step or a remote command is running.
+    is_busy: watch::Sender<bool>,
     /// Held during a step, so that two operators cannot both begin a trial.
     turn: tokio::sync::Mutex<()>,
 }
@@ -94,8 +108,8 @@ impl Upgrade {
             tracing::warn!(%error, "cannot delete the programs of earlier upgrades");
         }
         let digest = OnceCell::new_with(args.upgraded.clone());
-        let (next, restart, turn) = <_>::default();
-        Arc::new(Self { folder, pause: Pause::of(data), args, digest, next, restart, turn })
+        let ((next, restart, is_busy, turn), pause) = (<_>::default(), Pause::of(data));
+        Arc::new(Self { folder, pause, args, digest, next, restart, is_busy, turn })
     }
 
     /// The file that keeps a member from raising the feature level.
@@ -124,6 +138,26 @@ impl Upgrade {
             let step = task::spawn(async move { upgrade.execute(request, &duties).await });
             Box::pin(async { step.await.map_err(|it| it.to_string())? })
         })
+    }
+
+    /// Keeps restarts, also that of a supervisor, from ending the node's running work.
+    pub(super) fn follow_work(self: &Arc<Self>, shell: Shell) {
+        let this = self.clone();
+        task::spawn(async move {
+            if !this.args.on_trial {
+                this.restart.cancelled().await;
+            }
+            loop {
+                let (is_busy, folder) = (shell.is_busy().await, this.folder.clone());
+                if this.is_busy.send_replace(is_busy) != is_busy
+                    && this.args.on_trial
+                    && let Err(error) = blocking(move || folder.set_busy(is_busy)).await
+                {
+                    tracing::warn!(%error, "cannot tell the supervisor of running work");
+                }
+                sleep(WORK_POLL).await;
+            }
+        });
     }
 
     async fn execute(
@@ -248,6 +282,7 @@ impl Upgrade {
     pub(super) async fn restart_due(&self) {
         self.restart.cancelled().await;
         sleep(REPLY_GRACE).await;
+        drop(timeout(WORK_MAX, self.is_busy.subscribe().wait_for(|it| !it)).await);
     }
 
     /// The process was told to end, so it stays down.

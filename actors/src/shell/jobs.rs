@@ -50,6 +50,11 @@ impl Jobs {
         Self { node, stop, all: Arc::default() }
     }
 
+    /// Whether no command runs, and no result waits to be read.
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.all).is_empty()
+    }
+
     pub(super) async fn start(&self, id: u64, words: Vec<String>, limit: Duration) -> ShellReply {
         let (all, node) = (self.all.clone(), self.node.clone());
         if lock(&all).len() >= JOBS_MAX {

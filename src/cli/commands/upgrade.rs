@@ -32,7 +32,7 @@ use crate::{
         nodes::Nodes,
         objects,
     },
-    terminal::{age, console::Console, printable::printable},
+    terminal::{age, console::Console, printable::printable, risk::Risk},
 };
 
 /// How many nodes are asked for their program at a time.
@@ -77,6 +77,9 @@ pub(crate) struct Args {
     /// Enable the feature level of the new program; after that, members cannot go back
     #[arg(long, conflicts_with_all = ["file", "selector", "sha256", "plan"])]
     finish: bool,
+    /// With --finish, do not ask at a terminal
+    #[arg(long, short, requires = "finish")]
+    yes: bool,
 }
 
 impl Args {
@@ -89,6 +92,10 @@ impl Args {
         let cluster = require_settled(client, None).await?;
         if let Some(program) = program.as_ref().filter(|_| self.plan) {
             return self.print_plan((client, console), &cluster, program).await.map(drop);
+        }
+        if self.finish && !self.yes && supported_level(&cluster) > cluster.level {
+            let question = "raise the feature level? Members cannot be downgraded after that";
+            console.confirm_typed(Risk::Requested { question })?;
         }
         let (lease, interrupt) =
             (Lease::acquire(client, &cluster).await?, CancellationToken::new());

@@ -5,6 +5,7 @@
 //! | `programs/SHA256` | a program that the node has received |
 //! | `record.json` | the [`Record`] |
 //! | `confirmed` | nothing; the program on trial creates it for its supervisor |
+//! | `busy` | nothing; the program on trial has it while a step or a remote command runs |
 //! | `lock` | on a member, the run of the command that has locked the fleet last |
 //! | `level-hold` | nothing; while it exists, a member does not raise the feature level |
 
@@ -89,6 +90,15 @@ impl Folder {
         self.path.join("confirmed")
     }
 
+    pub(super) fn is_busy(&self) -> bool {
+        self.path.join("busy").exists()
+    }
+
+    pub(super) fn set_busy(&self, is_busy: bool) -> io::Result<()> {
+        let file = self.path.join("busy");
+        if is_busy { File::create(file).map(drop) } else { remove(&file) }
+    }
+
     pub(super) fn level_hold(&self) -> PathBuf {
         self.path.join("level-hold")
     }
@@ -148,6 +158,7 @@ impl Folder {
             File::create(self.level_hold())?;
         }
         remove(&self.confirmation())?;
+        self.set_busy(false)?;
         self.update(|record| {
             // Linux marks the path of a program whose file has been replaced.
             let path = installed.as_ref().and_then(|it| it.to_str());

@@ -21,7 +21,7 @@ use nix::{
 };
 use sd_notify::NotifyState;
 
-use super::{folder::Folder, launch::Args};
+use super::{WORK_MAX, folder::Folder, launch::Args};
 use crate::{
     daemon::tell_systemd,
     terminal::{age, console::Console},
@@ -122,8 +122,10 @@ impl Trial {
                 Some(_) => is_stopped = true,
                 None => {}
             }
+            let is_over = began.elapsed() > limit
+                && (!folder.is_busy() || began.elapsed() > limit + WORK_MAX);
             match &terminated {
-                None if is_stopped || began.elapsed() > limit => {
+                None if is_stopped || is_over => {
                     let late = format!("it was not confirmed within {}", age::span(limit));
                     let why =
                         if is_stopped { "the node was stopped during the trial" } else { &late };

@@ -158,6 +158,41 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_restart_of_an_upgrade_ends_a_running_command() -> Result<()> {
+    if !needs("cc", tool::has("cc"))? {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    program(&cluster, "good", "").await?;
+    program(&cluster, "other", "true").await?;
+    let job = "cd ${0%/*}; touch $1.began; until [ -e $1.go ]; do sleep 0.1; done; echo ended";
+    fs::write(cluster.folder().join("job.sh"), job)?;
+    let start = |name: &str| format!("kraken run n1 -- sh $PWD/job.sh {name} &>{name}.out &");
+
+    shell.run(&start("before")).await?;
+    shell.soon("ls", "before.began").await?;
+    shell.run("kraken upgrade good n1 --bake 0s &>said &").await?;
+    shell.soon("cat said", "n1 restarts when").await?;
+    shell.run("touch before.go").await?;
+    shell.soon("cat before.out", "ended").await?;
+    shell.soon("cat said", "upgraded: n1").await?;
+
+    // The command of the upgrade is killed, so the supervisor ends the trial.
+    let pid = "until kraken upgrade other n1 --plan >/dev/null; do sleep 1; done
+        kraken upgrade other n1 --bake 14s --timeout 15s &>said & echo $!";
+    let pid = shell.run(pid).await?;
+    let trial = format!("curl -s {}/v1/upgrade/n1", cluster.url("m1")?);
+    shell.soon(&trial, r#""onTrial":true"#).await?;
+    shell.run(&format!("kill -9 {pid}; {}", start("during"))).await?;
+    shell.soon("ls", "during.began").await?;
+    shell.says(&format!("sleep 18; {trial}; touch during.go"), r#""onTrial":true"#).await?;
+    shell.soon("cat during.out", "ended").await?;
+    runs(&shell, "good", "n1").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_waits_for_steps_and_leaves_no_node_that_cannot_start() -> Result<()> {
     if !needs("cc", tool::has("cc"))? {
         return Ok(());

@@ -19,8 +19,11 @@ use crate::{
 
 /// How long a node may take to stop one program and start another.
 const RESTART_WITHIN: Duration = Duration::from_mins(2);
-/// In a large fleet, one node of so many may go away during a trial for reasons of its own.
+/// In a large fleet, one node of so many may go away during the trial of a member for reasons of
+/// its own. A relay may have fewer children than that.
 const LOST_ONE_IN: usize = 500;
+/// After this many polls of a node that does not stop, the operator learns why.
+const STOPPING_POLLS: usize = 8;
 const INTERRUPTED: &str = "interrupted";
 
 /// What the trials of all nodes share.
@@ -36,7 +39,9 @@ pub(super) struct Trials<'a> {
 /// Where a node is, after it was asked to try a program.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
-    /// It does not answer, or is about to restart.
+    /// It restarts once its running work has ended.
+    Stopping,
+    /// It does not answer.
     Restarting,
     OnTrial,
     Upgraded,
@@ -46,8 +51,9 @@ enum Progress {
 
 impl Progress {
     fn of(state: Option<UpgradeView>, sha256: &str) -> Self {
-        match state.filter(|it| !it.restarting) {
+        match state {
             None => Self::Restarting,
+            Some(it) if it.restarting => Self::Stopping,
             Some(it) if it.sha256 != sha256 => Self::WentBack(it.failure),
             Some(it) if it.on_trial => Self::OnTrial,
             Some(_) => Self::Upgraded,
@@ -124,12 +130,20 @@ impl Trials<'_> {
             }
             tried => tried.err().map(|it| reason(node, &it)),
         };
-        let (began, mut healthy_since) = (Instant::now(), None);
-        while began.elapsed() < self.timeout + RESTART_WITHIN {
+        let (mut answered, mut healthy_since, mut stopping_polls) = (Instant::now(), None, 0);
+        while answered.elapsed() < self.timeout + RESTART_WITHIN {
             sleep(POLL_EVERY).await;
-            match Progress::of(self.client.upgrade_state(node).await.ok(), sha256) {
+            let progress = Progress::of(self.client.upgrade_state(node).await.ok(), sha256);
+            if progress != Progress::Restarting {
+                answered = Instant::now();
+            }
+            stopping_polls = if progress == Progress::Stopping { stopping_polls + 1 } else { 0 };
+            if stopping_polls == STOPPING_POLLS {
+                self.console.note(format!("{node} restarts when its step or command has ended"));
+            }
+            match progress {
                 Progress::Upgraded => return Ok(()),
-                Progress::Restarting => healthy_since = None,
+                Progress::Stopping | Progress::Restarting => healthy_since = None,
                 Progress::WentBack(failure) => {
                     let failure = failure.map(|it| printable(&it).to_string());
                     let why = trouble.into_iter().chain(failure).collect::<Vec<_>>().join("; ");
@@ -145,7 +159,7 @@ impl Trials<'_> {
                     healthy_since =
                         healthy_since.or(Some(Instant::now())).filter(|_| trouble.is_none());
                     if healthy_since.is_some_and(|it| it.elapsed() >= self.bake) {
-                        trouble = self.confirm(node, &attached).await.err();
+                        trouble = self.confirm(node, role, &attached).await.err();
                     }
                 }
             }
@@ -168,11 +182,17 @@ impl Trials<'_> {
 
     /// Confirms a trial, unless nodes that were attached before it no longer are: a member or a
     /// relay may be healthy itself, and not serve its children.
-    async fn confirm(&self, node: &str, before: &BTreeSet<String>) -> Result<(), String> {
+    async fn confirm(
+        &self,
+        node: &str,
+        role: &str,
+        before: &BTreeSet<String>,
+    ) -> Result<(), String> {
         let now = if before.is_empty() { BTreeSet::new() } else { self.attached().await? };
         let lost: Vec<&str> =
             before.difference(&now).map(String::as_str).filter(|it| *it != node).collect();
-        if lost.len() > before.len() / LOST_ONE_IN {
+        let tolerated = if role == "member" { before.len() / LOST_ONE_IN } else { 0 };
+        if lost.len() > tolerated {
             return Err(format!("{} did not attach again", nodeset::fold(lost)));
         }
         self.end(node, UpgradeStep::Confirm { sha256: self.program.digest().to_owned() }).await;
