@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 33] = [
+const TYPED: [(&str, &str); 34] = [
     ("examples/slurm", SLURM),
     ("image exec compute", "examples/slurm/check"),
     ("kraken rollback", SLURM),
@@ -38,6 +38,7 @@ const TYPED: [(&str, &str); 33] = [
     ("kraken setup", MANUAL),
     ("kraken man", MANUAL),
     ("kraken upgrade", MANUAL),
+    ("packaging/build arm64", "packaging/test"),
     ("packaging/build deb", "packaging/test"),
     ("packaging/build static", "packaging/test"),
     ("pdu=r1a", MACHINES),
