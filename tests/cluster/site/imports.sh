@@ -42,7 +42,9 @@ END
   [[ $(<out/a) = found && $(<out/generated) = $'generated\nadded' && $(<out/folder/motd) = copied ]]
   [[ $(<out/order) = $'one\n#BEGIN\ntwo\n#END' && $(<out/ini) = $'[s]\nk=True' ]]
 
-  mkdir -p roles/r/handlers
+  mkdir -p roles/{r,inner}/{handlers,tasks}
+  echo '- include_role: {name: inner}' >roles/r/tasks/main.yml
+  echo "- {shell: echo included >>$PWD/out/log, listen: topic}" >roles/inner/handlers/main.yml
   printf -- '- {name: %s, shell: echo %s >>'"$PWD"'/out/log, listen: %s}\n' same role-same none \
     dup role-dup topic early role-early topic >roles/r/handlers/main.yml
   rm -r first
@@ -57,7 +59,7 @@ END
 END
   kraken apply -f first
   converged n1
-  [[ $(<out/log) = $'role-early\nplay-same\nplay-dup' ]]
+  [[ $(<out/log) = $'role-early\nplay-same\nplay-dup\nincluded' ]]
 
   mkdir group_vars
   printf '$ANSIBLE_VAULT;1.1;AES256\n6162\n' >group_vars/web.yml

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Remark, Translation,
+    play::HandlerSource,
     resource::Resource,
     task::{COMMANDS, Context, Task},
     variables::Level,
@@ -42,6 +43,14 @@ impl Walk<'_> {
                 }
                 Err(why) => self.leave(&context, written, format!("a handler: {why}")),
             }
+        }
+    }
+
+    /// Notes where the handlers from an index on come from.
+    pub(super) fn note_handlers(&mut self, from: usize, source: HandlerSource) {
+        for index in from..self.play.handlers.len() {
+            let known = self.play.handler_sources.entry(index).or_insert(source);
+            *known = source.max(*known);
         }
     }
 
@@ -128,6 +137,9 @@ impl Walk<'_> {
 
     /// Translates the handlers that are notified.
     pub(super) fn link_handlers(&mut self) {
+        let mut all: Vec<_> = self.play.handlers.drain(..).enumerate().collect();
+        all.sort_by_key(|it| self.play.handler_sources.get(&it.0).copied());
+        self.play.handlers.extend(all.into_iter().map(|it| it.1));
         let mut links = BTreeMap::<usize, Option<Link>>::new();
         for index in 0..self.play.resources.len() {
             let (mut open, mut done) = (self.play.resources[index].handlers.clone(), Vec::new());

@@ -16,6 +16,14 @@ use super::{
     yaml::Yaml,
 };
 
+/// Ansible runs handlers in this order, after those of the listed roles.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum HandlerSource {
+    Play,
+    ImportedRole,
+    IncludedRole,
+}
+
 #[derive(Default)]
 pub(super) struct Play {
     /// The name of its profile.
@@ -28,6 +36,8 @@ pub(super) struct Play {
     pub(super) read: BTreeMap<String, Version>,
     pub(super) resources: Vec<Resource>,
     pub(super) handlers: Vec<(Task, Context)>,
+    /// The indexes of those that do not come from a listed role, each with where it comes from.
+    pub(super) handler_sources: BTreeMap<usize, HandlerSource>,
     /// How many resources it had each time that Ansible runs the notified handlers.
     pub(super) flushes: Vec<usize>,
     /// The roles that have run, each with its entry in the play.

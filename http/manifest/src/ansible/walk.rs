@@ -74,14 +74,12 @@ impl Walk<'_> {
             self.announce_role(it, &context);
         }
         self.add_handlers(listed("handlers"), &context);
+        self.note_handlers(0, super::play::HandlerSource::Play);
         self.tasks(listed("pre_tasks"), &context);
         self.play.flush();
-        let own_handlers = self.play.handlers.len();
         for it in listed("roles") {
             self.listed_role(it, &context);
         }
-        // Those of the listed roles run first, and lose to the play's own of the same name.
-        self.play.handlers.rotate_left(own_handlers);
         self.tasks(listed("tasks"), &context);
         self.play.flush();
         self.tasks(listed("post_tasks"), &context);

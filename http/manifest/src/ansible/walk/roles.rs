@@ -6,6 +6,7 @@ use super::Walk;
 use crate::ansible::{
     INCLUDE_DEPTH_MAX,
     loader::variable_files,
+    play::HandlerSource,
     task::{Context, Role, Task},
     variables::Level,
     yaml::Yaml,
@@ -112,10 +113,16 @@ impl Walk<'_> {
         let tasks = tasks.ok_or("tasks_from is computed")?;
         let is_public = task.module == "import_role"
             || task.args.get("public").and_then(Yaml::flag) == Some(true);
-        self.scoped(&task.written, Level::Parameter, |this| {
+        let known = self.play.handlers.len();
+        let result = self.scoped(&task.written, Level::Parameter, |this| {
             this.define_role(&role, (!is_public).then_some(this.play.counter))?;
             this.role(role, tasks, context)
-        })
+        });
+        let is_import = task.module == "import_role";
+        let source =
+            if is_import { HandlerSource::ImportedRole } else { HandlerSource::IncludedRole };
+        self.note_handlers(known, source);
+        result
     }
 
     fn role(&mut self, role: Rc<Role>, tasks: &str, outer: &Context) -> Result<(), String> {
