@@ -44,7 +44,7 @@ use crate::{
     host::{AttemptEnded, HostHandle},
     module::{Looker, attempt::Fault},
     orders::Orders,
-    quorum::{Consistency, Leadership, Quorum, read},
+    quorum::{Consistency, Leadership, Member, Quorum, read},
     state::{StateHandle, Stopped},
     subject::{Snapshot, looks_as_parent},
     task,
@@ -82,6 +82,7 @@ pub(super) async fn spawn(own: ReconcilerHandle, options: ReconcilerOptions) {
         term: None,
         shown: BTreeMap::new(),
         has_led: false,
+        members: Vec::new(),
         settled: None,
         summary: StepSummary::default(),
     };
@@ -109,6 +110,8 @@ pub(super) struct Driver {
     shown: BTreeMap<Uid, (Revision, &'static [Looker], u64)>,
     /// Whether this member leads, or has led.
     has_led: bool,
+    /// The members as of the last sweep.
+    pub(super) members: Vec<Member>,
     /// The hosted object whose status was published last, if it has no step of its own left.
     pub(super) settled: Option<Uid>,
     pub(super) summary: StepSummary,
@@ -305,10 +308,11 @@ impl Driver {
         if term.is_some() { self.sweep().await } else { Ok(()) }
     }
 
-    async fn sweep(&mut self) -> Result<(), Stopped> {
+    pub(super) async fn sweep(&mut self) -> Result<(), Stopped> {
         let Some(quorum) = self.quorum.as_deref() else { return Ok(()) };
         let open = read(quorum, Consistency::Stale, |it| it.intents().values().cloned().collect());
         let open = open.await.unwrap_or_default();
+        self.members = quorum.status().members;
         let members = members(quorum).await;
         self.step(move |core, at| core.sweep(open, &members, at)).await
     }

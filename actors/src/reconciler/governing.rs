@@ -17,10 +17,13 @@ impl Driver {
         *commits = quorum.map(|it| commits.take().unwrap_or_else(|| Batches::new(it.commits())));
     }
 
-    /// Reads the policies as they are committed here; where they have moved, the decider takes
-    /// them, and what follows is carried out.
+    /// Gives the decider the members and the policies, if they have changed.
     pub(super) async fn govern(&mut self) -> Result<(), Stopped> {
         let (Some(quorum), Some(_)) = (self.quorum.clone(), self.term) else { return Ok(()) };
+        // The quorum guard must know a new member before anything is decided for its node.
+        if quorum.status().members != self.members {
+            self.sweep().await?;
+        }
         let rules = read(&*quorum, Consistency::Stale, |store| store.rules().clone()).await;
         let Some(rules) = rules.ok().filter(|rules| self.own.core().lacks(rules)) else {
             return Ok(());

@@ -3,6 +3,7 @@
 //! A step may begin if the other voters that are available form a majority. A voter is unavailable
 //! while it does not keep up with the leader, is reported as not powered on, or is being disrupted.
 //! A new leader waits first: it does not know which steps its predecessor has just finished.
+//! So does a step on a member that is joining, which is a learner only until it has caught up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,7 @@ use crate::{
     model::{
         id::{Name, Uid},
         manifest::{PathSpec, Type},
+        members::{Condition, Member},
         mutation::Instance,
         object::Object,
         program::HOST_MODULE,
@@ -34,7 +36,9 @@ pub struct QuorumGuard {
     settled_at: Millis,
     /// Each voter, and whether it is healthy.
     voters: BTreeMap<Name, bool>,
-    /// Until when voters count as disrupted.
+    /// Each learner, and until when it counts as joining.
+    learners: BTreeMap<Name, Millis>,
+    /// Until when members count as disrupted.
     disrupted: BTreeMap<Name, Millis>,
     /// The nodes that were held since the last update.
     held: BTreeSet<Uid>,
@@ -43,20 +47,30 @@ pub struct QuorumGuard {
 impl QuorumGuard {
     /// The guard of a leader whose term begins now.
     pub fn new(now: Millis) -> Self {
-        let (voters, disrupted, held) = <_>::default();
-        Self { settled_at: now.after_ms(SETTLE_MS), voters, disrupted, held }
+        let (voters, learners, disrupted, held) = <_>::default();
+        Self { settled_at: now.after_ms(SETTLE_MS), voters, learners, disrupted, held }
+    }
+
+    /// Replaces the learners. A new one counts as joining until a moment after it has caught up.
+    pub fn update_learners(&mut self, members: &[Member], now: Millis) {
+        let learners = members.iter().filter(|it| !it.votes).map(|member| {
+            let is_behind = matches!(member.condition, Condition::Behind(_));
+            let known = self.learners.get(&member.name).filter(|it| !is_behind || **it <= now);
+            (member.name.clone(), known.copied().unwrap_or(now.after_ms(SETTLE_MS)))
+        });
+        self.learners = learners.collect();
     }
 
     /// Replaces the voters. Returns the nodes that were held, which must be decided again.
     pub fn update(&mut self, voters: BTreeMap<Name, bool>) -> BTreeSet<Uid> {
-        self.disrupted.retain(|name, _| voters.contains_key(name));
+        self.disrupted.retain(|it, _| voters.contains_key(it) || self.learners.contains_key(it));
         self.voters = voters;
         std::mem::take(&mut self.held)
     }
 
     /// Records that a disruptive step on an object begins, or is still in progress.
     pub fn note_disruption(&mut self, object: &Object, now: Millis) {
-        if self.is_voter(object) {
+        if self.is_member(object) {
             self.disrupted.insert(object.key.name.clone(), now.after_ms(SETTLE_MS));
         }
     }
@@ -66,7 +80,7 @@ impl QuorumGuard {
         // Replacing the program of a module leaves the member running.
         if !step.mutation.disruptive
             || step.mutation.id.module.as_str() == HOST_MODULE
-            || !self.is_voter(object)
+            || !self.is_member(object)
             || is_unprotected(object, now.ahead.day(now.steady))
         {
             return None;
@@ -77,11 +91,15 @@ impl QuorumGuard {
         Some(Hold::new("", On::Quorum, why))
     }
 
-    fn is_voter(&self, object: &Object) -> bool {
-        object.key.is_node() && self.voters.contains_key(&object.key.name)
+    fn is_member(&self, object: &Object) -> bool {
+        let name = &object.key.name;
+        object.key.is_node() && (self.voters.contains_key(name) || self.learners.contains_key(name))
     }
 
     fn objection(&self, name: &Name, stops_machine: bool, now: Millis) -> Option<String> {
+        if let Some(until) = self.learners.get(name).filter(|_| !self.voters.contains_key(name)) {
+            return (now < *until).then(|| format!("the quorum may need {name}, which is joining"));
+        }
         let spare = self.voters.len().saturating_sub(1) / 2;
         let is_disrupted = |voter| self.disrupted.get(voter).is_some_and(|until| now < *until);
         let unavailable: Vec<&str> = self
@@ -151,6 +169,22 @@ mod tests {
             }
             let objection = guard.objection(&Name::constant("m0"), stops_machine, now);
             assert_eq!(objection.is_some(), waits, "{voters}: {objection:?}");
+        }
+    }
+
+    #[test]
+    fn a_learner_is_protected_only_while_it_joins() {
+        let (mut guard, name) = (QuorumGuard::new(Millis::ZERO), Name::constant("m2"));
+        for (ms, condition, waits) in [
+            (0, Condition::Unknown, true),
+            (SETTLE_MS - 1, Condition::Behind(5_000), true),
+            (2 * SETTLE_MS - 2, Condition::Up, true),
+            (2 * SETTLE_MS - 1, Condition::Up, false),
+            (3 * SETTLE_MS, Condition::Behind(5_000), false),
+        ] {
+            let now = Millis::new(ms);
+            guard.update_learners(&[Member { name: name.clone(), votes: false, condition }], now);
+            assert_eq!(guard.objection(&name, true, now).is_some(), waits, "{ms}");
         }
     }
 

@@ -84,6 +84,7 @@ impl Leader {
             (voter.name.clone(), is_on && voter.condition == Condition::Up)
         });
         let guard = self.decider.quorum_guard();
+        guard.update_learners(members, at.now.steady);
         let held = guard.update(voters.collect());
         for object in open.iter().filter_map(|intent| at.fleet.object(intent.uid)) {
             guard.note_disruption(object, at.now.steady);
