@@ -8,7 +8,7 @@
 //! |---|---|
 //! | marked | the session of its member begins or ends here, or that of its relay ends anywhere |
 //! | marked | it attaches to another member that does not know its status, as after a restart |
-//! | marked | it begins a session, and its `Converged` is older than that |
+//! | marked | it begins a session, and its last status is `Converged` |
 //! | unmarked | it attaches here, or a parent passes on a status that is new enough |
 //! | unmarked | it has had its time, and its link shows whether it is lost |
 //!
@@ -42,8 +42,8 @@ pub(super) const FIRST_REPORT_MS: u64 = 5_000;
 #[derive(Debug)]
 struct Mark {
     until: Millis,
-    /// A status with an older stamp does not remove it.
-    fresh_from_ms: u64,
+    /// Only a status whose stamp has a later time or counter removes it.
+    stale_until: Option<(u64, u32)>,
 }
 
 #[derive(Debug, Default)]
@@ -75,15 +75,17 @@ impl Node {
 
     fn mark(&mut self, uid: Uid, now: Millis) {
         let pace = self.fleet.object(uid).map(|it| Pace::of(&it.labels)).unwrap_or_default();
-        self.set_mark(uid, Mark { until: now.after_ms(lasts_ms(pace)), fresh_from_ms: 0 });
+        self.set_mark(uid, Mark { until: now.after_ms(lasts_ms(pace)), stale_until: None });
     }
 
-    /// Marks a node that has begun a session, if its `Converged` may be from an earlier process.
+    /// Marks a node that has begun a session, as its `Converged` may be from an earlier process.
+    /// That is so also if the status is later than the session: the node's clock may have gone back.
     pub(super) fn doubt_status(&mut self, uid: Uid, session_ms: u64, now: Millis) {
         let report = self.fleet.seen(uid).and_then(Status::converged_report);
-        if self.standing.is_none() && report.is_some_and(|it| it.1.stamp.ms < session_ms) {
-            let until = now.after_ms(FIRST_REPORT_MS);
-            self.set_mark(uid, Mark { until, fresh_from_ms: session_ms });
+        if let Some((_, Observed { stamp, .. })) = report.filter(|_| self.standing.is_none()) {
+            let before_session = (session_ms.saturating_sub(1), u32::MAX);
+            let stale_until = Some(before_session.max((stamp.ms, stamp.counter)));
+            self.set_mark(uid, Mark { until: now.after_ms(FIRST_REPORT_MS), stale_until });
         }
     }
 
@@ -126,12 +128,12 @@ impl Node {
     pub(super) fn update_marks(&mut self, reports: &[(Uid, Vec<Sighting>)], now: Millis) {
         for (uid, sightings) in reports {
             if let Some((_, link)) = sightings.iter().find(|it| it.0.as_str() == LINK_PATH) {
-                self.follow_link(*uid, link, status_ms(sightings).is_some(), now);
+                self.follow_link(*uid, link, status_time(sightings).is_some(), now);
             }
         }
         for (uid, sightings) in reports {
             let Some(mark) = self.marks.nodes.get(uid) else { continue };
-            if status_ms(sightings).is_some_and(|it| it >= mark.fresh_from_ms) {
+            if status_time(sightings) > mark.stale_until {
                 self.unmark(*uid);
             }
         }
@@ -163,7 +165,8 @@ impl Node {
     }
 }
 
-/// The time of the status among some reports.
-fn status_ms(sightings: &[Sighting]) -> Option<u64> {
-    sightings.iter().find(|it| it.0 == *Lane::Itself.phase_path()).map(|it| it.1.stamp.ms)
+/// The time and the counter of the status among some reports.
+fn status_time(sightings: &[Sighting]) -> Option<(u64, u32)> {
+    let (_, status) = sightings.iter().find(|it| it.0 == *Lane::Itself.phase_path())?;
+    Some((status.stamp.ms, status.stamp.counter))
 }

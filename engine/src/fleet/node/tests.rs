@@ -142,7 +142,9 @@ fn an_agent_that_has_started_again_is_not_converged_until_it_says_so() {
 
 #[test]
 fn a_status_from_before_a_session_counts_once_it_is_renewed_or_the_agent_has_had_its_time() {
-    for (is_here, is_renewed) in [(true, true), (true, false), (false, true), (false, false)] {
+    // The session begins at 5, so a status of 9 is from before the agent's clock went back.
+    let cases = [(true, true), (true, false), (false, true), (false, false)];
+    for (old, (is_here, is_renewed)) in [2, 9].into_iter().flat_map(|ms| cases.map(|it| (ms, it))) {
         let mut bench = Bench::new("m1");
         let tell = |bench: &mut Bench, reports: &[(&str, &str, u64)]| {
             let mut reports: Vec<_> = reports.iter().map(|it| sighting(it.0, it.1, it.2)).collect();
@@ -153,15 +155,15 @@ fn a_status_from_before_a_session_counts_once_it_is_renewed_or_the_agent_has_had
             bench.node.fleet.dsc(uid(1)).is_orphaned()
         };
         let converged = |ms| ("/engine/self/phase", "Converged", ms);
-        assert!(!tell(&mut bench, &[("/link", "UP", 1), converged(2)]));
+        assert!(!tell(&mut bench, &[("/link", "UP", 1), converged(old)]));
         if is_here {
             bench.attach(5, Role::Leaf);
         } else {
-            tell(&mut bench, &[("/link", "UP", 5), converged(2)]);
+            tell(&mut bench, &[("/link", "UP", 5), converged(old)]);
         }
-        assert!(tell(&mut bench, &[converged(2)]), "a relay may repeat the old report");
+        assert!(tell(&mut bench, &[converged(old)]), "a relay may repeat the old report");
         if is_renewed {
-            assert!(!tell(&mut bench, &[converged(5)]));
+            assert!(!tell(&mut bench, &[converged(old.max(4) + 1)]));
             continue;
         }
         for (after_ms, is_marked) in [(FIRST_REPORT_MS - 1, true), (FIRST_REPORT_MS, false)] {
