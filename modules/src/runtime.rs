@@ -5,6 +5,7 @@ pub(crate) mod command;
 pub(crate) mod limits;
 pub(crate) mod location;
 pub(crate) mod mounts;
+pub(crate) mod obstacles;
 pub(crate) mod processes;
 pub(crate) mod secret_files;
 pub(crate) mod secrets;

@@ -20,7 +20,7 @@ mod templates;
 use std::collections::BTreeMap;
 
 pub use kraken_engine::model::resource::{OnLeave, Place, Refresh, ResourceType, Setting};
-use kraken_engine::model::value::Value;
+use kraken_engine::model::{resource::inspection::WOULD_FAIL, value::Value};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::{
@@ -31,6 +31,12 @@ pub use self::{
 
 /// The error of an observation that goes on in the background. Whoever gets it asks again.
 pub const STILL_RUNNING: &str = "its check is still running; ask again";
+
+/// The remark of a [preview](Resource::preview) for a change that cannot succeed on the machine as
+/// it is. A plan then fails, unless another of its changes may remove the cause.
+pub fn would_fail(because: impl std::fmt::Display) -> String {
+    format!("{WOULD_FAIL}{because}")
+}
 
 /// Settings by key, for a type that has no struct for them.
 pub type Values = BTreeMap<String, Value>;
@@ -80,9 +86,9 @@ pub trait Resource: Sized + 'static {
         all
     }
 
-    /// Says what else changing these instances would do, or why it would fail. Plans show the
-    /// remarks, which are returned by key. The instances are as a change would get them. It changes
-    /// nothing, and has a few seconds.
+    /// Says what else changing these instances would do, or why it [`would_fail`]. Plans show
+    /// the remarks, which are returned by key. The instances are as a change would get them. It
+    /// changes nothing, and has a few seconds.
     async fn preview(&self, _differing: &[Instance<Self::Settings>]) -> BTreeMap<String, String> {
         BTreeMap::new()
     }

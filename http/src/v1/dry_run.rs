@@ -4,6 +4,7 @@
 
 mod instances;
 mod moves;
+mod obstacles;
 mod preview;
 mod resources;
 

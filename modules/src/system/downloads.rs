@@ -16,7 +16,7 @@ use std::{
 
 use kraken_actors::module::{
     Kit, Resource,
-    resource::{Actual, Instance, Place, ResourceType, Result, Setting, Values},
+    resource::{Actual, Instance, Place, ResourceType, Result, Setting, Values, would_fail},
 };
 use kraken_engine::model::{manifest::Type, value::Value};
 use kraken_os::atomic_file::Fresh;
@@ -34,7 +34,7 @@ use super::{
     target::{self, Target, aside, check_path, copy_attributes, digest, found},
     values,
 };
-use crate::runtime::{SPLITS_HARD_LINKS, tool};
+use crate::runtime::{SPLITS_HARD_LINKS, obstacles, tool};
 
 /// How long hashing, copying or unpacking may take.
 const WORK_TIMEOUT: Duration = Duration::from_mins(10);
@@ -303,6 +303,29 @@ impl Downloads {
         Ok(Some(why.to_owned()))
     }
 
+    /// Fails if a change would fail whatever is fetched.
+    async fn rehearse(&self, download: &Instance) -> Result {
+        let is_archive = self.is_archive(download);
+        if !is_archive {
+            self.refusal(download).await?.map_or(Ok(()), Err)?;
+        }
+        if !download.is_present {
+            return Ok(());
+        }
+        let mut owners = download.text("owner").unwrap_or_default().split(':');
+        if !owners.any(|it| obstacles::declares_account(&download.node.cfg, it)) {
+            access(download).await?;
+        }
+        let inspect = move |path: &Path| {
+            let obstacle = obstacles::of_creation(path);
+            if is_archive && obstacle.is_none() {
+                open_tree(path)?;
+            }
+            Ok(obstacle)
+        };
+        Ok(aside(path(download)?, STAT_TIMEOUT, inspect).await?.map_or(Ok(()), Err)?)
+    }
+
     /// What a change would do to files that are not its own.
     async fn remark(&self, download: &Instance) -> Result<Option<String>> {
         if !self.is_archive(download) {
@@ -310,15 +333,15 @@ impl Downloads {
             let is_other =
                 |sum: &str| download.text("sha256").is_some_and(|it| !it.eq_ignore_ascii_case(sum));
             let splits = download.is_present && found.is_some_and(|it| is_other(&it.0));
-            let refusal = self.refusal(download).await?;
-            return Ok(refusal.or(splits.then(|| SPLITS_HARD_LINKS.to_owned())));
+            return Ok(splits.then(|| SPLITS_HARD_LINKS.to_owned()));
         }
         let is_first =
             download.is_present && self.record(download)?.is_none_or(|it| it.items.is_empty());
         let has_files = |it: &Path| Ok(fs::read_dir(it)?.next().is_some());
         Ok((is_first && aside(path(download)?, STAT_TIMEOUT, has_files).await?).then(|| {
             format!(
-                "the directory is not empty; files that the archive replaces are copied to {}",
+                "the directory is not empty; files that the archive replaces are copied to {}, \
+                 and their other hard links keep the old content",
                 self.own_path(download, "replaced").display()
             )
         }))
@@ -376,7 +399,9 @@ impl Resource for Downloads {
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
         let mut remarks = BTreeMap::new();
         for it in differing {
-            if let Ok(Some(remark)) = self.remark(it).await {
+            if let Err(why) = self.rehearse(it).await {
+                remarks.insert(it.name.clone(), would_fail(why));
+            } else if let Ok(Some(remark)) = self.remark(it).await {
                 remarks.insert(it.name.clone(), remark);
             }
         }

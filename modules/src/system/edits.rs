@@ -22,7 +22,7 @@ use std::{
 use kraken_actors::module::{
     Kit, Resource,
     resource::{
-        Actual, Instance, Place, ResourceType, Result, Saved, Setting, Values, roster::names,
+        Actual, Instance, Place, ResourceType, Result, Saved, Setting, Values, roster::names, would_fail,
     },
 };
 use kraken_engine::model::{
@@ -43,7 +43,7 @@ use super::{
     target::{aside, check_path, digest},
     values,
 };
-use crate::runtime::{SPLITS_HARD_LINKS, secret_files::SecretFiles, tool};
+use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secret_files::SecretFiles, tool};
 
 /// How long a file system may take to read or write a file.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -111,6 +111,20 @@ fn present<P: Part>(content: &str) -> Actual {
 }
 
 impl<P: Part> Edit<P> {
+    /// Why the change would fail. Unlike an observation, this comes after the claims of all others.
+    async fn obstacle(&self, instance: &Instance) -> Option<String> {
+        let is_created = !self.exists && instance.is_present;
+        if let Err(why) = claims::check(instance, &self.resolved, &self.file) {
+            Some(why)
+        } else if is_created && instance.flag("create") != Some(true) {
+            Some(missing(&self.resolved))
+        } else if is_created {
+            aside(&self.resolved, FILE_TIMEOUT, |it| Ok(obstacles::of_creation(it))).await.ok()?
+        } else {
+            None
+        }
+    }
+
     /// What is left of a resource that leaves. Matching lines that others have added do not count.
     fn remainder(&self, instance: &Instance) -> std::result::Result<Option<Vec<u8>>, String> {
         if !self.part.is_shared() {
@@ -345,10 +359,10 @@ impl<P: Part> Resource for Edits<P> {
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
         let mut remarks = BTreeMap::new();
         for it in differing {
-            let Ok(Edit { resolved, exists, .. }) = self.read(it).await else { continue };
-            let links = aside(&resolved, FILE_TIMEOUT, |it| Ok(it.metadata()?.nlink())).await;
-            if !exists && it.is_present && it.flag("create") != Some(true) {
-                remarks.insert(it.name.clone(), missing(&resolved));
+            let Ok(edit) = self.read(it).await else { continue };
+            let links = aside(&edit.resolved, FILE_TIMEOUT, |it| Ok(it.metadata()?.nlink())).await;
+            if let Some(why) = edit.obstacle(it).await {
+                remarks.insert(it.name.clone(), would_fail(why));
             } else if links.is_ok_and(|it| it > 1) {
                 remarks.insert(it.name.clone(), SPLITS_HARD_LINKS.to_owned());
             }

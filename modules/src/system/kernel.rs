@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 use kraken_actors::module::{
     Resource,
     resource::{
-        Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values, roster::names,
+        Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values, roster::names, would_fail,
     },
 };
 use kraken_engine::model::resource::{self, PROCESSES_MAX};
@@ -148,8 +148,8 @@ impl Resource for Sysctl {
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {
         let is_unknown =
             |it: &&Instance| it.is_present && !Path::new(&live_path(name(it))).exists();
-        let remark = "the kernel has no such parameter yet";
-        differing.iter().filter(is_unknown).map(|it| (it.name.clone(), remark.to_owned())).collect()
+        let remark = would_fail("the kernel has no such parameter");
+        differing.iter().filter(is_unknown).map(|it| (it.name.clone(), remark.clone())).collect()
     }
 
     /// Unlike `ABSENT`, this gives the running kernel its earlier value too.

@@ -11,6 +11,11 @@ async fn parts_of_a_file_are_edited_and_an_undo_keeps_the_rest() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_plan_fails_if_a_node_knows_that_the_change_would() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "failing_plans").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hook_runs_once_after_changes_and_is_retried() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "hooks").await
 }

@@ -114,6 +114,47 @@ edited_files() {
   says '-server old*-server older' kraken set profile/edits node/lines/new- node/lines/gone/match=^serve --plan
 }
 
+failing_plans() {
+  kraken label n1 role=web
+  # planned RESOURCES
+  planned() { kraken plan -f - <<<"{kind: profile, name: new, cfg: {selector: role=web, node: {$1}}}"; }
+  local from="url: 'http://127.0.0.1:1/a', sha256: '$(printf %064d 0)'" row
+  mkdir -p folder/inside
+  mkfifo fifo
+  echo a=1 | tee plain >conf
+  echo '# BEGIN KRAKEN b' >lone
+  settles "lines: {gone: {path: $PWD/conf, match: ^c=, state: ABSENT}}"
+  while read -r row; do
+    fails "cannot apply */x on n1: *${row%%|*}" planned "${row#*|}"
+  done <<END
+undo each other|lines: {x: {path: $PWD/conf, match: ^c=2, line: c=2}}
+undo each other|lines: {x: {path: $PWD/plain, match: ^c=2, line: c=2}, y: {path: $PWD/plain, match: ^c=, state: ABSENT}}
+set create: true|lines: {x: {path: $PWD/none, match: a, line: a}}
+directory|lines: {x: {path: $PWD/plain/below, create: true, match: a, line: a}}
+not a regular file|lines: {x: {path: $PWD/fifo, match: a, line: a}}
+correct the markers|blocks: {x: {path: $PWD/lone, marker: '# {mark} KRAKEN b', block: a}}
+single line|iniKeys: {x: {path: $PWD/conf, section: s, value: "a\\nb"}}
+does not exist|files: {x: {path: $PWD/new, content: a, owner: nobody-here}, other: {path: $PWD/other, content: a}}
+is a folder|files: {x: {path: $PWD/folder, state: ABSENT}}
+is not empty|files: {x: {path: $PWD/folder, directory: true, state: ABSENT}}
+move it away|files: {x: {path: $PWD/folder, content: a}}
+is not a directory|files: {x: {path: $PWD/plain/below, content: a}}
+does not exist|downloads: {x: {path: $PWD/new, $from, owner: nobody-here}}
+not a directory|downloads: {x: {path: $PWD/plain, $from, unpack: true}}
+END
+
+  # Another change of the write may remove the cause.
+  says 'unless another step*set create: true' planned "files: {f: {path: $PWD/none}},
+    lines: {x: {path: $PWD/none, match: a, line: a}}"
+  says 'unless another step*nobody-here' planned "execs: {user: {check: ['false'], apply: ['true']}},
+    files: {x: {path: $PWD/new, content: a, owner: nobody-here}}"
+  [[ $(planned "users: {nobody-here: {}}, files: {x: {path: $PWD/new, content: a, owner: nobody-here}}") != *fail* ]]
+  says 'only observed' kraken plan -f - <<<"{kind: profile, name: new, cfg: {selector: role=web, mode: observe,
+    node: {files: {x: {path: $PWD/plain/below, content: a}}}}}"
+  [[ $(<conf) = a=1 && ! -e new && ! -e none ]]
+  converged n1
+}
+
 hooks() {
   kraken label n1 role=web
   # hooked FIRST SECOND WORD

@@ -126,7 +126,7 @@ access() {
   rm n1/etc/ssh/sshd_config.d/root.conf
   converged n1
   logs_in old
-  says 'root has the gid 0*group admn exists*ops has the uid 1000' \
+  fails 'root has the gid 0*group admn does not exist*ops has the uid 1000' \
     kraken set n1 userGroups/second/gid=0 'users/new/groups=[admn]' users/other/uid=1000 --plan
   want access 'execs: {never: {apply: ["false"]}}, users: {ops: {authorizedKeys: [], comment: late, after: [execs/never]}, robot: {}}'
   soon not logs_in old
@@ -579,7 +579,7 @@ bound_units() {
   on n1 systemctl restart bound needs
 
   on n1 sh -ec 'cp /usr/bin/systemctl /systemctl; mount --bind /bin/false /usr/bin/systemctl'
-  says 'this fails: cannot find the units' kraken set n1 mounts/vol/state=ABSENT --plan
+  fails 'would fail, because cannot find the units' kraken set n1 mounts/vol/state=ABSENT --plan
   want binds 'mounts: {vol: {path: /vol, state: ABSENT}}'
   soon says 'cannot find the units' kraken why n1
   on n1 /systemctl is-active bound
@@ -642,7 +642,7 @@ file_systems() {
   have disks "mounts: {hand: {path: /linked, $tmpfs, options: size=5m}}"
   [[ $(grep '/hand\|/linked' n1/etc/fstab) = 'tmpfs /hand tmpfs size=5m'* ]]
   says 'unmounting destroys the files in /data*no such unit' kraken set n1 mounts/data/{path=/data,state=ABSENT} units/shh/state=RUN --plan
-  says 'fails until /dev/typo exists*fails until LABEL=typo exists' \
+  fails '/dev/typo does not exist*LABEL=typo does not exist' \
     kraken set n1 mounts/a/{path=/a,device=/dev/typo} mounts/b/{path=/b,device=LABEL=typo} --plan
   local before
   before=$(revision)
@@ -715,7 +715,7 @@ behaviour() {
   removed_users
   daemons
   file_systems
-  says 'no such parameter' kraken set n1 sysctl/typo/{name=net.ipv4.ip_forwrd,value=1} --plan
+  fails 'no such parameter' kraken set n1 sysctl/typo/{name=net.ipv4.ip_forwrd,value=1} --plan
   want kernel 'sysctl: {net.ipv4.ip_default_ttl: {value: "70"}, ttl: {name: net/ipv4/ip_default_ttl, value: "71"}}'
   soon says 'sysctl/ttl and sysctl/net.ipv4.ip_default_ttl both manage' kraken why n1
   have kernel ''

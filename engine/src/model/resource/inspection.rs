@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{state::State, time::Millis};
 
+/// How a warning begins that says why a change would fail on the machine as it is.
+pub const WOULD_FAIL: &str = "it would fail, because ";
+
 /// A request about the resources of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Inspection {
@@ -59,6 +62,9 @@ pub struct Comparison {
     /// Whether that is a mistake in its declaration, so that it can never be applied.
     #[serde(default)]
     pub is_invalid: bool,
+    /// Whether the error is in the state of the machine, so that a change would fail too.
+    #[serde(default)]
+    pub is_blocked: bool,
     /// Whether it takes up the changes of others without a restart or a reload.
     #[serde(default)]
     pub skips_refresh: bool,
@@ -79,6 +85,12 @@ impl Comparison {
     /// The result for a resource whose declaration its module refuses.
     pub fn invalid(error: impl ToString) -> Self {
         Self { is_invalid: true, ..Self::failed(error) }
+    }
+
+    /// Why a change would fail on the machine as it is, if that is known.
+    pub fn obstacle(&self) -> Option<&str> {
+        let error = self.error.as_deref().filter(|_| self.is_blocked);
+        error.or_else(|| self.warnings.iter().find_map(|it| it.strip_prefix(WOULD_FAIL)))
     }
 
     /// Whether the resource is known to be as declared.

@@ -11,7 +11,7 @@ use kraken_engine::{
         object::Object,
         resource::{
             self,
-            inspection::{Comparison, Inspection},
+            inspection::{Comparison, Inspection, WOULD_FAIL},
         },
         schema::Schema,
         state::State,
@@ -22,9 +22,9 @@ use kraken_engine::{
 };
 use tokio::runtime::Handle;
 
-use super::{instances::Evaluated, moves::Moves};
+use super::{instances::Evaluated, moves::Moves, obstacles};
 use crate::v1::{
-    comparisons::{Answer, Asker, Choice, Question},
+    comparisons::{Asker, Choice, Question},
     contents,
 };
 
@@ -105,7 +105,7 @@ fn questions(
     all
 }
 
-/// Blocks until the nodes have answered. Also returns the declarations that they refuse.
+/// Blocks until the nodes have answered. Also returns the changes that are certain to fail.
 pub(super) fn add(
     asker: Asker,
     (before, evaluated): (&Store, &Evaluated),
@@ -130,11 +130,6 @@ pub(super) fn add(
         ];
         if let Ok(compared) = &answer {
             plan.correct(index, compared);
-            for (prefix, found) in compared.iter().filter(|it| it.1.is_invalid) {
-                let (name, why) = (prefix.trim_matches('/'), found.error.iter().cloned());
-                let text = format!("{name} on {}: {}", node.key.name, why.collect::<String>());
-                invalid.entry(prefix.clone()).or_insert(text);
-            }
             // A node shows no content with a secret, whereas the member's diff has it masked.
             let is_shown = |prefix: &str, it: &Comparison| {
                 it.is_equal()
@@ -151,7 +146,13 @@ pub(super) fn add(
         let whole = plan.scene.store.object(node.uid).filter(|_| answer.is_ok()).map(|it| {
             evaluated.get(&it.uid).map_or_else(|| plan.scene.store.effective(it), |it| it.1.clone())
         });
-        lines.extend(whole.map(|it| describe(&it.cfg, answer)).unwrap_or_default());
+        if let Some((whole, compared)) = whole.zip(answer.ok()) {
+            for (prefix, why) in failures(&whole.cfg, &compared) {
+                let text = format!("{} on {}: {why}", prefix.trim_matches('/'), node.key.name);
+                invalid.entry(prefix.to_owned()).or_insert(text);
+            }
+            lines.extend(describe(&whole.cfg, &compared));
+        }
         groups.entry(lines).or_default().push(index);
     }
     for (mut lines, indexes) in groups.into_iter().filter(|it| it.0 != [""]) {
@@ -163,26 +164,39 @@ pub(super) fn add(
     (answered, invalid.into_values().collect())
 }
 
-fn describe(cfg: &State, answer: Answer) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (prefix, found) in
-        answer.into_iter().flatten().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
+/// The prefix and the cause of each change of a node that is certain to fail.
+fn failures<'a>(cfg: &State, all: &'a BTreeMap<String, Comparison>) -> Vec<(&'a str, &'a str)> {
+    let invalid = all.iter().filter(|it| it.1.is_invalid);
+    let invalid = invalid.filter_map(|(prefix, it)| Some((prefix.as_str(), it.error.as_deref()?)));
+    let blocked = obstacles::find(cfg, all).into_iter().filter(|it| it.1.is_certain);
+    invalid.chain(blocked.map(|(prefix, it)| (prefix, it.why))).collect()
+}
+
+fn describe(cfg: &State, compared: &BTreeMap<String, Comparison>) -> Vec<String> {
+    let (mut lines, obstacles) = (Vec::new(), obstacles::find(cfg, compared));
+    for (prefix, found) in compared.iter().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
     {
         // The steps of the plan already show what happens to a service.
         if prefix.starts_with("/services/") && found.warnings.is_empty() && found.state.is_none() {
             continue;
         }
-        let remarks =
-            [found.differences, Vec::from_iter(found.missing_original), found.warnings].concat();
-        let text = match found.error {
+        let obstacle = obstacles.get(prefix.as_str()).map(|it| match it.why {
+            why if it.is_certain => format!("{WOULD_FAIL}{why}"),
+            why => format!("it fails unless another step first corrects this: {why}"),
+        });
+        let warnings = found.warnings.iter();
+        let warnings = warnings.filter(|it| obstacle.is_none() || !it.starts_with(WOULD_FAIL));
+        let remarks = found.differences.iter().chain(&found.missing_original).chain(warnings);
+        let remarks: Vec<&str> = remarks.chain(&obstacle).map(String::as_str).collect();
+        let text = match &found.error {
             Some(why) if found.is_invalid => format!("invalid: {why}"),
-            Some(why) => format!("unknown: {why}"),
+            Some(why) => obstacle.clone().unwrap_or_else(|| format!("unknown: {why}")),
             None if remarks.is_empty() => "nothing to change".to_owned(),
             None => remarks.join("; "),
         };
-        let mode = if resource::is_observed(cfg, &prefix) { " (only observed)" } else { "" };
+        let mode = if resource::is_observed(cfg, prefix) { " (only observed)" } else { "" };
         lines.push(format!("  {}{mode}: {text}", prefix.trim_matches('/')));
-        lines.extend(found.diff);
+        lines.extend(found.diff.iter().cloned());
     }
     lines
 }

@@ -3,22 +3,23 @@
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc};
 
 use futures_util::future::join_all;
-use kraken_actors::module::{Inspect, ObjectView};
+use kraken_actors::module::{Inspect, ObjectView, resource::would_fail};
 use kraken_engine::model::{
     id::Name,
     resource::{
         self,
         inspection::{Comparison, Inspected, Inspection},
     },
+    state::State,
 };
 
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
     disk::{Error, has_content, unreachable},
     snapshot::{self, Body, Item, SHOWN_BYTES_MAX},
-    wanted::{self, has_secrets, wanted},
+    wanted::{self, Form, has_secrets, wanted},
 };
-use crate::runtime::{SPLITS_HARD_LINKS, secrets::AGE_FOR_LOOKS};
+use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secrets::AGE_FOR_LOOKS};
 
 /// A file below a link that changes has been compared in the wrong directory.
 fn withdraw_below_links(targets: &[Arc<Target>], results: &mut BTreeMap<String, Comparison>) {
@@ -34,6 +35,18 @@ fn withdraw_below_links(targets: &[Arc<Target>], results: &mut BTreeMap<String, 
             results.insert(target.prefix(), Comparison::failed(why));
         }
     }
+}
+
+/// Why a file could not be created or removed, if that is known. Blocks.
+fn obstacle(Target { name, at, cfg, .. }: &Target, is_present: bool) -> Option<String> {
+    if is_present {
+        return obstacles::of_creation(at);
+    }
+    fs::symlink_metadata(at).ok().filter(fs::Metadata::is_dir)?;
+    if Form::of(name, cfg) != Form::Directory {
+        return Some(format!("{} is a folder, which only `directory: true` removes", at.display()));
+    }
+    at.read_dir().ok()?.next().map(|_| format!("{} is not empty", at.display()))
 }
 
 impl Keeper {
@@ -109,9 +122,13 @@ impl Keeper {
                 }
             }
         }
-        let keeper = self.clone();
-        let work =
-            move |_: &Path, it: Arc<Target>| keeper.compare(&it).unwrap_or_else(Comparison::failed);
+        let (keeper, cfg) = (self.clone(), node.cfg.clone());
+        let work = move |_: &Path, it: Arc<Target>| {
+            keeper.compare(&it, &cfg).unwrap_or_else(|error| Comparison {
+                is_blocked: !matches!(error, Error::Wanted(wanted::Error::Unanswered(_))),
+                ..Comparison::failed(error)
+            })
+        };
         let found = self
             .mounts
             .run_each(targets.iter().map(|it| (it.at.clone(), it.clone())), LOOK_MAX, work)
@@ -126,10 +143,10 @@ impl Keeper {
         results
     }
 
-    /// Blocks.
-    fn compare(&self, target: &Target) -> Result<Comparison, Error> {
-        let mut result =
-            if target.is_released { Comparison::default() } else { self.compare_declared(target)? };
+    /// `all` is the Cfg of the node. Blocks.
+    fn compare(&self, target: &Target, all: &State) -> Result<Comparison, Error> {
+        let declared = (!target.is_released).then(|| self.compare_declared(target, all));
+        let mut result = declared.transpose()?.unwrap_or_default();
         result.missing_original = self.folder.missing_original(target);
         let mut removed = self.folder.removed_by(target);
         for revert in self.folder.reverts(target) {
@@ -168,15 +185,16 @@ impl Keeper {
         Ok(result)
     }
 
-    fn compare_declared(&self, target: &Target) -> Result<Comparison, Error> {
+    fn compare_declared(&self, target: &Target, all: &State) -> Result<Comparison, Error> {
         let (Target { name, at, .. }, prefix, mut cfg) =
             (target, target.prefix(), target.cfg.clone());
         // This keeps `see` from recording anything.
         cfg.put(&[&prefix, resource::OBSERVED].concat(), Some(true.into()));
-        let mut no_owner = None;
+        let (mut no_owner, mut is_owner_declared) = (None, false);
         let wanted = wanted(&self.node, name, &cfg, self.folder.root()).or_else(|error| {
             // The same write may create the owner.
-            if matches!(error, wanted::Error::NoUser(_) | wanted::Error::NoGroup(_)) {
+            if let wanted::Error::NoUser(owner) | wanted::Error::NoGroup(owner) = &error {
+                is_owner_declared = obstacles::declares_account(all, owner);
                 cfg.put(&format!("{prefix}owner"), None);
                 no_owner = Some(error.to_string());
             }
@@ -214,6 +232,9 @@ impl Keeper {
                 .warnings
                 .extend((!is_present).then(|| "an undo does not bring it back".to_owned()));
         }
+        let unknown_owner = no_owner.clone().filter(|_| is_present && !is_owner_declared);
+        let obstacle = unknown_owner.or_else(|| obstacle(target, is_present));
+        result.warnings.extend(obstacle.map(would_fail));
         result.differences.extend(no_owner.filter(|_| is_present && found.is_some()));
         result.state =
             self.folder.see(&self.node, name, &cfg).state.map(|it| it.as_str().to_owned());

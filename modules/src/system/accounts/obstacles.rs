@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, os::unix::fs::MetadataExt as _, path::Path};
 
-use kraken_actors::module::resource::{Instance, Result};
+use kraken_actors::module::resource::{Instance, Result, would_fail};
 use kraken_engine::model::resource;
 use nix::unistd::Group;
 
@@ -55,7 +55,7 @@ fn taken_id(account: &Instance, (top, key): (&str, &str), all: &Table) -> Option
     let is_alias = |row: &[String]| row.get(5).is_some_and(|it| account.text("home") == Some(it));
     let mut others = all.values().filter(|it| it[2] == id && !is_alias(it) && !gives_it_up(&it[0]));
     let other = others.next().filter(|_| all.get(&account.name).is_none_or(|it| it[2] != id))?;
-    Some(format!("it would fail, because {} has the {key} {id}", other[0]))
+    Some(would_fail(format!("{} has the {key} {id}", other[0])))
 }
 
 /// Says so if a user names a group that neither exists nor is declared.
@@ -70,7 +70,7 @@ async fn missing_group(user: &Instance, groups: &Table) -> Option<String> {
             && group.parse::<u32>().is_err()
             && matches!(look_up(group, Group::from_name).await, Ok(None))
         {
-            return Some(format!("it fails until the group {group} exists"));
+            return Some(would_fail(format!("the group {group} does not exist")));
         }
     }
     None
@@ -111,7 +111,7 @@ pub(super) fn of_groups(all: &[Instance]) -> Result<BTreeMap<String, String>> {
         let (id, cfg) = (&groups.get(&group.name)?[2], &group.node.cfg);
         let is_unmanaged = |name: &str| !resource::exists(cfg, &format!("/users/{name}/"));
         let user = users.values().find(|it| it[3] == *id && is_unmanaged(&it[0]))?;
-        Some(format!("it would fail, because it is the primary group of {}", user[0]))
+        Some(would_fail(format!("it is the primary group of {}", user[0])))
     };
     Ok(all.iter().filter_map(|it| Some((it.name.clone(), of(it)?))).collect())
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kraken_actors::module::resource::{Instance, Result};
+use kraken_actors::module::resource::{Instance, Result, would_fail};
 
 use super::{
     Mount, MountPoints, bound_units::BoundUnits, entry, fstab, is_renamed, is_tag, mount_point,
@@ -20,14 +20,14 @@ pub(super) async fn missing_device(point: &Instance) -> Option<(String, String)>
         let is_path = device.starts_with('/') && !device.starts_with("//");
         is_path && !probe(device, Path::exists).await.ok()?
     };
-    is_missing.then(|| (point.name.clone(), format!("it fails until {device} exists")))
+    is_missing.then(|| (point.name.clone(), would_fail(format!("{device} does not exist"))))
 }
 
 impl MountPoints {
     /// Names the units that are stopped, restarted or started together with a change of a mount.
     pub(super) async fn side_effects(&self, point: &Instance) -> Option<(String, String)> {
         let effects = self.effects_on_units(point).await;
-        let text = effects.map_or_else(|error| format!("this fails: {error}"), |it| it.join("; "));
+        let text = effects.map_or_else(would_fail, |it| it.join("; "));
         (!text.is_empty()).then(|| (point.name.clone(), text))
     }
 

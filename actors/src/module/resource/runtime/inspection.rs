@@ -7,7 +7,7 @@ use kraken_engine::model::resource::inspection::{Comparison, Inspected, Inspecti
 use super::{Core, is_leaving, is_undone, reverts::Target};
 use crate::module::{
     Inspect, MutateError, ObjectView,
-    resource::{Actual, Instance, ledger::Revert, roster::Roster},
+    resource::{Actual, Instance, STILL_RUNNING, ledger::Revert, roster::Roster},
 };
 
 impl Core {
@@ -64,6 +64,7 @@ impl Core {
         let mut changing = Vec::new();
         for (instance, seen) in all.iter().zip(self.observe(&all).await) {
             let mut result = self.compare(instance, &seen);
+            result.is_blocked = seen.as_ref().is_err_and(|it| it != STILL_RUNNING);
             if !is_plan && result.is_equal() && !is_leaving(instance) {
                 let due = instance.refreshes.last_key_value();
                 result.differences.extend(due.map(|it| format!("it needs a {}", it.0.as_str())));
