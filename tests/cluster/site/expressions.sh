@@ -178,6 +178,8 @@ imports() {
 }
 
 import_leftovers() {
+  says 'replaces all matching lines' imports '{lineinfile: {path: /a, regexp: "^#Port", line: Port 22}}'
+  not says 'replaces all' imports '{lineinfile: {path: /a, regexp: "^#?Port", line: Port 22}}'
   says 'play.yml:1: lineinfile: it changes what play.yml:1 has set' \
     imports '{lineinfile: path=/a regexp=^server state=absent}, {lineinfile: path=/a line="server new"}'
   says 'file: it changes what play.yml:1 has set' \

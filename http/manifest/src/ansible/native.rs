@@ -397,7 +397,17 @@ impl Rest<'_> {
             line.clone()
                 .map(|it| (it, (|it| it.text().is_some_and(|it| !it.contains('\n'))) as Test)),
         );
+        let regex =
+            pattern.literal().and_then(|it| kraken_template::jinja::regex::compile(it).ok());
+        let misses = regex.zip(line.as_ref().and_then(Yaml::text));
+        let misses = misses.is_some_and(|(regex, line)| !regex.is_match(line.as_bytes()));
         let mut draft = self.draft("lines", [("path", path), ("match", pattern)])?;
+        if misses && draft.settings.get("state").is_none() {
+            draft.warning = Some(
+                "if the line does not match its regexp, Kraken replaces all matching lines at \
+                 once, and Ansible one in each run",
+            );
+        }
         draft.put("line", line);
         self.position(&mut draft);
         self.edit(draft)
