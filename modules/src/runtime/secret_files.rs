@@ -9,6 +9,7 @@ use std::{
 };
 
 use kraken_actors::module::resource::ledger;
+use kraken_os::atomic_file::sync_folder;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// A folder with an empty marker for each such file.
@@ -36,7 +37,8 @@ impl SecretFiles {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
-        File::create(self.marker(resolved)).map(drop)
+        File::create(self.marker(resolved))?;
+        sync_folder(&self.0)
     }
 
     pub(crate) fn contains(&self, resolved: &Path) -> bool {

@@ -22,7 +22,8 @@ use std::{
 use kraken_actors::module::{
     Kit, Resource,
     resource::{
-        Actual, Instance, Place, ResourceType, Result, Saved, Setting, Values, roster::names, would_fail,
+        Actual, Instance, Place, ResourceType, Result, Saved, Setting, Values, roster::names,
+        would_fail,
     },
 };
 use kraken_engine::model::{

@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, fs, path::Path};
 use kraken_actors::module::{
     Resource,
     resource::{
-        Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values, roster::names, would_fail,
+        Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values, roster::names,
+        would_fail,
     },
 };
 use kraken_engine::model::resource::{self, PROCESSES_MAX};

@@ -52,6 +52,8 @@ edited_files() {
   [[ $plan = *'lines/part: line differs'* && $plan != *2retnuh* ]]
   plan=$(kraken set n1 files/whole/path="$PWD/moved" --plan)
   [[ $plan != *'is removed'* ]]
+  echo public >moved
+  says '-public*+x' kraken set n1 files/whole/{path="$PWD/moved",content=x} files/whole/template- --plan
   # The secret comes back with an original.
   kraken set n1 files/plain/{state=PRESENT,path="$PWD/token",content=x,onLeave=RESTORE}
   converged n1

@@ -35,10 +35,11 @@ pub(super) fn find<'a>(
     let changed: Vec<Option<&Path>> = changes.map(|it| only_path(cfg, it.0)).collect();
     let obstacles = enforced().filter_map(|(prefix, found)| {
         let (why, own) = (found.obstacle()?, only_path(cfg, prefix));
-        let is_unrelated = |other: &Option<&Path>| {
-            own.zip(*other).is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a))
+        let is_unrelated = |other: Option<&Path>| {
+            own.zip(other).is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a))
         };
-        Some((prefix.as_str(), Obstacle { why, is_certain: changed.iter().all(is_unrelated) }))
+        let is_certain = changed.iter().copied().all(is_unrelated);
+        Some((prefix.as_str(), Obstacle { why, is_certain }))
     });
     obstacles.collect()
 }

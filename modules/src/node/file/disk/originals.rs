@@ -15,6 +15,7 @@ use kraken_actors::module::resource::{
     roster::{Claim, Roster},
 };
 use kraken_engine::model::{
+    blob::BLOB,
     id::Name,
     resource::{self, FILE_CONTENTS},
     state::State,
@@ -106,7 +107,7 @@ impl Folder {
         let with_content = is_removal || claim.keys.contains(CONTENT);
         let record = self.record(name).filter(|it| it.written.at == at);
         let is_secret = has_secrets(name, cfg)
-            || record.as_ref().is_some_and(Record::has_secret)
+            || record.as_ref().is_some_and(|it| it.has_secret_at(at))
             || self.secrets.contains_path(at);
         if record.is_none() {
             claim.changes.clone_from(&claim.keys);
@@ -364,7 +365,7 @@ impl Folder {
 
     /// Whether this or another module has written a secret into a file.
     pub(in crate::node::file) fn has_written_secret(&self, name: &Name, at: &Path) -> bool {
-        self.record(name).is_some_and(|it| it.has_secret()) || self.secrets.contains_path(at)
+        self.record(name).is_some_and(|it| it.has_secret_at(at)) || self.secrets.contains_path(at)
     }
 
     /// Tells other modules whether a file that is as declared holds a secret.
@@ -375,7 +376,7 @@ impl Folder {
             if let Err(error) = at.canonicalize().and_then(|it| self.secrets.add(&it)) {
                 tracing::warn!(file = %name, %error, "cannot record that it holds a secret");
             }
-        } else if ["content", "base64", "template"].into_iter().any(is_set) {
+        } else if ["content", "base64", "template", BLOB].into_iter().any(is_set) {
             self.secrets.remove_path(at);
         }
     }

@@ -190,9 +190,14 @@ impl Record {
         }
     }
 
-    pub(super) fn has_secret(&self) -> bool {
+    /// Whether a secret was written to this path, in any spelling.
+    pub(super) fn has_secret_at(&self, path: &Path) -> bool {
+        let resolved = path.canonicalize().ok();
         self.all()
             .map(|it| &it.written)
+            .filter(|it| {
+                it.at == path || resolved.is_some() && it.at.canonicalize().ok() == resolved
+            })
             .any(|it| it.names_secret || it.form == Form::Literal && it.secret.is_some())
     }
 }
