@@ -14,7 +14,10 @@ use std::{
     io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,10 +28,7 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::{
-    model::{
-        mutex::lock,
-        upgrade::{UpgradeRequest, UpgradeState},
-    },
+    model::upgrade::{UpgradeRequest, UpgradeState},
     store::LEVEL,
 };
 use kraken_template::isolated::loader_arguments;
@@ -37,7 +37,6 @@ use tokio::{
     sync::{OnceCell, watch},
     time::{sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
     candidate::{IDENTIFY, identify},
@@ -74,8 +73,9 @@ pub(crate) struct Upgrade {
     pause: Pause,
     args: Args,
     digest: OnceCell<Digest>,
-    next: Mutex<Option<Next>>,
-    restart: CancellationToken,
+    next: watch::Sender<Option<Next>>,
+    /// Set once a restart can no longer be cancelled.
+    is_stopping: AtomicBool,
     /// During a trial and before a restart: whether a step or a remote command is running.
     is_busy: watch::Sender<bool>,
     /// Held during a step, so that two operators cannot both begin a trial.
@@ -108,8 +108,8 @@ impl Upgrade {
             tracing::warn!(%error, "cannot delete the programs of earlier upgrades");
         }
         let digest = OnceCell::new_with(args.upgraded.clone());
-        let ((next, restart, is_busy, turn), pause) = (<_>::default(), Pause::of(data));
-        Arc::new(Self { folder, pause, args, digest, next, restart, is_busy, turn })
+        let ((next, is_stopping, is_busy, turn), pause) = (<_>::default(), Pause::of(data));
+        Arc::new(Self { folder, pause, args, digest, next, is_stopping, is_busy, turn })
     }
 
     /// The file that keeps a member from raising the feature level.
@@ -144,10 +144,10 @@ impl Upgrade {
     pub(super) fn follow_work(self: &Arc<Self>, shell: Shell) {
         let this = self.clone();
         task::spawn(async move {
-            if !this.args.on_trial {
-                this.restart.cancelled().await;
-            }
             loop {
+                if !this.args.on_trial {
+                    this.restart_asked(true).await;
+                }
                 let (is_busy, folder) = (shell.is_busy().await, this.folder.clone());
                 if this.is_busy.send_replace(is_busy) != is_busy
                     && this.args.on_trial
@@ -194,10 +194,7 @@ impl Upgrade {
                 blocking(move || File::create(folder.confirmation())).await?;
                 self.restart(Next::Exit);
             }
-            UpgradeRequest::Abort(sha256) => {
-                self.require_trial(running, &sha256)?;
-                self.restart(Next::Exit);
-            }
+            UpgradeRequest::Abort(sha256) => self.abort(running, &sha256).await?,
             UpgradeRequest::Lock(owner) => blocking(move || folder.lock(&owner)).await?,
             UpgradeRequest::Unlock(owner) => blocking(move || folder.unlock(&owner)).await?,
             UpgradeRequest::Finish => {
@@ -217,6 +214,18 @@ impl Upgrade {
             failure: failure.filter(|_| !self.args.on_trial && !self.is_restarting()),
             held,
         })
+    }
+
+    /// Ends a trial, or cancels one that still waits for the node's running work.
+    async fn abort(&self, running: &Digest, sha256: &str) -> Result<(), String> {
+        let next = self.next.borrow().clone().filter(|_| !self.is_stopping.load(Ordering::SeqCst));
+        if !matches!(next, Some(Next::Supervise(it)) if it.program.as_str() == sha256) {
+            return self.require_trial(running, sha256).map(|()| self.restart(Next::Exit));
+        }
+        self.cancel_restart();
+        tracing::info!("the restart is cancelled");
+        let (folder, why) = (self.folder.clone(), "it was cancelled before its restart".to_owned());
+        blocking(move || folder.update(|record| record.failure = Some(why))).await
     }
 
     /// Records that this program has started after its confirmation, so the node stays with it.
@@ -270,29 +279,45 @@ impl Upgrade {
     }
 
     fn restart(&self, next: Next) {
-        *lock(&self.next) = Some(next);
-        self.restart.cancel();
+        self.next.send_replace(Some(next));
+    }
+
+    /// Waits until a restart is asked for, or until none is.
+    async fn restart_asked(&self, is_asked: bool) {
+        drop(self.next.subscribe().wait_for(|it| it.is_some() == is_asked).await);
     }
 
     pub(super) fn is_restarting(&self) -> bool {
-        lock(&self.next).is_some()
+        self.next.borrow().is_some()
     }
 
     /// Returns when the process has to stop serving.
     pub(super) async fn restart_due(&self) {
-        self.restart.cancelled().await;
-        sleep(REPLY_GRACE).await;
-        drop(timeout(WORK_MAX, self.is_busy.subscribe().wait_for(|it| !it)).await);
+        loop {
+            self.restart_asked(true).await;
+            let idle = async {
+                sleep(REPLY_GRACE).await;
+                drop(timeout(WORK_MAX, self.is_busy.subscribe().wait_for(|it| !it)).await);
+                self.turn.lock().await
+            };
+            let _turn = tokio::select! {
+                () = self.restart_asked(false) => continue,
+                turn = idle => turn,
+            };
+            if self.is_restarting() {
+                return self.is_stopping.store(true, Ordering::SeqCst);
+            }
+        }
     }
 
-    /// The process was told to end, so it stays down.
+    /// Withdraws a restart, as when the process was told to end and has to stay down.
     pub(super) fn cancel_restart(&self) {
-        *lock(&self.next) = None;
+        self.next.send_replace(None);
     }
 
     /// Once the process has stopped serving: becomes the supervisor of a trial, if one is due.
     pub(super) fn restart_if_asked(&self) -> Result<(), Failure> {
-        let Some(Next::Supervise(trial)) = lock(&self.next).take() else { return Ok(()) };
+        let Some(Next::Supervise(trial)) = self.next.send_replace(None) else { return Ok(()) };
         let args = Args { supervise: Some(trial), ..self.args.clone() };
         Err(Failure::failed(format!("cannot restart: {}", args.exec(Path::new(OWN_PROGRAM)))))
     }

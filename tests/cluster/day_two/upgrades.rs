@@ -172,6 +172,12 @@ async fn no_restart_of_an_upgrade_ends_a_running_command() -> Result<()> {
 
     shell.run(&start("before")).await?;
     shell.soon("ls", "before.began").await?;
+    // Ctrl-C cancels a restart that still waits.
+    shell.run("set -m; kraken upgrade other n1 --bake 0s &>first & echo $! >pid").await?;
+    shell.soon("cat first", "n1 restarts when").await?;
+    shell.run("kill -INT $(<pid)").await?;
+    shell.soon("cat first", "cancelled before its restart").await?;
+
     shell.run("kraken upgrade good n1 --bake 0s &>said &").await?;
     shell.soon("cat said", "n1 restarts when").await?;
     shell.run("touch before.go").await?;

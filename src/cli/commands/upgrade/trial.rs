@@ -143,6 +143,9 @@ impl Trials<'_> {
             }
             match progress {
                 Progress::Upgraded => return Ok(()),
+                Progress::Stopping | Progress::OnTrial if self.interrupt.is_cancelled() => {
+                    self.end(node, UpgradeStep::Abort { sha256: sha256.to_owned() }).await;
+                }
                 Progress::Stopping | Progress::Restarting => healthy_since = None,
                 Progress::WentBack(failure) => {
                     let failure = failure.map(|it| printable(&it).to_string());
@@ -150,9 +153,6 @@ impl Trials<'_> {
                     return Err(format!(
                         "{why}; it runs the previous program again, and its log has details"
                     ));
-                }
-                Progress::OnTrial if self.interrupt.is_cancelled() => {
-                    self.end(node, UpgradeStep::Abort { sha256: sha256.to_owned() }).await;
                 }
                 Progress::OnTrial => {
                     trouble = self.check(node, role, was_converged).await.err();
