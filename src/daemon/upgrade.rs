@@ -1,6 +1,6 @@
-//! A node's part in `kraken upgrade`: it receives a program, checks it, and restarts to try it.
+//! A node's part in `kraken upgrade`: it receives a binary, checks it, and restarts to try it.
 //!
-//! The installed file is never changed, since a package or an image may own it. Programs are kept
+//! The installed file is never changed, since a package or an image may own it. Binaries are kept
 //! in the data folder, and the installed one [starts](launch) the one that was confirmed last.
 
 mod candidate;
@@ -51,7 +51,7 @@ use crate::{config::VERSION, exit::Failure};
 
 /// The time between a request and the restart, in which the reply leaves.
 const REPLY_GRACE: Duration = Duration::from_millis(300);
-/// How long a confirmed program has to run, unless a request reaches it before.
+/// How long a confirmed binary has to run, unless a request reaches it before.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 
 /// How long a restart waits for running steps and remote commands.
@@ -61,7 +61,7 @@ const WORK_POLL: Duration = Duration::from_millis(100);
 /// What follows when the process has stopped serving.
 #[derive(Debug, Clone)]
 enum Next {
-    /// It supervises the trial of another program.
+    /// It supervises the trial of another binary.
     Supervise(Trial),
     /// It was on trial and exits. Its supervisor continues.
     Exit,
@@ -82,7 +82,7 @@ pub(crate) struct Upgrade {
     turn: tokio::sync::Mutex<()>,
 }
 
-/// What a new program must be able to run.
+/// What a new binary must be able to run.
 struct Duties {
     role: &'static str,
     modules: Vec<String>,
@@ -99,13 +99,13 @@ fn parse(sha256: &str) -> Result<Digest, String> {
 }
 
 impl Upgrade {
-    /// Deletes the programs that are no longer needed. The data folder must be locked.
+    /// Deletes the binaries that are no longer needed. The data folder must be locked.
     pub(super) fn open(data: &Path, args: Args) -> Arc<Self> {
         let folder = Folder::of(data);
         if !args.on_trial
             && let Err(error) = folder.keep_only(args.upgraded.as_ref())
         {
-            tracing::warn!(%error, "cannot delete the programs of earlier upgrades");
+            tracing::warn!(%error, "cannot delete the binaries of earlier upgrades");
         }
         let digest = OnceCell::new_with(args.upgraded.clone());
         let ((next, is_stopping, is_busy, turn), pause) = (<_>::default(), Pause::of(data));
@@ -125,7 +125,7 @@ impl Upgrade {
             Role::Leaf { .. } => "leaf",
         };
         let (upgrade, duties) = (self.clone(), Arc::new(Duties { role, modules }));
-        // The command may have ended since it confirmed this program.
+        // The command may have ended since it confirmed this binary.
         let unasked = self.clone();
         task::spawn(async move {
             sleep(SETTLED_AFTER).await;
@@ -174,7 +174,7 @@ impl Upgrade {
             UpgradeRequest::Piece { sha256, bytes, at, data } => {
                 let blob = Blob { digest: parse(&sha256)?, bytes };
                 let added = blocking(move || folder.add(&blob, at, &data)).await;
-                held = added.map_err(|why| format!("cannot store the program: {why}"))?;
+                held = added.map_err(|why| format!("cannot store the binary: {why}"))?;
             }
             UpgradeRequest::Try { sha256, timeout_ms, members_level } => {
                 self.require_upgradable()?;
@@ -186,7 +186,7 @@ impl Upgrade {
                 let is_installed = self.args.upgraded.is_none();
                 let installed = is_installed.then(env::current_exe).and_then(Result::ok);
                 blocking(move || folder.begin_trial(installed, holds_level)).await?;
-                tracing::warn!(%program, version = identity.version, "restarting to try a program");
+                tracing::warn!(%program, version = identity.version, "restarting to try a binary");
                 self.restart(Next::Supervise(Trial { program, level: identity.level, timeout_ms }));
             }
             UpgradeRequest::Confirm(sha256) => {
@@ -228,7 +228,7 @@ impl Upgrade {
         blocking(move || folder.update(|record| record.failure = Some(why))).await
     }
 
-    /// Records that this program has started after its confirmation, so the node stays with it.
+    /// Records that this binary has started after its confirmation, so the node stays with it.
     async fn settle(&self) {
         let running = self.args.upgraded.clone().filter(|_| !self.args.on_trial);
         let (Some(running), folder) = (running, self.folder.clone()) else { return };
@@ -251,7 +251,7 @@ impl Upgrade {
             return Err("its agent is paused; run `kraken agent resume` there".to_owned());
         }
         if !loader_arguments().is_empty() {
-            return Err("it runs the program of its boot image; build a new image".to_owned());
+            return Err("it runs the binary of its boot image; build a new image".to_owned());
         }
         Ok(())
     }
@@ -260,10 +260,10 @@ impl Upgrade {
         if self.args.on_trial && running.as_str() == sha256 && !self.is_restarting() {
             return Ok(());
         }
-        Err("that program is not on trial there".to_owned())
+        Err("that binary is not on trial there".to_owned())
     }
 
-    /// Verifies a received program, asks it what it is, and has it check the configuration.
+    /// Verifies a received binary, asks it what it is, and has it check the configuration.
     async fn examine(&self, program: &Digest) -> Result<Identity, String> {
         let (folder, program) = (self.folder.clone(), program.clone());
         let path = blocking(move || {
@@ -271,8 +271,8 @@ impl Upgrade {
             // Services start through it, also as other users.
             fs::set_permissions(&path, Permissions::from_mode(0o755)).map(|()| path)
         });
-        let path = path.await.map_err(|why| format!("cannot use the program: {why}"))?;
-        // This program has to start again if the other one fails.
+        let path = path.await.map_err(|why| format!("cannot use the binary: {why}"))?;
+        // This binary has to start again if the other one fails.
         let own = check_config(Path::new(OWN_PROGRAM));
         let (identity, own, other) = tokio::join!(Identity::of(&path), own, check_config(&path));
         identity.and_then(|it| own.and(other).map(|()| it))

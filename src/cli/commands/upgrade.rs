@@ -35,7 +35,7 @@ use crate::{
     terminal::{age, console::Console, printable::printable, risk::Risk},
 };
 
-/// How many nodes are asked for their program at a time.
+/// How many nodes are asked for their binary at a time.
 const SURVEYS_MAX: usize = 32;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 const NOT_CONNECTED: &str = "not connected";
@@ -44,16 +44,16 @@ const REATTACH_WITHIN: Duration = Duration::from_secs(30);
 /// How long `--finish` waits for the new feature level.
 const RAISED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Replace the Kraken program on members, relays and agents
+/// Replace the Kraken binary on members, relays and agents
 ///
 /// Members restart one at a time and the leader last, then relays one at a time, then agents in
-/// growing batches. Services keep running. Each node runs the program on trial first, and goes back
-/// by itself if the program does not start or attach. The first failure stops the upgrade. Run the
-/// command again to continue, or with the previous program to go back. It exits with status 1 if a
+/// growing batches. Services keep running. Each node runs the binary on trial first, and rolls back
+/// by itself if the binary does not start or attach. The first failure stops the upgrade. Run the
+/// command again to continue, or with the previous binary to roll back. It exits with status 1 if a
 /// node was not upgraded.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The new program
+    /// The new binary
     #[arg(required_unless_present = "finish")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -64,17 +64,17 @@ pub(crate) struct Args {
     /// Show the order of the nodes, and change nothing
     #[arg(long)]
     plan: bool,
-    /// How long a node must be healthy with the program before it keeps it
+    /// How long a node must be healthy with the binary before it keeps it
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = age::read)]
     bake: Duration,
-    /// The time after which a node goes back if it has not been healthy for that long
+    /// The time after which a node rolls back if it has not been healthy for that long
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = age::read_some)]
     timeout: Duration,
     /// The most agents that restart together
     #[arg(long, value_name = "COUNT", default_value = "64")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=256))]
     batch: u16,
-    /// Enable the feature level of the new program; after that, members cannot go back
+    /// Enable the feature level of the new binary; after that, members cannot roll back
     #[arg(long, conflicts_with_all = ["file", "selector", "sha256", "plan"])]
     finish: bool,
     /// With --finish, do not ask at a terminal
@@ -108,11 +108,11 @@ impl Args {
         };
         let interrupts = async {
             let _first = tokio::signal::ctrl_c().await;
-            console.note("interrupted; waiting for the nodes on trial to go back");
+            console.note("interrupted; waiting for the nodes on trial to roll back");
             interrupt.cancel();
             tokio::signal::ctrl_c().await
         };
-        let by_themselves = "nodes on trial go back by themselves after --timeout";
+        let by_themselves = "nodes on trial roll back by themselves after --timeout";
         let done = tokio::select! {
             done = Box::pin(work) => done,
             _ = interrupts => Err(Failure::failed(format!("interrupted; {by_themselves}"))),
@@ -145,7 +145,7 @@ fn reason(node: &str, error: &Error) -> String {
     printable(why).to_string()
 }
 
-/// Asks the chosen nodes for their program. Objects that never had an agent are left out.
+/// Asks the chosen nodes for their binary. Objects that never had an agent are left out.
 async fn survey(
     client: &Client,
     cluster: &ClusterView,
@@ -218,7 +218,7 @@ async fn check_members(client: &Client) -> Result<ClusterView, Failure> {
             Ok(_) => {}
             Err(error) if error.code() == Some("no_such_route") => {
                 return Err(Failure::failed("the members run a release without this command")
-                    .hint("install the new program on each of them, one at a time"));
+                    .hint("install the new binary on each of them, one at a time"));
             }
             Err(error) => return Err(error.into()),
         }
@@ -235,8 +235,9 @@ async fn roll_out(trials: &Trials<'_>, plan: &Plan) -> Result<(), Failure> {
             if lines.is_empty() {
                 return Ok(());
             }
-            Err(Failure::failed(format!("the upgrade has stopped\n{}", lines.join("\n")))
-                .hint("run the command again to continue, or with the previous program to go back"))
+            Err(Failure::failed(format!("the upgrade has stopped\n{}", lines.join("\n"))).hint(
+                "run the command again to continue, or with the previous binary to roll back",
+            ))
         };
         failures(join_all(names.iter().map(|it| trials.send(it))).await)?;
         if let ("member", [name]) = (stage.role, &names[..]) {
@@ -271,7 +272,7 @@ async fn conclude(client: &Client, plan: &Plan, console: &Console) -> Result<(),
     let cluster = fleet::patient(client)?.cluster().await?;
     if supported_level(&cluster) > cluster.level {
         console.print(format!(
-            "feature level {} stays in use, so that you can go back; to enable level {} for good: \
+            "feature level {} stays in use, so that you can roll back; to enable level {} permanently: \
              kraken upgrade --finish",
             cluster.level,
             supported_level(&cluster)
@@ -296,7 +297,7 @@ async fn finish(
 ) -> Result<(), Failure> {
     let level = supported_level(&cluster);
     if cluster.members.iter().any(|it| it.level > level) {
-        return Err(Failure::failed("the members run programs of different feature levels")
+        return Err(Failure::failed("the members run binaries of different feature levels")
             .hint("upgrade all of them first: kraken upgrade FILE"));
     }
     for member in &cluster.members {

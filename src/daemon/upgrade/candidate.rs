@@ -1,4 +1,4 @@
-//! Asks a new program what it is, before the node restarts for it.
+//! Asks a new binary what it is, before the node restarts for it.
 
 use std::{path::Path, process::Stdio, time::Duration};
 
@@ -14,13 +14,13 @@ use crate::{
     terminal::{console::Console, output::json_line},
 };
 
-/// The first argument with which the program prints its [`Identity`].
+/// The first argument with which the binary prints its [`Identity`].
 pub(crate) const IDENTIFY: &str = "--identify-for-upgrade";
-const SILENT: &str = "the program does not answer when it is started";
+const SILENT: &str = "the binary does not answer when it is started";
 /// Less than a member waits for the reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 
-/// What a program says about itself. Earlier releases read this, so fields may only be added.
+/// What a binary says about itself. Earlier releases read this, so fields may only be added.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub(super) version: String,
@@ -30,14 +30,14 @@ pub(super) struct Identity {
     modules: Vec<String>,
 }
 
-/// Prints the identity of this program.
+/// Prints the identity of this binary.
 pub(crate) fn identify(plugins: Plugins, console: &Console) -> Result<(), Failure> {
     let (factories, _) = plugins.assemble(|_| true).map_err(Failure::failed)?;
     let modules = factories.iter().map(|it| it.manifest().module.clone()).collect();
     console.print(json_line(&Identity { version: VERSION.to_owned(), level: LEVEL, modules })?)
 }
 
-/// Fails unless a program accepts this node's configuration, which may have been edited since the
+/// Fails unless a binary accepts this node's configuration, which may have been edited since the
 /// node started.
 pub(super) async fn check_config(program: &Path) -> Result<(), String> {
     let mut command = Command::from(Args { check: true, ..Args::default() }.command(program));
@@ -53,7 +53,7 @@ pub(super) async fn check_config(program: &Path) -> Result<(), String> {
 }
 
 impl Identity {
-    /// Runs a program to ask it.
+    /// Runs a binary to ask it.
     pub(super) async fn of(program: &Path) -> Result<Self, String> {
         let mut command = Command::new(program);
         let output = command.arg(IDENTIFY).stdin(Stdio::null()).kill_on_drop(true).output();
@@ -61,7 +61,7 @@ impl Identity {
         let output = output.map_err(|_| SILENT)?;
         let output = output.map_err(|error| {
             format!(
-                "the program cannot be started: {error}; check its architecture and C library, \
+                "the binary cannot be started: {error}; check its architecture and C library, \
                  and that the data folder is not mounted noexec"
             )
         })?;
@@ -75,7 +75,7 @@ impl Identity {
         })
     }
 
-    /// Fails unless it can replace a program that runs `modules`. On an agent, `members_level` is
+    /// Fails unless it can replace a binary that runs `modules`. On an agent, `members_level` is
     /// the highest feature level that all members support.
     pub(super) fn admit(
         &self,
@@ -86,12 +86,12 @@ impl Identity {
         let lacking = lacking.map(String::as_str).collect::<Vec<_>>().join(", ");
         if !lacking.is_empty() {
             return Err(format!(
-                "the program lacks modules that the node runs: {lacking}; build it with them"
+                "the binary lacks modules that the node runs: {lacking}; build it with them"
             ));
         }
         if members_level.is_some_and(|it| self.level > it) {
             return Err(format!(
-                "the program has feature level {}, which not all members support; upgrade them \
+                "the binary has feature level {}, which not all members support; upgrade them \
                  first",
                 self.level
             ));

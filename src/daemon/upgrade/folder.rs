@@ -2,10 +2,10 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `programs/SHA256` | a program that the node has received |
+//! | `programs/SHA256` | a binary that the node has received |
 //! | `record.json` | the [`Record`] |
-//! | `confirmed` | nothing; the program on trial creates it for its supervisor |
-//! | `busy` | nothing; the program on trial has it while a step or a remote command runs |
+//! | `confirmed` | nothing; the binary on trial creates it for its supervisor |
+//! | `busy` | nothing; the binary on trial has it while a step or a remote command runs |
 //! | `lock` | on a member, the run of the command that has locked the fleet last |
 //! | `level-hold` | nothing; while it exists, a member does not raise the feature level |
 
@@ -24,18 +24,18 @@ use kraken_types::blob::{Blob, Digest};
 use nix::unistd::geteuid;
 use serde::{Deserialize, Serialize};
 
-/// Which program the node runs. The installed program, which may be much older, reads this too, so
+/// Which binary the node runs. The installed binary, which may be much older, reads this too, so
 /// fields may only be added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
-    /// The program that was confirmed last.
+    /// The binary that was confirmed last.
     pub(super) current: Option<Digest>,
     /// Its feature level.
     pub(super) level: u32,
-    /// The installed program whose place it takes.
+    /// The installed binary whose place it takes.
     pub(super) installed: Option<Digest>,
-    /// The file of the installed program.
+    /// The file of the installed binary.
     pub(super) installed_path: Option<PathBuf>,
     /// The record from before, until `current` has started after its confirmation.
     pub(super) fallback: Option<Box<Record>>,
@@ -44,7 +44,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// The program that runs in the place of an installed one. One that was installed since takes
+    /// The binary that runs in the place of an installed one. One that was installed since takes
     /// over, unless its feature level is lower: it might not be able to open the data.
     pub(super) fn replacement(&self, installed: &Digest, level: u32) -> Option<&Digest> {
         self.current
@@ -60,7 +60,7 @@ pub(super) struct Folder {
     path: PathBuf,
 }
 
-/// This program, also if its file has been replaced or deleted.
+/// This binary, also if its file has been replaced or deleted.
 pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 
 pub(super) fn own_digest() -> io::Result<Digest> {
@@ -117,17 +117,17 @@ impl Folder {
         sync_folder(&self.path)
     }
 
-    /// Adds a piece to a program, and returns how many of its bytes are here.
+    /// Adds a piece to a binary, and returns how many of its bytes are here.
     pub(super) fn add(&self, program: &Blob, at: u64, piece: &[u8]) -> io::Result<u64> {
         let programs = Blobs::at(self.programs());
-        // A program that runs cannot be opened for writing.
+        // A binary that runs cannot be opened for writing.
         if programs.holds(program) {
             return Ok(program.bytes);
         }
         programs.add(program, at, piece).map_err(io::Error::other)
     }
 
-    /// The path of a program that is intact. Root does not run a file that another user could
+    /// The path of a binary that is intact. Root does not run a file that another user could
     /// have put there.
     pub(super) fn verified(&self, program: &Digest) -> io::Result<PathBuf> {
         let path = Blobs::at(self.programs()).path(program);
@@ -148,7 +148,7 @@ impl Folder {
     }
 
     /// Records a trial as failed, which stands if the machine stops meanwhile. `installed` is the
-    /// running program, if that is the installed one.
+    /// running binary, if that is the installed one.
     pub(super) fn begin_trial(
         &self,
         installed: Option<PathBuf>,
@@ -160,7 +160,7 @@ impl Folder {
         remove(&self.confirmation())?;
         self.set_busy(false)?;
         self.update(|record| {
-            // Linux marks the path of a program whose file has been replaced.
+            // Linux marks the path of a binary whose file has been replaced.
             let path = installed.as_ref().and_then(|it| it.to_str());
             let path = path.map(|it| PathBuf::from(it.trim_end_matches(" (deleted)")));
             record.installed_path = path.or(record.installed_path.take());
@@ -169,7 +169,7 @@ impl Folder {
         sync_folder(&self.data)
     }
 
-    /// Makes a confirmed program the current one. It also takes the place of a file that was
+    /// Makes a confirmed binary the current one. It also takes the place of a file that was
     /// installed before this moment, and has not run yet.
     pub(super) fn confirm(&self, program: &Digest, level: u32) -> io::Result<()> {
         let before = self.read()?;
@@ -188,7 +188,7 @@ impl Folder {
         })
     }
 
-    /// Drops the fallback, if `running` is the current program.
+    /// Drops the fallback, if `running` is the current binary.
     pub(super) fn settle(&self, running: &Digest) -> io::Result<()> {
         let record = self.read()?;
         if record.fallback.is_none() || record.current.as_ref() != Some(running) {
@@ -223,7 +223,7 @@ impl Folder {
         remove(&self.level_hold())
     }
 
-    /// Records which program has started, and deletes those that are no longer needed. `None` is
+    /// Records which binary has started, and deletes those that are no longer needed. `None` is
     /// the installed one.
     pub(super) fn keep_only(&self, running: Option<&Digest>) -> io::Result<()> {
         let Ok(programs) = fs::read_dir(self.programs()) else { return Ok(()) };

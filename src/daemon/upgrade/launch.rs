@@ -1,4 +1,4 @@
-//! Chooses the program that serves, when a member or an agent starts.
+//! Chooses the binary that serves, when a member or an agent starts.
 
 use std::{
     env, ffi::OsString, io, ops::ControlFlow, os::unix::process::CommandExt as _, path::Path,
@@ -18,15 +18,15 @@ use crate::terminal::console::Console;
 /// Starts each of the options of [`Args`].
 const PREFIX: &str = "--upgrade-";
 
-/// The options by which one program hands over to the next. Earlier releases pass them, so they may
+/// The options by which one binary hands over to the next. Earlier releases pass them, so they may
 /// not change.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[group(skip)]
 pub(crate) struct Args {
-    /// This is that program of the data folder, not the installed one
+    /// This is that binary of the data folder, not the installed one
     #[arg(long = "upgrade-program", hide = true, value_parser = super::parse)]
     pub(super) upgraded: Option<Digest>,
-    /// This program is on trial, and its parent is the supervisor
+    /// This binary is on trial, and its parent is the supervisor
     #[arg(long = "upgrade-trial", hide = true)]
     pub(super) on_trial: bool,
     /// Only check the configuration
@@ -38,7 +38,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// A program with the arguments of this process, and these options in the place of its own.
+    /// A binary with the arguments of this process, and these options in the place of its own.
     pub(super) fn command(&self, program: &Path) -> Command {
         let (mut words, mut command) = (env::args_os(), Command::new(program));
         let is_kept = |word: &OsString| !word.as_encoded_bytes().starts_with(PREFIX.as_bytes());
@@ -56,7 +56,7 @@ impl Args {
     }
 }
 
-/// Becomes the program that should serve. Returns `Continue` if that is this one, and `Break` if
+/// Becomes the binary that should serve. Returns `Continue` if that is this one, and `Break` if
 /// the process was told to end during a trial.
 pub(crate) fn launch(data: &Path, args: &Args, console: &Console) -> ControlFlow<()> {
     let folder = Folder::of(data);
@@ -73,24 +73,24 @@ pub(crate) fn launch(data: &Path, args: &Args, console: &Console) -> ControlFlow
         && let Err(error) = start_replacement(&folder, console)
     {
         console.note(format!(
-            "warning: cannot start the program of the last upgrade, so the installed one runs: \
+            "warning: cannot start the binary of the last upgrade, so the installed one runs: \
              {error}"
         ));
     }
     ControlFlow::Continue(())
 }
 
-/// Returns only if the installed program is to serve.
+/// Returns only if the installed binary is to serve.
 fn start_replacement(folder: &Folder, console: &Console) -> io::Result<()> {
     let record = folder.exists().then(|| folder.read()).transpose()?;
     if record.as_ref().is_some_and(|it| it.fallback.is_some()) {
         console
-            .note("warning: the program of the last upgrade has failed, so the previous one runs");
+            .note("warning: the binary of the last upgrade has failed, so the previous one runs");
     }
     let record = record.map(|mut it| it.fallback.take().map_or(it, |fallback| *fallback));
     let Some(record) = record.filter(|it| it.current.is_some()) else { return Ok(()) };
     let Some(program) = record.replacement(&own_digest()?, LEVEL) else {
-        console.note("this program was installed after the last `kraken upgrade`, and takes over");
+        console.note("this binary was installed after the last `kraken upgrade`, and takes over");
         return Ok(());
     };
     let args = Args { upgraded: Some(program.clone()), ..Args::default() };

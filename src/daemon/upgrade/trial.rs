@@ -1,7 +1,7 @@
-//! Runs a new program as a child of the previous one, until it is confirmed or has failed.
+//! Runs a new binary as a child of the previous one, until it is confirmed or has failed.
 //!
 //! The process keeps its pid throughout, and needs neither a service manager nor the quorum to go
-//! back. A confirmed program restarts once more, in the place of its supervisor.
+//! back. A confirmed binary restarts once more, in the place of its supervisor.
 
 use std::{
     fmt, io,
@@ -28,10 +28,10 @@ use crate::{
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// How long a program may take to exit after SIGTERM.
+/// How long a binary may take to exit after SIGTERM.
 const EXIT_WITHIN: Duration = Duration::from_secs(20);
 
-/// The trial of one program.
+/// The trial of one binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Trial {
     pub(super) program: Digest,
@@ -48,7 +48,7 @@ impl fmt::Display for Trial {
 
 /// How the child has ended.
 struct End {
-    /// The cause of the failure, unless the program was confirmed.
+    /// The cause of the failure, unless the binary was confirmed.
     why: String,
     /// Whether this process was told to end.
     is_stopped: bool,
@@ -66,8 +66,8 @@ impl Trial {
         read().ok_or("write SHA256:LEVEL:MILLISECONDS")
     }
 
-    /// Runs the trial, and becomes the new program if it is confirmed. Returns `Continue` if this
-    /// program has to serve again.
+    /// Runs the trial, and becomes the new binary if it is confirmed. Returns `Continue` if this
+    /// binary has to serve again.
     pub(super) fn supervise(&self, folder: &Folder, console: &Console) -> ControlFlow<()> {
         let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
         let End { mut why, is_stopped } = self.run(folder, &signals).unwrap_or_else(|error| End {
@@ -81,14 +81,14 @@ impl Trial {
                 Err(error) => why = format!("it cannot be installed: {error}"),
             }
         }
-        console.note(format!("warning: going back from the program {}: {why}", self.program));
+        console.note(format!("warning: rolling back from the binary {}: {why}", self.program));
         if let Err(error) = folder.update(|record| record.failure = Some(why)) {
             console.note(format!("warning: cannot record that: {error}"));
         }
         if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Records the program as the current one, and becomes it unless the process has to end.
+    /// Records the binary as the current one, and becomes it unless the process has to end.
     fn keep(&self, folder: &Folder, is_stopped: bool) -> io::Result<()> {
         let (path, before) = (folder.verified(&self.program)?, folder.read()?);
         folder.confirm(&self.program, self.level)?;
@@ -143,7 +143,7 @@ impl Trial {
     }
 }
 
-/// Waits for all children that have ended, among them the helpers of the previous program. Returns
+/// Waits for all children that have ended, among them the helpers of the previous binary. Returns
 /// how `child` has ended, if it has.
 fn reap(child: Pid) -> Option<String> {
     loop {

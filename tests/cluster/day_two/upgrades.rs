@@ -1,4 +1,4 @@
-//! `kraken upgrade` replaces the program of running nodes. The programs here are small ones that
+//! `kraken upgrade` replaces the binary of running nodes. The binaries here are small ones that
 //! run a script and then the real one; `packaging/manual` sends the real one under systemd.
 
 use std::fs;
@@ -21,7 +21,7 @@ use crate::{
 const STUB: &str = r"#include <unistd.h>
 int main(int count, char **words) { (void)count; return execv(SCRIPT, words); }";
 
-/// Builds a program that runs a line of shell before it becomes Kraken.
+/// Builds a binary that runs a line of shell before it becomes Kraken.
 async fn program(cluster: &TestCluster, name: &str, line: &str) -> Result<()> {
     let script = format!("#!/bin/bash\nreal={KRAKEN}\n{line}\nexec $real \"$@\"\n");
     fs::write(cluster.folder().join(format!("{name}.txt")), script)?;
@@ -30,14 +30,14 @@ async fn program(cluster: &TestCluster, name: &str, line: &str) -> Result<()> {
     cluster.shell()?.run(&format!("install {name}.txt {name}.sh; {build}")).await.map(drop)
 }
 
-/// A line that edits what the program says about itself.
+/// A line that edits what the binary says about itself.
 fn identifies(filter: &str) -> String {
     format!("[[ $1 != --identify* ]] || {{ $real $1 | jq -c '{filter}'; exit; }}")
 }
 
 async fn runs(shell: &Shell, program: &str, nodes: &str) -> Result<()> {
     let plan = format!("kraken upgrade {program} {nodes} --plan");
-    shell.soon(&plan, &format!("already running this program: {}", nodes.trim_matches('\''))).await
+    shell.soon(&plan, &format!("already running this binary: {}", nodes.trim_matches('\''))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +64,7 @@ async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Res
     writers.stop().await?.check(&registers(&cluster.edge()?, "linearizable").await?)?;
     cluster.converged(&["n1", "n2"], CONVERGED_MAX).await?;
     assert_eq!(cluster.services().await?, services);
-    shell.says("kraken upgrade new", "already running this program: m[1-3],n[1-2],r1").await?;
+    shell.says("kraken upgrade new", "already running this binary: m[1-3],n[1-2],r1").await?;
     let version = shell.run("kraken --version | cut -d' ' -f2-").await?;
     shell.soon("kraken get nodes n2 -o wide", &version).await?;
     shell.soon(&format!("kraken cluster status | grep -cF '{version}'"), "3").await?;
@@ -74,7 +74,7 @@ async fn a_fleet_is_upgraded_under_writes_and_its_services_keep_running() -> Res
         .await?;
     shell.fails("kraken upgrade deaf r1 --timeout 15s", "n[1-2] did not attach again").await?;
 
-    // The installed program starts the new one.
+    // The installed binary starts the new one.
     cluster.kill9("n1")?;
     shell.run("rm started").await?;
     cluster.start_node("n1")?;
@@ -106,14 +106,14 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
         .run(r"cp good foreign; printf '\x02\x01' | dd of=foreign bs=1 seek=18 conv=notrunc")
         .await?;
     for (arguments, cause) in [
-        ("good.sh", "is not a 64-bit Linux program"),
+        ("good.sh", "is not a 64-bit Linux binary"),
         ("good --sha256 00", "not the given one"),
         ("good n3", "there is no node n3"),
         ("foreign", "not the architecture of m1,n[1-2]"),
         ("other", "not a working Kraken"),
         ("lacks", "lacks modules that the node runs: file"),
         ("later n1", "upgrade them first; it is unchanged"),
-        ("crashes", "m1: it exited with status 3; it runs the previous program again"),
+        ("crashes", "m1: it exited with status 3; it runs the previous binary again"),
         ("hangs 'n[1-2]' --bake 1s --timeout 2s", "n1: it was not confirmed within 2s"),
     ] {
         cluster.linked(&["n1", "n2"], "UP", PATIENCE).await?;
@@ -121,7 +121,7 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     }
     assert!(!cluster.job("n2")?.errors().contains("restarting"));
 
-    // A machine that stops during a trial starts its previous program.
+    // A machine that stops during a trial starts its previous binary.
     shell.run("rm started; kraken upgrade hangs n1 &>/dev/null & echo $! >pid").await?;
     shell.soon("ls", "started").await?;
     shell.fails("kraken upgrade good n2", "another upgrade is in progress, by").await?;
@@ -135,7 +135,7 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     shell.run("set -m; kraken upgrade good n1 --bake 1m &>first & echo $! >pid").await?;
     shell.soon("! kraken upgrade good --plan", "another upgrade is in progress on n1").await?;
     shell.run("kill -INT $(<pid)").await?;
-    shell.soon("cat first", "it runs the previous program again").await?;
+    shell.soon("cat first", "it runs the previous binary again").await?;
 
     shell.run("kraken freeze n2; kraken binding set op user/op --role operator").await?;
     let (operator, token) =
@@ -146,7 +146,7 @@ async fn a_broken_program_stops_at_the_first_node_which_recovers() -> Result<()>
     operator.fails("kraken upgrade good", "the role admin").await?;
     cluster.linked(&["n1"], "UP", PATIENCE).await?;
     shell.fails("kraken upgrade good --bake 0s", "upgraded: n1 kraken: not upgraded: n2").await?;
-    shell.says("kraken audit", "confirm the program").await?;
+    shell.says("kraken audit", "confirm the binary").await?;
 
     let hold = cluster.data("m1")?.join("upgrade/level-hold");
     assert!(!hold.exists());

@@ -119,11 +119,11 @@ async fn step(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         UpgradeStep::Try { sha256, timeout_ms } => {
             let levels = api.quorum.status().members.into_iter().map(|it| it.level);
             let members_level = levels.min().unwrap_or_default();
-            let action = format!("try the program {}", digest(&sha256)?);
+            let action = format!("try the binary {}", digest(&sha256)?);
             (action, UpgradeRequest::Try { sha256, timeout_ms, members_level })
         }
         UpgradeStep::Confirm { sha256 } => {
-            (format!("confirm the program {}", digest(&sha256)?), UpgradeRequest::Confirm(sha256))
+            (format!("confirm the binary {}", digest(&sha256)?), UpgradeRequest::Confirm(sha256))
         }
         UpgradeStep::Abort { sha256 } => {
             (format!("abort the trial of {}", digest(&sha256)?), UpgradeRequest::Abort(sha256))
@@ -133,7 +133,7 @@ async fn step(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         {
             return Err(Problem::body(format!("an owner has at most {OWNER_BYTES} bytes")));
         }
-        // Locks are renewed all the time, and change no program.
+        // Locks are renewed all the time, and change no binary.
         UpgradeStep::Lock { owner } => {
             return answer(ask(&call, &node, UpgradeRequest::Lock(owner)).await?);
         }

@@ -10,7 +10,7 @@ use crate::exit::Failure;
 /// Each batch of agents is this many times as large as the one before.
 const GROWTH: usize = 4;
 
-/// A node with its program, or with the reason why it cannot be upgraded now.
+/// A node with its binary, or with the reason why it cannot be upgraded now.
 pub(super) struct Machine {
     pub(super) name: String,
     pub(super) state: Result<UpgradeView, String>,
@@ -28,7 +28,7 @@ pub(super) struct Plan {
     pub(super) stages: Vec<Stage>,
     /// The nodes that are left out, by the reason.
     pub(super) skipped: BTreeMap<String, Vec<String>>,
-    /// The nodes that already run the program.
+    /// The nodes that already run the binary.
     done: Vec<String>,
 }
 
@@ -63,9 +63,9 @@ impl Plan {
         if !foreign.is_empty() {
             let foreign = fold(&foreign);
             return Err(Failure::failed(format!(
-                "the program is for {arch}, which is not the architecture of {foreign}"
+                "the binary is for {arch}, which is not the architecture of {foreign}"
             ))
-            .hint("name the nodes of each architecture with their own program, members first"));
+            .hint("name the nodes of each architecture with their own binary, members first"));
         }
         if !busy.is_empty() {
             return Err(Failure::failed(format!(
@@ -95,7 +95,7 @@ impl fmt::Display for Plan {
             writeln!(f, "stage {number}: {role}{plural} {}", fold(nodes))?;
         }
         if !self.done.is_empty() {
-            writeln!(f, "already running this program: {}", fold(&self.done))?;
+            writeln!(f, "already running this binary: {}", fold(&self.done))?;
         }
         self.skipped.iter().try_for_each(|(why, it)| writeln!(f, "skipped: {} ({why})", fold(it)))
     }
@@ -137,7 +137,7 @@ mod tests {
         stage 8: agents n[8-17]
         stage 9: agents n[18-27]
         stage 10: agents n[28-30]
-        already running this program: n2
+        already running this binary: n2
         skipped: n3 (not connected)
         ");
     }

@@ -34,7 +34,7 @@ impl Program {
         let mut file = File::open(path).with_context(named)?;
         (&file).take(HEAD_BYTES).read_to_end(&mut head).with_context(named)?;
         let Some(arch) = elf::architecture(&head) else {
-            return Err(Failure::usage(format!("{shown} is not a 64-bit Linux program")).hint(
+            return Err(Failure::usage(format!("{shown} is not a 64-bit Linux binary")).hint(
                 "name the file kraken itself; unpack a package with dpkg -x, an archive with tar",
             ));
         };

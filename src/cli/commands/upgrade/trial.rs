@@ -1,4 +1,4 @@
-//! Takes one node through the trial of a program: send, try, judge, then confirm or abort.
+//! Takes one node through the trial of a binary: send, try, judge, then confirm or abort.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     terminal::{console::Console, printable::printable},
 };
 
-/// How long a node may take to stop one program and start another.
+/// How long a node may take to stop one binary and start another.
 const RESTART_WITHIN: Duration = Duration::from_mins(2);
 /// In a large fleet, one node of so many may go away during the trial of a member for reasons of
 /// its own. A relay may have fewer children than that.
@@ -36,7 +36,7 @@ pub(super) struct Trials<'a> {
     pub(super) interrupt: &'a CancellationToken,
 }
 
-/// Where a node is, after it was asked to try a program.
+/// Where a node is, after it was asked to try a binary.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
     /// It restarts once its running work has ended.
@@ -45,7 +45,7 @@ enum Progress {
     Restarting,
     OnTrial,
     Upgraded,
-    /// It runs another program, for this reason if it knows one.
+    /// It runs another binary, for this reason if it knows one.
     WentBack(Option<String>),
 }
 
@@ -73,7 +73,7 @@ fn require_idle(node: &ObjectView) -> Result<(), String> {
 }
 
 impl Trials<'_> {
-    /// Transfers the program to a node, from where an earlier transfer has ended.
+    /// Transfers the binary to a node, from where an earlier transfer has ended.
     pub(super) async fn send(&self, node: &str) -> Result<(), String> {
         let sent = self.interrupt.run_until_cancelled(self.transfer(node)).await;
         sent.unwrap_or_else(|| Err(INTERRUPTED.to_owned()))
@@ -109,7 +109,7 @@ impl Trials<'_> {
         }
     }
 
-    /// Returns when the node serves with the program. The error says why it does not, and what it
+    /// Returns when the node serves with the binary. The error says why it does not, and what it
     /// runs now.
     pub(super) async fn run(&self, node: &str, role: &str) -> Result<(), String> {
         let (sha256, unchanged) = (self.program.digest(), |why| format!("{why}; it is unchanged"));
@@ -151,7 +151,7 @@ impl Trials<'_> {
                     let failure = failure.map(|it| printable(&it).to_string());
                     let why = trouble.into_iter().chain(failure).collect::<Vec<_>>().join("; ");
                     return Err(format!(
-                        "{why}; it runs the previous program again, and its log has details"
+                        "{why}; it runs the previous binary again, and its log has details"
                     ));
                 }
                 Progress::OnTrial => {
@@ -233,6 +233,6 @@ impl Trials<'_> {
         let why =
             object.status.as_ref().and_then(|it| it.last_error.as_ref().or(it.reason.as_ref()));
         let why = why.map(|it| format!(" ({})", printable(it))).unwrap_or_default();
-        Err(format!("it was Converged, and is {} with the new program{why}", phase(&object)))
+        Err(format!("it was Converged, and is {} with the new binary{why}", phase(&object)))
     }
 }

@@ -1,4 +1,4 @@
-//! The routes by which a node's program is replaced.
+//! The routes by which a node's binary is replaced.
 
 use kraken_types::{
     headers::JSON,
@@ -19,7 +19,7 @@ const STATE: &[Answer] = &[Answer { headers: &[], ..found(&[content(JSON, of::<U
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         fails: &[ANY, ASKED, NODE],
-        ..read("upgrade.show", Path("/v1/upgrade/{name}"), "The program that a node runs.", STATE)
+        ..read("upgrade.show", Path("/v1/upgrade/{name}"), "The binary that a node runs.", STATE)
     },
     Operation {
         body: Some(Body {
@@ -32,7 +32,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..write(
             "upgrade.send",
             (Verb::Post, Path("/v1/upgrade/{name}/send")),
-            "Sends more of an uploaded program to a node. Repeat it until `held` is the size.",
+            "Sends more of an uploaded binary to a node. Repeat it until `held` is the size.",
             STATE,
         )
     },
