@@ -805,6 +805,19 @@ unchanged_canary() {
   soon says 'Paused*waiting:   n3' kraken rollout status
   kraken rollout resume
   kraken rollout status --wait
+
+  # So it does for a correction, although only n2 has an instance so far.
+  for word in new newer; do
+    kraken apply -f - <<<"{kind: profile, name: when, cfg: {selector: role=app, expressions: true, node: {lines: {w: {
+      when: 'node.name != \"n1\"', path: '$PWD/{{ node.name }}.conf', match: ^mode, line: mode $word}}}}}"
+    soon says 'Paused*altered no canary' kraken rollout status
+    kraken rollout resume
+    soon grep -x "mode $word" n2.conf
+    soon says 'Paused*waiting:   n3' kraken rollout status
+    grep old n3.conf
+  done
+  kraken rollout resume
+  kraken rollout status --wait
   kraken set policy/app canary='1 1s'
 
   # A change that alters no node gets through.

@@ -159,11 +159,12 @@ impl Variants {
         }
         let mentions = Mentions::of(cfg, &code, &words);
         // What is computed from a name shows only in its result. A node without an instance proves
-        // nothing for those that wait with one.
+        // nothing for those that wait with one, unless an earlier version has given them that.
+        let untouched = || change.waiting.iter().filter(|it| !change.exposed.contains_key(*it));
         let telling = change.resources().into_iter().filter(|prefix| {
             mentions.reads_name
                 && expression::is_prototype(cfg, prefix)
-                && change.waiting.iter().any(|it| has_instance(facts, *it, prefix))
+                && untouched().any(|it| has_instance(facts, *it, prefix))
         });
         let telling: Vec<&str> = telling.collect();
         let (mut indexes, mut of_node) = (BTreeMap::new(), BTreeMap::new());
