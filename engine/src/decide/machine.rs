@@ -48,6 +48,7 @@
 //! two attempts of a machine run at once. Level-triggered: a look reads the present and nothing
 //! else, so that a lost or doubled wake-up costs time and never correctness.
 
+mod absences;
 mod brake;
 mod choice;
 mod counts;
@@ -347,6 +348,8 @@ impl Machine {
 
     /// Something may have changed, or time has passed: read everything and decide.
     pub fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
+        let current = self.without_stale_absences(subject);
+        let subject = Subject { dsc: current.as_ref().unwrap_or(subject.dsc), ..subject };
         self.with_resources(subject, scope, Self::advance);
         if let Some(resources) = &mut self.resources {
             resources.look(subject, scope);
@@ -374,6 +377,8 @@ impl Machine {
         subject: Subject<'_>,
         scope: &mut Scope<'_>,
     ) {
+        let current = self.without_stale_absences(subject);
+        let subject = Subject { dsc: current.as_ref().unwrap_or(subject.dsc), ..subject };
         let is_own = self.flight().is_some_and(|flight| flight.attempt == *attempt);
         if is_own {
             self.with_resources(subject, scope, |machine, rest, scope| {

@@ -16,6 +16,11 @@ async fn a_plan_fails_if_a_node_knows_that_the_change_would() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_was_absent_at_another_path_is_removed_before_its_followers() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "moved_absence").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hook_runs_once_after_changes_and_is_retried() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "hooks").await
 }

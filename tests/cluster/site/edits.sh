@@ -116,6 +116,18 @@ edited_files() {
   says '-server old*-server older' kraken set profile/edits node/lines/new- node/lines/gone/match=^serve --plan
 }
 
+moved_absence() {
+  kraken label n1 role=web
+  settles "files: {a: {path: $PWD/none, state: ABSENT}}"
+  for name in one two three; do
+    touch "$name"
+    settles "files: {a: {path: $PWD/$name, state: ABSENT}},
+      execs: {$name: {after: [files/a], apply: [sh, -c, 'test ! -e $PWD/$name || touch $PWD/early']}}"
+    [[ ! -e $name && ! -e early ]]
+  done
+  settles "files: {a: {path: './\${node.name}//none/', state: ABSENT}}"
+}
+
 failing_plans() {
   kraken label n1 role=web
   # planned RESOURCES

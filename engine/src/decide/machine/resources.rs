@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    Attempted, Machine, Phase, Scope, expressions, jobs, rendering::Renderings, tombstones,
+    Attempted, Machine, Phase, Scope, absences::Absences, expressions, jobs, rendering::Renderings, tombstones,
 };
 use crate::{
     model::{
@@ -72,6 +72,7 @@ pub(super) struct Resources {
     rest: Option<Arc<Object>>,
     all: BTreeMap<Arc<str>, Resource>,
     dependencies: Order,
+    absences: Absences,
     /// The resources of `rest` that have dependencies.
     ordered_rest: Vec<String>,
     attempts: BTreeMap<AttemptId, Arc<str>>,
@@ -215,6 +216,7 @@ impl Resources {
         let rest =
             resource::without(&node.cfg, |prefix| kind.independent(&node.cfg, prefix).is_some());
         self.rest = Some(Arc::new(node.with_cfg(rest)));
+        self.absences = Absences::of(node);
         self.basis = (node.revision, subject.catalog.digest());
     }
 
@@ -364,6 +366,14 @@ impl Resources {
 }
 
 impl Machine {
+    /// The actual state of a node without its stale [`Absences`], if it has any.
+    pub(super) fn without_stale_absences(&self, subject: Subject<'_>) -> Option<Dsc> {
+        match self.resources.as_ref()? {
+            it if it.is_current(subject) => it.absences.hide_stale(subject.dsc),
+            _ => Absences::of(subject.object).hide_stale(subject.dsc),
+        }
+    }
+
     /// Has this machine act on the paths that belong to no independent resource.
     pub(super) fn with_resources(
         &mut self,
