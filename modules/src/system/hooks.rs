@@ -2,15 +2,15 @@
 
 mod debts;
 
-use std::{env, path::PathBuf, time::Duration};
+use std::{cell::RefCell, env, sync::Arc, path::PathBuf, time::Duration};
 
 use kraken_actors::module::{
-    Kit, Resource,
+    Kit, ObjectView, Resource,
     resource::{
-        Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes,
+        Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes, roster::version,
     },
 };
-use kraken_engine::model::{manifest::Type, value::Value};
+use kraken_engine::model::{manifest::Type, resource, value::Value};
 use tokio::sync::RwLock;
 
 use self::debts::Debts;
@@ -27,6 +27,8 @@ pub(super) struct Hooks {
     refreshes: Refreshes,
     /// Each run shares it. A hook that takes the place of another runs alone.
     running: RwLock<()>,
+    /// The node with the latest Cfg that has enforced a hook.
+    latest: RefCell<Option<Arc<ObjectView>>>,
 }
 
 /// The agent's `HOME`, `USER` and `LOGNAME`. A system service may have none of them.
@@ -42,7 +44,7 @@ fn account() -> Vec<(String, String)> {
 impl Hooks {
     pub(super) fn new(kit: &Kit) -> Self {
         let (file, refreshes) = (kit.data.join("debts.json"), Refreshes::beside(&kit.data));
-        Self { file, refreshes, running: RwLock::default() }
+        Self { file, refreshes, running: RwLock::default(), latest: RefCell::default() }
     }
 
     fn is_due(&self, hook: &str) -> bool {
@@ -66,7 +68,8 @@ impl Hooks {
 
     /// Runs the command, and records that.
     async fn run(&self, hook: &Instance) -> Result {
-        let mut call = tool::call(&hook.list("command").unwrap_or_default());
+        let (cfg, command) = (&hook.node.cfg, hook.list("command").unwrap_or_default());
+        let mut call = tool::call(&command);
         call.env.extend(account());
         for (key, value) in &hook.settings {
             call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
@@ -76,8 +79,11 @@ impl Hooks {
         let limit = Duration::from_millis(limit.unsigned_abs());
         // A corrected command must not wait for one that hangs.
         hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
-        let (mut paid, is_due) = (Vec::new(), |it: &str| self.is_due(it));
-        self.update(|all| paid = all.pay(&hook.node.cfg, hook.prefix(), &is_due))?;
+        // A hook that was declared during this run is missing from its Cfg, but is not gone.
+        let latest = self.latest.borrow().clone().unwrap_or_else(|| hook.node.clone());
+        let is_new = |it: &str| resource::exists(&latest.cfg, it) && !resource::exists(cfg, it);
+        let (mut paid, is_due) = (Vec::new(), |it: &str| self.is_due(it) && !is_new(it));
+        self.update(|all| paid = all.pay(cfg, hook.prefix(), &is_due))?;
         let paid = paid.iter().map(|it| (it.as_str(), self.refreshes.due(it)));
         for (prefix, due) in paid.chain([(hook.prefix(), hook.refreshes.clone())]) {
             for (how, id) in due {
@@ -115,6 +121,10 @@ impl Resource for Hooks {
     /// The runtime keeps track of what is due for a hook's own name.
     async fn observe(&self, hook: &Instance) -> Result<Actual> {
         let (cfg, prefix) = (&hook.node.cfg, hook.prefix());
+        let is_latest = self.latest.borrow().as_deref().and_then(version) <= version(&hook.node);
+        if hook.is_enforced && is_latest {
+            self.latest.replace(Some(hook.node.clone()));
+        }
         let is_due = |it: &str| self.is_due(it);
         let debts = self.update(|all| match (hook.is_enforced, hook.is_present) {
             (true, true) => all.note(cfg, prefix, &is_due),

@@ -204,6 +204,20 @@ hooks() {
   converged n1
   (($(wc -l <inherited) == 1))
 
+  # One write changes the file again and renames the hook, while that runs.
+  overlaps() {
+    declares "files: {f: {path: $PWD/f, content: $1, notify: [hooks/$1]}},
+      hooks: {$1: {folder: $PWD, command: [sh, -c, 'echo $1 >>overlap; until test -e go; do sleep 0.1; done']}}"
+  }
+  overlaps old
+  soon grep old overlap
+  overlaps new
+  soon grep new f
+  sleep 2
+  touch go
+  converged n1
+  [[ $(<overlap) = $'old\nnew' ]]
+
   # The hook becomes due while it waits for a file that fails, and is renamed at once.
   waits() {
     declares "files: {f: {path: $PWD/f, content: $2, notify: [hooks/$1]},

@@ -62,7 +62,7 @@ pub struct Roster {
 type Basis = (Uid, Version, bool);
 /// A revision, the number of its evaluation, and whether it has no mark: a Cfg that a node has
 /// returned to keeps the revision.
-type Version = (i64, Option<i64>, bool);
+pub type Version = (i64, Option<i64>, bool);
 
 /// Keeps the roster of the latest Cfg. Polls and mutations may arrive with an older one.
 #[derive(Default)]
@@ -109,7 +109,7 @@ fn basis(node: &ObjectView) -> Option<Basis> {
 }
 
 /// Orders the Cfgs of one node.
-pub(super) fn version(node: &ObjectView) -> Option<Version> {
+pub fn version(node: &ObjectView) -> Option<Version> {
     let revision = node.dsc.get(resource::REVISION)?.as_int()?;
     let evaluation = node.cfg.get(expression::EVALUATION).and_then(Value::as_int);
     Some((revision, evaluation, node.cfg.get(inherit::CONFIRM).is_none()))
