@@ -172,6 +172,31 @@ async fn a_member_whose_majority_is_gone_says_that_it_is_not_ready() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_clock_jumps_ahead_does_not_keep_its_status() -> Result<()> {
+    if !needs("libfaketime", clock::library().is_some())? {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    cluster.kill9("n1")?;
+    let clock = cluster.clock_file("n1")?;
+    cluster.start_node("n1")?;
+    shell.run("kraken set n1 files/f/{state=PRESENT,path=$PWD/f,content=a,onDrift=REPORT}").await?;
+    shell.soon("kraken wait n1", "").await?;
+    std::fs::write(&clock, "+1h")?;
+    shell.run("sleep 2; echo broken >f").await?;
+    shell.soon("kraken get nodes n1", "its clock is ahead").await?;
+    shell.fails("kraken wait n1 --timeout 1s", "its clock is ahead").await?;
+
+    cluster.kill9("n1")?;
+    std::fs::write(&clock, "+0")?;
+    shell.run("printf a >f").await?;
+    cluster.start_node("n1")?;
+    shell.soon("kraken wait n1", "").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_comes_back_with_an_earlier_clock_is_up() -> Result<()> {
     if !needs("libfaketime", clock::library().is_some())? {
         return Ok(());

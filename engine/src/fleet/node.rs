@@ -202,6 +202,15 @@ impl Node {
         }
     }
 
+    /// An object whose latest status cannot be accepted yet must not show its earlier one.
+    fn defer_status(&mut self, uid: Uid, paths: &[Path], clock: &mut dyn Clock) {
+        let deferral = self.fleet.seen(uid).and_then(|it| Status::deferral(it, paths, clock.now()));
+        if let Some(sightings) = deferral {
+            let touched = self.fleet.merge(uid, sightings, clock.now());
+            self.seen(touched);
+        }
+    }
+
     /// Repeats that this node is converged, with a new stamp. Another process with its name may
     /// have attached in between, which withdraws the report.
     fn renew_status(&mut self, clock: &mut dyn Clock) {

@@ -122,6 +122,8 @@ enum Field {
     NextRetry,
 }
 
+const CLOCK_AHEAD: &str = "its clock is ahead; correct the clock, and restart its agent";
+
 const FIELDS: [&str; 10] = [
     "phase",
     "revision",
@@ -270,6 +272,23 @@ impl Status {
         stamp.counter = stamp.counter.saturating_add(1);
         let value = Some(PhaseName::InFlight.as_str().into());
         Some((path, Observed { value, stamp, seen_at: now }))
+    }
+
+    /// The observations that stand in for `deferred` paths of a status, which came with a clock that
+    /// is too far ahead. They lose to those when they come again. A failure stays visible.
+    pub(crate) fn deferral(dsc: &Dsc, deferred: &[Path], now: Millis) -> Option<Vec<Sighting>> {
+        let [phase, reason] = [Field::Phase, Field::Reason].map(|it| Lane::Itself.path(it));
+        let held = dsc.get(phase.as_str()).filter(|_| deferred.contains(phase))?;
+        PhaseName::from_str(held.value.as_ref()?.as_str()?)
+            .filter(|it| matches!(it, PhaseName::Converged | PhaseName::InFlight))?;
+        let texts = [(phase, PhaseName::Waiting.as_str()), (reason, CLOCK_AHEAD)];
+        let sightings =
+            texts.into_iter().filter(|it| deferred.contains(it.0)).map(|(path, text)| {
+                let mut stamp = dsc.get(path.as_str()).unwrap_or(held).stamp.clone();
+                stamp.counter = stamp.counter.saturating_add(1);
+                (path.clone(), Observed { value: Some(text.into()), stamp, seen_at: now })
+            });
+        Some(sightings.collect())
     }
 
     /// The observation by which a node says that it is converged.

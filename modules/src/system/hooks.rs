@@ -2,12 +2,13 @@
 
 mod debts;
 
-use std::{cell::RefCell, env, sync::Arc, path::PathBuf, time::Duration};
+use std::{cell::RefCell, env, path::PathBuf, sync::Arc, time::Duration};
 
 use kraken_actors::module::{
     Kit, ObjectView, Resource,
     resource::{
-        Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes, roster::version,
+        Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes,
+        roster::version,
     },
 };
 use kraken_engine::model::{manifest::Type, resource, value::Value};

@@ -14,7 +14,8 @@ use std::{
 };
 
 use super::{
-    Attempted, Machine, Phase, Scope, absences::Absences, expressions, jobs, rendering::Renderings, tombstones,
+    Attempted, Machine, Phase, Scope, absences::Absences, expressions, jobs, rendering::Renderings,
+    tombstones,
 };
 use crate::{
     model::{

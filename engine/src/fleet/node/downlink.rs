@@ -344,6 +344,7 @@ impl Downlink {
                     self.asked_in = parent.node.standing.and_then(|standing| standing.session);
                     actions.push(Action::Admit(Box::new(Below { hello, hops: 0 })));
                 }
+                Effect::Deferred(uid, paths) => parent.node.defer_status(uid, &paths, parent.clock),
                 Effect::Record(events) => parent.node.changes.events.extend(events),
                 Effect::Alarm(why) => parent.node.record(EventKind::Refused, None, why),
                 Effect::Leaves(left) => actions.extend(self.has_left(left, parent)),
@@ -367,6 +368,7 @@ impl Downlink {
             Effect::Arrives(below) => Some(Action::AdmitBelow(below)),
             Effect::Greeted(_)
             | Effect::Merge(..)
+            | Effect::Deferred(..)
             | Effect::Record(_)
             | Effect::Alarm(_)
             | Effect::Leaves(_) => {

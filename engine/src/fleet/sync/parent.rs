@@ -55,6 +55,7 @@ use crate::{
         event::Event,
         id::{Name, Revision, SessionEpoch, Uid},
         object::Object,
+        path::Path,
         time::Millis,
     },
     plan::{
@@ -77,6 +78,8 @@ pub enum Effect {
     Greeted(Hello),
     /// Merge observations of an object.
     Merge(Uid, Vec<Sighting>),
+    /// Reports of these paths were dropped, as their time is too far ahead. They come again later.
+    Deferred(Uid, Vec<Path>),
     /// Keep events.
     Record(Vec<Event>),
     /// Something was refused that should not have been sent.

@@ -42,7 +42,7 @@ impl Session {
         let mut refusals = Refusals::default();
         for (uid, sightings) in delta.changes {
             self.digest.count(uid, &sightings);
-            let mut accepted = Vec::with_capacity(sightings.len());
+            let (mut accepted, mut deferred) = (Vec::with_capacity(sightings.len()), Vec::new());
             for (path, observed) in sightings {
                 match self.judge(&hello, uid, (&path, &observed), authority) {
                     Verdict::Accepted => accepted.push((path, observed)),
@@ -50,12 +50,17 @@ impl Session {
                     Verdict::Ahead(why) => {
                         self.ahead_ms = self.ahead_ms.max(Some(observed.stamp.ms));
                         refusals.add(why);
+                        let verdict = self.judge_author(&hello, uid, (&path, &observed), authority);
+                        deferred.extend(matches!(verdict, Verdict::Accepted).then_some(path));
                     }
                     Verdict::Refused(why) => refusals.add(why),
                 }
             }
             if !accepted.is_empty() {
                 effects.push(Effect::Merge(uid, accepted));
+            }
+            if !deferred.is_empty() {
+                effects.push(Effect::Deferred(uid, deferred));
             }
         }
         let (events, others): (Vec<Event>, Vec<Event>) =
@@ -77,7 +82,7 @@ impl Session {
         effects
     }
 
-    /// Whether this session may say this.
+    /// Whether this session may report this now.
     fn judge(
         &self,
         hello: &Hello,
@@ -86,12 +91,23 @@ impl Session {
         authority: Authority<'_>,
     ) -> Verdict {
         let node = &hello.node;
-        // A link is ordered by the epochs of its sessions, which are no moments.
-        let is_link = hello.role != Role::Leaf && path.as_str() == LINK_PATH;
         let ahead = observed.stamp.ms.saturating_sub(authority.hybrid_ms);
-        if ahead > STAMP_AHEAD_MS_MAX && !is_link {
+        // A link is ordered by the epochs of its sessions, which are no moments.
+        if ahead > STAMP_AHEAD_MS_MAX && !is_link(hello, path) {
             return Verdict::Ahead(format!("{node} reports {path} with a clock {ahead} ms ahead"));
         }
+        self.judge_author(hello, uid, (path, observed), authority)
+    }
+
+    /// Whether this session may report this, whatever its time is.
+    fn judge_author(
+        &self,
+        hello: &Hello,
+        uid: Uid,
+        (path, observed): (&Path, &Observed),
+        authority: Authority<'_>,
+    ) -> Verdict {
+        let (node, is_link) = (&hello.node, is_link(hello, path));
         if hello.role == Role::Member {
             return Verdict::Accepted;
         }
@@ -140,6 +156,11 @@ impl Session {
         self.digest.clear();
         self.resyncing = None;
     }
+}
+
+/// Whether a parent reports the link of one of its children.
+fn is_link(hello: &Hello, path: &Path) -> bool {
+    hello.role != Role::Leaf && path.as_str() == LINK_PATH
 }
 
 /// Whether a node may speak of a path of an object: what is seen by the object itself, where it
