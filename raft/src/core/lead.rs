@@ -25,6 +25,15 @@ use crate::{
     types::{LogId, Peer, Types},
 };
 
+/// Whether a step has begun that powers off the node of this name.
+fn is_powering_off(store: &Store, name: &str) -> bool {
+    store.intents().values().filter_map(|it| store.object(it.uid)).any(|node| {
+        node.key.is_node()
+            && node.key.name.as_str() == name
+            && store.enforced(node).cfg.text("/physState") == Some("POWER_OFF")
+    })
+}
+
 impl Node {
     /// Makes a change as the leader.
     pub(super) async fn lead_change(&self, request: Request, deadline: Instant) -> Reply {
@@ -135,7 +144,15 @@ impl Node {
     /// Lets a member vote, once it has what it would be asked about.
     async fn let_vote(&self, member: u64) -> Result<Reply, Reply> {
         self.reached(member).await?;
-        let last = *self.lead_metrics()?.membership_config.log_id();
+        let metrics = self.lead_metrics()?;
+        if let Some(Peer { name, .. }) = metrics.membership_config.get_node(&member)
+            && self.shared.with(|store| is_powering_off(store, name)).unwrap_or_default()
+        {
+            return Err(refused(format!(
+                "{name} is being powered off, so it stays a learner; power it on, then promote it"
+            )));
+        }
+        let last = *metrics.membership_config.log_id();
         let promote = ChangeMembers::AddVoterIds(BTreeSet::from([member]));
         self.commit_change(promote, true, last).await
     }

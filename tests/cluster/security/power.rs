@@ -3,9 +3,10 @@
 use std::fs;
 
 use anyhow::Result;
-use kraken_testkit::cluster::Shape;
+use kraken_testkit::cluster::{Shape, TestCluster};
 
 use super::{required, user};
+use crate::KRAKEN;
 
 /// A power switch that keeps the state of each machine in a file beside itself.
 const SWITCH: &str = r#"cd "$(dirname "$0")"
@@ -18,6 +19,25 @@ esac
 "#;
 const COUNT_OFF: &str = "find $SWITCHES -name 'm*.off' | wc -l";
 const COUNT_HELD: &str = "(kraken why m1; kraken why m2) | grep -c 'who acts.*the quorum needs'";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_that_is_being_powered_off_gets_no_vote() -> Result<()> {
+    let switches = tempfile::tempdir()?;
+    let script = switches.path().join("switch.sh");
+    // The machine is slow to shut down.
+    fs::write(&script, SWITCH.replace("off | shutdown)", "shutdown) touch ordered ;;\n  off)"))?;
+    let more = format!("[modules.power]\ncommand = ['sh', '{}']\n", script.display());
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
+    let (learner, shell) = (cluster.add_member("m1")?, cluster.shell()?);
+    cluster.job_mut(&learner)?.set_env("KRAKEN_CLUSTER__LEARNER", "true");
+    cluster.start_node(&learner)?;
+    shell.soon("kraken get nodes m2", "m2").await?;
+    shell.run("kraken set m2 power/driver=command physState=POWER_OFF").await?;
+    shell.soon("kraken why m2", "which is joining").await?;
+    shell.soon(&format!("ls {}", switches.path().display()), "ordered").await?;
+    shell.fails("kraken cluster promote m2", "is being powered off").await?;
+    cluster.pass()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_selector_leaves_a_majority_of_the_members_on() -> Result<()> {
