@@ -4,7 +4,8 @@
 //! It is another group than the one before, with an identity of its own in every connection and
 //! file, so that members of the old one are refused and the two never mix. Its entries and terms
 //! lie beyond those of the old one by a wide margin, so that what was written or ordered after the
-//! backup is older than everything that comes.
+//! backup is older than everything that comes. They follow the time, so that this also holds for an
+//! epoch that the backup does not know, as when one backup is restored twice.
 
 use std::{collections::BTreeSet, time::SystemTime};
 
@@ -25,10 +26,15 @@ use crate::{
     types::{Membership, Peer, SnapshotMeta, StoredMembership, Vote, log_id},
 };
 
-/// How far the first revision of an epoch lies beyond the last one that is known of the one before.
+/// How far the first revision of an epoch lies beyond the last known one, if the clock is behind.
 pub const REVISIONS_BEYOND: u64 = 1_000_000_000;
 /// The same for terms.
 const TERMS_BEYOND: u64 = 1_000_000;
+/// More entries and terms than a quorum uses in a second, on average.
+const REVISIONS_A_SECOND: u64 = 10_000;
+const TERMS_A_SECOND: u64 = 10;
+/// The time from which those seconds count: 2025-01-01, in seconds since the Unix epoch.
+const ORIGIN_SECONDS: u64 = 1_735_689_600;
 
 /// What a new quorum begins with.
 pub(crate) struct Genesis {
@@ -57,6 +63,12 @@ fn epoch_after(before: Epoch) -> Epoch {
     Epoch::new(seconds.max(before.get() + 1))
 }
 
+/// The first revision or term of an epoch, given the last one that is known.
+fn first_of(epoch: Epoch, last: u64, (a_second, beyond): (u64, u64)) -> u64 {
+    let by_time = epoch.get().saturating_sub(ORIGIN_SECONDS).saturating_mul(a_second);
+    if by_time > last { by_time } else { last + beyond }
+}
+
 /// Writes a member and its first state into a folder that holds none. Who the member is comes last:
 /// what a crash leaves before that is nobody's.
 pub(crate) async fn begin(
@@ -66,9 +78,9 @@ pub(crate) async fn begin(
 ) -> Result<(Identity, Begun), StartError> {
     let Genesis { store, index, term, peer } = genesis;
     let (group, member) = (entropy::number(), MemberId::new(1));
-    let index = index.max(store.revision().get()) + REVISIONS_BEYOND;
-    let term = term + TERMS_BEYOND;
-    let epoch = epoch_after(store.epoch());
+    let (epoch, index) = (epoch_after(store.epoch()), index.max(store.revision().get()));
+    let index = first_of(epoch, index, (REVISIONS_A_SECOND, REVISIONS_BEYOND));
+    let term = first_of(epoch, term, (TERMS_A_SECOND, TERMS_BEYOND));
     let mut store = store.in_epoch(epoch, Revision::new(index));
     store.retire_other_members(&peer.name);
     let begun = Begun { epoch: store.epoch(), revision: store.revision() };

@@ -34,6 +34,23 @@ async fn held(member: &Handle, object: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_restore_of_one_backup_begins_after_all_that_the_first_has_written() {
+    let old = Quorum::start(1).await;
+    let saved = backup(old.any(), Consistency::Linearizable).await;
+    let mut last = old.any().status();
+    for _ in 0..2 {
+        let quorum = Quorum::empty(true);
+        let member = Handle::start(quorum.options(0)).await.unwrap();
+        member.restore(pieces(&saved)).await.unwrap();
+        assert!(member.status().revision > last.revision && member.status().term > last.term);
+        member.propose(put("n1", "lost")).await.unwrap();
+        last = member.status();
+        // An epoch is a time in seconds.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_restored_from_a_backup_is_another_epoch_of_the_same_cluster() {
     let old = Quorum::start(3).await;
     old.any().propose(put("n1", "kept")).await.unwrap();
