@@ -27,7 +27,11 @@ use kraken_engine::{
     },
     store::RESOURCE_LEVEL,
 };
-use tokio::{sync::oneshot, task, time::timeout};
+use tokio::{
+    sync::oneshot,
+    task,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::jobs::Jobs;
@@ -40,6 +44,9 @@ use crate::{
 
 /// How long a reply is waited for.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a command counts as running after a request for it was forwarded. Its caller repeats
+/// that request every two seconds.
+const FORWARDED_RUN_FOR: Duration = Duration::from_secs(4);
 /// Why a request is not delivered to a node that would not understand it.
 pub(crate) const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
 /// How often a request is forwarded at most.
@@ -61,6 +68,8 @@ struct Inner {
     connections: Connections,
     children: Mutex<BTreeMap<Connection, Child>>,
     jobs: Jobs,
+    /// When a request for another node's command last passed through here.
+    forwarded_run_at: Mutex<Option<Instant>>,
     upgrader: OnceLock<Upgrader>,
 }
 
@@ -90,6 +99,7 @@ impl Shell {
             connections,
             children,
             jobs,
+            forwarded_run_at: Mutex::default(),
             upgrader: OnceLock::new(),
         }))
     }
@@ -99,9 +109,11 @@ impl Shell {
         self.0.upgrader.get_or_init(|| upgrader);
     }
 
-    /// Whether a restart would end a step or a remote command on this node.
+    /// Whether a restart would end a step, or a remote command on this node or behind it.
     pub async fn is_busy(&self) -> bool {
-        !self.0.jobs.is_empty()
+        let forwarded = *lock(&self.0.forwarded_run_at);
+        forwarded.is_some_and(|it| it.elapsed() < FORWARDED_RUN_FOR)
+            || !self.0.jobs.is_empty()
             || self.0.host.observe().await.is_some_and(|it| !it.attempts.is_empty())
     }
 
@@ -159,6 +171,9 @@ impl Shell {
         let Some(connection) = connection.filter(|_| call.hops < FORWARDS_MAX) else {
             return not_connected();
         };
+        if matches!(call.request, ShellRequest::Start { .. } | ShellRequest::Wait(_)) {
+            *lock(&self.0.forwarded_run_at) = Some(Instant::now());
+        }
         let (sender, reply) = oneshot::channel();
         let is_new = matches!(call.request, ShellRequest::Inspect(_) | ShellRequest::Upgrade(_));
         let understands = |child: &&mut Child| child.level >= RESOURCE_LEVEL || !is_new;

@@ -184,6 +184,16 @@ async fn no_restart_of_an_upgrade_ends_a_running_command() -> Result<()> {
     shell.soon("cat before.out", "ended").await?;
     shell.soon("cat said", "upgraded: n1").await?;
 
+    // The member through which a command runs waits too.
+    shell.run(&start("through")).await?;
+    shell.soon("ls", "through.began").await?;
+    shell.run("until kraken upgrade good m1 --bake 0s &>member; do sleep 1; done &").await?;
+    shell.soon("cat member", "m1 restarts when").await?;
+    shell.run("touch through.go").await?;
+    shell.soon("cat through.out", "ended").await?;
+    shell.soon("cat member", "upgraded: m1").await?;
+    cluster.linked(&["n1"], "UP", PATIENCE).await?;
+
     // The command of the upgrade is killed, so the supervisor ends the trial.
     let pid = "until kraken upgrade other n1 --plan >/dev/null; do sleep 1; done
         kraken upgrade other n1 --bake 14s --timeout 15s &>said & echo $!";
