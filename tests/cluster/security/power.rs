@@ -29,7 +29,7 @@ async fn a_learner_that_is_being_powered_off_gets_no_vote() -> Result<()> {
     let more = format!("[modules.power]\ncommand = ['sh', '{}']\n", script.display());
     let mut cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
     let (learner, shell) = (cluster.add_member("m1")?, cluster.shell()?);
-    cluster.job_mut(&learner)?.set_env("KRAKEN_CLUSTER__LEARNER", "true");
+    cluster.job_mut(&learner)?.set_env("KRAKEN_CLUSTER_LEARNER", "true");
     cluster.start_node(&learner)?;
     shell.soon("kraken get nodes m2", "m2").await?;
     shell.run("kraken set m2 power/driver=command physState=POWER_OFF").await?;

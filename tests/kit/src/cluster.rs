@@ -303,7 +303,8 @@ impl TestCluster {
         Ok(&self.nodes.get(name).with_context(|| format!("there is no {name}"))?.job)
     }
 
-    fn job_mut(&mut self, name: &str) -> Result<&mut Job> {
+    /// The process of a node, to change how it is started next.
+    pub fn job_mut(&mut self, name: &str) -> Result<&mut Job> {
         Ok(&mut self.nodes.get_mut(name).with_context(|| format!("there is no {name}"))?.job)
     }
 

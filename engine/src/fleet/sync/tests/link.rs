@@ -330,6 +330,7 @@ impl World {
                 parent::Effect::Record(events) => {
                     self.parents[self.at].events.extend(events.into_iter().map(|e| e.id));
                 }
+                parent::Effect::Deferred(..) => panic!("no clock is ahead"),
                 parent::Effect::Alarm(why) => panic!("{why}"),
                 parent::Effect::Answered(_) | parent::Effect::Holding(_) => panic!("no orders"),
                 parent::Effect::Arrives(_) | parent::Effect::Leaves(_) => panic!("no relay"),
