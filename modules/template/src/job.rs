@@ -207,7 +207,8 @@ impl Job {
     pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
         let item = self.item.as_ref().map(data::to_json);
         let result = if let Some((_, json)) = data::decode(&self.source) {
-            Evaluator::new(self).value(&json, item.as_ref(), false).map(|it| it.to_string())
+            let value = Evaluator::new(self).value(&json, item.as_ref(), true);
+            value.map(|it| ansible::ordered_text(&it))
         } else if self.is_ansible {
             let scope = Own { job: Rc::new(self.clone()), nodes: nodes.clone(), item }.scope();
             let render = if self.has_nodes { kraken_jinja::render } else { kraken_jinja::argument };

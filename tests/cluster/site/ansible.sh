@@ -86,6 +86,13 @@ ansible_modules() {
   converged 'n[1-2]'
   [[ $(<n1/word) = 'a {{ 6 * 7 }}' ]]
 
+  # A map keeps its order.
+  kraken apply -f - <<<"{kind: profile, name: map, cfg: {selector: site=lab, dialect: ansible, node: {
+    vars: {data: {z: 1, a: {q: 2, b: 3}}}, ansible: {map: {module: copy, args: {dest: /map, content: '{{ data }}'}}}}}}"
+  converged 'n[1-2]'
+  [[ $(<n1/map) = '{"z": 1, "a": {"q": 2, "b": 3}}' ]]
+  kraken delete profile/map
+
   for node in n1 n2; do tar czf "$node/word.tgz" -C "$node" word; done
   task unpack 'module: unarchive, args: {src: /word.tgz, dest: /srv, remote_src: true, creates: /srv/word}'
   converged 'n[1-2]'

@@ -125,6 +125,34 @@ fn key_text(key: &Json) -> String {
     key.as_str().map_or_else(|| key.to_string(), str::to_owned)
 }
 
+/// The keys of a map, in the order in which they were written.
+fn ordered_keys(map: &serde_json::Map<String, Json>) -> Vec<Json> {
+    let listed = map.get(ORDER).and_then(Json::as_array).into_iter().flatten();
+    let mut keys: Vec<Json> = listed.cloned().collect();
+    let known: Vec<String> = keys.iter().map(key_text).collect();
+    let rest = map.keys().filter(|it| *it != ORDER && !known.contains(it));
+    keys.extend(rest.map(|it| Json::from(&**it)));
+    keys
+}
+
+/// JSON text whose maps have that order.
+pub(crate) fn ordered_text(json: &Json) -> String {
+    match json {
+        Json::Array(items) => {
+            format!("[{}]", items.iter().map(ordered_text).collect::<Vec<_>>().join(","))
+        }
+        Json::Object(map) => {
+            let entry = |key: &Json| {
+                let key = key_text(key);
+                Some(format!("{}:{}", Json::from(&*key), ordered_text(map.get(&key)?)))
+            };
+            let entries: Vec<String> = ordered_keys(map).iter().filter_map(entry).collect();
+            format!("{{{}}}", entries.join(","))
+        }
+        plain => plain.to_string(),
+    }
+}
+
 pub(crate) fn from_json(json: &Json, origin: Origin<'_>) -> Data {
     match (json, origin) {
         (Json::Null, _) => Data::Null,
@@ -145,15 +173,10 @@ pub(crate) fn from_json(json: &Json, origin: Origin<'_>) -> Data {
             Data::List(items.iter().map(|it| from_json(it, origin)).collect())
         }
         (Json::Object(all), _) => {
-            let listed = all.get(ORDER).and_then(Json::as_array).into_iter().flatten();
-            let mut keys: Vec<Json> = listed.cloned().collect();
-            let known: Vec<String> = keys.iter().map(key_text).collect();
-            let rest = all.keys().filter(|it| *it != ORDER && !known.contains(it));
-            keys.extend(rest.map(|it| Json::from(&**it)));
             let entry = |key: &Json| {
                 Some((from_json(key, Origin::Result), from_json(all.get(&key_text(key))?, origin)))
             };
-            map(keys.iter().filter_map(entry).collect(), origin)
+            map(ordered_keys(all).iter().filter_map(entry).collect(), origin)
         }
     }
 }
