@@ -6,7 +6,7 @@ mod playbook;
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    path::PathBuf,
+    path::{Path, PathBuf},
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -21,7 +21,11 @@ use serde::Deserialize;
 use tokio::{sync::Mutex, time::timeout};
 
 use self::playbook::{Outcome, Runner, Task};
-use super::observe_alone;
+use super::{
+    observe_alone,
+    target::{aside, found},
+};
+use crate::runtime::secret_files::SecretFiles;
 
 const INTERVAL_DEFAULT: Duration = Duration::from_mins(30);
 /// How soon a check is repeated that could not be made, as when Ansible is missing.
@@ -166,10 +170,22 @@ impl Ansible {
             )
     }
 
+    /// Keeps other modules from showing the files that a task with secrets writes.
+    async fn note_secrets(&self, instance: &Instance, task: &Task) -> Result {
+        for path in task.targets().into_iter().filter(|_| instance.has_secrets()) {
+            let files = SecretFiles::beside(&self.0.runner.data);
+            let mark =
+                move |it: &Path| found(it.canonicalize())?.map_or(Ok(()), |it| files.add(&it));
+            aside(&path, REPORT_TIMEOUT, mark).await?;
+        }
+        Ok(())
+    }
+
     /// Runs the module for real.
-    async fn run(&self, task: &Task) -> Result {
+    async fn run(&self, instance: &Instance, task: &Task) -> Result {
         let outcome = self.0.runner.run(task, RUN_TIMEOUT).await;
         self.0.checks.borrow_mut().remove(task);
+        self.note_secrets(instance, task).await?;
         match outcome {
             Outcome::Failed(why) | Outcome::Unknown(why) => Err(why.into()),
             Outcome::Unchanged | Outcome::Changed(_) | Outcome::Skipped(_) => Ok(()),
@@ -214,6 +230,10 @@ impl Resource for Ansible {
         } else {
             self.0.check(&due.map(|it| it.1.clone()).collect::<Vec<_>>(), false).await;
         }
+        // A file may have had its secret before Kraken took it over.
+        for (instance, task) in checked().filter(|it| it.0.is_enforced && !it.0.is_polled) {
+            self.note_secrets(instance, task).await?;
+        }
         let actual = |(instance, task): (&Instance, &Task)| match instance {
             _ if is_handler(instance) => Ok(Actual::present(Values::new())),
             _ if !is_complete && !self.0.is_current(instance, task) => Err(STILL_RUNNING.into()),
@@ -234,7 +254,7 @@ impl Resource for Ansible {
 
     async fn apply(&self, instance: &Instance) -> Result {
         let task = Task::of(instance)?;
-        self.run(&task).await?;
+        self.run(instance, &task).await?;
         self.0.check(std::slice::from_ref(&task), false).await;
         let still_differs =
             |it: &Checked| matches!(it.outcome, Outcome::Changed(_) | Outcome::Failed(_));
@@ -245,6 +265,6 @@ impl Resource for Ansible {
     }
 
     async fn refresh(&self, instance: &Instance, _: Refresh) -> Result {
-        if is_handler(instance) { self.run(&Task::of(instance)?).await } else { Ok(()) }
+        if is_handler(instance) { self.run(instance, &Task::of(instance)?).await } else { Ok(()) }
     }
 }

@@ -86,6 +86,15 @@ ansible_modules() {
   converged 'n[1-2]'
   [[ $(<n1/word) = 'a {{ 6 * 7 }}' ]]
 
+  # No other resource shows a secret that a module has written.
+  local plan
+  printf hunter2 | kraken secret set pw
+  task secret "module: copy, args: {dest: /secret, content: '{{ secret(\"pw\") | reverse }}'}"
+  converged 'n[1-2]'
+  grep 2retnuh n1/secret
+  plan=$(kraken set n1 files/f/{state=PRESENT,path=/secret,content=x} --plan)
+  [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
+
   # A map keeps its order.
   kraken apply -f - <<<"{kind: profile, name: map, cfg: {selector: site=lab, dialect: ansible, node: {
     vars: {data: {z: 1, a: {q: 2, b: 3}}}, ansible: {map: {module: copy, args: {dest: /map, content: '{{ data }}'}}}}}}"

@@ -25,6 +25,9 @@ const MARK: &str = "KRAKEN-RESULT ";
 /// Most changed lines that a difference quotes.
 const QUOTED_LINES_MAX: usize = 8;
 
+/// The arguments by which modules name the file that they write.
+const TARGET_KEYS: [&str; 5] = ["path", "dest", "destfile", "name", "file"];
+
 /// One call of a module. Its arguments and its environment are JSON.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Task {
@@ -89,6 +92,18 @@ impl Task {
 
     pub(super) fn module(&self) -> &str {
         &self.module
+    }
+
+    /// The files that its arguments name as the target, by Ansible's usual keys.
+    pub(super) fn targets(&self) -> Vec<PathBuf> {
+        let args: Json = serde_json::from_str(&self.args).unwrap_or_default();
+        let words = args.as_str().unwrap_or_default().split_whitespace();
+        let words = words.filter_map(|it| it.split_once('='));
+        let entries = args.as_object().into_iter().flatten();
+        let entries = entries.filter_map(|(key, it)| Some((key.as_str(), it.as_str()?)));
+        let named = words.chain(entries).filter(|it| TARGET_KEYS.contains(&it.0));
+        let paths = named.map(|it| PathBuf::from(it.1.trim_matches(['"', '\''])));
+        paths.filter(|it| it.is_absolute()).collect()
     }
 
     /// The result of a check that the module has skipped, if its argument `creates` decides that.
