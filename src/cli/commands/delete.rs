@@ -58,7 +58,7 @@ impl Args {
         let plan =
             client.plan_set(text, &how).await.map_err(named)?.whole().await.map_err(named)?;
         if self.plan {
-            return console.print(super::plan::told(&plan));
+            return super::plan::print_whole(&plan, console);
         }
         let deleted = plan.objects.iter().filter(|it| it.change == Kind::Delete);
         let deleted: Vec<&str> = deleted.map(|it| it.object.as_str()).collect();
@@ -96,7 +96,7 @@ impl Args {
         };
         if self.plan {
             let planned = super::adopt::plan(client, &json!({ "ops": operations })).await?;
-            return console.print(super::plan::told(&planned));
+            return super::plan::print_whole(&planned, console);
         }
         if [GROUP, APPLICATION].contains(&kind) && !self.yes {
             confirm(&operations, client, console).await?;

@@ -69,7 +69,7 @@ impl Args {
             operands::read(&self.scope, (&self.which, &self.labels), client).await?;
         let body = json!({ "ops": operations(&which, &labels)? });
         if self.plan {
-            return console.print(super::plan::told(&super::adopt::plan(client, &body).await?));
+            return super::plan::print_whole(&super::adopt::plan(client, &body).await?, console);
         }
         if let Some(planner) = side_effects::planner(client, self.yes, console) {
             let plan = async || super::adopt::plan(&planner, &body).await.ok();

@@ -163,6 +163,12 @@ fn check_feasible(outlook: &Outlook) -> Result<(), Failure> {
     }
 }
 
+/// Prints a whole plan, and fails if nodes could not do what it declares.
+pub(super) fn print_whole(planned: &DryRun, console: &Console) -> Result<(), Failure> {
+    console.print(told(planned))?;
+    check_feasible(&planned.outlook)
+}
+
 /// What a write would do, all of it.
 pub(super) fn told(planned: &DryRun) -> String {
     let rows = planned.objects.iter().flat_map(row);

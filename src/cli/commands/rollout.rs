@@ -148,11 +148,11 @@ async fn undo(
     let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
     let path = format!("/v1/rollouts/{policy}/undo?{query}");
     let response = client.send(Call::new(Method::POST, path.trim_end_matches('?'))).await?;
-    console.print(if plans {
-        super::plan::told(&response.json::<DryRun>()?)
+    if plans {
+        super::plan::print_whole(&response.json::<DryRun>()?, console)
     } else {
-        super::set::report(&response.json()?)
-    })
+        console.print(super::set::report(&response.json()?))
+    }
 }
 
 async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutView>, Failure> {

@@ -135,6 +135,7 @@ failing_plans() {
   local from="url: 'http://127.0.0.1:1/a', sha256: '$(printf %064d 0)'" row
   mkdir -p folder/inside
   mkfifo fifo
+  truncate -s 70M large
   echo a=1 | tee plain >conf
   echo '# BEGIN KRAKEN b' >lone
   settles "lines: {gone: {path: $PWD/conf, match: ^c=, state: ABSENT}}"
@@ -150,6 +151,8 @@ correct the markers|blocks: {x: {path: $PWD/lone, marker: '# {mark} KRAKEN b', b
 single line|iniKeys: {x: {path: $PWD/conf, section: s, value: "a\\nb"}}
 does not exist|files: {x: {path: $PWD/new, content: a, owner: nobody-here}, other: {path: $PWD/other, content: a}}
 is a folder|files: {x: {path: $PWD/folder, state: ABSENT}}
+has more than|files: {x: {path: $PWD/large, state: ABSENT}}
+set create: true|lines: {x: {path: $PWD/none, match: a, line: a}}, execs: {e: {apply: ['true'], after: [lines/x]}}
 is not empty|files: {x: {path: $PWD/folder, directory: true, state: ABSENT}}
 move it away|files: {x: {path: $PWD/folder, content: a}}
 is not a directory|files: {x: {path: $PWD/plain/below, content: a}}
@@ -163,6 +166,11 @@ END
   says 'unless another step*nobody-here' planned "execs: {user: {check: ['false'], apply: ['true']}},
     files: {x: {path: $PWD/new, content: a, owner: nobody-here}}"
   [[ $(planned "users: {nobody-here: {}}, files: {x: {path: $PWD/new, content: a, owner: nobody-here}}") != *fail* ]]
+  planned "files: {x: {path: $PWD/large, content: a, save: false}}"
+  printf a:b | kraken secret set pair
+  planned "files: {x: {path: $PWD/new, dialect: ansible, template: \"{{ secret('pair').split(':')[1] }}\"}}"
+  profile later role=later "files: {x: {path: $PWD/plain/below, content: a}}"
+  fails 'cannot apply files/x' kraken label n1 role=later --plan
   says 'only observed' kraken plan -f - <<<"{kind: profile, name: new, cfg: {selector: role=web, mode: observe,
     node: {files: {x: {path: $PWD/plain/below, content: a}}}}}"
   [[ $(<conf) = a=1 && ! -e new && ! -e none ]]

@@ -1,9 +1,13 @@
 //! Decides whether a change that would fail on a machine as it is will also fail in a write. Pure.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use kraken_engine::model::{
-    resource::{self, inspection::Comparison},
+    resource::{self, Order, inspection::Comparison},
     state::State,
 };
 
@@ -18,6 +22,9 @@ pub(super) struct Obstacle<'a> {
     pub(super) is_certain: bool,
 }
 
+/// By the prefix of the resource.
+pub(super) type Obstacles<'a> = BTreeMap<&'a str, Obstacle<'a>>;
+
 /// The only path that a resource changes, if that is known.
 fn only_path<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Path> {
     let path = cfg.text(&format!("{prefix}path"))?;
@@ -25,20 +32,35 @@ fn only_path<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Path> {
     (is_plain && FILE_TYPES.contains(&resource::type_name(prefix))).then(|| Path::new(path))
 }
 
-/// The obstacles of a node's changes, by prefix. `cfg` is its proposed Cfg.
+/// The resources that wait for one, directly or not.
+fn followers<'a>(order: &'a Order, prefix: &'a str) -> BTreeSet<&'a str> {
+    let (mut all, mut open) = (BTreeSet::new(), vec![prefix]);
+    while let Some(earlier) = open.pop() {
+        let later = order.iter().filter(|it| it.1.iter().any(|it| !it.is_soft && it.on == earlier));
+        open.extend(later.map(|it| it.0.as_str()).filter(|it| all.insert(it)));
+    }
+    all
+}
+
+/// The obstacles of a node's changes, by prefix. `cfg` is its proposed Cfg, and `order` gives the
+/// dependencies in that.
 pub(super) fn find<'a>(
     cfg: &State,
+    order: impl FnOnce() -> Order,
     compared: &'a BTreeMap<String, Comparison>,
-) -> BTreeMap<&'a str, Obstacle<'a>> {
+) -> Obstacles<'a> {
+    let order = LazyCell::new(order);
     let enforced = || compared.iter().filter(|it| !resource::is_observed(cfg, it.0));
-    let changes = enforced().filter(|(_, it)| !it.is_equal() && it.obstacle().is_none());
-    let changed: Vec<Option<&Path>> = changes.map(|it| only_path(cfg, it.0)).collect();
+    let changes = || enforced().filter(|(_, it)| !it.is_equal() && it.obstacle().is_none());
     let obstacles = enforced().filter_map(|(prefix, found)| {
         let (why, own) = (found.obstacle()?, only_path(cfg, prefix));
-        let is_unrelated = |other: Option<&Path>| {
-            own.zip(other).is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a))
+        let later = followers(&order, prefix);
+        let may_help = |other: &str| {
+            let paths = own.zip(only_path(cfg, other));
+            paths.is_none_or(|(a, b)| a.starts_with(b) || b.starts_with(a))
+                || order.get(prefix).is_some_and(|all| all.iter().any(|it| it.on == other))
         };
-        let is_certain = changed.iter().copied().all(is_unrelated);
+        let is_certain = !changes().any(|it| !later.contains(it.0.as_str()) && may_help(it.0));
         Some((prefix.as_str(), Obstacle { why, is_certain }))
     });
     obstacles.collect()
@@ -67,9 +89,9 @@ mod tests {
             let compared = [("/lines/a/".into(), blocked.clone()), (other.into(), found.clone())];
             let compared = BTreeMap::from(compared);
             let expected = Obstacle { why: "no", is_certain };
-            assert_eq!(find(&cfg, &compared)["/lines/a/"], expected, "{other} {path}");
+            assert_eq!(find(&cfg, Order::new, &compared)["/lines/a/"], expected, "{other} {path}");
             cfg.put(&format!("/lines/a/{}", resource::OBSERVED), Some(true.into()));
-            assert!(!find(&cfg, &compared).contains_key("/lines/a/"));
+            assert!(!find(&cfg, Order::new, &compared).contains_key("/lines/a/"));
         }
     }
 }

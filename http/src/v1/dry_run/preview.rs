@@ -22,7 +22,11 @@ use kraken_engine::{
 };
 use tokio::runtime::Handle;
 
-use super::{instances::Evaluated, moves::Moves, obstacles};
+use super::{
+    instances::Evaluated,
+    moves::Moves,
+    obstacles::{self, Obstacles},
+};
 use crate::v1::{
     comparisons::{Asker, Choice, Question},
     contents,
@@ -147,11 +151,13 @@ pub(super) fn add(
             evaluated.get(&it.uid).map_or_else(|| plan.scene.store.effective(it), |it| it.1.clone())
         });
         if let Some((whole, compared)) = whole.zip(answer.ok()) {
-            for (prefix, why) in failures(&whole.cfg, &compared) {
+            let order = || resource::order(schema, &whole.cfg, |_| false);
+            let obstacles = obstacles::find(&whole.cfg, order, &compared);
+            for (prefix, why) in failures(&compared, &obstacles) {
                 let text = format!("{} on {}: {why}", prefix.trim_matches('/'), node.key.name);
                 invalid.entry(prefix.to_owned()).or_insert(text);
             }
-            lines.extend(describe(&whole.cfg, &compared));
+            lines.extend(describe(&whole.cfg, &compared, &obstacles));
         }
         groups.entry(lines).or_default().push(index);
     }
@@ -165,15 +171,22 @@ pub(super) fn add(
 }
 
 /// The prefix and the cause of each change of a node that is certain to fail.
-fn failures<'a>(cfg: &State, all: &'a BTreeMap<String, Comparison>) -> Vec<(&'a str, &'a str)> {
+fn failures<'a>(
+    all: &'a BTreeMap<String, Comparison>,
+    obstacles: &Obstacles<'a>,
+) -> Vec<(&'a str, &'a str)> {
     let invalid = all.iter().filter(|it| it.1.is_invalid);
     let invalid = invalid.filter_map(|(prefix, it)| Some((prefix.as_str(), it.error.as_deref()?)));
-    let blocked = obstacles::find(cfg, all).into_iter().filter(|it| it.1.is_certain);
-    invalid.chain(blocked.map(|(prefix, it)| (prefix, it.why))).collect()
+    let blocked = obstacles.iter().filter(|it| it.1.is_certain);
+    invalid.chain(blocked.map(|(prefix, it)| (*prefix, it.why))).collect()
 }
 
-fn describe(cfg: &State, compared: &BTreeMap<String, Comparison>) -> Vec<String> {
-    let (mut lines, obstacles) = (Vec::new(), obstacles::find(cfg, compared));
+fn describe(
+    cfg: &State,
+    compared: &BTreeMap<String, Comparison>,
+    obstacles: &Obstacles<'_>,
+) -> Vec<String> {
+    let mut lines = Vec::new();
     for (prefix, found) in compared.iter().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
     {
         // The steps of the plan already show what happens to a service.

@@ -213,6 +213,13 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
     all.filter_map(|it| fate(it).or_else(|| former(it))).chain(lasting).collect()
 }
 
+/// Whether a template does more with a secret than to insert it. That may fail only for the
+/// placeholder which a member has in its place.
+fn processes_secret(source: &str) -> bool {
+    let mut rests = source.split("secret(").skip(1).filter_map(|it| it.split_once(')'));
+    rests.any(|it| !it.1.trim_start_matches([' ', '-']).starts_with("}}"))
+}
+
 /// The changed templates that fail, each for the first node. One that lacks only the facts of a
 /// node that has not reported yet does not count.
 pub(super) fn unrenderable(plan: &ChangePlan) -> Vec<String> {
@@ -229,6 +236,7 @@ pub(super) fn unrenderable(plan: &ChangePlan) -> Vec<String> {
             changed.contains(prefix)
                 && schema.resource_type(prefix).is_some_and(|it| !it.is_absent(&node.cfg, prefix))
                 && (!template::mentions(source, "facts") || has_facts())
+                && !processes_secret(source)
         };
         let due = template::of_resources(schema, &node.cfg).into_iter().filter(is_due);
         all.extend(

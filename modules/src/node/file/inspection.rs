@@ -16,7 +16,7 @@ use kraken_engine::model::{
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
     disk::{Error, has_content, unreachable},
-    snapshot::{self, Body, Item, SHOWN_BYTES_MAX},
+    snapshot::{self, Body, Item, SAVED_BYTES_MAX, SHOWN_BYTES_MAX},
     wanted::{self, Form, has_secrets, wanted},
 };
 use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secrets::AGE_FOR_LOOKS};
@@ -125,7 +125,11 @@ impl Keeper {
         let (keeper, cfg) = (self.clone(), node.cfg.clone());
         let work = move |_: &Path, it: Arc<Target>| {
             keeper.compare(&it, &cfg).unwrap_or_else(|error| Comparison {
-                is_blocked: !matches!(error, Error::Wanted(wanted::Error::Unanswered(_))),
+                is_blocked: match error {
+                    Error::Wanted(wanted::Error::Unanswered(_)) => false,
+                    Error::Io { .. } => keeper.must_save(&it),
+                    _ => true,
+                },
                 ..Comparison::failed(error)
             })
         };
@@ -141,6 +145,12 @@ impl Keeper {
         );
         withdraw_below_links(&targets, &mut results);
         results
+    }
+
+    /// Whether a change is certain to read the present file first. Blocks.
+    fn must_save(&self, target: &Target) -> bool {
+        target.cfg.get(&format!("{}save", target.prefix())) != Some(&false.into())
+            && self.folder.recorded_place(&target.name).is_none_or(|it| *it != *target.at)
     }
 
     /// `all` is the Cfg of the node. Blocks.
@@ -202,7 +212,10 @@ impl Keeper {
         })?;
         let is_present = !DECLARATION.is_absent(&cfg, &prefix);
         let is_blob = is_present && wanted.blob().is_some();
-        let read = Item::read(at, is_present && !wanted.keeps_content && !is_blob);
+        let is_too_large = || at.symlink_metadata().is_ok_and(|it| it.len() > SAVED_BYTES_MAX);
+        let needs_content = is_present && !wanted.keeps_content && !is_blob
+            || !is_present && self.must_save(target) && is_too_large();
+        let read = Item::read(at, needs_content);
         let found =
             read.map_err(|source| Error::Io { what: "read", path: at.to_path_buf(), source })?;
         fs::symlink_metadata(at)
