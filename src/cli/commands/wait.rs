@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use kraken_client::Client;
 use kraken_engine::model::workload::{CLUSTER, MACHINE};
 use kraken_types::view::ObjectView;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{
     cli::{
@@ -29,6 +29,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The pause between polls at first. It grows with the time waited.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// How long a member may take to hear that an agent of another member has stopped.
+const PROPAGATION: Duration = Duration::from_millis(300);
 /// The fields that a poll needs. A node can have tens of thousands of paths.
 const FIELDS: &str = "status,frozen,labels,dsc/link";
 /// How long one look may take, where nothing is waited for.
@@ -115,7 +117,7 @@ impl Args {
         let chosen = timeout_at(deadline, self.scope.objects(client, &self.words)).await;
         let (kind, nodes) = chosen.map_err(|_| self.no_answer())??;
         let mut progress = console.progress();
-        let mut standing = None;
+        let (mut standing, mut is_doubtful) = (None, false);
         let mut client = client.clone();
         let waited = async {
             loop {
@@ -125,7 +127,14 @@ impl Args {
                 let what = format!("{kind}s {}", self.r#for.done());
                 let slowest = now.slowest(SystemTime::now());
                 progress.detail(&what, now.done, now.total, &slowest);
-                if now.is_done() {
+                // A node that is done at once may have been restarted just before.
+                is_doubtful |=
+                    standing.is_none() && now.done > 0 && self.r#for != Condition::Deleted;
+                let is_early = is_doubtful && begun < start + PROPAGATION;
+                if now.is_done() && is_early && deadline > Instant::now() + LOOK_MAX / 2 {
+                    sleep_until(start + PROPAGATION).await;
+                    continue;
+                } else if now.is_done() {
                     return Ok::<_, Failure>(now);
                 }
                 if standing.replace(now).is_none() {
