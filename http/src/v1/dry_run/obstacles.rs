@@ -37,7 +37,7 @@ fn followers<'a>(order: &'a Order, prefix: &'a str) -> BTreeSet<&'a str> {
     let (mut all, mut open) = (BTreeSet::new(), vec![prefix]);
     while let Some(earlier) = open.pop() {
         let later = order.iter().filter(|it| it.1.iter().any(|it| !it.is_soft && it.on == earlier));
-        open.extend(later.map(|it| it.0.as_str()).filter(|it| all.insert(it)));
+        open.extend(later.map(|it| it.0.as_str()).filter(|it| all.insert(*it)));
     }
     all
 }

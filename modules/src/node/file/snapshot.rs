@@ -19,7 +19,7 @@ use super::{
 };
 
 /// The largest file that is saved, in bytes.
-const SAVED_BYTES_MAX: u64 = 64 << 20;
+pub(super) const SAVED_BYTES_MAX: u64 = 64 << 20;
 /// The largest file of which a diff or a saved version is shown, in bytes.
 pub(super) const SHOWN_BYTES_MAX: usize = 1 << 20;
 pub(super) const SPECIAL: &str = "it is a pipe, a socket or a device";
