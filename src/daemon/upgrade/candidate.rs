@@ -44,7 +44,8 @@ pub(super) async fn check_config(program: &Path) -> Result<(), String> {
     let output = timeout(ANSWER_WITHIN, command.stdin(Stdio::null()).kill_on_drop(true).output());
     let output = output.await.map_err(|_| SILENT)?.map_err(|it| it.to_string())?;
     let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.lines().next().unwrap_or_default().trim_start_matches("kraken: ");
+    let status = output.status.to_string();
+    let said = said.lines().next().unwrap_or(&status).trim_start_matches("kraken: ");
     if output.status.success() {
         Ok(())
     } else {
