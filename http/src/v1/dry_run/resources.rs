@@ -79,6 +79,11 @@ pub(super) fn describe(before: &Store, plan: &ChangePlan, answered: &Answered, l
                 vec![format!("only the first {DIFFS_MAX} files have a diff")]
             }
             Ok(new) => diff(&format!("files/{file}"), &old, &new),
+            Err(why)
+                if processes_secret(&change.object.cfg, &format!("/files/{file}/"), "template") =>
+            {
+                vec![format!("files/{file} cannot be rendered without its secret: {why}")]
+            }
             Err(why) => vec![format!("files/{file} cannot be rendered: {why}")],
         });
     }
@@ -215,7 +220,8 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
 
 /// Whether a template does more with a secret than to insert it. That may fail only for the
 /// placeholder which a member has in its place.
-fn processes_secret(source: &str) -> bool {
+fn processes_secret(cfg: &State, prefix: &str, key: &str) -> bool {
+    let source = cfg.text(&[prefix, key].concat()).unwrap_or_default();
     let mut rests = source.split("secret(").skip(1).filter_map(|it| it.split_once(')'));
     rests.any(|it| !it.1.trim_start_matches([' ', '-']).starts_with("}}"))
 }
@@ -232,11 +238,11 @@ pub(super) fn unrenderable(plan: &ChangePlan) -> Vec<String> {
             changed(schema, change.before.as_ref().map_or(&empty, |it| &it.cfg), &node.cfg)
         });
         let has_facts = || scene.dsc(node.uid).section("/host/").next().is_some();
-        let is_due = |(prefix, _, source): &(&str, &str, &str)| {
+        let is_due = |(prefix, key, source): &(&str, &str, &str)| {
             changed.contains(prefix)
                 && schema.resource_type(prefix).is_some_and(|it| !it.is_absent(&node.cfg, prefix))
                 && (!template::mentions(source, "facts") || has_facts())
-                && !processes_secret(source)
+                && !processes_secret(&node.cfg, prefix, key)
         };
         let due = template::of_resources(schema, &node.cfg).into_iter().filter(is_due);
         all.extend(
