@@ -76,7 +76,7 @@ pub(crate) async fn send(
     let (mut file, bytes) = (File::open(path).with_context(named)?, blob.bytes);
     let (mut held, mut tries) = (client.add_to_blob(blob, 0, <_>::default()).await?, 0);
     let name = path.file_name().unwrap_or_default().display();
-    let what = format!("percent of the {name} are uploaded");
+    let what = format!("percent of {name} are uploaded");
     // In tenths, so that a log has a few lines of it.
     let percent = |held: u64| usize::try_from(held * 10 / bytes.max(1)).unwrap_or(10) * 10;
     let mut progress = console.progress();

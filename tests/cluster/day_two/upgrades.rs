@@ -187,7 +187,7 @@ async fn no_restart_of_an_upgrade_ends_a_running_command() -> Result<()> {
     // The member through which a command runs waits too.
     shell.run(&start("through")).await?;
     shell.soon("ls", "through.began").await?;
-    shell.run("until kraken upgrade good m1 --bake 0s &>member; do sleep 1; done &").await?;
+    shell.run("until kraken upgrade good m1 --bake 0s &>member; do sleep 1; done &>l &").await?;
     shell.soon("cat member", "m1 restarts when").await?;
     shell.run("touch through.go").await?;
     shell.soon("cat through.out", "ended").await?;
