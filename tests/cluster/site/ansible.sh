@@ -88,6 +88,8 @@ ansible_modules() {
 
   # No other resource shows a secret that a module has written.
   local plan
+  export KRAKEN_SERVER=unix:/proc/${init[m1]}/root/var/lib/kraken/server/kraken.sock
+  kraken security enable
   printf hunter2 | kraken secret set pw
   task secret "module: copy, args: {dest: /secret, content: '{{ secret(\"pw\") | reverse }}'}"
   converged 'n[1-2]'
