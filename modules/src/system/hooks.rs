@@ -2,7 +2,7 @@
 
 mod debts;
 
-use std::{cell::RefCell, env, path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, env, path::PathBuf, sync::Arc, time::Duration};
 
 use kraken_actors::module::{
     Kit, ObjectView, Resource,
@@ -78,12 +78,17 @@ impl Hooks {
         call.folder = hook.text("folder").unwrap_or("/").into();
         let limit = hook.value("timeoutMs").and_then(Value::as_int).unwrap_or(HOOK_DEFAULT_MS);
         let limit = Duration::from_millis(limit.unsigned_abs());
+        // This run makes up only for what was due before it.
+        let owed = self.update(|_| ())?;
+        let owed: BTreeMap<_, _> = owed.hooks().map(|it| (it, self.refreshes.due(it))).collect();
         // A corrected command must not wait for one that hangs.
         hook.unless_outdated(async { Ok(tool::run_call(&call, limit).await?) }).await?;
         // A hook that was declared during this run is missing from its Cfg, but is not gone.
         let latest = self.latest.borrow().clone().unwrap_or_else(|| hook.node.clone());
         let is_new = |it: &str| resource::exists(&latest.cfg, it) && !resource::exists(cfg, it);
-        let (mut paid, is_due) = (Vec::new(), |it: &str| self.is_due(it) && !is_new(it));
+        let was_due = |it: &str| owed.get(it) == Some(&self.refreshes.due(it));
+        let is_due = |it: &str| self.is_due(it) && was_due(it) && !is_new(it);
+        let mut paid = Vec::new();
         self.update(|all| paid = all.pay(cfg, hook.prefix(), &is_due))?;
         let paid = paid.iter().map(|it| (it.as_str(), self.refreshes.due(it)));
         for (prefix, due) in paid.chain([(hook.prefix(), hook.refreshes.clone())]) {

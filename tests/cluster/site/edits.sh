@@ -214,8 +214,8 @@ hooks() {
 
   # One write changes the file again and renames the hook, while that runs.
   overlaps() {
-    declares "files: {f: {path: $PWD/f, content: $1, notify: [hooks/$1]}},
-      hooks: {$1: {folder: $PWD, command: [sh, -c, 'echo $1 >>overlap; until test -e go; do sleep 0.1; done']}}"
+    declares "files: {f: {path: $PWD/f, content: ${2:-$1}, notify: [hooks/$1]}},
+      hooks: {$1: {state: ${3:-PRESENT}, folder: $PWD, command: [sh, -c, 'echo $1 >>overlap; until test -e go; do sleep 0.1; done']}}"
   }
   overlaps old
   soon grep old overlap
@@ -225,6 +225,24 @@ hooks() {
   touch go
   converged n1
   [[ $(<overlap) = $'old\nnew' ]]
+
+  # overlapped SECOND THIRD STATE: a change and one more write arrive during a run of `first`.
+  overlapped() {
+    rm go overlap
+    overlaps first
+    soon grep first overlap
+    overlaps "$1" changed
+    soon grep changed f
+    sleep 2
+    overlaps "$2" changed "$3"
+    sleep 2
+    touch go
+    converged n1
+  }
+  overlapped second third PRESENT
+  [[ $(<overlap) = $'first\nthird' ]]
+  overlapped first first ABSENT
+  [[ $(<overlap) = first ]]
 
   # The hook becomes due while it waits for a file that fails, and is renamed at once.
   waits() {

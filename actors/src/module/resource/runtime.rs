@@ -73,6 +73,8 @@ struct Core {
     ledger: Ledger,
     refreshes: Refreshes,
     latest: Latest,
+    /// The busy instances whose Cfg has changed since their work began.
+    superseded: RefCell<BTreeSet<String>>,
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
     busy: RefCell<BTreeMap<String, Instance>>,
@@ -101,7 +103,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, altered, reverted, ending) = <_>::default();
+        let (latest, templates, busy, superseded, altered, reverted, ending) = <_>::default();
         let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
@@ -112,6 +114,7 @@ impl Runtime {
             ledger,
             refreshes: Refreshes::beside(&data),
             latest,
+            superseded,
             templates,
             busy,
             altered,
@@ -167,7 +170,7 @@ impl Core {
     }
 
     /// Starts over if a watched resource changes meanwhile. Otherwise the instance would stay
-    /// outdated, and its step would wait for its timeout.
+    /// outdated, and its step would wait for its timeout. With another Cfg, a new step has to.
     async fn attempt(
         &self,
         request: &Mutate,
@@ -181,6 +184,7 @@ impl Core {
             is_no_op &= known.is_empty() && !is_recovery;
             let result = batcher.submit((instance, is_recovery)).await;
             is_no_op &= !self.altered.borrow_mut().remove(&name);
+            let is_superseded = self.superseded.borrow_mut().remove(&name);
             if result.is_err() && outdated.is_cancelled() {
                 return Err(MutateError::Cancelled);
             }
@@ -191,6 +195,8 @@ impl Core {
                     request.reporter.nothing_to_change();
                 }
                 return result;
+            } else if is_superseded {
+                return Err(MutateError::Cancelled);
             }
         }
     }
@@ -311,6 +317,9 @@ impl Core {
         for instance in self.busy.borrow().values().filter(|_| self.latest.is_current(node)) {
             if self.outdates(node, instance) {
                 instance.outdated.cancel();
+            }
+            if !node.cfg.below(&instance.prefix).eq(instance.node.cfg.below(&instance.prefix)) {
+                self.superseded.borrow_mut().insert(instance.name.clone());
             }
         }
         let is_idle = |name: &str| !self.busy.borrow().contains_key(name);

@@ -58,6 +58,11 @@ impl Debts {
         }
     }
 
+    /// The prefixes of all hooks on record.
+    pub(super) fn hooks(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Notes that a hook is declared absent.
     pub(super) fn cancel(&mut self, hook: &str) {
         self.0.remove(hook);
