@@ -21,10 +21,7 @@ use serde::Deserialize;
 use tokio::{sync::Mutex, time::timeout};
 
 use self::playbook::{Outcome, Runner, Task};
-use super::{
-    observe_alone,
-    target::{aside, found},
-};
+use super::{observe_alone, target::aside};
 use crate::runtime::secret_files::SecretFiles;
 
 const INTERVAL_DEFAULT: Duration = Duration::from_mins(30);
@@ -174,8 +171,13 @@ impl Ansible {
     async fn note_secrets(&self, instance: &Instance, task: &Task) -> Result {
         for path in task.targets().into_iter().filter(|_| instance.has_secrets()) {
             let files = SecretFiles::beside(&self.0.runner.data);
-            let mark =
-                move |it: &Path| found(it.canonicalize())?.map_or(Ok(()), |it| files.add(&it));
+            // A word of a command line need not be a file.
+            let mark = move |path: &Path| {
+                path.canonicalize()
+                    .ok()
+                    .filter(|it| it.is_file())
+                    .map_or(Ok(()), |it| files.add(&it))
+            };
             aside(&path, REPORT_TIMEOUT, mark).await?;
         }
         Ok(())

@@ -97,6 +97,11 @@ ansible_modules() {
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/secret,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
 
+  task shell "module: shell, args: 'echo {{ secret(\"pw\") | reverse }} >/echoed creates=/echoed'"
+  converged 'n[1-2]'
+  plan=$(kraken set n1 files/f/{state=PRESENT,path=/echoed,content=x} --plan)
+  [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
+
   # A map keeps its order.
   kraken apply -f - <<<"{kind: profile, name: map, cfg: {selector: site=lab, dialect: ansible, node: {
     vars: {data: {z: 1, a: {q: 2, b: 3}}}, ansible: {map: {module: copy, args: {dest: /map, content: '{{ data }}'}}}}}}"

@@ -25,8 +25,8 @@ const MARK: &str = "KRAKEN-RESULT ";
 /// Most changed lines that a difference quotes.
 const QUOTED_LINES_MAX: usize = 8;
 
-/// The arguments by which modules name the file that they write.
-const TARGET_KEYS: [&str; 5] = ["path", "dest", "destfile", "name", "file"];
+/// The arguments by which modules name the file that they write, or their command.
+const TARGET_KEYS: [&str; 7] = ["path", "dest", "destfile", "name", "file", "creates", "cmd"];
 
 /// One call of a module. Its arguments and its environment are JSON.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,16 +94,13 @@ impl Task {
         &self.module
     }
 
-    /// The files that its arguments name as the target, by Ansible's usual keys.
+    /// The files that it may write: those that its target arguments or its command line name.
     pub(super) fn targets(&self) -> Vec<PathBuf> {
         let args: Json = serde_json::from_str(&self.args).unwrap_or_default();
-        let words = args.as_str().unwrap_or_default().split_whitespace();
-        let words = words.filter_map(|it| it.split_once('='));
-        let entries = args.as_object().into_iter().flatten();
-        let entries = entries.filter_map(|(key, it)| Some((key.as_str(), it.as_str()?)));
-        let named = words.chain(entries).filter(|it| TARGET_KEYS.contains(&it.0));
-        let paths = named.map(|it| PathBuf::from(it.1.trim_matches(['"', '\''])));
-        paths.filter(|it| it.is_absolute()).collect()
+        let values = TARGET_KEYS.iter().map(|it| &args[it]).chain([&args]).filter_map(Json::as_str);
+        let is_separator = |it: char| it.is_whitespace() || "\"'=<>;|&()".contains(it);
+        let words = values.flat_map(|it| it.split(is_separator).chain([it]));
+        words.map(PathBuf::from).filter(|it| it.is_absolute()).collect()
     }
 
     /// The result of a check that the module has skipped, if its argument `creates` decides that.
