@@ -125,6 +125,10 @@ moved_absence() {
       execs: {$name: {after: [files/a], apply: [sh, -c, 'test ! -e $PWD/$name || touch $PWD/early']}}"
     [[ ! -e $name && ! -e early ]]
   done
+  settles "files: {a: {path: $PWD/kept, content: a}}"
+  says 'kept stays' kraken set profile/edits node/files/a/{path="$PWD/none",state=ABSENT} --plan
+  settles "files: {a: {path: $PWD/none, state: ABSENT}}"
+  [[ -e kept ]]
   settles "files: {a: {path: './\${node.name}//none/', state: ABSENT}}"
 }
 

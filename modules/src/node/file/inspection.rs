@@ -182,6 +182,10 @@ impl Keeper {
                 result.refreshes |= found.refreshes;
             }
         }
+        let is_absent = !target.is_released && DECLARATION.is_absent(&target.cfg, &target.prefix());
+        if let Some(path) = removed.take_if(|it| is_absent && **it != *target.at) {
+            result.warnings.push(format!("{} stays, as the path is another now", path.display()));
+        }
         if let Some(path) = removed {
             let is_full =
                 !path.is_symlink() && path.read_dir().is_ok_and(|mut it| it.next().is_some());

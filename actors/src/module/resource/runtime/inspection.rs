@@ -86,7 +86,7 @@ impl Core {
             result.warnings.extend(due.map(|it| format!("an earlier {} is due", it.0.as_str())));
             if let Err(why) = self.add_reverts(instance, &roster, &mut result, &mut changing).await
             {
-                result = Comparison::failed(why);
+                result = Comparison { is_blocked: seen.is_err(), ..Comparison::failed(why) };
             }
             if let Ok(seen) = seen {
                 (result.skips_refresh, result.cannot_reload, result.restart_remark) =
