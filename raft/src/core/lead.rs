@@ -25,12 +25,15 @@ use crate::{
     types::{LogId, Peer, Types},
 };
 
-/// Whether a step has begun that powers off the node of this name.
+/// Whether a step has begun that powers off the node of this name. It goes on even if the node is
+/// meanwhile set to be on.
 fn is_powering_off(store: &Store, name: &str) -> bool {
-    store.intents().values().filter_map(|it| store.object(it.uid)).any(|node| {
-        node.key.is_node()
-            && node.key.name.as_str() == name
-            && store.enforced(node).cfg.text("/physState") == Some("POWER_OFF")
+    store.intents().values().any(|intent| {
+        let node = store.object(intent.uid).filter(|it| it.key.is_node());
+        node.filter(|it| it.key.name.as_str() == name).is_some_and(|node| {
+            intent.mutation.starts_with("power/")
+                || store.enforced(node).cfg.text("/physState") == Some("POWER_OFF")
+        })
     })
 }
 
@@ -149,7 +152,7 @@ impl Node {
             && self.shared.with(|store| is_powering_off(store, name)).unwrap_or_default()
         {
             return Err(refused(format!(
-                "{name} is being powered off, so it stays a learner; power it on, then promote it"
+                "{name} is being powered off, so it stays a learner; promote it when it is on again"
             )));
         }
         let last = *metrics.membership_config.log_id();

@@ -36,6 +36,8 @@ async fn a_learner_that_is_being_powered_off_gets_no_vote() -> Result<()> {
     shell.soon("kraken why m2", "which is joining").await?;
     shell.soon(&format!("ls {}", switches.path().display()), "ordered").await?;
     shell.fails("kraken cluster promote m2", "is being powered off").await?;
+    shell.run("kraken set m2 physState=POWER_ON").await?;
+    shell.fails("kraken cluster promote m2", "is being powered off").await?;
     cluster.pass()
 }
 
