@@ -122,7 +122,8 @@ enum Field {
     NextRetry,
 }
 
-const CLOCK_AHEAD: &str = "its clock is ahead; correct the clock, and restart its agent";
+const CLOCK_AHEAD: &str =
+    "its clock is ahead, or its parent's; correct that, and restart Kraken on both";
 
 const FIELDS: [&str; 10] = [
     "phase",
