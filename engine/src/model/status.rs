@@ -275,8 +275,8 @@ impl Status {
         Some((path, Observed { value, stamp, seen_at: now }))
     }
 
-    /// The observations that stand in for `deferred` paths of a status, which came with a clock that
-    /// is too far ahead. They lose to those when they come again. A failure stays visible.
+    /// The observations that stand in for `deferred` paths of a status, which came with a clock
+    /// that is too far ahead. They lose to those when they come again. A failure stays visible.
     pub(crate) fn deferral(dsc: &Dsc, deferred: &[Path], now: Millis) -> Option<Vec<Sighting>> {
         let [phase, reason] = [Field::Phase, Field::Reason].map(|it| Lane::Itself.path(it));
         let held = dsc.get(phase.as_str()).filter(|_| deferred.contains(phase))?;

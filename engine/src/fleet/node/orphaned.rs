@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// Marks a node that has begun a session, as its `Converged` may be from an earlier process.
-    /// That is so also if the status is later than the session: the node's clock may have gone back.
+    /// That holds even for one that is later than the session: the node's clock may have gone back.
     pub(super) fn doubt_status(&mut self, uid: Uid, session_ms: u64, now: Millis) {
         let report = self.fleet.seen(uid).and_then(Status::converged_report);
         if let Some((_, Observed { stamp, .. })) = report.filter(|_| self.standing.is_none()) {

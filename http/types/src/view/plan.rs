@@ -57,7 +57,7 @@ pub struct Outlook {
     /// The templates that nodes could not render.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unrenderable: Vec<String>,
-    /// The resources whose changes are certain to fail, each with the first such node and the reason.
+    /// The resources that are certain to fail, each with the first such node and the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub invalid: Vec<String>,
     /// What would be stopped, removed or released without being asked for.
