@@ -211,13 +211,17 @@ impl Node {
             .map(|(id, _)| *id)
     }
 
-    /// A member votes only once it has nearly everything; else the quorum would wait for it.
+    /// A member votes only once it has nearly everything and has just answered; else the quorum
+    /// would wait for it.
     async fn reached(&self, member: u64) -> Result<(), Reply> {
+        let asked = Instant::now();
         let fits = |metrics: &RaftMetrics<Types>| {
             let replication = metrics.replication.as_ref();
             let matched = replication.and_then(|all| all.get(&member).copied().flatten());
             let wanted = metrics.last_log_index.unwrap_or(0).saturating_sub(LAG_MAX);
+            let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(&member)?.as_ref());
             matched.is_some_and(|matched| matched.index >= wanted)
+                && heard.is_some_and(|at| openraft::Instant::elapsed(&**at) <= asked.elapsed())
         };
         let caught_up = self.until(Instant::now() + CATCH_UP_TIMEOUT, fits).await;
         caught_up.map(|_| ()).ok_or_else(|| {

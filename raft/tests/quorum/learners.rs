@@ -56,6 +56,17 @@ async fn a_learner_holds_everything_and_votes_once_it_is_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_that_is_down_gets_no_vote() {
+    let mut quorum = Quorum::start(1).await;
+    let id = quorum.come(1, true).await.unwrap();
+    quorum.stop(1).await;
+    let promote = tokio::time::timeout(std::time::Duration::from_secs(3), quorum.any().promote(id));
+    assert!(!matches!(promote.await, Ok(Ok(()))));
+    assert_eq!(quorum.voters(), 1);
+    quorum.any().propose(put("n", "1")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_is_removed_like_any_other_member() {
     let mut quorum = Quorum::start(1).await;
     let id = quorum.come(1, true).await.unwrap();
