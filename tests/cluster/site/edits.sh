@@ -136,7 +136,8 @@ failing_plans() {
   kraken label n1 role=web
   # planned RESOURCES
   planned() { kraken plan -f - <<<"{kind: profile, name: new, cfg: {selector: role=web, node: {$1}}}"; }
-  local from="url: 'http://127.0.0.1:1/a', sha256: '$(printf %064d 0)'" row
+  local from row
+  from="url: 'http://127.0.0.1:1/a', sha256: '$(printf %064d 0)'"
   mkdir -p folder/inside
   mkfifo fifo
   truncate -s 70M large
@@ -230,22 +231,26 @@ hooks() {
   converged n1
   [[ $(<overlap) = $'old\nnew' ]]
 
-  # overlapped SECOND THIRD STATE: a change and one more write arrive during a run of `first`.
+  # overlapped STATE KEY..: during a run of `first`, the file changes and the hook gets each key.
   overlapped() {
     rm go overlap
     overlaps first
     soon grep first overlap
-    overlaps "$1" changed
-    soon grep changed f
-    sleep 2
-    overlaps "$2" changed "$3"
+    for key in "${@:2}"; do
+      overlaps "$key" changed
+      soon grep changed f
+      sleep 1
+    done
+    overlaps "$key" changed "$1"
     sleep 2
     touch go
     converged n1
   }
-  overlapped second third PRESENT
-  [[ $(<overlap) = $'first\nthird' ]]
-  overlapped first first ABSENT
+  overlapped PRESENT second third fourth
+  [[ $(<overlap) = $'first\nfourth' ]]
+  overlapped ABSENT first
+  [[ $(<overlap) = first ]]
+  overlapped ABSENT fifth
   [[ $(<overlap) = first ]]
 
   # The hook becomes due while it waits for a file that fails, and is renamed at once.

@@ -38,7 +38,7 @@ use super::{
     ledger::{Ledger, STATE},
     refreshes::Refreshes,
     reserve::Reserve,
-    roster::{Claim, Latest, Roster, is_displaced, names, withdrawn},
+    roster::{Claim, Latest, Roster, is_displaced, names, version, withdrawn},
     templates::Templates,
 };
 use crate::module::{
@@ -73,8 +73,8 @@ struct Core {
     ledger: Ledger,
     refreshes: Refreshes,
     latest: Latest,
-    /// The busy instances whose Cfg has changed since their work began.
-    superseded: RefCell<BTreeSet<String>>,
+    /// The node with the latest Cfg that a poll has brought.
+    polled: RefCell<Option<Arc<ObjectView>>>,
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
     busy: RefCell<BTreeMap<String, Instance>>,
@@ -103,7 +103,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, superseded, altered, reverted, ending) = <_>::default();
+        let (latest, templates, busy, polled, altered, reverted, ending) = <_>::default();
         let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
@@ -114,7 +114,7 @@ impl Runtime {
             ledger,
             refreshes: Refreshes::beside(&data),
             latest,
-            superseded,
+            polled,
             templates,
             busy,
             altered,
@@ -170,7 +170,7 @@ impl Core {
     }
 
     /// Starts over if a watched resource changes meanwhile. Otherwise the instance would stay
-    /// outdated, and its step would wait for its timeout. With another Cfg, a new step has to.
+    /// outdated, and its step would wait for its timeout.
     async fn attempt(
         &self,
         request: &Mutate,
@@ -184,7 +184,6 @@ impl Core {
             is_no_op &= known.is_empty() && !is_recovery;
             let result = batcher.submit((instance, is_recovery)).await;
             is_no_op &= !self.altered.borrow_mut().remove(&name);
-            let is_superseded = self.superseded.borrow_mut().remove(&name);
             if result.is_err() && outdated.is_cancelled() {
                 return Err(MutateError::Cancelled);
             }
@@ -195,8 +194,6 @@ impl Core {
                     request.reporter.nothing_to_change();
                 }
                 return result;
-            } else if is_superseded {
-                return Err(MutateError::Cancelled);
             }
         }
     }
@@ -212,9 +209,14 @@ impl Core {
         if !matches!(mutation, "Apply" | "Recover") {
             return Err(MutateError::permanent(format!("module {top} has no mutation {mutation}")));
         }
-        // The work of a cancelled attempt may still be running.
-        while self.busy.borrow().contains_key(name) {
+        // The work of a cancelled attempt may still be running, or the command that this replaces.
+        let is_replaced =
+            |it: &Instance| self.is_hook() && !resource::exists(&node.cfg, &it.prefix);
+        while self.busy.borrow().values().any(|it| it.name == name || is_replaced(it)) {
             tokio::time::sleep(GATHER).await;
+        }
+        if self.of.refresh && self.is_superseded(node, &format!("/{top}/{name}/")) {
+            return Err(MutateError::Cancelled);
         }
         let instance = self.instance(node, name, &self.roster(node)).await?;
         // Cfg may have changed since the step was decided.
@@ -222,6 +224,18 @@ impl Core {
             return Err(MutateError::Cancelled);
         }
         Ok((instance, mutation == "Recover"))
+    }
+
+    /// Whether its instances are commands that run after a change.
+    fn is_hook(&self) -> bool {
+        self.of.refresh && self.of.irreversible
+    }
+
+    /// Whether a later Cfg than that of `node` has changed or removed an instance.
+    fn is_superseded(&self, node: &ObjectView, prefix: &str) -> bool {
+        self.polled.borrow().as_ref().is_some_and(|it| {
+            version(it) > version(node) && !it.cfg.below(prefix).eq(node.cfg.below(prefix))
+        })
     }
 
     fn claim(&self, instance: &Instance) -> Claim {
@@ -314,12 +328,12 @@ impl Core {
 
     async fn poll(&self, node: &Arc<ObjectView>) {
         let (look, roster) = (self.reporter.look(), self.roster(node));
+        if self.latest.is_current(node) {
+            self.polled.replace(Some(node.clone()));
+        }
         for instance in self.busy.borrow().values().filter(|_| self.latest.is_current(node)) {
             if self.outdates(node, instance) {
                 instance.outdated.cancel();
-            }
-            if !node.cfg.below(&instance.prefix).eq(instance.node.cfg.below(&instance.prefix)) {
-                self.superseded.borrow_mut().insert(instance.name.clone());
             }
         }
         let is_idle = |name: &str| !self.busy.borrow().contains_key(name);
@@ -351,7 +365,7 @@ impl Core {
     /// Whether a Cfg makes the running work of an instance useless. A command that runs after a
     /// change is left to finish, unless it is that command which is corrected.
     fn outdates(&self, node: &ObjectView, instance: &Instance) -> bool {
-        if self.of.refresh && self.of.irreversible {
+        if self.is_hook() {
             return self.of.settings.iter().filter(|it| it.1.required).any(|(key, _)| {
                 let path = [&instance.prefix, &**key].concat();
                 node.cfg.get(&path).is_some_and(|it| Some(it) != instance.node.cfg.get(&path))
