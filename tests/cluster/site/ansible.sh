@@ -97,7 +97,7 @@ ansible_modules() {
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/secret,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
 
-  task shell "module: shell, args: 'echo {{ secret(\"pw\") | reverse }} >/echoed creates=/echoed'"
+  task tee "module: command, args: {argv: [tee, /echoed, /done], stdin: '{{ secret(\"pw\") | reverse }}', creates: /done}"
   converged 'n[1-2]'
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/echoed,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]

@@ -97,9 +97,11 @@ impl Task {
     /// The files that it may write: those that its target arguments or its command line name.
     pub(super) fn targets(&self) -> Vec<PathBuf> {
         let args: Json = serde_json::from_str(&self.args).unwrap_or_default();
-        let values = TARGET_KEYS.iter().map(|it| &args[it]).chain([&args]).filter_map(Json::as_str);
-        let is_separator = |it: char| it.is_whitespace() || "\"'=<>;|&()".contains(it);
-        let words = values.flat_map(|it| it.split(is_separator).chain([it]));
+        let named = TARGET_KEYS.iter().map(|it| &args[it]).chain([&args]);
+        let values = named.chain(args["argv"].as_array().into_iter().flatten());
+        let quoted = values.filter_map(Json::as_str).flat_map(|it| it.split(['"', '\'']));
+        let is_separator = |it: char| it.is_whitespace() || "=<>;|&()".contains(it);
+        let words = quoted.flat_map(|it| it.split(is_separator).chain([it]));
         words.map(PathBuf::from).filter(|it| it.is_absolute()).collect()
     }
 
