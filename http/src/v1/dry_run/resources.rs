@@ -207,7 +207,8 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
         let has_moved = resource::is_enforced(&object.cfg, prefix)
             && resource::undo_mark(&object.cfg, prefix).is_none()
             && old != of.identity(&object.cfg, prefix);
-        let is_kept = object.cfg.text(&format!("{prefix}onLeave")) == Some("KEEP");
+        let is_kept = object.cfg.text(&format!("{prefix}onLeave")) == Some("KEEP")
+            || of.is_absent(&object.cfg, prefix);
         let fate = if of.name == "files" && !is_kept { FILE_FATE } else { "it stays as it is" };
         (has_moved && resource::exists(&object.cfg, prefix) && left.contains(prefix))
             .then(|| format!("{} no longer manages {old}: {fate}", prefix.trim_matches('/')))
