@@ -79,11 +79,15 @@ const NOT_RUN: [(&str, &str); 22] = [
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
 /// Programs whose options are not checked.
-const FOREIGN: [&str; 25] = [
+const FOREIGN: [&str; 29] = [
     "benches/images/serve",
     "benches/images/switch",
     "cd",
     "ctl",
+    "chmod",
+    "chown",
+    "find",
+    "mkdir",
     "rok",
     "examples/slurm/enter",
     "examples/slurm/up",
