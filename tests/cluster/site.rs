@@ -109,6 +109,11 @@ async fn drift_and_wait_say_what_a_stopped_module_leaves_unchecked() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_has_not_converged_while_the_module_of_a_resource_has_failed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "failed_module").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_restores_files_that_have_left_before_it() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "former_files").await
 }

@@ -10,7 +10,8 @@ use crate::{
         mutation::Lane,
         object::{HOST_PATH, Object},
         path::Path,
-        program, resource,
+        program,
+        resource::{self, ResourceType},
         status::{PhaseName, Status},
         time::{Millis, Moment},
         workload::{APPLICATION, GROUP},
@@ -28,7 +29,7 @@ const PLAUSIBLE_FROM: Millis = Millis::new(1_577_836_800_000);
 /// value that it rests on is not as asked here.
 pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Option<Status> {
     let told = with_clock_note(Status::told(object, dsc, now)?, object, now);
-    let told = with_module_note(told, dsc);
+    let told = with_module_note(told, dsc, catalog);
     let is_claimed = told.is_converged_at(object.revision)
         && Status::of_lane(dsc, Lane::Quorum).is_some_and(|it| it.is_converged_at(object.revision));
     let kind = catalog.kind(&object.key.kind).filter(|_| is_claimed);
@@ -53,8 +54,9 @@ fn with_clock_note(status: Status, object: &Object, now: Moment) -> Status {
     with_note(status, note)
 }
 
-/// Names the modules that do not run on a converged node, whose status says nothing about them.
-fn with_module_note(status: Status, dsc: &Dsc) -> Status {
+/// Names the modules that do not run on a converged node. One that is stopped is in its desired
+/// state. If one has failed, nobody knows whether its resources still are, so the node waits.
+fn with_module_note(status: Status, dsc: &Dsc, catalog: &Catalog) -> Status {
     if status.phase != PhaseName::Converged {
         return status;
     }
@@ -67,7 +69,22 @@ fn with_module_note(status: Status, dsc: &Dsc) -> Status {
             all.join(", ")
         ),
     };
-    with_note(status, note)
+    let status = with_note(status, note);
+    let Some(failed) = modules.iter().find(|it| has_lost_resources(it, dsc, catalog)) else {
+        return status;
+    };
+    let waits_for = Some(format!("the module {failed}, which has failed, to run again"));
+    Status { phase: PhaseName::Waiting, waits_for, ..status }
+}
+
+/// Whether a module has failed after it has reported a resource.
+fn has_lost_resources(module: &str, dsc: &Dsc, catalog: &Catalog) -> bool {
+    let state = dsc.value(&format!("/modules/{module}/state"));
+    let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == module);
+    state.is_some_and(|it| it.as_str() == Some("ERROR"))
+        && manifest()
+            .and_then(ResourceType::of_manifest)
+            .is_some_and(|of| dsc.section(&format!("/{}/", of.name)).any(|it| it.1.value.is_some()))
 }
 
 fn with_note(status: Status, note: String) -> Status {

@@ -529,6 +529,21 @@ unchecked_files() {
   [[ $(converged n1 2>&1) != *'not running'* ]]
 }
 
+failed_module() {
+  cp -r "$ROOT/examples/rules" .
+  cp "$ROOT/modules/sdk/python/kraken_module.py" rules
+  sed -i "s|^module.run()|if not __import__('os').path.exists('$PWD/broken'):\n    module.run()|
+    s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)|" rules/main.py
+  kraken module add rules
+  kraken set n1 rules/a/{state=PRESENT,text=x}
+  converged n1
+  touch broken
+  soon says 'rules, which has failed' kraken why n1
+  exits 3 'rules, which has failed' kraken wait n1 --timeout 1s
+  rm broken
+  PATIENCE=150 converged n1
+}
+
 source "$(dirname "$0")/edits.sh"
 source "$(dirname "$0")/expressions.sh"
 source "$(dirname "$0")/imports.sh"
