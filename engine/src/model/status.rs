@@ -123,7 +123,7 @@ enum Field {
 }
 
 const CLOCK_AHEAD: &str =
-    "its clock is ahead, or its parent's; correct that, and restart Kraken on both";
+    "its clock is ahead, or that of its parent node; correct that, and restart Kraken on both";
 
 const FIELDS: [&str; 10] = [
     "phase",
