@@ -44,6 +44,11 @@ pub const TREE_SEPARATOR: &str = "--";
 /// user's module.
 pub const DISPLACED: &str = "/engine/displaced";
 
+/// The types that manage a part of the file at their `path`.
+pub const EDIT_TYPES: [&str; 3] = ["lines", "blocks", "iniKeys"];
+/// The types that change nothing except their `path` and what is below it.
+pub const FILE_TYPES: [&str; 5] = ["files", "lines", "blocks", "iniKeys", "downloads"];
+
 /// The keys that say what a file is. A file has at most one of them.
 pub const FILE_CONTENTS: [&str; 7] =
     ["content", "secret", "template", "base64", BLOB, "link", "directory"];

@@ -31,7 +31,7 @@ fn spellings(path: &Path) -> impl Iterator<Item = PathBuf> {
 impl Others {
     pub(super) fn of(download: &Instance) -> Self {
         let (mut all, cfg) = (Vec::new(), &download.node.cfg);
-        for top in ["files", "lines", "blocks", "iniKeys", "downloads"] {
+        for top in resource::FILE_TYPES {
             for name in names(&download.node, top) {
                 let prefix = format!("/{top}/{name}/");
                 let get = |key: &str| cfg.get(&[&prefix, key].concat());
