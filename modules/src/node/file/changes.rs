@@ -12,7 +12,7 @@ use std::{
 use kraken_actors::module::{
     Mutate, MutateError, ObjectView, Reporter, resource::batcher::Batcher,
 };
-use kraken_engine::model::{blob::BlobRef, id::Name, resource, value::Value};
+use kraken_engine::model::{blob::BlobRef, id::Name, resource, state::State, value::Value};
 
 use super::{
     Keeper, LOOK_MAX, TOP, Target, WRITE_MAX,
@@ -57,6 +57,17 @@ fn flatten<T, E: Into<MutateError>>(
 
 fn check_command(target: &Target) -> Vec<&str> {
     target.cfg.texts(&format!("{TOP}/{}/check", target.name)).collect()
+}
+
+/// The files of which a node is to have a line, a block or a key.
+pub(super) fn edited_paths(cfg: &State) -> BTreeSet<PathBuf> {
+    let edits = resource::EDIT_TYPES.into_iter().flat_map(|top| {
+        names(cfg, &format!("/{top}")).into_iter().map(move |name| format!("/{top}/{name}/"))
+    });
+    let is_present = |it: &String| {
+        resource::is_enforced(cfg, it) && cfg.text(&format!("{it}state")) != Some("ABSENT")
+    };
+    edits.filter(is_present).filter_map(|it| Some(cfg.text(&(it + "path"))?.into())).collect()
 }
 
 impl Keeper {
@@ -213,7 +224,7 @@ impl Keeper {
         outcomes: &mut [Outcome],
     ) {
         targets.reverse();
-        // A file that has only got another name in Cfg stays.
+        // A file stays if another resource manages it now.
         let has_released = targets.iter().any(|(_, it)| it.is_released);
         let wanted = if has_released { self.present_paths(object) } else { BTreeSet::new() };
         let items =
@@ -240,6 +251,7 @@ impl Keeper {
         let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
         all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"))
             .flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root()))
+            .chain(edited_paths(&object.cfg))
             .collect()
     }
 
