@@ -187,8 +187,8 @@ impl Handler<Inspect> for Exec {
         let runner = self.runner.clone();
         Box::pin(async move {
             match request {
-                Inspection::Compare { prefixes, .. } => {
-                    Ok(Inspected::Compared(runner.compare(&node, prefixes).await))
+                Inspection::Compare { prefixes, is_plan, .. } => {
+                    Ok(Inspected::Compared(runner.compare(&node, prefixes, is_plan).await))
                 }
                 _ => Err("a command cannot be undone, so nothing is saved of it".to_owned()),
             }

@@ -1,12 +1,51 @@
-//! What a preview checks for each type that writes files.
+//! What a preview checks for each type that writes files or runs commands.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use kraken_engine::model::{resource, state::State};
 use rustix::{
-    fs::{Access, AtFlags, CWD, accessat},
+    fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, accessat, statx},
     io::Errno,
 };
+
+use super::{
+    mounts::Mounts,
+    shim::{call::Call, runnable},
+};
+
+/// How long the search for a program may take.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_ONLY: &str = "is on a read-only file system";
+
+/// Why what is at a path can be neither changed nor removed, if that is known. Blocks.
+pub(crate) fn of_change(path: &Path) -> Option<String> {
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::TYPE).ok()?;
+    let is_read_only =
+        || accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) == Err(Errno::ROFS);
+    let why = if found.stx_attributes.contains(StatxAttributes::IMMUTABLE) {
+        "is immutable; see chattr -i"
+    } else if found.stx_attributes.contains(StatxAttributes::APPEND) {
+        "is append-only; see chattr -a"
+    } else {
+        (!path.is_symlink() && is_read_only()).then_some(READ_ONLY)?
+    };
+    Some(format!("{} {why}", path.display()))
+}
+
+/// Why a command could not be started, if that is known. `own` is a directory that is created for
+/// it.
+pub(crate) async fn of_command(call: Call, own: Option<&Path>) -> Option<String> {
+    let is_created = own == Some(&call.folder);
+    let search = move || {
+        if !is_created && !call.folder.is_dir() {
+            return Some(format!("its folder {} is not a directory", call.folder.display()));
+        }
+        let file = call.folder.join(&call.program).display().to_string();
+        let program = if call.program.contains('/') { &file } else { &call.program };
+        Some(runnable::locate(program, call.env.get("PATH")?).err()?.to_string())
+    };
+    Mounts::of_process().run(&[], SEARCH_TIMEOUT, search).await.ok()?
+}
 
 /// Why nothing can be created at a path where there is nothing, if that is known. Blocks.
 pub(crate) fn of_creation(path: &Path) -> Option<String> {
@@ -16,7 +55,8 @@ pub(crate) fn of_creation(path: &Path) -> Option<String> {
         return Some(format!("{} is not a directory", nearest.display()));
     }
     let why = match accessat(CWD, nearest, Access::WRITE_OK, AtFlags::EACCESS) {
-        Err(Errno::ROFS) => "is on a read-only file system",
+        Err(Errno::ROFS) => READ_ONLY,
+        Err(Errno::PERM) => "is immutable; see chattr -i",
         Err(Errno::ACCESS) => "is not writable by the agent",
         _ => return None,
     };

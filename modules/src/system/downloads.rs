@@ -308,6 +308,8 @@ impl Downloads {
         let is_archive = self.is_archive(download);
         if !is_archive {
             self.refusal(download).await?.map_or(Ok(()), Err)?;
+            let inspect = |it: &Path| Ok(obstacles::of_change(it));
+            aside(path(download)?, STAT_TIMEOUT, inspect).await?.map_or(Ok(()), Err)?;
         }
         if !download.is_present {
             return Ok(());

@@ -119,10 +119,9 @@ impl<P: Part> Edit<P> {
             Some(why)
         } else if is_created && instance.flag("create") != Some(true) {
             Some(missing(&self.resolved))
-        } else if is_created {
-            aside(&self.resolved, FILE_TIMEOUT, |it| Ok(obstacles::of_creation(it))).await.ok()?
         } else {
-            None
+            let find = if is_created { obstacles::of_creation } else { obstacles::of_change };
+            aside(&self.resolved, FILE_TIMEOUT, move |it| Ok(find(it))).await.ok()?
         }
     }
 
@@ -272,7 +271,7 @@ impl<P: Part> Edits<P> {
 /// Whether any resource puts a secret into the file of this one.
 fn may_have_secrets(instance: &Instance) -> bool {
     let (cfg, own) = (&instance.node.cfg, instance.text("path").map(Path::new));
-    ["lines", "blocks", "iniKeys"].into_iter().any(|top| {
+    resource::EDIT_TYPES.into_iter().any(|top| {
         names(&instance.node, top).into_iter().any(|name| {
             cfg.text(&format!("/{top}/{name}/path")).map(Path::new) == own
                 && resource::exists(cfg, &format!("/{top}/{name}/secrets/"))

@@ -8,7 +8,7 @@ use kraken_actors::module::{
     Kit, ObjectView, Resource,
     resource::{
         Actual, Instance, Refresh, ResourceType, Result, Setting, Values, refreshes::Refreshes,
-        roster::version,
+        roster::version, would_fail,
     },
 };
 use kraken_engine::model::{manifest::Type, resource, value::Value};
@@ -16,7 +16,7 @@ use tokio::sync::RwLock;
 
 use self::debts::Debts;
 use super::config_file;
-use crate::runtime::tool;
+use crate::runtime::{obstacles, shim::call::Call, tool};
 
 /// How long a command may take by default, and at most.
 const HOOK_DEFAULT_MS: i64 = 300_000;
@@ -40,6 +40,16 @@ fn account() -> Vec<(String, String)> {
     let name = user.map(|it| it.name);
     let all = [("HOME", home), ("USER", name.clone()), ("LOGNAME", name)];
     all.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+fn call(hook: &Instance) -> Call {
+    let mut call = tool::call(&hook.list("command").unwrap_or_default());
+    call.env.extend(account());
+    for (key, value) in &hook.settings {
+        call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
+    }
+    call.folder = hook.text("folder").unwrap_or("/").into();
+    call
 }
 
 impl Hooks {
@@ -69,13 +79,7 @@ impl Hooks {
 
     /// Runs the command, and records that.
     async fn run(&self, hook: &Instance) -> Result {
-        let (cfg, command) = (&hook.node.cfg, hook.list("command").unwrap_or_default());
-        let mut call = tool::call(&command);
-        call.env.extend(account());
-        for (key, value) in &hook.settings {
-            call.env.extend(key.strip_prefix("env/").map(|it| (it.to_owned(), value.to_string())));
-        }
-        call.folder = hook.text("folder").unwrap_or("/").into();
+        let (cfg, call) = (&hook.node.cfg, call(hook));
         let limit = hook.value("timeoutMs").and_then(Value::as_int).unwrap_or(HOOK_DEFAULT_MS);
         let limit = Duration::from_millis(limit.unsigned_abs());
         // This run makes up only for what was due before it.
@@ -134,12 +138,22 @@ impl Resource for Hooks {
         let is_due = |it: &str| self.is_due(it);
         let debts = self.update(|all| match (hook.is_enforced, hook.is_present) {
             (true, true) => all.note(cfg, prefix, &is_due),
-            (true, false) => all.cancel(prefix),
+            (true, false) => all.withdraw(cfg, prefix, &is_due),
             (false, _) => {}
         })?;
         let debtor = debts.inherited(cfg, prefix, &is_due).filter(|_| hook.is_present);
         let drift = debtor.map(|it| format!("it has to run in place of {}", it.trim_matches('/')));
-        Ok(Actual::new(hook.is_present, Values::new()).drift(drift))
+        let mut actual = Actual::new(hook.is_present, Values::new()).drift(drift);
+        if hook.is_enforced || hook.is_polled {
+            return Ok(actual);
+        } else if hook.is_present {
+            let obstacle = obstacles::of_command(call(hook), None).await.map(would_fail);
+            actual.remarks.extend(obstacle.clone().filter(|_| debtor.is_some() || is_due(prefix)));
+            (actual.cannot_reload, actual.restart_remark) = (obstacle.is_some(), obstacle);
+        } else if is_due(prefix) && !debts.has_heirs(cfg, prefix) {
+            actual = actual.remark("its pending run is cancelled");
+        }
+        Ok(actual)
     }
 
     /// Runs it in place of another, unless it is about to run anyway.

@@ -250,7 +250,7 @@ service_refresh() {
   says 'services/lone: *restarted if' kraken set profile/app 'node/files/later/notify=[services/lone]' --plan
   kraken set profile/app 'node/files/later/notify=[services/lone]'
   soon says 'start?start' cat lone.log
-  says 'services/app: *cannot start yet' kraken set profile/app node/services/app/command=/typo --plan
+  fails 'services/app: *cannot start' kraken set profile/app node/services/app/command=/typo --plan
 
   profile app role=app 'services: {loop: {command: sh, args: [-c, "sleep 3; exit 1"]}}'
   soon says 'before it was ready' kraken why n1

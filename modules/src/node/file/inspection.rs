@@ -15,9 +15,10 @@ use kraken_engine::model::{
 
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
+    changes::edited_paths,
     disk::{Error, has_content, unreachable},
     snapshot::{self, Body, Item, SAVED_BYTES_MAX, SHOWN_BYTES_MAX},
-    wanted::{self, Form, has_secrets, wanted},
+    wanted::{self, Form, has_secrets, only_reports, wanted},
 };
 use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secrets::AGE_FOR_LOOKS};
 
@@ -37,16 +38,24 @@ fn withdraw_below_links(targets: &[Arc<Target>], results: &mut BTreeMap<String, 
     }
 }
 
-/// Why a file could not be created or removed, if that is known. Blocks.
+/// Why a file that differs could not be written or removed, if that is known. Blocks.
 fn obstacle(Target { name, at, cfg, .. }: &Target, is_present: bool) -> Option<String> {
-    if is_present {
+    if let Some(why) = obstacles::of_change(at) {
+        return Some(why);
+    } else if is_present {
         return obstacles::of_creation(at);
     }
     fs::symlink_metadata(at).ok().filter(fs::Metadata::is_dir)?;
     if Form::of(name, cfg) != Form::Directory {
         return Some(format!("{} is a folder, which only `directory: true` removes", at.display()));
     }
-    at.read_dir().ok()?.next().map(|_| format!("{} is not empty", at.display()))
+    contents(at)
+}
+
+/// Says that a directory cannot be removed, if it has entries. Blocks.
+fn contents(at: &Path) -> Option<String> {
+    let first = at.read_dir().ok().filter(|_| !at.is_symlink())?.next();
+    first.map(|_| format!("{} is not empty", at.display()))
 }
 
 impl Keeper {
@@ -56,8 +65,8 @@ impl Keeper {
     ) -> Result<Inspected, String> {
         let ledger = self.folder.ledger();
         let claim = match &request {
-            Inspection::Compare { prefixes, .. } => {
-                return Ok(Inspected::Compared(self.compare_all(&node, prefixes).await));
+            Inspection::Compare { prefixes, is_plan, .. } => {
+                return Ok(Inspected::Compared(self.compare_all(&node, prefixes, *is_plan).await));
             }
             Inspection::List(it) | Inspection::Read(it, _) | Inspection::Restore(it, _) => {
                 ledger.find(it)?
@@ -106,6 +115,7 @@ impl Keeper {
         self: &Arc<Self>,
         node: &ObjectView,
         prefixes: &[String],
+        is_plan: bool,
     ) -> BTreeMap<String, Comparison> {
         let (roster, mut results, mut targets) =
             (Arc::new(self.read_roster(node)), BTreeMap::new(), Vec::new());
@@ -124,7 +134,7 @@ impl Keeper {
         }
         let (keeper, cfg) = (self.clone(), node.cfg.clone());
         let work = move |_: &Path, it: Arc<Target>| {
-            keeper.compare(&it, &cfg).unwrap_or_else(|error| Comparison {
+            keeper.compare(&it, &cfg, is_plan).unwrap_or_else(|error| Comparison {
                 is_blocked: match error {
                     Error::Wanted(wanted::Error::Unanswered(_)) => false,
                     Error::Io { .. } => keeper.must_save(&it),
@@ -154,11 +164,12 @@ impl Keeper {
     }
 
     /// `all` is the Cfg of the node. Blocks.
-    fn compare(&self, target: &Target, all: &State) -> Result<Comparison, Error> {
-        let declared = (!target.is_released).then(|| self.compare_declared(target, all));
+    fn compare(&self, target: &Target, all: &State, is_plan: bool) -> Result<Comparison, Error> {
+        let declared = (!target.is_released).then(|| self.compare_declared(target, all, is_plan));
         let mut result = declared.transpose()?.unwrap_or_default();
         result.missing_original = self.folder.missing_original(target);
         let mut removed = self.folder.removed_by(target);
+        removed.take_if(|path| edited_paths(all).contains(path));
         for revert in self.folder.reverts(target) {
             let Some(it) = self.folder.restoration(&target.name, &revert)? else {
                 result.warnings.push(unreachable(&revert));
@@ -180,15 +191,19 @@ impl Keeper {
                 ));
                 result.diff.extend(found.diff);
                 result.refreshes |= found.refreshes;
+                let replaces = it.original.is_some_and(|it| it.body != Body::Directory);
+                let obstacle = obstacles::of_change(&it.route.path)
+                    .or_else(|| contents(&it.route.path).filter(|_| replaces));
+                result.warnings.extend(obstacle.map(would_fail));
             }
         }
         let is_absent = !target.is_released && DECLARATION.is_absent(&target.cfg, &target.prefix());
         if let Some(path) = removed.take_if(|it| is_absent && **it != *target.at) {
-            result.warnings.push(format!("{} stays, as the path is another now", path.display()));
+            let kept = format!("{} is kept because the path has changed", path.display());
+            result.warnings.push(kept);
         }
         if let Some(path) = removed {
-            let is_full =
-                !path.is_symlink() && path.read_dir().is_ok_and(|mut it| it.next().is_some());
+            let is_full = contents(&path).is_some();
             let condition = if is_full { ", but only if it is empty by then" } else { "" };
             result.differences.push(format!("{} is removed{condition}", path.display()));
             result.refreshes = true;
@@ -199,7 +214,12 @@ impl Keeper {
         Ok(result)
     }
 
-    fn compare_declared(&self, target: &Target, all: &State) -> Result<Comparison, Error> {
+    fn compare_declared(
+        &self,
+        target: &Target,
+        all: &State,
+        is_plan: bool,
+    ) -> Result<Comparison, Error> {
         let (Target { name, at, .. }, prefix, mut cfg) =
             (target, target.prefix(), target.cfg.clone());
         // This keeps `see` from recording anything.
@@ -250,11 +270,15 @@ impl Keeper {
                 .extend((!is_present).then(|| "an undo does not bring it back".to_owned()));
         }
         let unknown_owner = no_owner.clone().filter(|_| is_present && !is_owner_declared);
-        let obstacle = unknown_owner.or_else(|| obstacle(target, is_present));
-        result.warnings.extend(obstacle.map(would_fail));
+        let seen = self.folder.see(&self.node, name, &cfg);
         result.differences.extend(no_owner.filter(|_| is_present && found.is_some()));
-        result.state =
-            self.folder.see(&self.node, name, &cfg).state.map(|it| it.as_str().to_owned());
+        if !result.is_equal() {
+            let is_left = is_plan && seen.drift.is_some() && only_reports(name, &cfg);
+            let drift = || is_left.then(|| "it has drifted, and its onDrift is REPORT".to_owned());
+            let obstacle = unknown_owner.or_else(|| obstacle(target, is_present)).or_else(drift);
+            result.warnings.extend(obstacle.map(would_fail));
+        }
+        result.state = seen.state.map(|it| it.as_str().to_owned());
         Ok(result)
     }
 }

@@ -20,6 +20,17 @@ struct Debt {
     sources: BTreeSet<String>,
     /// The hooks that followed those too, or that have run in its place.
     settled: BTreeSet<String>,
+    /// Whether it was due when it was declared absent, which ends the runtime's own record of that.
+    #[serde(default)]
+    is_passed_on: bool,
+}
+
+fn is_absent(cfg: &State, hook: &str) -> bool {
+    cfg.text(&format!("{hook}state")) == Some("ABSENT")
+}
+
+fn is_gone(cfg: &State, hook: &str) -> bool {
+    !resource::exists(cfg, hook) || is_absent(cfg, hook)
 }
 
 /// By the prefix of the hook.
@@ -34,7 +45,9 @@ fn thing(cfg: &State, prefix: &str) -> String {
 
 /// The hooks that follow any of some things.
 fn hooks_of(cfg: &State, sources: &BTreeSet<String>) -> BTreeSet<String> {
-    let is_hook = |it: &str| it.starts_with("/hooks/") && resource::is_enforced(cfg, it);
+    let is_hook = |it: &str| {
+        it.starts_with("/hooks/") && resource::is_enforced(cfg, it) && !is_absent(cfg, it)
+    };
     let all = resource::followers(cfg, is_hook)
         .into_iter()
         .filter(|it| sources.contains(&thing(cfg, &it.0)));
@@ -45,16 +58,16 @@ impl Debts {
     /// Notes what a declared hook follows.
     pub(super) fn note(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) {
         if self.0.len() >= KEPT_MAX {
-            self.0.retain(|it, _| resource::exists(cfg, it) || is_due(it));
+            self.0.retain(|it, debt| resource::exists(cfg, it) || debt.is_passed_on || is_due(it));
         }
         let sources = resource::followers(cfg, |it| it == hook).into_keys();
         let sources: BTreeSet<String> = sources.map(|it| thing(cfg, &it)).collect();
         // While it is due, neither a new link nor a new hook makes up for the run.
-        match self.0.get_mut(hook).filter(|_| is_due(hook)) {
-            Some(debt) => debt.sources.extend(sources),
-            None => drop(
-                self.0.insert(hook.to_owned(), Debt { settled: hooks_of(cfg, &sources), sources }),
-            ),
+        if let Some(debt) = self.0.get_mut(hook).filter(|_| is_due(hook)) {
+            debt.sources.extend(sources);
+        } else {
+            let debt = Debt { settled: hooks_of(cfg, &sources), sources, is_passed_on: false };
+            self.0.insert(hook.to_owned(), debt);
         }
     }
 
@@ -63,14 +76,25 @@ impl Debts {
         self.0.keys().map(String::as_str)
     }
 
-    /// Notes that a hook is declared absent.
-    pub(super) fn cancel(&mut self, hook: &str) {
-        self.0.remove(hook);
+    /// Whether a new hook follows what this one has followed.
+    pub(super) fn has_heirs(&self, cfg: &State, hook: &str) -> bool {
+        self.0.get(hook).is_some_and(|it| !hooks_of(cfg, &it.sources).is_subset(&it.settled))
+    }
+
+    /// Notes that a hook is declared absent. That cancels its run, unless it has heirs already.
+    pub(super) fn withdraw(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) {
+        let has_heirs = self.has_heirs(cfg, hook);
+        match self.0.get_mut(hook) {
+            Some(debt) if debt.is_passed_on => {}
+            Some(debt) if has_heirs && is_due(hook) => debt.is_passed_on = true,
+            _ => drop(self.0.remove(hook)),
+        }
     }
 
     /// The hook that is gone, and in whose place this one has to run.
     pub(super) fn inherited(&self, cfg: &State, hook: &str, is_due: IsDue<'_>) -> Option<&str> {
-        let mut gone = self.0.iter().filter(|it| !resource::exists(cfg, it.0) && is_due(it.0));
+        let mut gone =
+            self.0.iter().filter(|it| is_gone(cfg, it.0) && (it.1.is_passed_on || is_due(it.0)));
         let owes =
             |it: &Debt| !it.settled.contains(hook) && hooks_of(cfg, &it.sources).contains(hook);
         Some(gone.find(|it| owes(it.1))?.0)
@@ -79,12 +103,12 @@ impl Debts {
     /// Notes that a hook has run. Returns the hooks that are gone, and now owe nothing.
     pub(super) fn pay(&mut self, cfg: &State, hook: &str, is_due: IsDue<'_>) -> Vec<String> {
         let is_paid = |debtor: &String, debt: &mut Debt| {
-            is_due(debtor) && {
+            (debt.is_passed_on || is_due(debtor)) && {
                 let heirs = hooks_of(cfg, &debt.sources);
                 heirs.contains(hook)
                     && debt.settled.insert(hook.to_owned())
                     && heirs.is_subset(&debt.settled)
-                    && !resource::exists(cfg, debtor)
+                    && is_gone(cfg, debtor)
             }
         };
         self.0.extract_if(.., is_paid).map(|it| it.0).collect()
@@ -117,6 +141,20 @@ mod tests {
         assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), Some("/hooks/old/"));
         assert_eq!(debts.pay(&new, "/hooks/new/", is_due), ["/hooks/old/"]);
         assert_eq!(debts.inherited(&new, "/hooks/new/", is_due), None);
+    }
+
+    #[test]
+    fn an_absent_hook_passes_its_run_only_to_a_hook_of_the_same_write() {
+        for (first, debtor) in [("new", Some("/hooks/old/")), ("old", None)] {
+            let (mut debts, mut absent) = (Debts::default(), cfg(first));
+            debts.note(&cfg("old"), "/hooks/old/", &|_| false);
+            absent.put("/hooks/old/state", Some("ABSENT".into()));
+            debts.withdraw(&absent, "/hooks/old/", &|it| it == "/hooks/old/");
+            debts.withdraw(&absent, "/hooks/old/", &|_| false);
+            assert_eq!(debts.inherited(&cfg("new"), "/hooks/new/", &|_| false), debtor);
+            debts.pay(&cfg("new"), "/hooks/new/", &|_| false);
+            assert_eq!(debts.inherited(&cfg("new"), "/hooks/new/", &|_| false), None);
+        }
     }
 
     #[test]

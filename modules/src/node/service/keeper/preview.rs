@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kraken_actors::module::ObjectView;
+use kraken_actors::module::{ObjectView, resource::would_fail};
 use kraken_engine::model::{id::Name, mutex::lock, resource::inspection::Comparison};
 
 use super::Keeper;
@@ -37,7 +37,7 @@ impl Keeper {
             && result.refreshes
             && let Err(why) = self.read_launch(&slot, node).await
         {
-            result.warnings.push(format!("it cannot start yet: {why}"));
+            result.warnings.push(would_fail(format!("it cannot start: {why}")));
         }
         result
     }
