@@ -16,6 +16,11 @@ async fn a_plan_fails_if_a_node_knows_that_the_change_would() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_created_file_stays_when_only_a_line_of_it_is_managed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "file_becomes_line").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_was_absent_at_another_path_is_removed_before_its_followers() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "moved_absence").await
 }

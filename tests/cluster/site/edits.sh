@@ -126,7 +126,7 @@ moved_absence() {
     [[ ! -e $name && ! -e early ]]
   done
   settles "files: {a: {path: $PWD/kept, content: a}}"
-  says 'kept stays' kraken set profile/edits node/files/a/{path="$PWD/none",state=ABSENT} --plan
+  says 'kept is kept' kraken set profile/edits node/files/a/{path="$PWD/none",state=ABSENT} --plan
   settles "files: {a: {path: $PWD/none, state: ABSENT}}"
   [[ -e kept ]]
   settles "files: {a: {path: './\${node.name}//none/', state: ABSENT}}"
@@ -163,7 +163,23 @@ move it away|files: {x: {path: $PWD/folder, content: a}}
 is not a directory|files: {x: {path: $PWD/plain/below, content: a}}
 does not exist|downloads: {x: {path: $PWD/new, $from, owner: nobody-here}}
 not a directory|downloads: {x: {path: $PWD/plain, $from, unpack: true}}
+cannot execute|files: {f: {path: $PWD/new, content: a, notify: [hooks/x]}}, hooks: {x: {command: [/no/such]}}
+was not found|files: {f: {path: $PWD/new, content: a, notifyReload: [hooks/x]}}, hooks: {x: {command: [no-such]}}
+is not a directory|execs: {x: {apply: ['true'], folder: $PWD/none}}
+was not found|execs: {x: {check: ['false'], apply: [no-such]}}
+does not exist|files: {f: {path: $PWD/new, content: a}}, services: {x: {command: /no/such}}
+no secret typo|services: {x: {command: sleep, args: ['9'], secrets: {A: typo}}}
+no secret typo|files: {x: {path: $PWD/new, secret: typo}}
+no secret typo|files: {x: {path: $PWD/new, template: "{{ secret('typo') }}"}}
+new a file|files: {f: {path: $PWD/new, content: a}, x: {path: $PWD/new/below, content: a}}
+new a directory|files: {d: {path: $PWD/new, directory: true}}, downloads: {x: {path: $PWD/new, $from}}
 END
+  if chattr +i plain 2>/dev/null; then
+    for row in "files: {x: {path: $PWD/plain, content: b}}" "lines: {x: {path: $PWD/plain, match: a, line: b}}"; do
+      fails 'is immutable' planned "$row" || { chattr -i plain && return 1; }
+    done
+    chattr -i plain
+  fi
 
   # Another change of the write may remove the cause.
   says 'unless another step*set create: true' planned "files: {f: {path: $PWD/none}},
@@ -172,6 +188,9 @@ END
     files: {x: {path: $PWD/new, content: a, owner: nobody-here}}"
   [[ $(planned "users: {nobody-here: {}}, files: {x: {path: $PWD/new, content: a, owner: nobody-here}}") != *fail* ]]
   planned "files: {x: {path: $PWD/large, content: a, save: false}}"
+  says 'unless another step' planned "files: {f: {path: $PWD/tool, content: a, mode: '0755', notify: [hooks/x]}},
+    hooks: {x: {command: [$PWD/tool]}}"
+  planned "hooks: {idle: {command: [/no/such]}}"
   printf a:b | kraken secret set pair
   planned "files: {x: {path: $PWD/new, dialect: ansible, template: \"{{ secret('pair').split(':')[1] }}\"}}"
   profile later role=later "files: {x: {path: $PWD/plain/below, content: a}}"
@@ -180,6 +199,31 @@ END
     node: {files: {x: {path: $PWD/plain/below, content: a}}}}}"
   [[ $(<conf) = a=1 && ! -e new && ! -e none ]]
   converged n1
+
+  declares "execs: {bad: {apply: ['false']}}"
+  soon says 'Apply(bad)' kraken why n1
+  soon fails 'waits for execs/bad, which fails' planned "files: {x: {path: $PWD/new, content: a, after: [execs/bad]}}"
+  planned "files: {x: {path: $PWD/new, content: a}}"
+  kraken set profile/edits 'node/execs/bad/apply=["true"]' node/files/x/{content=a,'after=[execs/bad]'} --plan
+
+  settles "files: {x: {path: $PWD/watched, content: a, onDrift: REPORT}, r: {path: $PWD/plain, content: b, onLeave: RESTORE}}"
+  echo edited >watched
+  fails 'onDrift is REPORT' kraken set profile/edits node/files/x/content=b --plan
+  kraken freeze n1
+  soon says Frozen kraken get nodes n1
+  rm plain
+  mkdir -p plain/inside
+  fails 'plain is not empty' kraken delete profile/edits --plan
+}
+
+# A file that Kraken has created stays when only a line of it is managed from then on.
+file_becomes_line() {
+  kraken label n1 role=web
+  settles "files: {f: {path: $PWD/conf, content: \"a=1\\nb=1\\n\"}}"
+  local line="lines: {l: {path: $PWD/conf, match: ^b=, line: b=2}}"
+  [[ $(kraken plan -f - <<<"{kind: profile, name: edits, cfg: {selector: role=web, node: {$line}}}") != *'conf is removed'* ]]
+  settles "$line"
+  [[ $(<conf) = $'a=1\nb=2' ]]
 }
 
 hooks() {
@@ -267,6 +311,14 @@ hooks() {
     hooks: {late: {command: [sh, -c, 'echo late >>$PWD/waited']}}"
   converged n1
   [[ $(<waited) = $'early\nlate' ]]
+
+  # A failing hook is declared absent in the write that names its successor.
+  declares "files: {f: {path: $PWD/f, content: again, notify: [hooks/bad]}}, hooks: {bad: {command: ['false']}}"
+  soon says 'hooks/Apply(bad)*failed' kraken why n1
+  says 'pending run is cancelled' kraken set profile/edits node/hooks/bad/state=ABSENT --plan
+  settles "files: {f: {path: $PWD/f, content: again, notify: [hooks/good]}},
+    hooks: {bad: {command: ['false'], state: ABSENT}, good: {command: [sh, -c, 'echo >>$PWD/succeeded']}}"
+  (($(wc -l <succeeded) == 1))
 
   # A hook is added beside one that keeps failing, and takes its place in the next write.
   local file="path: $PWD/f, content: three" heir="b: {command: [sh, -c, 'echo >>$PWD/beside']}"

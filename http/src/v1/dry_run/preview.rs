@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use kraken_engine::{
     explain::change::ChangePlan,
     model::{
+        dsc::Dsc,
         expression::is_prototype,
-        id::Uid,
+        id::{Name, Uid},
+        mutation::Lane,
         nodeset,
         object::Object,
         resource::{
@@ -15,6 +17,7 @@ use kraken_engine::{
         },
         schema::Schema,
         state::State,
+        status::{PhaseName, Status},
         template,
         value::STRING_BYTES_MAX,
     },
@@ -125,6 +128,7 @@ pub(super) fn add(
     for (index, answer) in indexes.into_iter().zip(Handle::current().block_on(asker.ask(questions)))
     {
         let node = plan.objects[index].object.clone();
+        let reported = plan.scene.dsc(node.uid).clone();
         let mut lines = vec![
             answer
                 .as_ref()
@@ -152,7 +156,13 @@ pub(super) fn add(
         });
         if let Some((whole, compared)) = whole.zip(answer.ok()) {
             let order = || resource::order(schema, &whole.cfg, |_| false);
-            let obstacles = obstacles::find(&whole.cfg, order, &compared);
+            let known = obstacles::Node {
+                cfg: &whole.cfg,
+                compared: &compared,
+                failing: failing(schema, &whole.cfg, &reported),
+                missing_secrets: missing_secrets(&plan.scene.store, schema, &whole, &compared),
+            };
+            let obstacles = known.obstacles(order);
             for (prefix, why) in failures(&compared, &obstacles) {
                 let text = format!("{} on {}: {why}", prefix.trim_matches('/'), node.key.name);
                 invalid.entry(prefix.to_owned()).or_insert(text);
@@ -170,15 +180,60 @@ pub(super) fn add(
     (answered, invalid.into_values().collect())
 }
 
+/// See [`obstacles::Node::failing`].
+fn failing<'a>(schema: &Schema, cfg: &'a State, dsc: &Dsc) -> BTreeMap<&'a str, bool> {
+    let has_failed = |it: &Status| {
+        it.attempts > 0 || matches!(it.phase, PhaseName::Stuck | PhaseName::Quarantined)
+    };
+    let Some(status) = Status::of_lane(dsc, Lane::Itself).filter(has_failed) else {
+        return BTreeMap::new();
+    };
+    // The name of a module is that of its type, or the singular.
+    let is_failed = |prefix: &str| {
+        let (module, rest) = status.step.as_ref()?.split_once('/')?;
+        let (top, key) = prefix.trim_matches('/').split_once('/')?;
+        Some(top.starts_with(module) && rest.ends_with(&format!("({key})")))
+    };
+    let differs = |prefix: &&str| {
+        let goal = schema.goal(&cfg.section(prefix), false);
+        goal.iter().any(|(path, it)| dsc.value(path.as_str()) != Some(it))
+    };
+    let all = resource::prefixes(cfg).into_iter().filter(|it| schema.resource_type(it).is_some());
+    let all = all.filter(|it| resource::is_enforced(cfg, it)).filter(differs);
+    all.map(|it| (it, is_failed(it) == Some(true))).collect()
+}
+
+/// For each compared resource that needs a secret that does not exist, its name.
+fn missing_secrets<'a>(
+    store: &Store,
+    schema: &Schema,
+    node: &'a Object,
+    compared: &'a BTreeMap<String, Comparison>,
+) -> BTreeMap<&'a str, String> {
+    let cfg = &node.cfg;
+    // A template may not reach the call, so its node must have failed to render it.
+    let read = template::secrets_of(schema, cfg).into_iter();
+    let read = read.filter(|it| compared.get(it.0).is_some_and(|it| it.error.is_some()));
+    let variables = compared.keys().flat_map(|prefix| {
+        let all = cfg.below(prefix).filter(|it| it.0.starts_with("secrets/"));
+        all.filter_map(|it| Some((prefix.as_str(), Name::new(it.1.as_str()?).ok()?)))
+    });
+    let is_needed = |it: &str| !matches!(cfg.text(&format!("{it}state")), Some("ABSENT" | "STOP"));
+    read.chain(variables)
+        .filter(|it| is_needed(it.0) && store.secret_for(&node.key.name, &it.1).is_none())
+        .map(|(prefix, name)| (prefix, name.to_string()))
+        .collect()
+}
+
 /// The prefix and the cause of each change of a node that is certain to fail.
 fn failures<'a>(
     all: &'a BTreeMap<String, Comparison>,
-    obstacles: &Obstacles<'a>,
+    obstacles: &'a Obstacles<'a>,
 ) -> Vec<(&'a str, &'a str)> {
     let invalid = all.iter().filter(|it| it.1.is_invalid);
     let invalid = invalid.filter_map(|(prefix, it)| Some((prefix.as_str(), it.error.as_deref()?)));
     let blocked = obstacles.iter().filter(|it| it.1.is_certain);
-    invalid.chain(blocked.map(|(prefix, it)| (*prefix, it.why))).collect()
+    invalid.chain(blocked.map(|(prefix, it)| (*prefix, it.why.as_str()))).collect()
 }
 
 fn describe(
@@ -190,10 +245,11 @@ fn describe(
     for (prefix, found) in compared.iter().filter(|it| cfg.get(&format!("{}state", it.0)).is_some())
     {
         // The steps of the plan already show what happens to a service.
-        if prefix.starts_with("/services/") && found.warnings.is_empty() && found.state.is_none() {
+        let is_plain = found.warnings.is_empty() && !obstacles.contains_key(prefix.as_str());
+        if prefix.starts_with("/services/") && is_plain && found.state.is_none() {
             continue;
         }
-        let obstacle = obstacles.get(prefix.as_str()).map(|it| match it.why {
+        let obstacle = obstacles.get(prefix.as_str()).map(|it| match &it.why {
             why if it.is_certain => format!("{WOULD_FAIL}{why}"),
             why => format!("it fails unless another step first corrects this: {why}"),
         });
