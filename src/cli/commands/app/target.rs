@@ -116,11 +116,9 @@ impl Target {
         client: &Client,
         console: &Console,
     ) -> Result<bool, Failure> {
-        let text = if self.plan {
-            plan::told(&adopt::plan(client, txn).await?)
-        } else {
-            report(&client.txn(txn).await?)
-        };
-        console.print(text).map(|()| !self.plan)
+        if self.plan {
+            return plan::print_whole(&adopt::plan(client, txn).await?, console).map(|()| false);
+        }
+        console.print(report(&client.txn(txn).await?)).map(|()| true)
     }
 }
