@@ -28,13 +28,13 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::{
-    model::upgrade::{UpgradeRequest, UpgradeState},
+    model::upgrade::{LEASE_MS, UpgradeRequest, UpgradeState},
     store::LEVEL,
 };
 use kraken_template::isolated::loader_arguments;
 use kraken_types::blob::{Blob, Digest};
 use tokio::{
-    sync::{OnceCell, watch},
+    sync::{Notify, OnceCell, watch},
     time::{sleep, timeout},
 };
 
@@ -57,6 +57,8 @@ const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// How long a restart waits for running steps and remote commands.
 const WORK_MAX: Duration = Duration::from_hours(1);
 const WORK_POLL: Duration = Duration::from_millis(100);
+/// A trial that has not begun is cancelled when the command has not asked for so long.
+const ABANDONED_AFTER: Duration = Duration::from_millis(LEASE_MS);
 
 /// What follows when the process has stopped serving.
 #[derive(Debug, Clone)]
@@ -78,6 +80,8 @@ pub(crate) struct Upgrade {
     is_stopping: AtomicBool,
     /// During a trial and before a restart: whether a step or a remote command is running.
     is_busy: watch::Sender<bool>,
+    /// Notified of each request.
+    asked: Notify,
     /// Held during a step, so that two operators cannot both begin a trial.
     turn: tokio::sync::Mutex<()>,
 }
@@ -108,8 +112,8 @@ impl Upgrade {
             tracing::warn!(%error, "cannot delete the binaries of earlier upgrades");
         }
         let digest = OnceCell::new_with(args.upgraded.clone());
-        let ((next, is_stopping, is_busy, turn), pause) = (<_>::default(), Pause::of(data));
-        Arc::new(Self { folder, pause, args, digest, next, is_stopping, is_busy, turn })
+        let ((next, is_stopping, is_busy, asked, turn), pause) = (<_>::default(), Pause::of(data));
+        Arc::new(Self { folder, pause, args, digest, next, is_stopping, is_busy, asked, turn })
     }
 
     /// The file that keeps a member from raising the feature level.
@@ -166,6 +170,7 @@ impl Upgrade {
         duties: &Duties,
     ) -> Result<UpgradeState, String> {
         let _turn = self.turn.lock().await;
+        self.asked.notify_waiters();
         let running = self.digest.get_or_try_init(|| blocking(own_digest)).await?;
         self.settle().await;
         let (folder, mut held) = (self.folder.clone(), 0);
@@ -222,10 +227,31 @@ impl Upgrade {
         if !matches!(next, Some(Next::Supervise(it)) if it.program.as_str() == sha256) {
             return self.require_trial(running, sha256).map(|()| self.restart(Next::Exit));
         }
+        self.cancel_trial("it was cancelled before its restart").await
+    }
+
+    async fn cancel_trial(&self, why: &'static str) -> Result<(), String> {
+        let folder = self.folder.clone();
+        let recorded =
+            blocking(move || folder.update(|it| it.failure = Some(why.to_owned()))).await;
         self.cancel_restart();
-        tracing::info!("the restart is cancelled");
-        let (folder, why) = (self.folder.clone(), "it was cancelled before its restart".to_owned());
-        blocking(move || folder.update(|record| record.failure = Some(why))).await
+        tracing::info!(why, "the restart is cancelled");
+        recorded
+    }
+
+    /// Cancels a trial that has yet to begin, once its command has stopped asking.
+    async fn cancel_if_abandoned(&self) {
+        loop {
+            while timeout(ABANDONED_AFTER, self.asked.notified()).await.is_ok() {}
+            let _turn = self.turn.lock().await;
+            if !matches!(*self.next.borrow(), Some(Next::Supervise(_))) {
+                continue;
+            }
+            if let Err(error) = self.cancel_trial("the command ended before its restart").await {
+                tracing::warn!(%error, "cannot record that the trial is cancelled");
+            }
+            return;
+        }
     }
 
     /// Records that this binary has started after its confirmation, so the node stays with it.
@@ -302,6 +328,7 @@ impl Upgrade {
             };
             let _turn = tokio::select! {
                 () = self.restart_asked(false) => continue,
+                () = self.cancel_if_abandoned() => continue,
                 turn = idle => turn,
             };
             if self.is_restarting() {

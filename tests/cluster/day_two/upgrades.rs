@@ -3,13 +3,13 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
     needs,
     shell::Shell,
-    tool,
+    tool, wait_until,
     writer::{Writers, registers},
 };
 
@@ -178,7 +178,20 @@ async fn no_restart_of_an_upgrade_ends_a_running_command() -> Result<()> {
     shell.run("kill -INT $(<pid)").await?;
     shell.soon("cat first", "cancelled before its restart").await?;
 
-    shell.run("kraken upgrade good n1 --bake 0s &>said &").await?;
+    // So does the node, when the command is gone.
+    let pid = shell.run("kraken upgrade other n1 --bake 0s &>killed & echo $!").await?;
+    shell.soon("cat killed", "n1 restarts when").await?;
+    shell.run(&format!("kill -9 {pid}")).await?;
+    wait_until("the trial is cancelled", CONVERGED_MAX, async || {
+        ensure!(
+            cluster.job("n1")?.errors().contains("the command ended before its restart"),
+            "it still waits"
+        );
+        Ok(())
+    })
+    .await?;
+
+    shell.run("until kraken upgrade good n1 --bake 0s &>said; do sleep 1; done &>l &").await?;
     shell.soon("cat said", "n1 restarts when").await?;
     shell.run("touch before.go").await?;
     shell.soon("cat before.out", "ended").await?;
