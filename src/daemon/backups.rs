@@ -56,11 +56,12 @@ pub(super) fn start(config: &Config, member: &Name, quorum: Arc<dyn Quorum>) {
     task::spawn(async move {
         let first = SystemTime::now() + every.min(FIRST_AFTER);
         loop {
-            if let Err(error) = backups.save_if_due(&*quorum, first).await {
-                backup_metrics::failed();
-                let folder = backups.folder.display();
-                tracing::error!(%folder, "no backup was saved: {error:#}");
+            let failure =
+                backups.save_if_due(&*quorum, first).await.err().map(|it| format!("{it:#}"));
+            if let Some(why) = &failure {
+                tracing::error!(folder = %backups.folder.display(), "no backup was saved: {why}");
             }
+            backup_metrics::checked(failure);
             sleep(every.min(CHECK_EVERY)).await;
         }
     });

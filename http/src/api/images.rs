@@ -8,7 +8,7 @@ use std::{
     ops::ControlFlow,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -50,12 +50,18 @@ pub struct Images {
     known: Arc<Mutex<BTreeMap<Name, Image>>>,
     /// A file was found damaged since the last look.
     is_damaged: Arc<AtomicBool>,
+    missing: Arc<AtomicUsize>,
 }
 
 impl Images {
     /// None yet; with files in that folder.
     pub fn new(blobs: Blobs) -> Self {
-        Self { blobs, known: Arc::default(), is_damaged: Arc::default() }
+        Self { blobs, known: Arc::default(), is_damaged: Arc::default(), missing: Arc::default() }
+    }
+
+    /// How many files this member lacks that it could not fetch from another.
+    pub(crate) fn missing(&self) -> usize {
+        self.missing.load(Ordering::Relaxed)
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<Name, Image>> {
@@ -108,14 +114,16 @@ impl Images {
             lacking.extend(blobs.into_iter().filter(|it| sources.insert(it.clone())));
             // Nodes are waiting for these, and an image may take minutes.
             for source in std::mem::take(&mut lacking) {
-                if !self.fetch_all(blob_of(&source).iter(), api).await {
+                if self.fetch_all(blob_of(&source).iter(), api).await > 0 {
                     lacking.insert(source);
                 }
             }
             // Also those that only the history names: a rollback needs them.
             let images = self.known().clone();
             let files: Vec<&Blob> = images.values().flat_map(Image::files).collect();
-            if self.fetch_all(files.into_iter(), api).await && lacking.is_empty() {
+            let missing = self.fetch_all(files.into_iter(), api).await + lacking.len();
+            self.missing.store(missing, Ordering::Relaxed);
+            if missing == 0 {
                 seen = Some(revision);
             } else {
                 sleep(AGAIN_AFTER).await;
@@ -152,9 +160,9 @@ impl Images {
         collected.await.map_err(|problem| QuorumError::Unavailable(problem.to_string()))?
     }
 
-    /// Fetches what this member lacks; tells whether it then holds everything.
-    async fn fetch_all(&self, blobs: impl Iterator<Item = &Blob>, api: &Api) -> bool {
-        let mut has_all = true;
+    /// Fetches the files that this member lacks, and returns how many it could not get.
+    async fn fetch_all(&self, blobs: impl Iterator<Item = &Blob>, api: &Api) -> usize {
+        let mut missing = 0;
         for blob in blobs {
             if self.blobs.holds(blob) {
                 continue;
@@ -174,9 +182,9 @@ impl Images {
                     }
                 }
             }
-            has_all &= is_held;
+            missing += usize::from(!is_held);
         }
-        has_all
+        missing
     }
 
     /// Fetches the rest of a file from another member. Each piece is added where the last one has

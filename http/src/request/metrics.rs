@@ -112,9 +112,16 @@ pub(crate) fn refused() {
 
 /// What the member of this process reports about its scheduled backups.
 pub mod backup_metrics {
-    use std::time::{Duration, SystemTime, UNIX_EPOCH};
+    use std::{
+        sync::Mutex,
+        time::{Duration, SystemTime, UNIX_EPOCH},
+    };
+
+    use kraken_engine::model::mutex::lock;
 
     use super::METRICS;
+
+    static FAILURE: Mutex<Option<String>> = Mutex::new(None);
 
     /// They are saved at this interval.
     pub fn scheduled(every: Duration) {
@@ -127,9 +134,15 @@ pub mod backup_metrics {
         METRICS.backup_time.set(since.as_secs_f64().floor());
     }
 
-    /// One has failed.
-    pub fn failed() {
-        METRICS.backup_failures.inc();
+    /// The schedule was checked. `failure` says why a backup that was due is not saved.
+    pub fn checked(failure: Option<String>) {
+        METRICS.backup_failures.inc_by(failure.is_some().into());
+        *lock(&FAILURE) = failure;
+    }
+
+    /// Why the last one has failed, if it has.
+    pub(crate) fn failure() -> Option<String> {
+        lock(&FAILURE).clone()
     }
 }
 

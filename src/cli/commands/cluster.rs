@@ -18,6 +18,7 @@ use crate::{
         console::Console,
         look::Look,
         output::{Format, Output, json, lines, yaml},
+        printable::printable,
         table,
     },
 };
@@ -85,6 +86,9 @@ impl Args {
                 quorum.members.sort_by(|one, other| one.name.cmp(&other.name));
                 console.print(render(&quorum, output.output, console.look())?)?;
                 let is_for_people = matches!(output.output, Format::Table | Format::Wide);
+                for it in quorum.concerns.iter().filter(|_| is_for_people) {
+                    console.note(format!("warning: {}\n  {}", printable(&it.message), it.fix));
+                }
                 if is_for_people && quorum.cluster.is_some() && !serves(client).await {
                     console.note(NO_QUORUM);
                 }

@@ -18,6 +18,9 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     let mut cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
     let shell = cluster.shell()?;
     shell.run("kraken label m1 saved=yes").await?;
+    let site = "{kind: profile, name: p, cfg: {selector: a=b, node: {files: {f: {source: big}}}}}";
+    let apply = "head -c 9000000 /dev/urandom >site/big; kraken apply -f site";
+    shell.run(&format!("mkdir site; echo '{site}' >site/p.yaml; {apply}")).await?;
     let first = format!("ls {OWN} | sed -n 1p");
     shell.soon(&first, ".backup").await?;
     let oldest = shell.run(&first).await?;
@@ -32,6 +35,8 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     shell.soon(FAILURES, "1").await?;
     shell.says(&format!("ls {OWN} | wc -l"), "2").await?;
     assert!(cluster.job("m1")?.errors().contains("no backup was saved"));
+    shell.soon("kraken cluster status 2>&1", "the scheduled backups of m1 fail").await?;
+    shell.soon("kraken doctor || true", "the scheduled backups of m1 fail").await?;
 
     shell.run(&format!("cp $(ls {OWN} | tail -1) newest")).await?;
     shell
@@ -43,5 +48,8 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     cluster.start_node("m1")?;
     shell.soon("kraken cluster snapshot restore newest", "is restored").await?;
     shell.soon("kraken get nodes --show-labels", "saved=yes").await?;
+    shell.soon("kraken cluster status 2>&1", "m1 lacks 1 of the files").await?;
+    shell.run("kraken apply -f site").await?;
+    shell.soon("kraken cluster status 2>&1 | grep -q warning || echo none", "none").await?;
     cluster.pass()
 }

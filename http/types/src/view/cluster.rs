@@ -42,6 +42,18 @@ pub struct ClusterView {
     /// The same in words, with what stands against it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart_advice: Option<String>,
+    /// What needs attention on the answering member, such as backups that fail.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub concerns: Vec<Concern>,
+}
+
+/// A fault of a member that does not affect the quorum.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Concern {
+    /// What is wrong.
+    pub message: String,
+    /// What to do about it.
+    pub fix: String,
 }
 
 /// One member.

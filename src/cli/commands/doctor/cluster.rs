@@ -1,7 +1,7 @@
 //! Collects the facts about the cluster, through its API and at the ports of its members.
 
 use futures_util::future::join_all;
-use kraken_client::{Client, MemberView};
+use kraken_client::{Client, ClusterView, MemberView};
 use kraken_types::view::security::SecurityView;
 
 use super::{
@@ -9,7 +9,7 @@ use super::{
     machine::Installation,
     probe, rules,
 };
-use crate::{exit::Failure, remote::logins};
+use crate::{exit::Failure, remote::logins, terminal::printable::printable};
 
 /// Checks the cluster of a client. `local` is the member on this machine, if the client asks that.
 pub(super) async fn check(client: &Client, local: Option<&Installation>) -> Vec<Finding> {
@@ -24,8 +24,13 @@ pub(super) async fn check(client: &Client, local: Option<&Installation>) -> Vec<
     // The loopback address of a member on another machine would mean this machine.
     let is_near = local.is_some() || client.servers().iter().all(|url| is_local(url));
     let members = cluster.members.iter().filter(|member| is_near || !is_local(&member.http));
-    let checks = members.map(|member| check_member(member, &direct, local.is_some()));
+    let checks =
+        members.map(|member| check_member(member, &cluster.node, &direct, local.is_some()));
     findings.extend(join_all(checks).await.into_iter().flatten());
+    findings.extend(concerns(&cluster));
+    findings.extend(
+        join_all(cluster.members.iter().map(|it| trial(client, it))).await.into_iter().flatten(),
+    );
     if is_ready {
         match client.raw_get("/v1/security").await.and_then(|it| it.json::<SecurityView>()) {
             Ok(status) => findings.extend(rules::security(&status)),
@@ -39,8 +44,28 @@ fn is_local(url: &str) -> bool {
     ["unix:", "//127.", "//[::1]", "//localhost"].iter().any(|part| url.contains(part))
 }
 
-/// Only members need to reach the Raft and sync ports.
-async fn check_member(member: &MemberView, client: &Client, from_member: bool) -> Vec<Finding> {
+fn concerns(cluster: &ClusterView) -> impl Iterator<Item = Finding> {
+    cluster
+        .concerns
+        .iter()
+        .map(|it| Level::Warning.of("member", printable(&it.message).to_string(), &it.fix))
+}
+
+/// Only admins can see a trial.
+async fn trial(client: &Client, MemberView { name, state, .. }: &MemberView) -> Option<Finding> {
+    state.as_ref().filter(|it| *it == "up")?;
+    client.upgrade_state(name).await.ok().filter(|it| it.on_trial || it.restarting)?;
+    let fix = "wait for `kraken upgrade`; if that has ended, the member rolls back by itself";
+    Some(Level::Warning.of("version", format!("{name} is in the trial of another binary"), fix))
+}
+
+/// Only members need to reach the Raft and sync ports. `asked` has reported its concerns already.
+async fn check_member(
+    member: &MemberView,
+    asked: &str,
+    client: &Client,
+    from_member: bool,
+) -> Vec<Finding> {
     let (name, http) = (&member.name, logins::address(&member.http).unwrap_or_default());
     let mut ports = vec![http.as_str()];
     if from_member {
@@ -54,6 +79,11 @@ async fn check_member(member: &MemberView, client: &Client, from_member: bool) -
         let url = if has_tls { format!("https://{http}") } else { member.http.clone() };
         let version = probe::version(client, &url).await;
         findings.push(rules::version(name, version.map_err(|error| error.to_string())));
+        if name != asked
+            && let Ok(other) = client.like(&[&url], client.settings().clone())
+        {
+            findings.extend(other.cluster().await.iter().flat_map(concerns));
+        }
     }
     findings
 }

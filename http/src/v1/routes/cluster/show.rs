@@ -14,13 +14,14 @@ use kraken_engine::{
         upgrade::VERSION_PATH,
     },
 };
-use kraken_types::time;
+use kraken_types::{time, view::cluster::Concern};
 use serde_json::{Value as Json, json};
 use warp::reply::Response;
 
 use crate::{
+    api::Api,
     problem::Problem,
-    request::call::Call,
+    request::{call::Call, metrics::backup_metrics},
     wire::reply::{self, with_revision},
 };
 
@@ -42,6 +43,10 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
         body["mayRestart"] = json!(advice.may_restart);
         body["restartAdvice"] = json!(advice.text);
     }
+    let concerns = concerns(api);
+    if !concerns.is_empty() {
+        body["concerns"] = json!(concerns);
+    }
     let versions = versions(&call, &status).await?;
     let shown = status.members.iter().zip(&conditions).map(|(member, known)| {
         let mut shown = json!(member);
@@ -60,6 +65,23 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
     });
     body["members"] = Json::Array(shown.collect());
     Ok(with_revision(reply::json(&body)?, status.revision))
+}
+
+fn concerns(api: &Api) -> Vec<Concern> {
+    let (node, missing) = (&api.node, api.images.missing());
+    let backups = backup_metrics::failure().map(|why| Concern {
+        message: format!("the scheduled backups of {node} fail: {why}"),
+        fix: "check backup.folder and its disk there; the backup is tried again within a minute"
+            .to_owned(),
+    });
+    let blobs = (missing > 0).then(|| Concern {
+        message: format!(
+            "{node} lacks {missing} of the files of images and large sources, and cannot fetch them"
+        ),
+        fix: "copy `blobs` from an old data folder, or add the images and apply the site again"
+            .to_owned(),
+    });
+    backups.into_iter().chain(blobs).collect()
 }
 
 /// The versions of Kraken that the members have reported.
