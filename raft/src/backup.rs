@@ -82,6 +82,9 @@ pub struct BackupHeader {
     pub at: Millis,
     /// How many objects it holds.
     pub objects: u64,
+    /// The Raft addresses of the voters. Earlier releases did not record them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub voters: Vec<String>,
 }
 
 /// A backup that was read to its end.

@@ -11,6 +11,7 @@ fn header() -> BackupHeader {
         term: Term::new(2),
         at: Millis::new(3),
         objects: 0,
+        voters: Vec::new(),
     }
 }
 

@@ -47,6 +47,13 @@ impl Core {
             term: Term::new(*last.leader_id),
             at: Millis::ZERO.after(since),
             objects: store.objects().count() as u64,
+            voters: self
+                .status()
+                .members
+                .into_iter()
+                .filter(|it| it.voter)
+                .map(|it| it.address)
+                .collect(),
         };
         let (pieces, taken) = channel(PIECES_MAX);
         let write = move || {

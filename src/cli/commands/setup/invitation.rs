@@ -63,7 +63,7 @@ pub(super) async fn for_former_members(
         request_token(client, NewToken { r#for: "member".to_owned(), nodes, ..<_>::default() })
             .await?;
     Ok(Some(format!(
-        "To bring {names} back, run this as root there instead:\n\n{}",
+        "To bring {names} back, run this as root there:\n\n{}",
         command("server", &token, &hosts(cluster, |it| &it.raft, RAFT_PORT))
     )))
 }

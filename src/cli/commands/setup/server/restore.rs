@@ -4,19 +4,23 @@ use std::{
     fs,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::Context as _;
+use futures_util::future::join_all;
 use kraken_client::Client;
 use kraken_raft::Verified;
 use kraken_types::view::security::RecoveryKey;
 use serde_json::json;
+use tokio::{net::TcpStream, time::timeout};
 
 use super::{Machine, Role, await_vote, connect, creating_file, invitation, refusal, report};
 use crate::{cli::commands::cluster::snapshot, exit::Failure, paths, terminal::console::Console};
 
 /// This file in the data folder names the backup of a restore that has not finished.
 const RESTORING: &str = "setup-is-restoring";
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 const WITHOUT_KEY: &str =
     "without the key, see \"Keys after a restore\" in the manual; all secrets are then lost";
 const AGENTS: &str = "Agents and logins keep their keys, and return when a member has an address \
@@ -55,6 +59,33 @@ impl Restore {
         format!("{:x} {} {}", header.cluster.get(), header.epoch, header.revision)
     }
 
+    /// Refuses while a majority of the backup's voters accepts connections, unless an earlier run
+    /// has begun the restore: they may have joined the new cluster since.
+    pub(super) async fn require_old_cluster_down(&self) -> Result<(), Failure> {
+        if restoring_file().exists() {
+            return Ok(());
+        }
+        let voters = &self.backup.header.voters;
+        let reach = async |address: &'_ String| {
+            let connected = timeout(CONNECT_WITHIN, TcpStream::connect(address.as_str())).await;
+            matches!(connected, Ok(Ok(_))).then(|| address.clone())
+        };
+        let running: Vec<String> =
+            join_all(voters.iter().map(reach)).await.into_iter().flatten().collect();
+        if 2 * running.len() <= voters.len() {
+            return Ok(());
+        }
+        Err(refusal(
+            format!(
+                "members still run at {}, so the cluster of this backup may be working; two \
+                 clusters would both control your machines",
+                running.join(", ")
+            ),
+            "stop them first, or replace only this member; see \"Recover an installed cluster\" in \
+             the manual",
+        ))
+    }
+
     pub(super) async fn run(
         self,
         machine: &Machine<'_>,
@@ -81,9 +112,10 @@ impl Restore {
         }
         let cluster = await_vote(&client, machine).await?;
         self.recover_key(&client).await?;
-        let mut parts = vec![invitation::for_members(&client, &cluster).await?];
-        parts
-            .extend(invitation::for_former_members(&client, &cluster, &self.backup.members).await?);
+        let former =
+            invitation::for_former_members(&client, &cluster, &self.backup.members).await?;
+        let mut parts = Vec::from_iter(former);
+        parts.push(invitation::for_members(&client, &cluster).await?);
         parts.push(AGENTS.to_owned());
         console.print(report(&cluster, parts))?;
         Ok(fs::remove_file(restoring_file()).context("cannot write to the data folder")?)
