@@ -29,6 +29,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
+    mem,
     sync::Arc,
 };
 
@@ -82,6 +83,8 @@ pub struct ModuleHost {
     slots: BTreeMap<Name, Slot>,
     attempts: Attempts,
     states: States,
+    /// Cancelled once the last report of `states` has been sent.
+    states_sent: CancellationToken,
     switches: Vec<Switch>,
     reporter: Reporter,
     over: mpsc::Sender<AttemptOver>,
@@ -106,10 +109,13 @@ impl ModuleHost {
         });
         let (over, overs) = mpsc::channel(OVERS_MAX);
         let host_module = Name::new(HOST_MODULE).map_err(HostError::Name)?;
+        let states_sent = CancellationToken::new();
+        states_sent.cancel();
         let host = Self {
             slots: slots.chain(shared.added_slots(options)).collect(),
             attempts: Attempts::new(ATTEMPTS_RUNNING_MAX),
             states,
+            states_sent,
             switches: Vec::new(),
             reporter: Reporter::new(host_module, options.stamps.clone(), options.reports.clone()),
             over,
@@ -191,7 +197,16 @@ impl ModuleHost {
         let news = self.states.news(node, modules);
         if !news.is_empty() {
             let look = self.reporter.look();
-            context.spawn(async move { look.saw(node, news).await }.into_actor(self));
+            // A change must not overtake the first report: a module that is not reported counts as
+            // missing, and its resources are not cleaned up.
+            let earlier = mem::take(&mut self.states_sent);
+            let sent = self.states_sent.clone().drop_guard();
+            let report = async move {
+                earlier.cancelled().await;
+                look.saw(node, news).await;
+                drop(sent);
+            };
+            context.spawn(report.into_actor(self));
         }
     }
 

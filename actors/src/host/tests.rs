@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use kraken_engine::model::{
     id::{AttemptId, Name},
+    manifest::Manifest,
     mutation::{Lane, MutationId},
     path::Path,
     time::Millis,
@@ -553,4 +554,29 @@ fn modules_on_threads_of_their_own_panic_and_end_alone() {
         assert_eq!(node.events, ["ends for Node"]);
         assert_eq!(node.host.observe().await.unwrap().abandoned, 0);
     });
+}
+
+#[test]
+fn the_first_report_of_module_states_names_every_module() {
+    for round in 0..40 {
+        actix::System::new().block_on(async move {
+            let folder = tempfile::tempdir().unwrap();
+            let (mut options, mut reports, _ends) = options(Home::Own);
+            options.data = folder.path().to_path_buf();
+            let factory = |index| Wild::live().declaring(Manifest::new(&format!("m{index}")));
+            options.factories = (0..24).map(factory).collect();
+            let host = HostHandle::start(options).await.unwrap();
+            // The node becomes known while some modules have started, and the host has not noticed.
+            std::thread::sleep(Duration::from_micros(round * 100));
+            host.set_objects(vec![fake::node("n1")]);
+            let states = loop {
+                let Some(Report::Seen(it)) = reports.recv().await else { continue };
+                let states = it.values.iter().filter(|it| it.0.as_str().ends_with("/state"));
+                if let count @ 1.. = states.count() {
+                    break count;
+                }
+            };
+            assert_eq!(states, 24, "in round {round}");
+        });
+    }
 }
