@@ -109,6 +109,16 @@ async fn drift_and_wait_say_what_a_stopped_module_leaves_unchecked() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reports_from_before_a_restart_do_not_stand_in_for_a_stopped_module() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    scenario(&cluster, "stopped_service_module").await?;
+    cluster.kill9("n1")?;
+    cluster.start_node("n1")?;
+    scenario(&cluster, "restarted_with_stopped_module").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_has_not_converged_while_the_module_of_a_resource_has_failed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "failed_module").await
 }

@@ -402,7 +402,8 @@ impl Status {
     /// such the one that asks for more attention. It speaks for the older of both revisions.
     ///
     /// The leader sees everything and a node only what is its own: where the leader says that all
-    /// is reached, a node that waits, or sees no way, merely does not see that.
+    /// is reached, a node that waits, or sees no way, merely does not see that. But if it waits for
+    /// a module, the leader's values may be from before the agent's restart.
     fn said(dsc: &Dsc) -> Option<Self> {
         let own = Self::of_lane(dsc, Lane::Itself);
         let quorum = Self::of_lane(dsc, Lane::Quorum);
@@ -410,7 +411,8 @@ impl Status {
             (Some(own), Some(quorum)) => {
                 let revision = own.revision.min(quorum.revision);
                 let blind = matches!(own.phase, PhaseName::Waiting | PhaseName::Stuck)
-                    && own.reason_code != Some(ReasonCode::Expression);
+                    && own.reason_code != Some(ReasonCode::Expression)
+                    && !own.waits_for.as_ref().is_some_and(|it| it.starts_with("module "));
                 if blind && quorum.is_converged_at(own.revision) {
                     return Some(Self { revision, ..quorum });
                 }

@@ -529,6 +529,22 @@ unchecked_files() {
   [[ $(converged n1 2>&1) != *'not running'* ]]
 }
 
+stopped_service_module() {
+  kraken set n1 files/f/{state=PRESENT,content=old,'notify=[services/s]'} services/s/{state=RUN,command=sleep,'args=["600"]'}
+  converged n1
+  kraken set n1 modules/service/state=STOP
+  converged n1
+}
+
+restarted_with_stopped_module() {
+  kraken set n1 files/f/content=new
+  soon holds n1 f new
+  soon says 'module service' kraken why n1
+  exits 3 'n1: ' kraken wait n1 --timeout 3s
+  kraken set n1 modules/service/state=RUN
+  converged n1
+}
+
 failed_module() {
   cp -r "$ROOT/examples/rules" .
   cp "$ROOT/modules/sdk/python/kraken_module.py" rules
