@@ -1,6 +1,9 @@
 //! Says who has to do what for an object to converge.
 
-use super::{PlanView, seen_of_host, status::is_steered};
+use super::{
+    PlanView, seen_of_host,
+    status::{failed_module, is_steered},
+};
 use crate::{
     fleet::handover::Held,
     model::{
@@ -57,6 +60,9 @@ pub fn who_must_act(
     let of_expression = status.filter(|it| it.reason_code == Some(ReasonCode::Expression));
     if of_expression.is_some_and(|it| it.phase == PhaseName::Stuck && it.last_error.is_some()) {
         return "an operator: correct the expression or its variables".to_owned();
+    }
+    if let Some(module) = failed_module(subject.dsc, subject.catalog).filter(|_| is_there) {
+        return format!("an operator: repair the module {module}; the agent's log has the cause");
     }
     if is_there && of_expression.is_none() {
         return "nobody: the actual state matches the desired state".to_owned();

@@ -70,21 +70,23 @@ fn with_module_note(status: Status, dsc: &Dsc, catalog: &Catalog) -> Status {
         ),
     };
     let status = with_note(status, note);
-    let Some(failed) = modules.iter().find(|it| has_lost_resources(it, dsc, catalog)) else {
+    let Some(failed) = failed_module(dsc, catalog) else {
         return status;
     };
     let waits_for = Some(format!("the module {failed}, which has failed, to run again"));
     Status { phase: PhaseName::Waiting, waits_for, ..status }
 }
 
-/// Whether a module has failed after it has reported a resource.
-fn has_lost_resources(module: &str, dsc: &Dsc, catalog: &Catalog) -> bool {
-    let state = dsc.value(&format!("/modules/{module}/state"));
-    let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == module);
-    state.is_some_and(|it| it.as_str() == Some("ERROR"))
-        && manifest()
-            .and_then(ResourceType::of_manifest)
-            .is_some_and(|of| dsc.section(&format!("/{}/", of.name)).any(|it| it.1.value.is_some()))
+/// A module that has failed after it has reported a resource.
+pub(super) fn failed_module<'a>(dsc: &'a Dsc, catalog: &Catalog) -> Option<&'a str> {
+    program::halted(dsc).find(|module| {
+        let state = dsc.value(&format!("/modules/{module}/state"));
+        let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == *module);
+        state.is_some_and(|it| it.as_str() == Some("ERROR"))
+            && manifest().and_then(ResourceType::of_manifest).is_some_and(|of| {
+                dsc.section(&format!("/{}/", of.name)).any(|it| it.1.value.is_some())
+            })
+    })
 }
 
 fn with_note(status: Status, note: String) -> Status {

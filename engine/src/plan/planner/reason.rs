@@ -108,7 +108,9 @@ impl fmt::Display for NoPlan {
                 write!(f, "no plan within {SEARCH_STATES_MAX} states over {paths}")
             }
             Self::Several { reasons } => {
-                f.write_str(&reasons.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+                let mut texts: Vec<String> = reasons.iter().map(ToString::to_string).collect();
+                texts.dedup();
+                f.write_str(&texts.join("; "))
             }
         }
     }
