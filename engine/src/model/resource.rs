@@ -19,7 +19,7 @@ pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
     identity::{describe_conflict, disagreement, dropped_revocations, removed},
-    order::{Followers, Order, Wait, followers, order},
+    order::{Followers, Order, Wait, followers, order, successors},
 };
 use crate::model::{
     blob::BLOB,
@@ -70,6 +70,8 @@ pub const LEAVING: &str = "kraken.leaving";
 pub const UNDONE: &str = "kraken.undone";
 /// In such a mark, this precedes the revision that a rollback returns to.
 pub const BACK_TO: &str = "kraken.to=";
+/// In the mark of an edit: it had changed its file before a resource of `files` first did.
+pub const PRECEDES_FILE: &str = "kraken.precedesFile";
 /// In such a mark, this precedes `KEY=ITEM` for each item that an undo has taken from a list.
 pub const DROPPED: &str = "kraken.dropped=";
 /// Reported of a resource with work that must not wait for its dependencies.
@@ -158,6 +160,21 @@ pub fn written_at(mark: &Value) -> Option<Revision> {
 /// Whether a resource is a tombstone that is restored, and not removed.
 pub fn is_restored(cfg: &State, prefix: &str) -> bool {
     is_leaving(cfg, prefix) && undo_mark(cfg, prefix).is_some()
+}
+
+/// The prefix and the path of each resource that manages a part of a file.
+pub fn edits(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
+    let all = ["/lines/", "/blocks/", "/iniKeys/"].into_iter().flat_map(|it| cfg.starting_with(it));
+    all.filter_map(|(path, value)| {
+        Some((split(path.as_str()).filter(|it| it.1 == "path")?.0, value.as_str()?))
+    })
+}
+
+/// The files of which a node is to have a line, a block or a key.
+pub fn edited_paths(cfg: &State) -> BTreeSet<&str> {
+    let is_present =
+        |it: &str| is_enforced(cfg, it) && cfg.text(&format!("{it}state")) != Some("ABSENT");
+    edits(cfg).filter(|it| is_present(it.0)).map(|it| it.1).collect()
 }
 
 /// Whether a resource is declared, and is to be changed if it differs. A prototype is not: its

@@ -258,6 +258,9 @@ impl Ledger {
         let (index, leaves) = (lock(&self.index), resource::is_leaving(cfg, prefix));
         let left =
             index.of_name(&claim.name).filter(|it| !roster.claims.contains_key(&it.identity));
+        // Two identities may overlap, as two patterns of one line do, so the later goes back first.
+        let mut left: Vec<_> = left.collect();
+        left.sort_by_key(|it| std::cmp::Reverse(it.began()));
         let declared = &roster.claims.get(&claim.identity).unwrap_or(claim).keys;
         let undone = mark.texts().map(group).filter(|it| *it == STATE || !declared.contains(*it));
         let undone: Vec<&str> = undone.collect();
@@ -268,7 +271,8 @@ impl Ledger {
             () => Since::Declared,
         };
         let back_to = back_to(mark);
-        left.flat_map(|it| it.whole_reverts(since, back_to))
+        left.into_iter()
+            .flat_map(|it| it.whole_reverts(since, back_to))
             .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone, back_to)))
             .filter(|it| !it.versions.is_empty())
             .collect()

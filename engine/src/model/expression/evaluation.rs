@@ -187,7 +187,7 @@ impl Evaluation {
     }
 
     /// Lists the prototypes without outcomes, and all that must wait for them: their instances,
-    /// what comes after them, and the tombstones of their type, whose things they may take over.
+    /// what comes after or notifies them, and the tombstones whose things they may take over.
     fn withhold(&self, cfg: &State, unknowns: &Unknowns<'_>, evaluated: &mut State) {
         let (mut failed, mut pending, mut withheld) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (prefix, unknown) in unknowns {
@@ -204,12 +204,15 @@ impl Evaluation {
                 Unknown::Failed(why) => failed.push(format!("{name}: {why}")),
             }
             let leaves = |it: &&str| {
-                resource::type_name(it) == resource::type_name(prefix)
+                let (theirs, own) = (resource::type_name(it), resource::type_name(prefix));
+                (theirs == own || theirs == "files" && resource::EDIT_TYPES.contains(&own))
                     && resource::is_leaving(evaluated, it)
             };
             let tombstones = resource::prefixes(evaluated).into_iter().filter(leaves);
+            // Without an instance, nothing would remember that it is due.
+            let sources = if own.is_empty() { sources(cfg, prefix) } else { Vec::new() };
             withheld.extend(own.into_iter().chain(tombstones).map(str::to_owned));
-            for follower in followers(cfg, prefix) {
+            for follower in followers(cfg, prefix).into_iter().chain(sources) {
                 let all = self.instances.get(&follower).map(resource::prefixes);
                 withheld.extend(all.into_iter().flatten().map(str::to_owned));
                 withheld.insert(follower);
@@ -237,6 +240,11 @@ fn followers(cfg: &State, prototype: &str) -> Vec<String> {
         }
     }
     found
+}
+
+/// The prefixes of the resources whose change restarts or reloads a prototype.
+fn sources(cfg: &State, prototype: &str) -> Vec<String> {
+    resource::followers(cfg, |it| it == prototype).into_keys().collect()
 }
 
 /// A Cfg with instances in place of its prototypes, also where other resources name those.

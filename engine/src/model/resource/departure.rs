@@ -26,8 +26,8 @@ use std::{
 };
 
 use super::{
-    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, Refresh, ResourceType,
-    UNDONE, WATCH_KEYS, fixed, followers,
+    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, PRECEDES_FILE, Refresh,
+    ResourceType, UNDONE, WATCH_KEYS, fixed, followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
@@ -126,17 +126,27 @@ impl Transition<'_> {
             }
         }
         self.add_former(&heirs, &mut values, &mut handed_over);
+        self.pass_on_precedence(&mut values);
         values.extend(self.undo_of_instances().map(|it| (expression::UNDO.to_owned(), it)));
         for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
             let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
             let mark = self.mark(own.chain(keys).collect());
             values.insert(path, mark);
         }
-        let mut state = State::new();
-        for (path, value) in values {
+        values.into_iter().fold(State::new(), |mut state, (path, value)| {
             state.put(&path, Some(value));
+            state
+        })
+    }
+
+    /// Copies [`PRECEDES_FILE`] from the outlines to the marks.
+    fn pass_on_precedence(&self, values: &mut BTreeMap<String, Value>) {
+        for (path, mark) in values.iter_mut().filter(|it| it.0.ends_with(UNDONE)) {
+            let has = |mark: &Value| mark.texts().any(|it| it == PRECEDES_FILE);
+            if self.former.get(path).is_some_and(has) && !has(mark) {
+                *mark = mark.texts().chain([PRECEDES_FILE]).map(Value::from).collect();
+            }
         }
-        state
     }
 
     /// The mark by which a node knows that its instances change through an undo.

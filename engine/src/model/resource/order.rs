@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use petgraph::{algo::kosaraju_scc, graph::DiGraph};
 
 use super::{
-    FILE_CONTENTS, NOTIFY_KEYS, Place, Refresh, WATCH_KEYS, declaration::normal_path, is_leaving,
-    resolve, split,
+    FILE_CONTENTS, LEAVING, NOTIFY_KEYS, PRECEDES_FILE, Place, Refresh, WATCH_KEYS,
+    declaration::normal_path, edits, is_leaving, prefixes, resolve, split, undo_mark,
 };
-use crate::model::{schema::Schema, state::State};
+use crate::model::{expression::is_ansible, schema::Schema, state::State, value::Value};
 
 /// Why one resource comes after another, from the weakest reason to the strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -127,6 +127,38 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
     edges
 }
 
+/// The resources of one file, each with one that leaves and has to go first. Each saves the file
+/// as it finds it, so they are taken back from the latest to the earliest, and before another
+/// writes.
+fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
+    let mut all = BTreeMap::<String, Vec<&str>>::new();
+    for (prefix, path) in edits(cfg).filter(|it| is_leaving(cfg, it.0)) {
+        all.entry(normal_path(path, "")).or_default().push(prefix);
+    }
+    let Some(of) = schema.resource_type("/files/").filter(|_| !all.is_empty()) else {
+        return Vec::new();
+    };
+    for file in prefixes(cfg).into_iter().filter(|it| it.starts_with("/files/")) {
+        all.entry(of.identity(cfg, file)).and_modify(|it| it.push(file));
+    }
+    let turn = |prefix: &str| {
+        let mut mark = undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
+        let is_earlier = mark.any(|it| it == LEAVING || it == PRECEDES_FILE);
+        (!is_leaving(cfg, prefix), is_earlier, !prefix.starts_with("/files/"))
+    };
+    let mut pairs = Vec::new();
+    for mut same in all.into_values() {
+        same.sort_by_cached_key(|it| turn(it));
+        let turns: Vec<_> = same.chunk_by(|a, b| turn(a) == turn(b)).collect();
+        for (earlier, later) in turns.iter().zip(turns.iter().skip(1)) {
+            for prefix in *later {
+                pairs.extend(earlier.iter().map(|on| ((*prefix).to_owned(), (*on).to_owned())));
+            }
+        }
+    }
+    pairs
+}
+
 fn is_absent(schema: &Schema, cfg: &State, prefix: &str) -> bool {
     schema.resource_type(prefix).is_some_and(|it| it.is_absent(cfg, prefix))
 }
@@ -147,7 +179,7 @@ fn may_repair_home(schema: &Schema, cfg: &State, (later, earlier, cause): &Edge)
 /// restored and not removed.
 pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) -> Order {
     let goes = |it: &str| is_absent(schema, cfg, it) && !(is_leaving(cfg, it) && is_adopted(it));
-    // `after` may already be written in the order of removal: a group after its user.
+    // `after` may already be written in the order of removal: a group after its user, or tasks.
     let is_removed_first = |one: &str, other: &str| {
         let types = schema.resource_type(one).zip(schema.resource_type(other));
         types.is_some_and(|(one, other)| {
@@ -167,7 +199,10 @@ pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) ->
         let leaves = is_leaving(cfg, &later);
         let is_written = cause == Cause::After && !leaves;
         let (resource, on, is_soft) = match (goes(&later), goes(&earlier)) {
-            (true, true) if is_written && is_removed_first(&earlier, &later) => {
+            (true, true)
+                if is_written
+                    && (is_ansible(cfg, &later) || is_removed_first(&earlier, &later)) =>
+            {
                 (later, earlier, false)
             }
             (true, true) => (earlier, later, true),
@@ -177,7 +212,21 @@ pub fn order(schema: &Schema, cfg: &State, is_adopted: impl Fn(&str) -> bool) ->
         };
         all.entry(resource).or_default().push(Wait { on, is_soft, cause });
     }
+    for (later, on) in handovers(schema, cfg) {
+        all.entry(later).or_default().push(Wait { on, is_soft: true, cause: Cause::After });
+    }
     break_cycles(&mut all);
+    all
+}
+
+/// For each resource, those that come after it because Cfg says so.
+pub fn successors(order: &Order) -> BTreeMap<String, Vec<String>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (later, waits) in order {
+        for wait in waits.iter().filter(|it| it.cause == Cause::After) {
+            all.entry(wait.on.clone()).or_default().push(later.clone());
+        }
+    }
     all
 }
 

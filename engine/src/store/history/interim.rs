@@ -17,6 +17,7 @@ use crate::{
         schema::Schema,
         selector::Selector,
         state::State,
+        value::Value,
     },
     store::{RESOURCE_LEVEL, Store},
 };
@@ -100,6 +101,25 @@ impl Enforced {
     }
 }
 
+/// Marks the edits that came before the first resource of `files` with their path. That one has
+/// saved them as a part of its original, so they are taken back after it.
+fn mark_earlier_edits(resources: &mut State, versions: &[&Enforced]) {
+    let (mut edits, mut files) = (BTreeMap::<&str, BTreeSet<&str>>::new(), BTreeSet::new());
+    for version in versions {
+        let paths = version.outlines.below("/files/").filter(|it| it.0.ends_with("/path"));
+        let new = paths.filter_map(|it| it.1.as_str()).filter(|it| files.insert(*it));
+        for prefix in new.filter_map(|it| edits.get(it)).flatten() {
+            let mark = [prefix, resource::UNDONE].concat();
+            let Some(own) = resources.get(&mark) else { continue };
+            let all = own.texts().chain([resource::PRECEDES_FILE]).map(Value::from).collect();
+            resources.put(&mark, Some(all));
+        }
+        for (prefix, path) in resource::edits(&version.outlines) {
+            edits.entry(path).or_default().insert(prefix);
+        }
+    }
+}
+
 /// The result of a search.
 struct Found<'a> {
     schema: &'a Schema,
@@ -126,6 +146,7 @@ impl Found<'_> {
                 &resource::without(&version.outlines, is_covered),
             );
         }
+        mark_earlier_edits(&mut resources, versions);
         let nodes: Vec<Uid> = nodes.take_while(|_| !resources.is_empty()).collect();
         if nodes.is_empty() {
             return;

@@ -5,7 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kraken_engine::model::{resource, state::State};
+use kraken_engine::model::{
+    expression::{FAILED, PENDING},
+    resource,
+    state::State,
+};
 use serde::{Deserialize, Serialize};
 
 /// From this number of hooks, those are forgotten that are gone and owe nothing.
@@ -76,9 +80,11 @@ impl Debts {
         self.0.keys().map(String::as_str)
     }
 
-    /// Whether a new hook follows what this one has followed.
+    /// Whether a new hook follows what this one has followed, or may once it is evaluated.
     pub(super) fn has_heirs(&self, cfg: &State, hook: &str) -> bool {
-        self.0.get(hook).is_some_and(|it| !hooks_of(cfg, &it.sources).is_subset(&it.settled))
+        let mut unknown = [FAILED, PENDING].into_iter().flat_map(|it| cfg.texts(it));
+        unknown.any(|it| it.starts_with("hooks/"))
+            || self.0.get(hook).is_some_and(|it| !hooks_of(cfg, &it.sources).is_subset(&it.settled))
     }
 
     /// Notes that a hook is declared absent. That cancels its run, unless it has heirs already.

@@ -182,6 +182,12 @@ impl Entry {
         Some(self.versions.get(self.originals.get("")?.latest.get(STATE)?)?.exists)
     }
 
+    /// The revision of its latest takeover.
+    pub(super) fn began(&self) -> Option<i64> {
+        let all = self.originals.values();
+        all.flat_map(|it| it.ended.iter().map(|ended| ended.0).chain([it.began])).max()
+    }
+
     pub(super) fn keys(&self) -> Vec<String> {
         self.originals.values().flat_map(|it| it.since(Since::Declared).into_keys()).collect()
     }
