@@ -5,6 +5,7 @@
 //! holds back changes, but no recovery.
 
 mod dependencies;
+mod rechecks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,6 +49,7 @@ const GOAL_PATHS_MAX: usize = 32;
 type Succession = (Option<AttemptId>, Option<AttemptId>);
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Resource {
     of: Arc<ResourceType>,
     cfg: State,
@@ -62,6 +64,10 @@ struct Resource {
     has_converged: bool,
     /// Whether its machine is doing only the urgent part of its work.
     is_recovering: bool,
+    /// See [`rechecks`].
+    is_stale: bool,
+    /// Whether its successors become stale when it converges.
+    has_acted: bool,
 }
 
 /// The resources of one node.
@@ -73,6 +79,8 @@ pub(super) struct Resources {
     rest: Option<Arc<Object>>,
     all: BTreeMap<Arc<str>, Resource>,
     dependencies: Order,
+    /// For each resource, those that have it in their `after`.
+    successors: BTreeMap<String, Vec<String>>,
     absences: Absences,
     /// The resources of `rest` that have dependencies.
     ordered_rest: Vec<String>,
@@ -143,8 +151,11 @@ impl Resource {
     }
 
     fn is_converged(&self, dsc: &Dsc) -> bool {
-        self.attempt().is_none()
-            && self.goal.iter().all(|(path, value)| is_reached((path, value), dsc))
+        self.attempt().is_none() && (!self.is_stale || self.goal.is_empty()) && self.is_reached(dsc)
+    }
+
+    fn is_reached(&self, dsc: &Dsc) -> bool {
+        self.goal.iter().all(|(path, value)| is_reached((path, value), dsc))
     }
 }
 
@@ -177,6 +188,8 @@ impl Resources {
                 pending_since: None,
                 has_converged: false,
                 is_recovering: false,
+                is_stale: false,
+                has_acted: false,
             };
             let (key, mut resource) =
                 before.remove_entry(prefix).unwrap_or_else(|| (prefix.into(), new()));
@@ -206,6 +219,7 @@ impl Resources {
                 reports(subject.dsc, it, resource::ADOPTED)
             })
         };
+        self.successors = resource::successors(&self.dependencies);
         self.ordered_rest = self
             .dependencies
             .keys()
@@ -239,6 +253,15 @@ impl Resources {
     /// Decides for each resource that differs from its goal. Those with the fewest attempts go
     /// first, so that failing ones do not keep the others of their type waiting.
     pub(super) fn look(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
+        self.step_pending(subject, scope);
+        // One that has found all slots taken, or has just become stale, has no status yet. The node
+        // must not count as converged meanwhile.
+        if self.has_waiting && self.unsettled.is_empty() {
+            self.step_pending(subject, scope);
+        }
+    }
+
+    fn step_pending(&mut self, subject: Subject<'_>, scope: &mut Scope<'_>) {
         (self.wake, self.has_waiting) = (Millis::NEVER, false);
         let pending = self.all.iter_mut().filter_map(|(prefix, it)| {
             let is_pending = it.status().is_some() || !it.is_converged(subject.dsc);
@@ -298,10 +321,14 @@ impl Resources {
             machine.counts.forget_successes(self.renderings.at);
             machine.blocked = blocker.map(|it| (prefix.to_string(), it)).into_iter().collect();
             let object = &subject.object.with_cfg(resource.task(prefix));
+            let hidden = resource.without_stale(prefix, subject.dsc);
+            let own = Subject { object, dsc: hidden.as_ref().unwrap_or(subject.dsc), ..subject };
             match answer {
-                Some(what) => machine.answered(what, Subject { object, ..subject }, scope),
-                None => machine.advance(Subject { object, ..subject }, scope),
+                Some(what) => machine.answered(what, own, scope),
+                None => machine.advance(own, scope),
             }
+            // No step can observe it.
+            resource.is_stale &= !matches!(machine.phase, Phase::Stuck { .. });
             machine.published = Some(machine.status());
         }
         self.wake = self.wake.min(machine.wake_at()).min(until.unwrap_or(Millis::NEVER));
@@ -310,6 +337,7 @@ impl Resources {
         let has_recovered = is_recovering && before.0.is_some() && resource.status().is_none();
         resource.pending_since =
             resource.status().map(|_| resource.pending_since.unwrap_or(scope.now));
+        self.outdate_successors(prefix, subject.dsc);
         self.reindex(prefix, before, scope.now);
         if has_recovered {
             // The rest of its work is still to do, so it must not count as converged.
@@ -415,6 +443,7 @@ impl Machine {
         if what == Attempted::FoundDone {
             resources.renderings.note_no_op(attempt);
         }
+        resources.note_answer(&prefix, &what);
         resources.step(&prefix, Some(what), subject, scope);
         // The report that ended the last attempt may have outdated another resource.
         if resources.attempts.is_empty() {
