@@ -50,6 +50,13 @@ impl SecretFiles {
         self.find(path).is_some_and(|it| it.exists())
     }
 
+    /// Whether a file has a secret, or one directly in a directory.
+    pub(crate) fn contains_at_or_in(&self, path: &Path) -> bool {
+        let entries = || fs::read_dir(path).into_iter().flatten().flatten();
+        self.contains_path(path)
+            || self.0.exists() && entries().any(|it| self.contains_path(&it.path()))
+    }
+
     /// Notes that all of a file's content has been replaced with some that has no secret.
     pub(crate) fn remove_path(&self, path: &Path) {
         drop(self.find(path).map(fs::remove_file));

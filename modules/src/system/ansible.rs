@@ -8,12 +8,13 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     rc::Rc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use futures_util::future::join_all;
 use kraken_actors::module::{
-    Kit, Resource,
+    Kit, ObjectView, Resource,
     resource::{Actual, Instance, Refresh, ResourceType, Result, STILL_RUNNING, Setting, Values},
 };
 use kraken_engine::model::manifest::Type;
@@ -55,8 +56,28 @@ impl Default for Config {
 struct Checked {
     outcome: Outcome,
     at: Instant,
-    /// Whether it was made for a report that has not got it.
-    is_late: bool,
+    origin: Origin,
+}
+
+/// What a check was made for.
+#[derive(Clone)]
+enum Origin {
+    /// A poll, or a report that has got it. It may be from before the step of a dependency.
+    Poll,
+    /// A step, which is known by the view of the node that it was given.
+    Step(Weak<ObjectView>),
+    /// A report that has not got it yet.
+    Late,
+}
+
+impl Origin {
+    fn step(instance: &Instance) -> Self {
+        Self::Step(Arc::downgrade(&instance.node))
+    }
+
+    fn is_step_of(&self, instance: &Instance) -> bool {
+        matches!(self, Self::Step(node) if node.as_ptr() == Arc::as_ptr(&instance.node))
+    }
 }
 
 struct Shared {
@@ -76,12 +97,12 @@ fn is_handler(instance: &Instance) -> bool {
 }
 
 impl Shared {
-    async fn check(&self, tasks: &[Task], is_late: bool) {
+    async fn check(&self, tasks: &[Task], origin: Origin) {
         for round in tasks.chunks(BATCH[0] * BATCH[1]) {
             let batches = round.chunks(round.len().div_ceil(BATCH[1]));
             let outcomes = join_all(batches.map(|it| self.runner.check(it))).await.concat();
             for (task, outcome) in round.iter().zip(outcomes) {
-                let checked = Checked { outcome, at: Instant::now(), is_late };
+                let checked = Checked { outcome, at: Instant::now(), origin: origin.clone() };
                 self.checks.borrow_mut().insert(task.clone(), checked);
             }
         }
@@ -89,14 +110,20 @@ impl Shared {
 
     fn is_current(&self, instance: &Instance, task: &Task) -> bool {
         let interval = instance.value("intervalMs").and_then(|it| it.as_int()?.try_into().ok());
+        // A new resource must not get the result of an earlier one with the same task.
+        let is_reported =
+            instance.node.dsc.contains_key(format!("{}state", instance.prefix()).as_str())
+                || instance.node.dsc.contains_key(format!("{}error", instance.prefix()).as_str());
         self.checks.borrow().get(task).is_some_and(|it| {
             let interval = interval.map_or(INTERVAL_DEFAULT, Duration::from_millis);
             it.at.elapsed()
                 < match (instance.is_polled, instance.is_enforced, &it.outcome) {
                     (true, _, Outcome::Unknown(_)) => RETRY_DELAY.min(interval),
-                    (true, ..) => interval,
-                    (_, true, _) => STEP_RESULT_AGE,
-                    _ if it.is_late => LATE_RESULT_AGE,
+                    (true, ..) if is_reported => interval,
+                    (true, ..) => STEP_RESULT_AGE,
+                    (_, true, _) if it.origin.is_step_of(instance) => STEP_RESULT_AGE,
+                    (_, true, _) => Duration::ZERO,
+                    _ if matches!(it.origin, Origin::Late) => LATE_RESULT_AGE,
                     _ => Duration::ZERO,
                 }
         })
@@ -200,7 +227,7 @@ impl Ansible {
         let work = actix::spawn(async move {
             let _turn = shared.checking.lock().await;
             let due = all.into_iter().filter(|it| !shared.is_current(&it.0, &it.1));
-            shared.check(&due.map(|it| it.1).collect::<Vec<_>>(), true).await;
+            shared.check(&due.map(|it| it.1).collect::<Vec<_>>(), Origin::Late).await;
         });
         timeout(REPORT_TIMEOUT, work).await.is_ok()
     }
@@ -230,7 +257,8 @@ impl Resource for Ansible {
             is_complete =
                 self.check_for_report(due.map(|it| (it.0.clone(), it.1.clone())).collect()).await;
         } else {
-            self.0.check(&due.map(|it| it.1.clone()).collect::<Vec<_>>(), false).await;
+            let origin = all.iter().find(|it| !it.is_polled).map_or(Origin::Poll, Origin::step);
+            self.0.check(&due.map(|it| it.1.clone()).collect::<Vec<_>>(), origin).await;
         }
         // A file may have had its secret before Kraken took it over.
         for (instance, task) in checked().filter(|it| it.0.is_enforced && !it.0.is_polled) {
@@ -246,7 +274,10 @@ impl Resource for Ansible {
         };
         let observed = all.iter().zip(&tasks).map(actual).collect();
         self.0.checks.borrow_mut().retain(|task, it| {
-            it.is_late &= !(is_report && is_complete && tasks.contains(task));
+            if matches!(it.origin, Origin::Late) && is_report && is_complete && tasks.contains(task)
+            {
+                it.origin = Origin::Poll;
+            }
             tasks.contains(task)
                 || !all.iter().any(|it| it.is_polled)
                 || it.at.elapsed() < LATE_RESULT_AGE
@@ -257,7 +288,7 @@ impl Resource for Ansible {
     async fn apply(&self, instance: &Instance) -> Result {
         let task = Task::of(instance)?;
         self.run(instance, &task).await?;
-        self.0.check(std::slice::from_ref(&task), false).await;
+        self.0.check(std::slice::from_ref(&task), Origin::step(instance)).await;
         let still_differs =
             |it: &Checked| matches!(it.outcome, Outcome::Changed(_) | Outcome::Failed(_));
         if self.0.checks.borrow().get(&task).is_some_and(still_differs) {

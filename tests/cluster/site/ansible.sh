@@ -86,6 +86,16 @@ ansible_modules() {
   converged 'n[1-2]'
   [[ $(<n1/word) = 'a {{ 6 * 7 }}' ]]
 
+  # Each step checks anew, also right after the last one.
+  local round
+  for round in 1 2 3; do
+    profile chain site=lab "execs: {brings: {apply: [sh, -c, 'touch /brought; : $round']}},
+      ansible: {removes: {module: command, args: {cmd: rm /brought, removes: /brought}, after: [execs/brings]}}"
+    converged n1
+    [[ ! -e n1/brought ]]
+  done
+  kraken delete -k profile chain
+
   # No other resource shows a secret that a module has written.
   local plan
   export KRAKEN_SERVER=unix:/proc/${init[m1]}/root/var/lib/kraken/server/kraken.sock
@@ -96,6 +106,9 @@ ansible_modules() {
   grep 2retnuh n1/secret
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/secret,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
+
+  plan=$(kraken set n1 ansible/l/{module=lineinfile,state=DONE} 'ansible/l/args=path=/secret regexp=^2 line=x' --plan)
+  [[ $plan = *'ansible/l'* && $plan != *2retnuh* ]]
 
   task tee "module: command, args: {argv: [tee, /echoed, /done], stdin: '{{ secret(\"pw\") | reverse }}', creates: /done}"
   converged 'n[1-2]'

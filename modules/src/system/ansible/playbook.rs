@@ -16,7 +16,7 @@ use kraken_actors::module::{
 use kraken_os::process::PATH_DEFAULT;
 use serde_json::{Value as Json, json};
 
-use crate::runtime::{command, shim::call::Call};
+use crate::runtime::{command, secret_files::SecretFiles, shim::call::Call};
 
 /// How long a check may take.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(2);
@@ -243,8 +243,11 @@ impl Runner {
                 let hide = |text: String, word: &String| text.replace(word, "(secret)");
                 format!("{:.600}", task.hidden.iter().fold(self.secrets.mask(text), hide))
             };
+            let files = SecretFiles::beside(&self.data);
+            let reads_secret = || task.targets().iter().any(|it| files.contains_at_or_in(it));
             match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
                 Outcome::Unchanged => Outcome::Unchanged,
+                Outcome::Changed(_) if reads_secret() => Outcome::Changed(String::new()),
                 Outcome::Changed(text) => Outcome::Changed(mask(text)),
                 Outcome::Failed(text) => Outcome::Failed(mask(text)),
                 Outcome::Skipped(text) => Outcome::Skipped(mask(text)),
