@@ -61,6 +61,8 @@ use kraken_engine::model::{
 use serde::Deserialize;
 
 pub(crate) use self::disk::{digest_in_place, has_changed_since};
+use tokio::sync::Semaphore;
+
 use self::{
     blobs::Blobs, changes::Change, content::Rendering, disk::Folder,
     observation::State as FileState, polling::Index,
@@ -74,6 +76,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const LOOK_MAX: Duration = Duration::from_secs(3);
 /// How long each step of writing or removing a file is waited for.
 const WRITE_MAX: Duration = Duration::from_secs(10);
+/// How many files are checked at a time.
+const CHECKS_MAX: usize = 32;
 /// What a file is written from, below `/files/*`: the inputs of `spec`.
 const SPEC_INPUTS: [&str; 11] = [
     "path",
@@ -150,6 +154,8 @@ struct Keeper {
     renderings: Mutex<BTreeMap<Name, Rendering>>,
     index: Mutex<Index>,
     latest: Latest,
+    /// One permit for each file whose `check` may run.
+    checks: Semaphore,
 }
 
 impl Keeper {
@@ -230,8 +236,20 @@ impl Module for Files {
         let (node, reporter) = (kit.node, kit.reporter);
         let (mounts, blobs) = (Mounts::of_process(), Arc::new(Blobs::new(&data)));
         let (told, held, renderings, index, latest) = <_>::default();
-        let keeper =
-            Keeper { node, folder, blobs, mounts, reporter, told, held, renderings, index, latest };
+        let checks = Semaphore::new(CHECKS_MAX);
+        let keeper = Keeper {
+            node,
+            folder,
+            blobs,
+            mounts,
+            reporter,
+            told,
+            held,
+            renderings,
+            index,
+            latest,
+            checks,
+        };
         Ok(Self { keeper: Arc::new(keeper), batcher: None })
     }
 }

@@ -3,6 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use kraken_engine::model::{resource, state::State};
+use kraken_os::process::PATH_DEFAULT;
 use rustix::{
     fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, accessat, statx},
     io::Errno,
@@ -30,6 +31,13 @@ pub(crate) fn of_change(path: &Path) -> Option<String> {
         (!path.is_symlink() && is_read_only()).then_some(READ_ONLY)?
     };
     Some(format!("{} {why}", path.display()))
+}
+
+/// Why the program of a file's `check` could not be started. Blocks.
+pub(crate) fn of_check(program: &str) -> Option<String> {
+    let is_known = program.starts_with('/') || !program.contains(['/', '$']);
+    let why = is_known.then(|| runnable::locate(program, PATH_DEFAULT))?.err()?;
+    Some(format!("its check cannot run: {why}"))
 }
 
 /// Why a command could not be started, if that is known. `own` is a directory that is created for

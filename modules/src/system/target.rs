@@ -83,10 +83,12 @@ pub(super) fn open(path: &Path, writes: bool) -> io::Result<File> {
     File::options().read(true).write(writes).custom_flags(flags).open(path)
 }
 
-/// Creates a directory that everybody can read, whatever the umask.
+/// Creates a directory that everybody can read, whatever the umask. An inherited setgid bit stays.
 pub(super) fn create_folder(path: &Path) -> io::Result<()> {
     fs::create_dir(path)?;
-    open(path, false)?.set_permissions(Permissions::from_mode(0o755))
+    let folder = open(path, false)?;
+    let setgid = folder.metadata()?.permissions().mode() & 0o2000;
+    folder.set_permissions(Permissions::from_mode(0o755 | setgid))
 }
 
 /// Gives a new file the owner, the extended attributes and the mode of the one that it replaces.

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -59,15 +59,16 @@ fn check_command(target: &Target) -> Vec<&str> {
     target.cfg.texts(&format!("{TOP}/{}/check", target.name)).collect()
 }
 
-/// The files of which a node is to have a line, a block or a key.
-pub(super) fn edited_paths(cfg: &State) -> BTreeSet<PathBuf> {
-    let edits = resource::EDIT_TYPES.into_iter().flat_map(|top| {
-        names(cfg, &format!("/{top}")).into_iter().map(move |name| format!("/{top}/{name}/"))
-    });
-    let is_present = |it: &String| {
-        resource::is_enforced(cfg, it) && cfg.text(&format!("{it}state")) != Some("ABSENT")
-    };
-    edits.filter(is_present).filter_map(|it| Some(cfg.text(&(it + "path"))?.into())).collect()
+/// The files of which a node is to have a line, a block or a key, without links. Blocks.
+pub(super) fn edited_files(cfg: &State) -> BTreeSet<PathBuf> {
+    let all = resource::edited_paths(cfg).into_iter().map(Path::new);
+    all.flat_map(|it| [Some(without_links_above(it)), it.canonicalize().ok()]).flatten().collect()
+}
+
+/// Blocks.
+pub(super) fn without_links_above(path: &Path) -> PathBuf {
+    let resolved = || Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    resolved().unwrap_or_else(|| path.to_owned())
 }
 
 impl Keeper {
@@ -123,6 +124,7 @@ impl Keeper {
         let change = Change { action, target, object, reporter, _busy: busy };
         // A slow check must not hold up other files.
         if is_checked {
+            let _permit = self.checks.acquire().await;
             Box::pin(self.change(vec![change])).await.swap_remove(0)
         } else {
             batcher.submit(change).await
@@ -229,10 +231,12 @@ impl Keeper {
         let wanted = if has_released { self.present_paths(object) } else { BTreeSet::new() };
         let items =
             targets.iter().map(|(_, it)| (it.at.clone(), (it.clone(), wanted.contains(&*it.at))));
-        let keeper = self.clone();
+        let (keeper, cfg) = (self.clone(), object.cfg.clone());
+        let edited = Arc::new(LazyLock::new(move || edited_files(&cfg)));
         let work = move |at: &Path, (it, is_kept): (Arc<Target>, bool)| {
             keeper.folder.announced(&it, at, || {
                 if it.is_released {
+                    let is_kept = is_kept || edited.contains(&without_links_above(at));
                     keeper.folder.release(&it.name, is_kept)
                 } else {
                     keeper.folder.remove(&keeper.node, &it.name, &it.cfg)
@@ -251,7 +255,7 @@ impl Keeper {
         let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
         all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"))
             .flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root()))
-            .chain(edited_paths(&object.cfg))
+            .chain(resource::edited_paths(&object.cfg).into_iter().map(PathBuf::from))
             .collect()
     }
 

@@ -15,7 +15,7 @@ use kraken_engine::model::{
 
 use super::{
     DECLARATION, Keeper, LOOK_MAX, Target, WRITE_MAX,
-    changes::edited_paths,
+    changes::{edited_files, without_links_above},
     disk::{Error, has_content, unreachable},
     snapshot::{self, Body, Item, SAVED_BYTES_MAX, SHOWN_BYTES_MAX},
     wanted::{self, Form, has_secrets, only_reports, wanted},
@@ -169,7 +169,7 @@ impl Keeper {
         let mut result = declared.transpose()?.unwrap_or_default();
         result.missing_original = self.folder.missing_original(target);
         let mut removed = self.folder.removed_by(target);
-        removed.take_if(|path| edited_paths(all).contains(path));
+        removed.take_if(|path| edited_files(all).contains(&without_links_above(path)));
         for revert in self.folder.reverts(target) {
             let Some(it) = self.folder.restoration(&target.name, &revert)? else {
                 result.warnings.push(unreachable(&revert));
@@ -275,7 +275,12 @@ impl Keeper {
         if !result.is_equal() {
             let is_left = is_plan && seen.drift.is_some() && only_reports(name, &cfg);
             let drift = || is_left.then(|| "it has drifted, and its onDrift is REPORT".to_owned());
-            let obstacle = unknown_owner.or_else(|| obstacle(target, is_present)).or_else(drift);
+            let check = || {
+                let program = cfg.texts(&format!("{prefix}check")).next();
+                obstacles::of_check(program.filter(|_| is_present && result.refreshes)?)
+            };
+            let obstacle = unknown_owner.or_else(|| obstacle(target, is_present));
+            let obstacle = obstacle.or_else(drift).or_else(check);
             result.warnings.extend(obstacle.map(would_fail));
         }
         result.state = seen.state.map(|it| it.as_str().to_owned());

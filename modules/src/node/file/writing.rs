@@ -54,7 +54,13 @@ pub(super) fn touch(wanted: &Wanted, new: &Attributes) -> io::Result<()> {
 /// Sets the owner in place, and perhaps the mode. If a crash loses that, the next poll finds it.
 fn set_access(wanted: &Wanted, sets_mode: bool) -> io::Result<()> {
     let file = open_in_place(&wanted.at, (wanted.uid, wanted.gid))?;
-    if sets_mode { file.set_permissions(Permissions::from_mode(wanted.mode)) } else { Ok(()) }
+    // A new directory keeps the setgid bit that it has inherited.
+    let kept = if wanted.mode_asked { 0 } else { file.metadata()?.permissions().mode() & 0o2000 };
+    if sets_mode {
+        file.set_permissions(Permissions::from_mode(wanted.mode | kept))
+    } else {
+        Ok(())
+    }
 }
 
 /// Opens a file or a directory, but no link, and gives it an owner.
