@@ -16,7 +16,7 @@ use std::{
     marker::PhantomData,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use kraken_actors::module::{
@@ -30,7 +30,7 @@ use kraken_engine::model::{
     manifest::Type,
     resource::{self, FILE_CONTENTS},
 };
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::sleep};
 
 pub(super) use self::{block::Block, ini_key::IniKey, line::Line};
 use self::{
@@ -50,6 +50,9 @@ use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secret_files::SecretFiles, to
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long `check` may take.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// How long a step waits for the first observation of the other resources of its file.
+const CLAIMS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Held from reading a file to writing it. Each module has a thread of its own.
 static EDITING: Mutex<()> = Mutex::const_new(());
@@ -121,7 +124,9 @@ impl<P: Part> Edit<P> {
             Some(missing(&self.resolved))
         } else {
             let find = if is_created { obstacles::of_creation } else { obstacles::of_change };
-            aside(&self.resolved, FILE_TIMEOUT, move |it| Ok(find(it))).await.ok()?
+            let check = instance.list("check").and_then(|it| Some((*it.first()?).to_owned()));
+            let find = move |it: &Path| Ok(find(it).or_else(|| obstacles::of_check(&check?)));
+            aside(&self.resolved, FILE_TIMEOUT, find).await.ok()?
         }
     }
 
@@ -152,6 +157,43 @@ impl<P: Part> Edits<P> {
             .setting("path", Setting::text("The file.").identity().required().place(Place::Source))
             .setting("create", create.parameter())
             .setting("check", Setting::new(Type::Texts, check).parameter())
+    }
+
+    /// Where a block was when it left.
+    fn former_path(&self, instance: &Instance) -> PathBuf {
+        let file = digest(instance.text("path").unwrap_or_default());
+        self.data.join(format!("{file}.former")).join(digest(&instance.identity))
+    }
+
+    /// Notes where a block is that is about to leave.
+    fn note_former_block(&self, instance: &Instance, edit: &Edit<P>) -> Result {
+        let (mut former, path) =
+            (Original::of(&edit.part, &edit.file)?.emptied(), self.former_path(instance));
+        for other in path.parent().and_then(|it| it.read_dir().ok()).into_iter().flatten().flatten()
+        {
+            let bytes = config_file::read(other.path())?.unwrap_or_default();
+            former.adjoin(&serde_json::from_slice(&bytes).unwrap_or_default());
+        }
+        Ok(config_file::write(path, Some(serde_json::to_vec(&former)?))?)
+    }
+
+    /// A file with the markers of a block that has left it and is declared again, as by an undo. At
+    /// the end of the file, the block could belong to another section.
+    fn with_former_block(&self, instance: &Instance, edit: &Edit<P>) -> Document {
+        let mut file = edit.file.clone();
+        let has_place =
+            ["insertAfter", "insertBefore"].iter().any(|it| instance.value(it).is_some());
+        let is_missing = P::CONTENT == "block"
+            && instance.is_present
+            && !has_place
+            && edit.exists
+            && edit.part.get(&file) == Ok(None);
+        let former =
+            is_missing.then(|| config_file::read(self.former_path(instance)).ok()?).flatten();
+        if let Some(former) = former.and_then(|it| serde_json::from_slice::<Original>(&it).ok()) {
+            drop(former.restore(&edit.part, &edit.changes, &mut file));
+        }
+        file
     }
 
     fn changes_path(&self, instance: &Instance) -> PathBuf {
@@ -250,6 +292,13 @@ impl<P: Part> Edits<P> {
         }
         let mut new = edit.file.clone();
         original.restore(&edit.part, &edit.changes, &mut new)?;
+        if P::CONTENT == "block"
+            && new != edit.file
+            && !resource::is_restored(&instance.node.cfg, instance.prefix())
+            && is_leaving(instance)
+        {
+            self.note_former_block(instance, &edit)?;
+        }
         let section = edit.part.section(&new).map(|it| self.marker(&edit.resolved, Some(it.0)));
         if section.as_ref().is_some_and(|it| it.exists()) {
             edit.part.remove_section(&mut new);
@@ -302,7 +351,8 @@ impl<P: Part> Resource for Edits<P> {
             return Ok(self.describe(instance, edit.remainder(instance).map_err(located)?));
         }
         claims::record::<P>(instance, &edit.resolved)?;
-        let (mut new, declared) = (edit.file.clone(), instance.text(P::CONTENT));
+        let (mut new, declared) =
+            (self.with_former_block(instance, &edit), instance.text(P::CONTENT));
         if declared.is_some() || !instance.is_present {
             edit.part.edit(&mut new, declared.filter(|_| instance.is_present)).map_err(located)?;
         }
@@ -333,10 +383,15 @@ impl<P: Part> Resource for Edits<P> {
         if !instance.is_present && is_leaving(instance) {
             return self.go_back(instance, &Original::default()).await;
         }
+        // A step may come before the first poll of a resource that would undo it.
+        let (file, began) = (self.read(instance).await?.resolved, Instant::now());
+        while !claims::are_complete(instance, &file) && began.elapsed() < CLAIMS_WITHIN {
+            sleep(CLAIMS_WITHIN / 50).await;
+        }
         let _lock = EDITING.lock().await;
         let edit = self.read(instance).await?;
         let content = instance.is_present.then(|| instance.required(P::CONTENT)).transpose()?;
-        let mut new = edit.file.clone();
+        let mut new = self.with_former_block(instance, &edit);
         edit.part.edit(&mut new, content)?;
         if new != edit.file {
             claims::record::<P>(instance, &edit.resolved)?;
@@ -353,7 +408,8 @@ impl<P: Part> Resource for Edits<P> {
             changes.note(content, &edit.file, &new);
             config_file::write(self.changes_path(instance), Some(serde_json::to_vec(&changes)?))?;
         }
-        self.write(instance, &edit, &new).await
+        self.write(instance, &edit, &new).await?;
+        Ok(config_file::write(self.former_path(instance), None::<&str>)?)
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {

@@ -61,6 +61,16 @@ pub(super) fn record<P: Part>(instance: &Instance, file: &Path) -> Result<(), St
     Ok(())
 }
 
+/// Whether each other resource with the same `path` has recorded its claim.
+pub(super) fn are_complete(instance: &Instance, file: &Path) -> bool {
+    let cfg = &instance.node.cfg;
+    let all = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_recorded = |other: &str| all.get(file).is_some_and(|it| it.contains_key(other));
+    resource::edits(cfg)
+        .filter(|it| Some(it.1) == instance.text("path"))
+        .all(|(other, _)| is_recorded(other) || !is_active(cfg, other))
+}
+
 /// Refuses to change a file if another resource would change it back.
 pub(super) fn check(instance: &Instance, path: &Path, file: &Document) -> Result<(), String> {
     let (cfg, prefix) = (&instance.node.cfg, instance.prefix());

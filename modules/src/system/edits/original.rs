@@ -84,6 +84,33 @@ impl Piece {
 }
 
 impl Original {
+    /// Takes as its neighbour an adjacent block that has left before, so that both return in order.
+    pub(super) fn adjoin(&mut self, other: &Self) {
+        let ends = |piece: &Piece| {
+            let lines = Document::new(&STANDARD.decode(&piece.base64).unwrap_or_default());
+            [Some(0), lines.len().checked_sub(1)].map(|it| checksum(&lines, it))
+        };
+        let Some((own, other)) = self.pieces.first_mut().zip(other.pieces.first()) else { return };
+        for (side, opposite) in [(0, 1), (1, 0)] {
+            if other.neighbours[opposite] == ends(own)[side]
+                && other.neighbours[side] == own.neighbours[side]
+            {
+                own.neighbours[side] = ends(other)[opposite];
+            }
+        }
+    }
+
+    /// The same with only the first and the last line of each piece: a block may hold a secret.
+    pub(super) fn emptied(mut self) -> Self {
+        for piece in &mut self.pieces {
+            let bytes = STANDARD.decode(&piece.base64).unwrap_or_default();
+            let mut lines = bytes.split_inclusive(|it| *it == b'\n');
+            let ends = [lines.next(), lines.next_back()].map(Option::unwrap_or_default);
+            piece.base64 = STANDARD.encode(ends.concat());
+        }
+        self
+    }
+
     pub(super) fn of(part: &impl Part, file: &Document) -> Result<Self, String> {
         let (mut pieces, mut run, mut content) = (Vec::new(), 0..0, part.get(file)?);
         for range in part.pieces(file)?.into_iter().rev() {
