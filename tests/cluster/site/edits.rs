@@ -21,6 +21,16 @@ async fn a_created_file_stays_when_only_a_line_of_it_is_managed() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_takes_back_the_resources_of_one_file_from_the_latest_on() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rolled_back_edits").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resource_is_observed_again_after_its_predecessor_has_changed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rechecked_successors").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_was_absent_at_another_path_is_removed_before_its_followers() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "moved_absence").await
 }

@@ -166,6 +166,7 @@ not a directory|downloads: {x: {path: $PWD/plain, $from, unpack: true}}
 cannot execute|files: {f: {path: $PWD/new, content: a, notify: [hooks/x]}}, hooks: {x: {command: [/no/such]}}
 was not found|files: {f: {path: $PWD/new, content: a, notifyReload: [hooks/x]}}, hooks: {x: {command: [no-such]}}
 is not a directory|execs: {x: {apply: ['true'], folder: $PWD/none}}
+check cannot run|files: {x: {path: $PWD/new, content: a, check: [no-such, '\${file}']}}
 was not found|execs: {x: {check: ['false'], apply: [no-such]}}
 does not exist|files: {f: {path: $PWD/new, content: a}}, services: {x: {command: /no/such}}
 no secret typo|services: {x: {command: sleep, args: ['9'], secrets: {A: typo}}}
@@ -200,6 +201,11 @@ END
   [[ $(<conf) = a=1 && ! -e new && ! -e none ]]
   converged n1
 
+  declares "execs: {build: {apply: [sh, -c, 'until test -e $PWD/go; do sleep 0.1; done']}}"
+  soon says 'Apply(build)' kraken why n1
+  says 'unless another step' planned "execs: {x: {apply: [$PWD/built], after: [execs/build]}}"
+  touch go
+
   declares "execs: {bad: {apply: ['false']}}"
   soon says 'Apply(bad)' kraken why n1
   soon fails 'waits for execs/bad, which fails' planned "files: {x: {path: $PWD/new, content: a, after: [execs/bad]}}"
@@ -222,8 +228,95 @@ file_becomes_line() {
   settles "files: {f: {path: $PWD/conf, content: \"a=1\\nb=1\\n\"}}"
   local line="lines: {l: {path: $PWD/conf, match: ^b=, line: b=2}}"
   [[ $(kraken plan -f - <<<"{kind: profile, name: edits, cfg: {selector: role=web, node: {$line}}}") != *'conf is removed'* ]]
+  declares "${line/b=2/b=2, when: vars.typo}"
+  soon says 'typo is undefined' kraken why n1
+  sleep 1
   settles "$line"
   [[ $(<conf) = $'a=1\nb=2' ]]
+
+  mkdir real
+  ln -s real link
+  settles "files: {g: {path: $PWD/real/g, content: \"a=1\\n\"}}"
+  settles "lines: {g: {path: $PWD/link/g, match: ^b=, line: b=2}}"
+  [[ $(<real/g) = $'a=1\nb=2' ]]
+}
+
+# Several resources have managed one file in turn.
+rolled_back_edits() {
+  local before good at="path: $PWD/conf" first="match: ^a, line: a=1" later
+  kraken label n1 role=web
+  for later in "lines: {l: {$at, match: ^a=, line: a=2}}" "files: {f: {$at, content: a=2}}" \
+    "iniKeys: {a: {$at, section: '', value: '2'}}"; do
+    echo a=original >conf
+    before=$(revision)
+    settles "lines: {l: {$at, $first}}"
+    settles "$later"
+    kraken rollback "$before" --all
+    converged n1
+    [[ $(<conf) = a=original ]]
+  done
+
+  before=$(revision)
+  settles "lines: {l: {$at, $first}}"
+  settles "files: {f: {$at, content: a=2}}"
+  settles "lines: {l: {$at, ${first/1/3}}}"
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(<conf) = a=original ]]
+
+  before=$(revision)
+  settles "files: {n: {path: $PWD/new, content: \"a=1\\n\"}}"
+  good=$(revision)
+  settles "blocks: {b: {path: $PWD/new, block: bad}}"
+  for later in "$good" "$before"; do
+    kraken rollback "$later" --all
+    converged n1
+    not grep -s bad new
+  done
+
+  settles "blocks: {b: {$at, block: mine}, c: {$at, block: next}}"
+  echo 'Match User bob' >>conf
+  cp conf original
+  good=$(revision)
+  settles ''
+  kraken rollback "$good" --all
+  converged n1
+  cmp conf original
+}
+
+# What a resource's predecessor brings is seen before the later ones go on.
+rechecked_successors() {
+  kraken label n1 role=web
+  echo kept >conf
+  chain() {
+    kraken apply -f - <<<"{kind: profile, name: edits, cfg: {selector: role=web, dialect: ansible, node: {
+      execs: {install: {folder: $PWD, apply: [sh, -c, 'sleep 1; echo $1 | tee default >>conf']},
+        gone: {folder: $PWD, check: [test, '!', -e, marker], apply: [rm, marker], after: [execs/record]},
+        record: {folder: $PWD, apply: [sh, -c, 'cat default conf >seen$1 2>/dev/null; touch marker'], after: [lines/l]}},
+      files: {f: {path: $PWD/default, state: ABSENT, after: [execs/install]}},
+      lines: {l: {path: $PWD/conf, match: ^$1, state: ABSENT, after: [files/f]}}}}}"
+    converged n1
+    [[ $(<"seen$1") = kept && ! -e default && ! -e marker ]]
+  }
+  chain one
+  chain two
+
+  mkdir -m 2775 shared
+  settles "files: {d: {path: $PWD/shared/d, directory: true}}, lines: {e: {path: $PWD/shared/e/l, create: true, match: a, line: a}}"
+  [[ -g shared/d && -g shared/e ]]
+
+  # A step that fails may have done its work.
+  settles "execs: {half: {folder: $PWD, check: [test, -e, half], apply: [sh, -c, 'sleep 1; touch half default; false']}},
+    files: {f: {path: $PWD/default, state: ABSENT, after: [execs/half]}}"
+  [[ ! -e default ]]
+
+  # A file waits for a hook that cannot be evaluated, which would otherwise miss its run.
+  local hooked="files: {f: {path: $PWD/hooked, content: a, notify: [hooks/h]}}, hooks: {h: {command: [touch, $PWD/ran]"
+  declares "$hooked, when: vars.typo}}"
+  soon says 'typo is undefined' kraken why n1
+  sleep 1
+  settles "$hooked, when: 'true'}}"
+  [[ -e ran ]]
 }
 
 hooks() {

@@ -31,9 +31,10 @@ pub(super) struct Node<'a> {
     pub(super) cfg: &'a State,
     /// Its answers about the resources that the write changes.
     pub(super) compared: &'a BTreeMap<String, Comparison>,
-    /// If a step fails there already: the resources that have not converged, each with whether that
-    /// step is its own.
+    /// The resources that have not converged, each with whether the node reports its failure.
     pub(super) failing: BTreeMap<&'a str, bool>,
+    /// Whether any step fails there.
+    pub(super) has_failed: bool,
     /// For each resource that needs a secret that does not exist, its name.
     pub(super) missing_secrets: BTreeMap<&'a str, String>,
 }
@@ -122,14 +123,18 @@ impl<'a> Node<'a> {
         let may_help = |other: &str| match (own, only_path(self.cfg, other), command) {
             (None, Some(path), Some(why)) => may_start(self.cfg, (other, path), why),
             (Some(own), Some(path), _) => {
-                own.starts_with(path)
+                command.is_some_and(|why| may_start(self.cfg, (other, path), why))
+                    || own.starts_with(path)
                     || path.starts_with(own)
                     || order.get(prefix).is_some_and(|all| all.iter().any(|it| it.on == other))
             }
             _ => true,
         };
-        self.differing()
-            .any(|it| it.1.obstacle().is_none() && !later.contains(it.0) && may_help(it.0))
+        let mut waits = order.get(prefix).into_iter().flatten();
+        waits.any(|it| self.failing.get(it.on.as_str()) == Some(&false))
+            || self
+                .differing()
+                .any(|it| it.1.obstacle().is_none() && !later.contains(it.0) && may_help(it.0))
     }
 
     /// Adds the changes that wait for a resource that fails already, and that the write leaves as
@@ -143,7 +148,8 @@ impl<'a> Node<'a> {
             }
             let later = followers(order, earlier);
             let is_certain = *fails && !self.may_be_helped(order, earlier, None);
-            let how = if *fails { "fails" } else { "has not converged" };
+            let how =
+                if *fails { "fails; see kraken why and kraken retry" } else { "has not converged" };
             for (prefix, _) in self.differing().filter(|it| later.contains(it.0)) {
                 let why = format!("it waits for {}, which {how}", earlier.trim_matches('/'));
                 if is_certain || !all.contains_key(prefix) {
@@ -156,15 +162,16 @@ impl<'a> Node<'a> {
     /// The obstacles of its changes. `order` gives the dependencies in its Cfg.
     pub(super) fn obstacles(&self, order: impl FnOnce() -> Order) -> Obstacles<'a> {
         let (order, mut all) = (LazyCell::new(order), Obstacles::new());
-        if !self.failing.is_empty() {
+        if self.has_failed {
             self.add_waits(&order, &mut all);
         }
         for (prefix, found) in
             self.compared.iter().filter(|it| !resource::is_observed(self.cfg, it.0))
         {
             let Some(why) = found.obstacle() else { continue };
-            let is_command =
-                found.error.is_none() && COMMAND_TYPES.contains(&resource::type_name(prefix));
+            let is_command = found.error.is_none()
+                && (COMMAND_TYPES.contains(&resource::type_name(prefix))
+                    || self.cfg.get(&format!("{prefix}check")).is_some());
             let is_certain = !self.may_be_helped(&order, prefix, is_command.then_some(why));
             all.insert(prefix, Obstacle { why: why.to_owned(), is_certain });
         }
@@ -189,7 +196,7 @@ mod tests {
 
     fn find<'a>(cfg: &'a State, compared: &'a BTreeMap<String, Comparison>) -> Obstacles<'a> {
         let (failing, missing_secrets) = <_>::default();
-        Node { cfg, compared, failing, missing_secrets }.obstacles(Order::new)
+        Node { cfg, compared, failing, has_failed: false, missing_secrets }.obstacles(Order::new)
     }
 
     #[test]

@@ -160,6 +160,8 @@ pub(super) fn add(
                 cfg: &whole.cfg,
                 compared: &compared,
                 failing: failing(schema, &whole.cfg, &reported),
+                has_failed: Status::of_lane(&reported, Lane::Itself)
+                    .is_some_and(|it| has_failed(&it)),
                 missing_secrets: missing_secrets(&plan.scene.store, schema, &whole, &compared),
             };
             let obstacles = known.obstacles(order);
@@ -180,19 +182,21 @@ pub(super) fn add(
     (answered, invalid.into_values().collect())
 }
 
+fn has_failed(status: &Status) -> bool {
+    status.attempts > 0 || matches!(status.phase, PhaseName::Stuck | PhaseName::Quarantined)
+}
+
 /// See [`obstacles::Node::failing`].
 fn failing<'a>(schema: &Schema, cfg: &'a State, dsc: &Dsc) -> BTreeMap<&'a str, bool> {
-    let has_failed = |it: &Status| {
-        it.attempts > 0 || matches!(it.phase, PhaseName::Stuck | PhaseName::Quarantined)
-    };
-    let Some(status) = Status::of_lane(dsc, Lane::Itself).filter(has_failed) else {
+    let status = Status::of_lane(dsc, Lane::Itself);
+    let Some(status) = status.filter(|it| it.phase != PhaseName::Converged) else {
         return BTreeMap::new();
     };
     // The name of a module is that of its type, or the singular.
     let is_failed = |prefix: &str| {
         let (module, rest) = status.step.as_ref()?.split_once('/')?;
         let (top, key) = prefix.trim_matches('/').split_once('/')?;
-        Some(top.starts_with(module) && rest.ends_with(&format!("({key})")))
+        Some(has_failed(&status) && top.starts_with(module) && rest.ends_with(&format!("({key})")))
     };
     let differs = |prefix: &&str| {
         let goal = schema.goal(&cfg.section(prefix), false);

@@ -178,6 +178,10 @@ fn source_diffs(change: &ObjectChange) -> impl Iterator<Item = Vec<String>> {
 /// What becomes of the resources that leave, and which changes cannot be undone.
 fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) -> Vec<String> {
     let Some(before) = before.as_ref().filter(|it| it.key.is_node()) else { return Vec::new() };
+    let edited = LazyCell::new(|| resource::edited_paths(&object.cfg));
+    let is_edited = |prefix: &str| {
+        before.cfg.text(&format!("{prefix}path")).is_some_and(|it| edited.contains(it))
+    };
     let fate = |prefix: &str| {
         let (of, leaves) =
             (schema.resource_type(prefix)?, resource::is_leaving(&object.cfg, prefix));
@@ -188,6 +192,7 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
             _ if resource::is_restored(&object.cfg, prefix) => {
                 "it is restored from what the node has saved"
             }
+            "files" if leaves && is_edited(prefix) => "it stays, because another resource edits it",
             "files" if leaves => FILE_FATE,
             _ if leaves && of.process => "it is stopped unless it ran before Kraken managed it",
             _ if leaves => "it is removed if Kraken created it",
