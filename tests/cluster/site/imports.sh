@@ -72,10 +72,14 @@ END
     - {copy: {dest: "@/b", content: b}, when: vault_key | length > 0}
     - {name: c, copy: {dest: "@/c", content: c}, changed_when: true, notify: other}
     - {name: link, file: {path: "@/unchanged", state: link, src: /}, environment: "{{ proxy }}"}
+    - {lineinfile: {path: "@/e", line: hush}, no_log: true}
+    - {copy: {dest: "@/f", content: "{{ vault_key }}"}, no_log: true}
   handlers:
     - {name: other, command: "true"}
 END
   says 'yml:5*only after the leftover*yml:6*reads a vault value*yml:7*changed_when' cat second/leftovers.txt
+  says 'yml:9*hides its values' cat second/leftovers.txt
+  not grep 'yml:10' second/leftovers.txt
   says "module: file*WORD: *proxy" cat second/second-web.yaml
   fails only_imported_playbook kraken apply -f second
 }

@@ -51,6 +51,8 @@ struct Rest<'a> {
     play: &'a mut Play,
     assumed: Vec<(Yaml, Test)>,
     has_loop: bool,
+    /// Whether it has dropped an argument whose variable has the default value at present.
+    drops_variable: bool,
 }
 
 fn is_empty(value: &Yaml) -> bool {
@@ -72,6 +74,7 @@ pub(super) fn drafts(
         args: task.args.clone(),
         play,
         assumed: Vec::new(),
+        drops_variable: false,
         has_loop: context.items.is_some(),
     };
     let mut all = match &*task.module {
@@ -93,6 +96,12 @@ pub(super) fn drafts(
         _ => return None,
     };
     all.first_mut().into_iter().for_each(|it| it.assumed.append(&mut rest.assumed));
+    if let Some(first) = all.first_mut().filter(|_| rest.drops_variable) {
+        first.warning.get_or_insert(
+            "an argument is dropped, as its variable makes no difference now; \
+             import again if you change that",
+        );
+    }
     rest.args.entries().all(|it| it.1.kind == Kind::Null).then_some(all)
 }
 
@@ -105,6 +114,7 @@ impl Rest<'_> {
     /// Drops an argument that makes no difference if its result passes a test.
     fn assume(&mut self, names: &str, test: Test) {
         let value = self.take(names);
+        self.drops_variable |= value.as_ref().is_some_and(Yaml::is_template);
         self.assumed.extend(value.map(|it| (it, test)));
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use kraken_engine::model::resource::EDIT_TYPES;
 use kraken_template::jinja::regex;
 
 use super::{
@@ -76,6 +77,15 @@ impl Resource {
         format!("{}/{}", self.draft.kind, self.key)
     }
 
+    /// Whether plans and drift reports may quote a file for it.
+    pub(super) fn has_content(&self) -> bool {
+        let has = |key| self.draft.settings.get(key).is_some();
+        match self.draft.kind {
+            "files" => ["content", "source", "templateFile"].into_iter().any(has) || has("state"),
+            kind => kind == "ansible" || EDIT_TYPES.contains(&kind),
+        }
+    }
+
     /// Its instances, each with those of another resource that may be on the same node.
     fn pairs<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a Yaml, &'a Yaml)> {
         self.instances.iter().flat_map(|ours| {
@@ -88,7 +98,7 @@ impl Resource {
     pub(super) fn check_beside(&self, other: &Self) -> Result<(), String> {
         let (kind, their_kind) = (self.draft.kind, other.draft.kind);
         let keys = IDENTITIES.iter().find(|it| it.0 == kind).map_or(&[][..], |it| it.1);
-        let is_edit = |kind| matches!(kind, "lines" | "blocks" | "iniKeys");
+        let is_edit = |kind| EDIT_TYPES.contains(&kind);
         let has_content = |it: &Yaml| CONTENTS.iter().any(|key| it.get(key).is_some());
         let clash = |(ours, theirs): (&Yaml, &Yaml)| {
             if kind != their_kind {

@@ -55,6 +55,8 @@ pub(super) struct Context {
     pub(super) environment: Yaml,
     pub(super) user: Option<Yaml>,
     pub(super) becomes: bool,
+    /// Whether `no_log` is set, and whether `diff` is false.
+    pub(super) hides: [bool; 2],
     pub(super) notify: Vec<Yaml>,
     /// The variables that the conditions of its includes have read. Ansible evaluates those once.
     pub(super) decided_by: Vec<(String, Version)>,
@@ -223,6 +225,10 @@ impl Context {
         }
         self.notify.extend_from_slice(listed("notify"));
         self.becomes = written.get("become").map_or(self.becomes, |it| it.flag() != Some(false));
+        for (hides, (key, shows)) in self.hides.iter_mut().zip([("no_log", false), ("diff", true)])
+        {
+            *hides = written.get(key).map_or(*hides, |it| it.flag() != Some(shows));
+        }
         self.user = written.get("become_user").cloned().or(self.user.take());
         self.environments.extend_from_slice(listed("environment"));
         let is_set = |key| written.get(key).is_some_and(|it| it.flag() != Some(false));

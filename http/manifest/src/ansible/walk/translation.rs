@@ -32,6 +32,9 @@ const REFUSED: [(&str, &str); 4] = [
 /// The modules whose `src` is on the controller unless they have `remote_src`.
 const WITH_LOCAL_SOURCE: [&str; 4] = ["copy", "unarchive", "patch", "ansible.posix.patch"];
 
+const HIDDEN: &str = "it hides its values (no_log, diff), but Kraken shows all that are no secrets; \
+    use secret() for them, or remove that keyword";
+
 /// Why Ansible's own module cannot be a resource.
 fn refusal(task: &Task, is_handler: bool) -> Option<String> {
     let module = task.module.as_str();
@@ -140,6 +143,11 @@ impl Walk<'_> {
                 (Translation::Module, self.try_out(vec![draft], &context, &Sources::default())?)
             }
         };
+        let shows_content =
+            |(it, reads, _): &(Resource, Reads, _)| !reads.has_secrets() && it.has_content();
+        if context.hides.contains(&true) && tried.iter().any(shows_content) {
+            return Err(HIDDEN.to_owned());
+        }
         for other in self.earlier.iter().chain([&self.play]).flat_map(|it| &it.resources) {
             tried.iter().try_for_each(|it| it.0.check_beside(other))?;
         }
@@ -213,6 +221,11 @@ impl Walk<'_> {
                 "hostvars lacks the variables of other hosts, and has the defaults of roles"
                     .to_owned()
             }));
+            let empty =
+                self.inventory.members.iter().filter(|it| it.1.is_empty() && it.0 != "ungrouped");
+            let empty = empty.filter(|_| reads.versions.contains_key("groups"));
+            problems
+                .extend(empty.map(|it| format!("`groups` lacks {} until that has a host", it.0)));
             problems.extend(draft.warning.map(str::to_owned));
             self.check_literals(&draft)?;
             let mut resource = Resource::new(draft, &context);
