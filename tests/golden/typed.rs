@@ -342,13 +342,15 @@ async fn bundle(fixture: &mut Fixture) -> Result<()> {
     fixture.book.ends(&fixture.cli, "debug", "debug bundle --to bundle", 1).await?;
     fixture.book.ends(&fixture.cli, "debug", "debug show nothing", 1).await?;
     let mut files: Vec<String> = Vec::new();
-    let secret = "100000";
+    // A longer number may contain these digits.
+    let has_secret =
+        |text: &str| text.split(|it: char| !it.is_alphanumeric()).any(|it| it == "100000");
     for file in fs::read_dir(fixture.folder.join("bundle"))? {
         let file = file?;
         let text = fs::read_to_string(file.path())?;
         ensure!(!text.is_empty() && !text.contains("notAnswered"), "{file:?}: {text}");
-        let is_asked = file.file_name() == "nodes.json" && text.contains(secret);
-        ensure!(!is_asked, "what is asked for is in {file:?}");
+        let is_asked = file.file_name() == "nodes.json" && has_secret(&text);
+        ensure!(!is_asked, "what is asked for is in {file:?}: {text}");
         files.push(file.file_name().to_string_lossy().into_owned());
     }
     files.sort();
