@@ -108,7 +108,7 @@ impl Args {
         };
         let interrupts = async {
             let _first = tokio::signal::ctrl_c().await;
-            console.note("interrupted; waiting for the nodes on trial, which roll back unless they have passed");
+            console.note("interrupted; waiting for the nodes on trial to roll back or finish");
             interrupt.cancel();
             tokio::signal::ctrl_c().await
         };
