@@ -7,7 +7,7 @@ use kraken_engine::{
     model::{
         dsc::Dsc,
         expression::is_prototype,
-        id::{Name, Uid},
+        id::{Name, Revision, Uid},
         mutation::Lane,
         nodeset,
         object::Object,
@@ -156,10 +156,11 @@ pub(super) fn add(
         });
         if let Some((whole, compared)) = whole.zip(answer.ok()) {
             let order = || resource::order(schema, &whole.cfg, |_| false);
+            let revision = before.object(node.uid).map(|it| it.revision).unwrap_or_default();
             let known = obstacles::Node {
                 cfg: &whole.cfg,
                 compared: &compared,
-                failing: failing(schema, &whole.cfg, &reported),
+                failing: failing(schema, &whole.cfg, &reported, revision),
                 has_failed: Status::of_lane(&reported, Lane::Itself)
                     .is_some_and(|it| has_failed(&it)),
                 missing_secrets: missing_secrets(&plan.scene.store, schema, &whole, &compared),
@@ -186,10 +187,15 @@ fn has_failed(status: &Status) -> bool {
     status.attempts > 0 || matches!(status.phase, PhaseName::Stuck | PhaseName::Quarantined)
 }
 
-/// See [`obstacles::Node::failing`].
-fn failing<'a>(schema: &Schema, cfg: &'a State, dsc: &Dsc) -> BTreeMap<&'a str, bool> {
+/// See [`obstacles::Node::failing`]. `revision` is that of the node before the write.
+fn failing<'a>(
+    schema: &Schema,
+    cfg: &'a State,
+    dsc: &Dsc,
+    revision: Revision,
+) -> BTreeMap<&'a str, bool> {
     let status = Status::of_lane(dsc, Lane::Itself);
-    let Some(status) = status.filter(|it| it.phase != PhaseName::Converged) else {
+    let Some(status) = status.filter(|it| !it.is_converged_at(revision)) else {
         return BTreeMap::new();
     };
     // The name of a module is that of its type, or the singular.
