@@ -72,6 +72,8 @@ pub const UNDONE: &str = "kraken.undone";
 pub const BACK_TO: &str = "kraken.to=";
 /// In the mark of an edit: it had changed its file before a resource of `files` first did.
 pub const PRECEDES_FILE: &str = "kraken.precedesFile";
+/// In the marks of the resources of one file: precedes a number that is higher if it came later.
+pub const TURN: &str = "kraken.turn=";
 /// In such a mark, this precedes `KEY=ITEM` for each item that an undo has taken from a list.
 pub const DROPPED: &str = "kraken.dropped=";
 /// Reported of a resource with work that must not wait for its dependencies.

@@ -27,7 +27,7 @@ use std::{
 
 use super::{
     BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, PRECEDES_FILE, Refresh,
-    ResourceType, UNDONE, WATCH_KEYS, fixed, followers,
+    ResourceType, TURN, UNDONE, WATCH_KEYS, fixed, followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
@@ -126,7 +126,7 @@ impl Transition<'_> {
             }
         }
         self.add_former(&heirs, &mut values, &mut handed_over);
-        self.pass_on_precedence(&mut values);
+        self.pass_on_turns(&mut values);
         values.extend(self.undo_of_instances().map(|it| (expression::UNDO.to_owned(), it)));
         for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
             let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
@@ -139,12 +139,14 @@ impl Transition<'_> {
         })
     }
 
-    /// Copies [`PRECEDES_FILE`] from the outlines to the marks.
-    fn pass_on_precedence(&self, values: &mut BTreeMap<String, Value>) {
+    /// Copies [`TURN`] and [`PRECEDES_FILE`] from the outlines to the marks of tombstones.
+    fn pass_on_turns(&self, values: &mut BTreeMap<String, Value>) {
+        let is_turn = |it: &&str| it.starts_with(TURN) || *it == PRECEDES_FILE;
         for (path, mark) in values.iter_mut().filter(|it| it.0.ends_with(UNDONE)) {
-            let has = |mark: &Value| mark.texts().any(|it| it == PRECEDES_FILE);
-            if self.former.get(path).is_some_and(has) && !has(mark) {
-                *mark = mark.texts().chain([PRECEDES_FILE]).map(Value::from).collect();
+            let turns: Vec<&str> = self.former.texts(path).filter(is_turn).collect();
+            if !turns.is_empty() {
+                *mark =
+                    mark.texts().filter(|it| !is_turn(it)).chain(turns).map(Value::from).collect();
             }
         }
     }

@@ -1,11 +1,14 @@
 //! Which resources wait for which, and which are restarted after a change of another.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use petgraph::{algo::kosaraju_scc, graph::DiGraph};
 
 use super::{
-    FILE_CONTENTS, LEAVING, NOTIFY_KEYS, PRECEDES_FILE, Place, Refresh, WATCH_KEYS,
+    FILE_CONTENTS, LEAVING, NOTIFY_KEYS, Place, Refresh, TURN, WATCH_KEYS,
     declaration::normal_path, edits, is_leaving, prefixes, resolve, split, undo_mark,
 };
 use crate::model::{expression::is_ansible, schema::Schema, state::State, value::Value};
@@ -141,13 +144,18 @@ fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
     for file in prefixes(cfg).into_iter().filter(|it| it.starts_with("/files/")) {
         all.entry(of.identity(cfg, file)).and_modify(|it| it.push(file));
     }
-    let turn = |prefix: &str| {
-        let mut mark = undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
-        let is_earlier = mark.any(|it| it == LEAVING || it == PRECEDES_FILE);
-        (!is_leaving(cfg, prefix), is_earlier, !prefix.starts_with("/files/"))
-    };
+    let mark = |prefix: &str| undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
+    let number =
+        |it: &str| mark(it).filter_map(|it| it.strip_prefix(TURN)?.parse::<u64>().ok()).min();
     let mut pairs = Vec::new();
     for mut same in all.into_values() {
+        // Without numbers, one that has left earlier is taken to have come earlier.
+        let has_numbers = same.iter().all(|it| !is_leaving(cfg, it) || number(it).is_some());
+        let turn = |it: &str| {
+            let has_left = !has_numbers && mark(it).any(|it| it == LEAVING);
+            let number = Reverse(number(it).filter(|_| has_numbers));
+            (!is_leaving(cfg, it), number, has_left, !it.starts_with("/files/"))
+        };
         same.sort_by_cached_key(|it| turn(it));
         let turns: Vec<_> = same.chunk_by(|a, b| turn(a) == turn(b)).collect();
         for (earlier, later) in turns.iter().zip(turns.iter().skip(1)) {

@@ -101,21 +101,27 @@ impl Enforced {
     }
 }
 
-/// Marks the edits that came before the first resource of `files` with their path. That one has
-/// saved them as a part of its original, so they are taken back after it.
-fn mark_earlier_edits(resources: &mut State, versions: &[&Enforced]) {
-    let (mut edits, mut files) = (BTreeMap::<&str, BTreeSet<&str>>::new(), BTreeSet::new());
-    for version in versions {
-        let paths = version.outlines.below("/files/").filter(|it| it.0.ends_with("/path"));
-        let new = paths.filter_map(|it| it.1.as_str()).filter(|it| files.insert(*it));
-        for prefix in new.filter_map(|it| edits.get(it)).flatten() {
-            let mark = [prefix, resource::UNDONE].concat();
-            let Some(own) = resources.get(&mark) else { continue };
-            let all = own.texts().chain([resource::PRECEDES_FILE]).map(Value::from).collect();
-            resources.put(&mark, Some(all));
+/// Marks in which order the resources of one file came. Each has saved the work of the earlier
+/// ones as a part of its original, so it is taken back before them.
+fn mark_turns(resources: &mut State, versions: &[&Enforced]) {
+    let mut all = BTreeMap::<&str, BTreeMap<&str, usize>>::new();
+    for (turn, version) in versions.iter().enumerate() {
+        let files = version.outlines.starting_with("/files/").filter_map(|(path, value)| {
+            Some((resource::split(path.as_str()).filter(|it| it.1 == "path")?.0, value.as_str()?))
+        });
+        for (prefix, path) in files.chain(resource::edits(&version.outlines)) {
+            all.entry(path).or_default().entry(prefix).or_insert(turn);
         }
-        for (prefix, path) in resource::edits(&version.outlines) {
-            edits.entry(path).or_default().insert(prefix);
+    }
+    for turns in all.values().filter(|it| it.values().min() != it.values().max()) {
+        let file = turns.iter().filter(|it| it.0.starts_with("/files/")).map(|it| it.1).min();
+        for (prefix, turn) in turns {
+            let (mark, number) =
+                ([prefix, resource::UNDONE].concat(), format!("{}{turn}", resource::TURN));
+            let Some(own) = resources.get(&mark) else { continue };
+            let precedes = (Some(turn) < file).then_some(resource::PRECEDES_FILE);
+            let texts = own.texts().chain([&*number]).chain(precedes);
+            resources.put(&mark, Some(texts.map(Value::from).collect()));
         }
     }
 }
@@ -146,7 +152,7 @@ impl Found<'_> {
                 &resource::without(&version.outlines, is_covered),
             );
         }
-        mark_earlier_edits(&mut resources, versions);
+        mark_turns(&mut resources, versions);
         let nodes: Vec<Uid> = nodes.take_while(|_| !resources.is_empty()).collect();
         if nodes.is_empty() {
             return;

@@ -131,7 +131,11 @@ impl Core {
         target: &Instance,
         revert: &Revert,
     ) -> Result<Foreign, String> {
-        let left = self.ledger.left(&revert.identity).filter(|_| self.has_left_earlier(target));
+        // The whole file is restored first, to what it was between two of Kraken's changes.
+        let mark = resource::undo_mark(&target.node.cfg, &target.prefix);
+        let is_own = mark.is_some_and(|it| it.texts().any(|it| it == resource::PRECEDES_FILE));
+        let left =
+            self.ledger.left(&revert.identity).filter(|_| !is_own && self.has_left_earlier(target));
         let Some(mut left) = left.filter(|_| !self.ledger.is_removed(&revert.identity)) else {
             return Ok(Foreign::new());
         };
