@@ -109,6 +109,8 @@ ansible_modules() {
 
   plan=$(kraken set n1 ansible/l/{module=lineinfile,state=DONE} 'ansible/l/args=path=/secret regexp=^2 line=x' --plan)
   [[ $plan = *'ansible/l'* && $plan != *2retnuh* ]]
+  plan=$(kraken set n1 ansible/c/{module=copy,state=DONE} 'ansible/c/args=src=/secret dest=/copied' --plan)
+  [[ $plan = *'ansible/c'* && $plan != *2retnuh* ]]
 
   task tee "module: command, args: {argv: [tee, /echoed, /done], stdin: '{{ secret(\"pw\") | reverse }}', creates: /done}"
   converged 'n[1-2]'

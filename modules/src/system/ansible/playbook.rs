@@ -96,8 +96,13 @@ impl Task {
 
     /// The files that it may write: those that its target arguments or its command line name.
     pub(super) fn targets(&self) -> Vec<PathBuf> {
+        self.paths(&TARGET_KEYS)
+    }
+
+    /// The absolute paths in some of its arguments, or in its command line.
+    fn paths(&self, keys: &[&str]) -> Vec<PathBuf> {
         let args: Json = serde_json::from_str(&self.args).unwrap_or_default();
-        let named = TARGET_KEYS.iter().map(|it| &args[it]).chain([&args]);
+        let named = keys.iter().map(|it| &args[it]).chain([&args]);
         let values = named.chain(args["argv"].as_array().into_iter().flatten());
         let quoted = values.filter_map(Json::as_str).flat_map(|it| it.split(['"', '\'']));
         let is_separator = |it: char| it.is_whitespace() || "=<>;|&()".contains(it);
@@ -244,7 +249,11 @@ impl Runner {
                 format!("{:.600}", task.hidden.iter().fold(self.secrets.mask(text), hide))
             };
             let files = SecretFiles::beside(&self.data);
-            let reads_secret = || task.targets().iter().any(|it| files.contains_at_or_in(it));
+            let reads_secret = || {
+                task.paths(&[&TARGET_KEYS[..], &["src"]].concat())
+                    .iter()
+                    .any(|it| files.contains_at_or_in(it))
+            };
             match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
                 Outcome::Unchanged => Outcome::Unchanged,
                 Outcome::Changed(_) if reads_secret() => Outcome::Changed(String::new()),
