@@ -10,6 +10,7 @@ mod part;
 mod rewrite;
 #[cfg(test)]
 mod tests;
+mod vacancies;
 
 use std::{
     collections::BTreeMap,
@@ -38,6 +39,7 @@ use self::{
     original::{Changes, Original},
     part::Part,
     rewrite::Rewrite,
+    vacancies::Vacancies,
 };
 use super::{
     config_file,
@@ -159,27 +161,28 @@ impl<P: Part> Edits<P> {
             .setting("check", Setting::new(Type::Texts, check).parameter())
     }
 
-    /// Where a block was when it left.
-    fn former_path(&self, instance: &Instance) -> PathBuf {
-        let file = digest(instance.text("path").unwrap_or_default());
-        self.data.join(format!("{file}.former")).join(digest(&instance.identity))
+    fn vacancies_path(&self, edit: &Edit<P>) -> PathBuf {
+        self.data
+            .join(format!("{}.vacancies", digest(edit.resolved.as_os_str().as_encoded_bytes())))
     }
 
-    /// Notes where a block is that is about to leave.
-    fn note_former_block(&self, instance: &Instance, edit: &Edit<P>) -> Result {
-        let (mut former, path) =
-            (Original::of(&edit.part, &edit.file)?.emptied(), self.former_path(instance));
-        for other in path.parent().and_then(|it| it.read_dir().ok()).into_iter().flatten().flatten()
-        {
-            let bytes = config_file::read(other.path())?.unwrap_or_default();
-            former.adjoin(&serde_json::from_slice(&bytes).unwrap_or_default());
-        }
-        Ok(config_file::write(path, Some(serde_json::to_vec(&former)?))?)
+    fn vacancies(&self, edit: &Edit<P>) -> Vacancies {
+        let bytes = config_file::read(self.vacancies_path(edit)).ok().flatten();
+        bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
     }
 
-    /// A file with the markers of a block that has left it and is declared again, as by an undo. At
-    /// the end of the file, the block could belong to another section.
-    fn with_former_block(&self, instance: &Instance, edit: &Edit<P>) -> Document {
+    fn save_vacancies(&self, edit: &Edit<P>, all: &Vacancies) -> Result {
+        let bytes = (!all.is_empty()).then(|| serde_json::to_vec(all)).transpose()?;
+        Ok(config_file::write(self.vacancies_path(edit), bytes)?)
+    }
+
+    /// The file from which an edit starts: with the markers of a block that has left it earlier.
+    /// For a block that is missing, also the vacancies that then remain.
+    fn with_former_block(
+        &self,
+        instance: &Instance,
+        edit: &Edit<P>,
+    ) -> (Document, Option<Vacancies>) {
         let mut file = edit.file.clone();
         let has_place =
             ["insertAfter", "insertBefore"].iter().any(|it| instance.value(it).is_some());
@@ -188,12 +191,11 @@ impl<P: Part> Edits<P> {
             && !has_place
             && edit.exists
             && edit.part.get(&file) == Ok(None);
-        let former =
-            is_missing.then(|| config_file::read(self.former_path(instance)).ok()?).flatten();
-        if let Some(former) = former.and_then(|it| serde_json::from_slice::<Original>(&it).ok()) {
-            drop(former.restore(&edit.part, &edit.changes, &mut file));
+        let mut vacancies = is_missing.then(|| self.vacancies(edit));
+        if let Some(all) = &mut vacancies {
+            all.fill(&instance.identity, &mut file);
         }
-        file
+        (file, vacancies)
     }
 
     fn changes_path(&self, instance: &Instance) -> PathBuf {
@@ -297,7 +299,11 @@ impl<P: Part> Edits<P> {
             && !resource::is_restored(&instance.node.cfg, instance.prefix())
             && is_leaving(instance)
         {
-            self.note_former_block(instance, &edit)?;
+            let mut all = self.vacancies(&edit);
+            for lines in edit.part.pieces(&edit.file)? {
+                all.add(&instance.identity, &edit.file, lines);
+            }
+            self.save_vacancies(&edit, &all)?;
         }
         let section = edit.part.section(&new).map(|it| self.marker(&edit.resolved, Some(it.0)));
         if section.as_ref().is_some_and(|it| it.exists()) {
@@ -352,7 +358,7 @@ impl<P: Part> Resource for Edits<P> {
         }
         claims::record::<P>(instance, &edit.resolved)?;
         let (mut new, declared) =
-            (self.with_former_block(instance, &edit), instance.text(P::CONTENT));
+            (self.with_former_block(instance, &edit).0, instance.text(P::CONTENT));
         if declared.is_some() || !instance.is_present {
             edit.part.edit(&mut new, declared.filter(|_| instance.is_present)).map_err(located)?;
         }
@@ -391,7 +397,7 @@ impl<P: Part> Resource for Edits<P> {
         let _lock = EDITING.lock().await;
         let edit = self.read(instance).await?;
         let content = instance.is_present.then(|| instance.required(P::CONTENT)).transpose()?;
-        let mut new = self.with_former_block(instance, &edit);
+        let (mut new, vacancies) = self.with_former_block(instance, &edit);
         edit.part.edit(&mut new, content)?;
         if new != edit.file {
             claims::record::<P>(instance, &edit.resolved)?;
@@ -409,7 +415,7 @@ impl<P: Part> Resource for Edits<P> {
             config_file::write(self.changes_path(instance), Some(serde_json::to_vec(&changes)?))?;
         }
         self.write(instance, &edit, &new).await?;
-        Ok(config_file::write(self.former_path(instance), None::<&str>)?)
+        vacancies.map_or(Ok(()), |it| self.save_vacancies(&edit, &it))
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {

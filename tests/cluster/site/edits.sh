@@ -265,6 +265,15 @@ rolled_back_edits() {
   [[ $(<conf) = a=original ]]
 
   before=$(revision)
+  settles "iniKeys: {a: {$at, section: '', value: '0'}}"
+  for later in "lines: {l: {$at, $first}}" "files: {f: {$at, content: a=2}}" "lines: {l: {$at, ${first/1/3}}}" ''; do
+    settles "$later"
+  done
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(<conf) = a=original ]]
+
+  before=$(revision)
   settles "files: {n: {path: $PWD/new, content: \"a=1\\n\"}}"
   good=$(revision)
   settles "blocks: {b: {path: $PWD/new, block: bad}}"
@@ -274,7 +283,7 @@ rolled_back_edits() {
     not grep -s bad new
   done
 
-  settles "blocks: {b: {$at, block: mine}, c: {$at, block: next}}"
+  settles "blocks: {b: {$at, block: mine}, c: {$at, block: next}, d: {$at, block: last}}"
   echo 'Match User bob' >>conf
   cp conf original
   good=$(revision)

@@ -47,8 +47,8 @@ impl Changes {
 
 /// A line or a block, and where it was.
 #[derive(Serialize, Deserialize)]
-struct Piece {
-    base64: String,
+pub(super) struct Piece {
+    pub(super) base64: String,
     index: usize,
     /// Whether it is the one that a change replaces.
     is_content: bool,
@@ -68,8 +68,16 @@ fn checksum(file: &Document, index: Option<usize>) -> Option<u64> {
 }
 
 impl Piece {
+    /// The first and the last of some lines, which are the markers of a block.
+    pub(super) fn of_markers(file: &Document, lines: Range<usize>) -> Self {
+        let ends = [lines.start, lines.end - 1].map(|it| file.slice(it..it + 1));
+        let neighbours = [lines.start.checked_sub(1), Some(lines.end)].map(|it| checksum(file, it));
+        let base64 = STANDARD.encode(ends.concat());
+        Self { base64, index: lines.start, is_content: false, neighbours }
+    }
+
     /// The place with most of its neighbours, and of several the nearest to where it was.
-    fn place(&self, file: &Document, room: Range<usize>) -> usize {
+    pub(super) fn place(&self, file: &Document, room: Range<usize>) -> usize {
         let score = |at: usize| {
             let has = [checksum(file, at.checked_sub(1)), checksum(file, Some(at))];
             let [before, after] = [0, 1].map(|it| has[it] == self.neighbours[it]);
@@ -84,33 +92,6 @@ impl Piece {
 }
 
 impl Original {
-    /// Takes as its neighbour an adjacent block that has left before, so that both return in order.
-    pub(super) fn adjoin(&mut self, other: &Self) {
-        let ends = |piece: &Piece| {
-            let lines = Document::new(&STANDARD.decode(&piece.base64).unwrap_or_default());
-            [Some(0), lines.len().checked_sub(1)].map(|it| checksum(&lines, it))
-        };
-        let Some((own, other)) = self.pieces.first_mut().zip(other.pieces.first()) else { return };
-        for (side, opposite) in [(0, 1), (1, 0)] {
-            if other.neighbours[opposite] == ends(own)[side]
-                && other.neighbours[side] == own.neighbours[side]
-            {
-                own.neighbours[side] = ends(other)[opposite];
-            }
-        }
-    }
-
-    /// The same with only the first and the last line of each piece: a block may hold a secret.
-    pub(super) fn emptied(mut self) -> Self {
-        for piece in &mut self.pieces {
-            let bytes = STANDARD.decode(&piece.base64).unwrap_or_default();
-            let mut lines = bytes.split_inclusive(|it| *it == b'\n');
-            let ends = [lines.next(), lines.next_back()].map(Option::unwrap_or_default);
-            piece.base64 = STANDARD.encode(ends.concat());
-        }
-        self
-    }
-
     pub(super) fn of(part: &impl Part, file: &Document) -> Result<Self, String> {
         let (mut pieces, mut run, mut content) = (Vec::new(), 0..0, part.get(file)?);
         for range in part.pieces(file)?.into_iter().rev() {
