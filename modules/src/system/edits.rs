@@ -189,7 +189,6 @@ impl<P: Part> Edits<P> {
         let is_missing = P::CONTENT == "block"
             && instance.is_present
             && !has_place
-            && edit.exists
             && edit.part.get(&file) == Ok(None);
         let mut vacancies = is_missing.then(|| self.vacancies(edit));
         if let Some(all) = &mut vacancies {
@@ -294,11 +293,7 @@ impl<P: Part> Edits<P> {
         }
         let mut new = edit.file.clone();
         original.restore(&edit.part, &edit.changes, &mut new)?;
-        if P::CONTENT == "block"
-            && new != edit.file
-            && !resource::is_restored(&instance.node.cfg, instance.prefix())
-            && is_leaving(instance)
-        {
+        if P::CONTENT == "block" && new != edit.file && edit.part.get(&new) == Ok(None) {
             let mut all = self.vacancies(&edit);
             for lines in edit.part.pieces(&edit.file)? {
                 all.add(&instance.identity, &edit.file, lines);

@@ -291,6 +291,19 @@ rolled_back_edits() {
   kraken rollback "$good" --all
   converged n1
   cmp conf original
+  for later in "$before" "$good"; do
+    kraken rollback "$later" --all
+    converged n1
+  done
+  cmp conf original
+
+  at="path: $PWD/made, create: true"
+  later="blocks: {a: {$at, block: a}, b: {$at, block: b}, c: {$at, block: c}}"
+  settles "$later"
+  cp made original
+  settles ''
+  settles "$later"
+  cmp made original
 }
 
 # What a resource's predecessor brings is seen before the later ones go on.
