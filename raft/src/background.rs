@@ -80,8 +80,9 @@ mod tests {
 
     #[test]
     fn rest_is_a_multiple_of_work() {
-        let (begun, before) = (Instant::now(), processor_time());
+        let begun = Instant::now();
         let mut turns = Turns::new();
+        let before = processor_time();
         let work = Duration::from_millis(5);
         while processor_time() < before + work {}
         turns.rest();
