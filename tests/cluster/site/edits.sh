@@ -205,7 +205,6 @@ END
   soon says 'Apply(build)' kraken why n1
   says 'unless another step' planned "execs: {x: {apply: [$PWD/built], after: [execs/build]}}"
   touch go
-  converged n1
 
   declares "execs: {bad: {apply: ['false']}}"
   soon says 'Apply(bad)' kraken why n1

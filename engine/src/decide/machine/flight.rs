@@ -37,7 +37,7 @@ pub struct Flight {
     pub(super) recall: Option<Recall>,
     /// The object is frozen: the attempt is left alone until it ends, or its deadline passes.
     pub(super) frozen: bool,
-    /// Its resource has got other settings, about which a failure says nothing.
+    /// Its resource was changed or removed, so a failure says nothing about the present Cfg.
     pub(super) is_outdated: bool,
     /// The node to which it was handed.
     pub(super) host: Option<Name>,

@@ -146,6 +146,12 @@ impl Resource {
         Some(&self.machine.as_ref()?.flight()?.attempt)
     }
 
+    fn outdate_attempt(&mut self) {
+        if let Some(Phase::InFlight(flight)) = self.machine.as_mut().map(|it| &mut it.phase) {
+            flight.is_outdated = true;
+        }
+    }
+
     fn status(&self) -> Option<&Status> {
         self.machine.as_ref()?.published.as_ref().filter(|it| it.phase != PhaseName::Converged)
     }
@@ -199,17 +205,16 @@ impl Resources {
                 resource.has_converged &= cfg == resource.cfg;
                 // This is news even if the revision is the same.
                 resource.inputs = 0;
-                if let Some(Phase::InFlight(flight)) =
-                    resource.machine.as_mut().map(|it| &mut it.phase)
-                {
-                    flight.is_outdated |= cfg != resource.cfg;
+                if cfg != resource.cfg {
+                    resource.outdate_attempt();
                 }
                 (resource.of, resource.cfg, resource.pending_since) = (of.clone(), cfg, None);
             }
             self.all.insert(key, resource);
         }
         // A removed resource stays until its machine has come to rest.
-        for (key, resource) in before.into_iter().filter(|(_, it)| it.status().is_some()) {
+        for (key, mut resource) in before.into_iter().filter(|(_, it)| it.status().is_some()) {
+            resource.outdate_attempt();
             self.all.insert(key, Resource { cfg: State::new(), goal: Vec::new(), ..resource });
         }
         self.dependencies = if node.deleting {

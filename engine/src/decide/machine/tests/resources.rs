@@ -125,7 +125,9 @@ impl World {
                 _ => {}
             }
         }
-        assert!(self.phase != PhaseName::Converged || (0..FILES).all(|n| self.is_converged(n)));
+        let mut declared =
+            (0..FILES).filter(|n| self.node.cfg.get(&format!("/files/{n}/state")).is_some());
+        assert!(self.phase != PhaseName::Converged || declared.all(|n| self.is_converged(n)));
         for attempt in begun {
             self.decide(Some((attempt, Attempted::Acknowledged)));
         }
@@ -181,6 +183,23 @@ fn the_failure_of_earlier_settings_is_not_held_against_new_ones() {
         assert!(world.running.contains_key(&0));
         world.end(0, false);
         assert_eq!(world.running.contains_key(&0), is_retried_at_once);
+    }
+}
+
+#[test]
+fn a_step_whose_resource_was_removed_does_not_wait_for_its_report() {
+    for is_observed in [false, true] {
+        let mut world = World::new();
+        (1..FILES).for_each(|n| world.observe(n, "a"));
+        if is_observed {
+            world.observe(0, "b");
+        }
+        world.decide(None);
+        let attempt = world.running.remove(&0).unwrap();
+        world.node.cfg.put("/files/0/state", None);
+        world.freeze(false);
+        world.decide(Some((attempt, Attempted::Succeeded)));
+        assert_eq!(world.decider.attempts().count(), 0, "{is_observed}");
     }
 }
 
