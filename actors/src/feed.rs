@@ -42,6 +42,8 @@ use crate::{
 
 /// How often a member looks whether something is left to do for the quorum.
 const UPKEEP: Duration = Duration::from_millis(500);
+/// How long the start of a member waits for it to apply the log.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 /// What the member's tasks are made of.
 #[derive(Clone)]
@@ -59,12 +61,17 @@ pub(crate) struct FeedOptions {
     pub(crate) stop: CancellationToken,
 }
 
-/// Starts all tasks on the present arbiter. Returns once what is committed so far is known.
+/// Starts all tasks on the present arbiter. Returns once what is committed so far is known, or
+/// after [`CATCH_UP_MAX`].
 pub(crate) async fn start(options: FeedOptions) -> Peers {
     let commits = Batches::new(options.quorum.commits());
-    reread(&options).await;
+    let is_known = tokio::time::timeout(CATCH_UP_MAX, options.quorum.catch_up()).await.is_ok();
+    if is_known {
+        reread(&options).await;
+    }
     let peers = Peers::default();
-    task::spawn_local(feed(options.clone(), commits));
+    let feeding = feed(options.clone(), commits, is_known);
+    task::spawn_local(options.stop.clone().run_until_cancelled_owned(feeding));
     task::spawn_local(note_contact(options.clone()));
     task::spawn_local(steward::run(options.clone()));
     task::spawn_local(
@@ -75,9 +82,18 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
 }
 
 /// Feeds commits into the state, in order; after a gap, everything.
-async fn feed(options: FeedOptions, mut commits: Batches) {
-    while let Some(batch) = options.stop.run_until_cancelled(commits.paced()).await {
-        match batch {
+///
+/// A member that joins or returns applies old writes. They reach the state only together with the
+/// later ones, or its node would enforce each of them again: it would stop services and run commands.
+async fn feed(options: FeedOptions, mut commits: Batches, is_known: bool) {
+    if !is_known {
+        options.quorum.catch_up().await;
+        reread(&options).await;
+    }
+    loop {
+        let batch = commits.paced().await;
+        options.quorum.catch_up().await;
+        match batch.and_then(|it| commits.complete(it)) {
             Ok(batch) if !batch.iter().any(|commit| commit.reset || commit.declared) => {
                 apply(&options, &batch).await;
             }

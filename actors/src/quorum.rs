@@ -44,6 +44,11 @@ pub trait Quorum: Send + Sync + 'static {
     /// What is applied from now on, in order.
     fn commits(&self) -> broadcast::Receiver<Arc<Commit>>;
 
+    /// Waits until this member has applied all that a leader has reported as committed so far.
+    fn catch_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Who leads; changes are seen as they happen.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 

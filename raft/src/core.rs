@@ -112,6 +112,8 @@ pub(crate) struct Node {
     leadership: Arc<watch::Sender<Leadership>>,
     /// The last term in which this member gave the lead away.
     resigned: AtomicU64,
+    /// The index after the last entry that a leader has reported as committed.
+    committed_next: AtomicU64,
     changes: Changes,
     /// What members say that they hold, while this one leads.
     notes: Mutex<Notes>,
@@ -429,6 +431,7 @@ impl Core {
             forwards,
             leadership: Arc::clone(&self.leadership),
             resigned: AtomicU64::new(0),
+            committed_next: AtomicU64::new(0),
             changes: Changes::default(),
             notes: Mutex::default(),
             abstention,

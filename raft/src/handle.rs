@@ -210,6 +210,12 @@ impl Handle {
         self.inner.core.shared.subscribe()
     }
 
+    /// Waits until this member has applied all that a leader has reported as committed so far. It
+    /// asks nobody, so it returns at once on a member that has not heard from a leader.
+    pub async fn catch_up(&self) {
+        self.inner.core.catch_up().await;
+    }
+
     /// What this member says of itself and the others.
     pub fn status(&self) -> Status {
         self.inner.core.status()

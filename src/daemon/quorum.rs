@@ -221,6 +221,10 @@ impl Quorum for RaftQuorum {
         self.raft.subscribe()
     }
 
+    fn catch_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.raft.catch_up())
+    }
+
     fn leadership(&self) -> watch::Receiver<Leadership> {
         self.raft.watch_leadership()
     }

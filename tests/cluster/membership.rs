@@ -1,7 +1,7 @@
 //! Members come and go while clients write: nothing that was answered is lost, and no client sees
 //! an error that its library had not met with another try.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use kraken_testkit::{
@@ -10,6 +10,7 @@ use kraken_testkit::{
     wait_until,
     writer::{Writers, registers},
 };
+use serde_json::json;
 
 use crate::KRAKEN;
 
@@ -62,6 +63,46 @@ async fn quorum_grows_to_five_replaces_a_dead_member_and_shrinks_to_one_under_lo
     let history = writers.stop().await?;
     history.check(&registers(&cluster.edge()?, "linearizable").await?)?;
     assert_eq!(lost, 0, "the client library has tried again by itself");
+    cluster.pass()
+}
+
+/// Declares a command for m3 and takes it back, among enough writes that applying them takes time.
+async fn declare_and_withdraw(cluster: &TestCluster, trace: &Path) -> Result<()> {
+    let edge = cluster.edge_of("m1")?;
+    edge.patch("m3", &json!({"execs": {"once": {"state": "DONE", "apply": ["touch", trace]}}})).await?;
+    for number in 0..400 {
+        let padding = format!("{number:4000}");
+        edge.apply(&format!("{{kind: node, name: other, cfg: {{vars: {{a: '{padding}'}}}}}}"))
+            .await?;
+    }
+    edge.patch("m3", &json!({"execs": null})).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_returns_or_is_replaced_does_not_enforce_earlier_writes() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
+    let trace = cluster.folder().join("trace");
+    cluster.cli_of("m1")?.hand_lead_to("m1").await?;
+    cluster.kill9("m3")?;
+    declare_and_withdraw(&cluster, &trace).await?;
+    for is_replaced in [false, true] {
+        if is_replaced {
+            cluster.kill9("m3")?;
+            cluster.cli_of("m1")?.run(&["cluster", "remove", "m3"]).await?;
+            cluster.wipe("m3")?;
+            cluster.comes_by("m3", None)?;
+        }
+        cluster.start_node("m3")?;
+        if is_replaced {
+            let (cli, via) = (cluster.cli_of("m3")?, cluster.edge_of("m1")?.cluster().await?);
+            let join = ["cluster", "join", &via.members[0].raft];
+            wait_until("m3 joins", PATIENCE, async || cli.run(&join).await).await?;
+        }
+        cluster.ready().await?;
+        cluster.edge_of("m1")?.patch("m3", &json!({"vars": {"round": is_replaced}})).await?;
+        cluster.converged(&["m3"], PATIENCE).await?;
+        assert!(!trace.exists(), "replaced: {is_replaced}");
+    }
     cluster.pass()
 }
 

@@ -43,6 +43,18 @@ impl Batches {
         self.prompt().await
     }
 
+    /// Adds to a batch all commits that are waiting.
+    pub fn complete(&mut self, mut batch: Vec<Arc<Commit>>) -> Result<Vec<Arc<Commit>>, RecvError> {
+        for _ in 0..self.commits.len() {
+            match self.commits.try_recv() {
+                Ok(commit) => batch.push(commit),
+                Err(TryRecvError::Lagged(missed)) => return Err(RecvError::Lagged(missed)),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+        Ok(batch)
+    }
+
     /// The next commits, as soon as there is one. Cancel safe.
     pub async fn prompt(&mut self) -> Result<Vec<Arc<Commit>>, RecvError> {
         let first = self.commits.recv().await?;
