@@ -10,6 +10,7 @@ mod hooks;
 mod kernel;
 mod mounts;
 mod packages;
+mod pending_runs;
 mod repositories;
 mod target;
 mod units;
