@@ -56,6 +56,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a step waits for the first observation of the other resources of its file.
 const CLAIMS_WITHIN: Duration = Duration::from_secs(2);
 
+/// Stands for a section in the marker which says that an edit has put a blank line into an empty
+/// file, as `ini_file` does.
+const BLANK_LINE: &str = "\n";
+
 /// Held from reading a file to writing it. Each module has a thread of its own.
 static EDITING: Mutex<()> = Mutex::const_new(());
 
@@ -245,7 +249,7 @@ impl<P: Part> Edits<P> {
     }
 
     async fn read(&self, instance: &Instance) -> Result<Edit<P>> {
-        let (mut part, path) = (P::new(&instance.name, &instance.settings)?, path(instance)?);
+        let (mut part, path) = (P::of(instance)?, path(instance)?);
         let (resolved, bytes) = aside(path, FILE_TIMEOUT, rewrite::read).await?;
         check_owner(instance, [path, &resolved])?;
         let changes = config_file::read(self.changes_path(instance))?;
@@ -276,7 +280,9 @@ impl<P: Part> Edits<P> {
             return Err(format!("the check failed, so the file is unchanged: {why}").into());
         }
         let section = edit.part.section(&edit.file).filter(|it| !it.1).map(|it| Some(it.0));
-        for created in section.into_iter().chain((!edit.exists).then_some(None)) {
+        let is_padded = edit.file.len() == 0 && edit.part.pads_empty_file();
+        let padding = is_padded.then_some(Some(BLANK_LINE));
+        for created in section.into_iter().chain(padding).chain((!edit.exists).then_some(None)) {
             config_file::write(self.marker(&edit.resolved, created), Some(""))?;
         }
         Ok(aside(path, FILE_TIMEOUT, |_| staged.commit()).await?)
@@ -305,6 +311,11 @@ impl<P: Part> Edits<P> {
             edit.part.remove_section(&mut new);
         }
         original.restore_end(&mut new);
+        let padding = self.marker(&edit.resolved, Some(BLANK_LINE));
+        let padding = (new.bytes() == b"\n" && padding.exists()).then_some(padding);
+        if padding.is_some() {
+            new = Document::default();
+        }
         let marker = self.marker(&edit.resolved, None);
         if new.len() == 0 && marker.exists() {
             let old = edit.file.bytes();
@@ -314,7 +325,10 @@ impl<P: Part> Edits<P> {
             self.write(instance, &edit, &new).await?;
         }
         let gone = section.filter(|_| edit.part.section(&new).is_some_and(|it| !it.1));
-        Ok(gone.map_or(Ok(()), |it| config_file::write(it, None::<&str>))?)
+        Ok(gone
+            .into_iter()
+            .chain(padding)
+            .try_for_each(|it| config_file::write(it, None::<&str>))?)
     }
 }
 
@@ -338,7 +352,7 @@ impl<P: Part> Resource for Edits<P> {
         if !words.is_empty() && !words.iter().any(|it| it.contains("${file}")) {
             return Err("check would not see the new content; pass it \"${file}\"".into());
         }
-        let part = P::new(&instance.name, &instance.settings)?;
+        let part = P::of(instance)?;
         if let Some(content) = instance.text(P::CONTENT).filter(|_| instance.is_present) {
             part.set(&mut Document::default(), content)?;
         }
@@ -357,15 +371,19 @@ impl<P: Part> Resource for Edits<P> {
         if declared.is_some() || !instance.is_present {
             edit.part.edit(&mut new, declared.filter(|_| instance.is_present)).map_err(located)?;
         }
+        let deviation = edit.part.deviation(&edit.file, declared.filter(|_| instance.is_present));
+        let remarks =
+            Vec::from_iter(deviation.map(|it| format!("unlike Kraken, Ansible would {it}")));
         if let Some(content) = declared.filter(|_| instance.is_present && new == edit.file) {
             if instance.is_enforced {
                 self.note_secret(instance, content, &edit.resolved)?;
             }
-            return Ok(present::<P>(content));
+            return Ok(remarks.iter().fold(present::<P>(content), |all, it| all.remark(it)));
         }
         let found = edit.part.get(&edit.file).map_err(located)?;
         let is_secret = found.as_ref().is_some_and(|it| self.secret_marker(instance, it).exists());
         let mut actual = self.describe(instance, found);
+        actual.remarks.extend(remarks);
         // What it has found may be the line of another resource, with a secret in any encoding.
         actual.is_secret = !is_secret && self.has_had_secrets(instance, &edit.resolved);
         if new == edit.file {

@@ -6,12 +6,13 @@ use kraken_actors::module::resource::{ResourceType, Setting, Values};
 
 use super::{
     document::Document,
-    part::{Part, Position, one_line, text},
+    part::{Dialect, ENDS_LAST_LINE, Part, Pattern, Position, one_line, text},
 };
 
 pub(in crate::system) struct Block {
     markers: [String; 2],
     position: Position,
+    dialect: Dialect,
 }
 
 impl Block {
@@ -42,7 +43,7 @@ impl Part for Block {
             .setting("block", block.template().required())
     }
 
-    fn new(key: &str, settings: &Values) -> Result<Self, String> {
+    fn new(key: &str, settings: &Values, dialect: Dialect) -> Result<Self, String> {
         let marker = text(settings, "marker").filter(|it| !it.is_empty()).unwrap_or(key);
         let marker = one_line("marker", marker)?;
         let markers = ["BEGIN", "END"].map(|mark| {
@@ -52,7 +53,13 @@ impl Part for Block {
                 format!("# {mark} KRAKEN {marker}")
             }
         });
-        Ok(Self { markers, position: Position::new(settings)? })
+        let position = match text(settings, "insertAfter") {
+            Some("BOF") if dialect == Dialect::Ansible => {
+                Position::After(Pattern::new("insertAfter", "BOF", dialect)?)
+            }
+            _ => Position::new(settings, dialect)?,
+        };
+        Ok(Self { markers, position, dialect })
     }
 
     fn get(&self, file: &Document) -> Result<Option<Vec<u8>>, String> {
@@ -70,7 +77,10 @@ impl Part for Block {
         let lines = [begin].into_iter().chain(content.lines()).chain([end]);
         let lines: Vec<&[u8]> = lines.map(str::as_bytes).collect();
         let range = self.find(file)?.unwrap_or_else(|| self.position.find(file));
-        if !range.clone().map(|it| file.line(it)).eq(lines.iter().copied()) {
+        if self.dialect == Dialect::Ansible {
+            let content = content.strip_suffix('\n').unwrap_or(content);
+            file.replace_with_lf(range, format!("{begin}\n{content}\n{end}").as_bytes());
+        } else if !range.clone().map(|it| file.line(it)).eq(lines.iter().copied()) {
             file.replace(range, &lines);
         }
         Ok(())
@@ -79,6 +89,15 @@ impl Part for Block {
     fn remove(&self, file: &mut Document) -> Result<(), String> {
         file.splice(self.find(file)?.unwrap_or_default(), b"");
         Ok(())
+    }
+
+    fn deviation(&self, file: &Document, content: Option<&str>) -> Option<&'static str> {
+        let Some(lines) = self.find(file).ok().filter(|_| self.dialect == Dialect::Ansible)? else {
+            return (content.is_none() && file.is_open()).then_some(ENDS_LAST_LINE);
+        };
+        let ends_in_lf = |at: usize| file.slice(at..at + 1) == [file.line(at), b"\n"].concat();
+        (!ends_in_lf(lines.start) || !ends_in_lf(lines.end - 1))
+            .then_some("not find the block, as its markers do not end in LF")
     }
 
     fn pieces(&self, file: &Document) -> Result<Vec<Range<usize>>, String> {

@@ -54,7 +54,7 @@ pub(super) fn record<P: Part>(instance: &Instance, file: &Path) -> Result<(), St
     if claims.get(prefix).is_some_and(|it| it.cfg == cfg && it.settings == instance.settings) {
         return Ok(());
     }
-    let part = P::new(&instance.name, &instance.settings)?;
+    let part = P::of(instance)?;
     let content = instance.text(P::CONTENT).filter(|_| instance.is_present).map(str::to_owned);
     let editor = Box::new(move |file: &mut Document| drop(part.edit(file, content.as_deref())));
     claims.insert(prefix.to_owned(), Claim { cfg, settings: instance.settings.clone(), editor });

@@ -38,6 +38,30 @@ impl Document {
         (0..self.len()).filter(|it| test(self.line(*it))).collect()
     }
 
+    /// The numbers of the lines that pass a test with their endings.
+    pub(super) fn find_whole(&self, test: impl Fn(&[u8]) -> bool) -> Vec<usize> {
+        (0..self.len()).filter(|it| test(&self.0[*it])).collect()
+    }
+
+    /// Whether a line is the marker at the end of a block.
+    pub(super) fn ends_block(&self, index: usize) -> bool {
+        self.block_around(index).is_some_and(|it| it.end == index + 1)
+    }
+
+    /// The lines of the block that a line inserted here would be in. Markers are recognised by the
+    /// words BEGIN and END.
+    pub(super) fn block_around(&self, index: usize) -> Option<Range<usize>> {
+        let before = &self.0[..index.min(self.len())];
+        (index..self.len()).find_map(|end| {
+            let marker =
+                std::str::from_utf8(self.line(end)).ok().filter(|it| it.contains("END"))?;
+            let begin = marker.replacen("END", "BEGIN", 1);
+            let is_marker = |it: &Vec<u8>| [marker, &begin].map(str::as_bytes).contains(&bare(it));
+            let start = before.iter().rposition(is_marker)?;
+            (self.line(start) == begin.as_bytes()).then_some(start..end + 1)
+        })
+    }
+
     /// Whether the last line has no ending.
     pub(super) fn is_open(&self) -> bool {
         self.0.last().is_some_and(|it| !it.ends_with(b"\n"))
@@ -47,6 +71,13 @@ impl Document {
     pub(super) fn open(&mut self) {
         if let Some(last) = self.0.last_mut() {
             last.truncate(bare(last).len());
+        }
+    }
+
+    /// Gives the last line an ending.
+    pub(super) fn close(&mut self) {
+        if self.is_open() {
+            self.replace_line(self.len() - 1, self.line(self.len() - 1).to_vec().as_slice());
         }
     }
 
@@ -69,6 +100,13 @@ impl Document {
     /// Replaces one line with another, which has an ending even if it is the last.
     pub(super) fn replace_line(&mut self, index: usize, line: &[u8]) {
         self.splice(index..index + 1, &[line, self.ending(index)].concat());
+    }
+
+    /// Replaces lines with a text as Ansible does: all new line endings are LF, whatever the file has.
+    pub(super) fn replace_with_lf(&mut self, range: Range<usize>, text: &[u8]) {
+        let before = range.start.checked_sub(1).map(|it| &mut self.0[it]);
+        before.into_iter().filter(|it| !it.ends_with(b"\n")).for_each(|it| it.push(b'\n'));
+        self.splice(range, &[text.strip_suffix(b"\n").unwrap_or(text), b"\n"].concat());
     }
 
     /// Replaces lines with these bytes. No two lines are joined.

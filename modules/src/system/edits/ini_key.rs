@@ -9,7 +9,7 @@ use kraken_engine::model::resource;
 
 use super::{
     document::Document,
-    part::{Part, one_line, text},
+    part::{Dialect, ENDS_LAST_LINE, Part, one_line, text},
 };
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
@@ -19,6 +19,7 @@ pub(in crate::system) struct IniKey {
     section: String,
     key: String,
     separator: String,
+    dialect: Dialect,
 }
 
 /// A line that has the key.
@@ -84,7 +85,7 @@ impl IniKey {
 
     fn entries_in<'a>(&self, file: &'a Document, lines: Range<usize>) -> Vec<Entry<'a>> {
         let read = |index| {
-            let line = unmarked(file.line(index));
+            let line = unmarked(file.line(index)).trim_ascii_start();
             let is_comment = matches!(line.first(), Some(b'#' | b';'));
             let line = line[usize::from(is_comment)..].trim_ascii_start();
             let rest = line.strip_prefix(self.key.as_bytes())?.trim_ascii_start();
@@ -131,7 +132,7 @@ impl Part for IniKey {
             .setting("separator", separator.pattern(" ?= ?").parameter())
     }
 
-    fn new(key: &str, settings: &Values) -> Result<Self, String> {
+    fn new(key: &str, settings: &Values, dialect: Dialect) -> Result<Self, String> {
         let section = text(settings, "section");
         let section = section.ok_or("set section; it is \"\" for a key before the first one")?;
         let key = text(settings, "key").filter(|it| !it.is_empty()).unwrap_or(key);
@@ -143,7 +144,7 @@ impl Part for IniKey {
             return Err("write the section without its brackets".to_owned());
         }
         let separator = text(settings, "separator").unwrap_or(" = ").to_owned();
-        Ok(Self { section: section.to_owned(), key: key.to_owned(), separator })
+        Ok(Self { section: section.to_owned(), key: key.to_owned(), separator, dialect })
     }
 
     /// In an identity, the resource's key stands in for an empty section.
@@ -176,6 +177,12 @@ impl Part for IniKey {
         let value = one_line("value", content)?;
         self.check_file(file, Some(value))?;
         let line = [&self.key, &self.separator, value].concat().into_bytes();
+        let is_ansible = self.dialect == Dialect::Ansible;
+        if is_ansible && file.len() == 0 {
+            file.replace(0..0, &[b""]);
+        } else if is_ansible {
+            file.close();
+        }
         let (body, entries) = (self.make_room(file), self.entries(file));
         let kept = entries.iter().find(|it| it.value == value.as_bytes()).or(entries.first());
         let Some(kept) = kept.map(|it| it.index) else {
@@ -184,8 +191,7 @@ impl Part for IniKey {
             };
             let at = body.clone().rfind(is_setting).map_or(body.start, |it| it + 1);
             // Within a block, it would be removed again.
-            let mut words = file.line(at).split(|it| !it.is_ascii_alphabetic());
-            let at = at + usize::from(body.contains(&at) && words.any(|it| it == b"END"));
+            let at = at + usize::from(body.contains(&at) && file.ends_block(at));
             file.replace(at..at, &[&line]);
             return Ok(());
         };
@@ -193,7 +199,8 @@ impl Part for IniKey {
             entries.iter().map(|it| it.index).filter(|it| *it != kept).collect();
         let mark = file.line(kept).len() - unmarked(file.line(kept)).len();
         // Without its indent, an option without a value after it would read as a continuation.
-        let margin = bare_successor(file, kept).map_or(&[][..], |_| indent(file.line(kept)));
+        let successor = bare_successor(file, kept).filter(|_| !is_ansible);
+        let margin = successor.map_or(&[][..], |_| indent(file.line(kept)));
         let line = [&BYTE_ORDER_MARK[..mark], margin, &line].concat();
         file.replace(kept..kept + 1, &[&line]);
         file.remove(&others);
@@ -207,12 +214,25 @@ impl Part for IniKey {
         Ok(())
     }
 
+    fn deviation(&self, file: &Document, content: Option<&str>) -> Option<&'static str> {
+        let bytes = (self.dialect == Dialect::Ansible).then(|| file.bytes())?;
+        if bytes.contains(&b'\r') || bytes.starts_with(BYTE_ORDER_MARK) {
+            Some("also turn all line endings into LF, and remove a byte order mark")
+        } else {
+            (content.is_none() && file.is_open()).then_some(ENDS_LAST_LINE)
+        }
+    }
+
     fn pieces(&self, file: &Document) -> Result<Vec<Range<usize>>, String> {
         Ok(self.entries(file).iter().map(|it| it.index..it.index + 1).collect())
     }
 
     fn section(&self, file: &Document) -> Option<(&str, bool)> {
         Some((&self.section, self.body(file).is_some()))
+    }
+
+    fn pads_empty_file(&self) -> bool {
+        self.dialect == Dialect::Ansible
     }
 
     fn make_room(&self, file: &mut Document) -> Range<usize> {

@@ -124,8 +124,13 @@ impl Original {
         for piece in &self.pieces {
             let bytes = STANDARD.decode(&piece.base64).map_err(|it| it.to_string())?;
             let is_own = !part.is_shared() || changes.has_cleared || piece.is_content;
-            if unclaimed.get_mut(bare(&bytes)).and_then(Vec::pop).is_none() && is_own {
-                missing.push((piece, bytes));
+            match unclaimed.get_mut(bare(&bytes)).and_then(Vec::pop) {
+                None if is_own => missing.push((piece, bytes)),
+                // An edit in Ansible's dialect may have changed only the line ending.
+                Some(range) if changes.has_written(&bytes) && bytes.ends_with(b"\r\n") => {
+                    file.splice(range, &bytes);
+                }
+                _ => {}
             }
         }
         let mut extra: Vec<Range<usize>> = unclaimed.into_values().flatten().collect();

@@ -3,11 +3,53 @@
 use std::ops::Range;
 
 use kraken_actors::module::resource::{Instance, ResourceType, Setting, Values};
+use kraken_engine::model::expression;
+use kraken_template::jinja::regex::{self, Regex};
 
 use super::{document::Document, original::Changes};
 
+/// A [`Part::deviation`] of a removal.
+pub(super) const ENDS_LAST_LINE: &str = "also end the file with a line break";
+
+/// Whose bytes an edit gives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::system) enum Dialect {
+    /// It keeps the line endings of the file.
+    Kraken,
+    /// Those of Ansible's module, except where [`Part::deviation`] says otherwise.
+    Ansible,
+}
+
 /// A compiled regular expression.
-pub(super) type Pattern = Box<dyn Fn(&[u8]) -> bool + Send>;
+pub(super) struct Pattern {
+    regex: Regex,
+    dialect: Dialect,
+}
+
+impl Pattern {
+    pub(super) fn new(key: &str, source: &str, dialect: Dialect) -> Result<Self, String> {
+        let regex = regex::compile(source);
+        Ok(Self { regex: regex.map_err(|why| format!("{key}: {why}"))?, dialect })
+    }
+
+    /// Whether a line matches without its ending, or with LF. In Python, `$` matches before that.
+    pub(super) fn matches(&self, line: &[u8]) -> bool {
+        self.regex.is_match(line) || self.regex.is_match(&[line, b"\n"].concat())
+    }
+
+    /// Whether a line with its ending matches as in Python, for which CR is a part of the line.
+    pub(super) fn matches_whole(&self, line: &[u8]) -> bool {
+        line.strip_suffix(b"\n").map_or_else(|| self.regex.is_match(line), |it| self.matches(it))
+    }
+
+    /// The numbers of the lines that match.
+    pub(super) fn find(&self, file: &Document) -> Vec<usize> {
+        match self.dialect {
+            Dialect::Kraken => file.find(|it| self.matches(it)),
+            Dialect::Ansible => file.find_whole(|it| self.matches_whole(it)),
+        }
+    }
+}
 
 /// The part of a file that one resource manages.
 pub(in crate::system) trait Part: Sized + Send + 'static {
@@ -18,7 +60,14 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
     fn declaration() -> ResourceType;
 
     /// Reads it from the settings of a resource. No error quotes the content.
-    fn new(key: &str, settings: &Values) -> Result<Self, String>;
+    fn new(key: &str, settings: &Values, dialect: Dialect) -> Result<Self, String>;
+
+    /// Reads it from a resource.
+    fn of(instance: &Instance) -> Result<Self, String> {
+        let is_ansible = expression::is_ansible(&instance.node.cfg, instance.prefix());
+        let dialect = if is_ansible { Dialect::Ansible } else { Dialect::Kraken };
+        Self::new(&instance.name, &instance.settings, dialect)
+    }
 
     /// Refuses a conflict with another resource that the identity does not show.
     fn check(_instance: &Instance) -> Result<(), String> {
@@ -41,6 +90,10 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
         }
     }
 
+    /// What Ansible would do otherwise with a file, and this edit does not, as that would damage the
+    /// file or could not be undone. Always `None` in Kraken's dialect.
+    fn deviation(&self, file: &Document, content: Option<&str>) -> Option<&'static str>;
+
     /// The lines that it may change, in their order.
     fn pieces(&self, file: &Document) -> Result<Vec<Range<usize>>, String>;
 
@@ -57,6 +110,11 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
         None
     }
 
+    /// Whether it adds a blank line to an empty file.
+    fn pads_empty_file(&self) -> bool {
+        false
+    }
+
     /// Creates its section if necessary, and returns the lines among which it may be.
     fn make_room(&self, file: &mut Document) -> Range<usize> {
         0..file.len()
@@ -68,13 +126,6 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
 
 pub(super) fn text<'a>(settings: &'a Values, key: &str) -> Option<&'a str> {
     settings.get(key)?.as_str()
-}
-
-pub(super) fn pattern(key: &str, source: &str) -> Result<Pattern, String> {
-    let regex = kraken_template::jinja::regex::compile(source);
-    let regex = regex.map_err(|why| format!("{key}: {why}"))?;
-    // In Python, the expression sees the line break, and `$` matches before it too.
-    Ok(Box::new(move |line| regex.is_match(line) || regex.is_match(&[line, b"\n"].concat())))
 }
 
 /// A setting without the line break at its end. It may have no other.
@@ -99,9 +150,13 @@ impl Position {
             .setting("insertBefore", Setting::text(before).parameter())
     }
 
-    pub(super) fn new(settings: &Values) -> Result<Self, String> {
+    pub(super) fn new(settings: &Values, dialect: Dialect) -> Result<Self, String> {
+        let pattern = |key, source| Pattern::new(key, source, dialect);
         Ok(match (text(settings, "insertAfter"), text(settings, "insertBefore")) {
             (Some(_), Some(_)) => return Err("set insertAfter or insertBefore, not both".into()),
+            (_, Some("EOF")) if dialect == Dialect::Ansible => {
+                Self::Before(pattern("insertBefore", "EOF")?)
+            }
             (Some("BOF"), _) | (_, Some("BOF")) => Self::Start,
             (Some("EOF"), _) | (_, Some("EOF")) | (None, None) => Self::End,
             (Some(after), _) => Self::After(pattern("insertAfter", after)?),
@@ -114,8 +169,8 @@ impl Position {
         let at = match self {
             Self::Start => Some(0),
             Self::End => None,
-            Self::After(pattern) => file.find(pattern).pop().map(|it| it + 1),
-            Self::Before(pattern) => file.find(pattern).pop(),
+            Self::After(pattern) => pattern.find(file).pop().map(|it| it + 1),
+            Self::Before(pattern) => pattern.find(file).pop(),
         };
         let at = at.unwrap_or(file.len());
         at..at

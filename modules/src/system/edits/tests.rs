@@ -1,6 +1,6 @@
 //! The edits as tables. The results are those of Ansible, except where a comment says otherwise.
 
-use super::{rewrite::EDITED_BYTES_MAX, *};
+use super::{part::Dialect, rewrite::EDITED_BYTES_MAX, *};
 
 type Settings<'a> = &'a [(&'a str, &'a str)];
 /// A file, the settings that differ from the usual ones, and the result.
@@ -23,7 +23,8 @@ fn edit<P: Part>(
     others: fn(String) -> String,
 ) -> std::result::Result<[Vec<u8>; 2], String> {
     let all = values(USUAL.iter().chain(settings).map(|it| (it.0, Some(it.1.into()))));
-    let (mut part, before) = (P::new("key", &all)?, Document::new(old));
+    let dialect = if all.contains_key("dialect") { Dialect::Ansible } else { Dialect::Kraken };
+    let (part, before) = (P::new("key", &all, dialect)?, Document::new(old));
     let (original, mut file) = (Original::of(&part, &before)?, before.clone());
     let content = part::text(&all, P::CONTENT).filter(|_| !all.contains_key("state"));
     let apply = |file: &mut Document| part.edit(file, content);
@@ -32,6 +33,8 @@ fn edit<P: Part>(
     apply(&mut file)?;
     assert_eq!(file.bytes(), new, "a second edit changes nothing");
     changes.note(content, &before, &file);
+    // A tombstone has no dialect.
+    let mut part = P::new("key", &all, Dialect::Kraken)?;
     part.remember(&changes);
     file =
         Document::new(&String::from_utf8(new.clone()).map_or(new.clone(), |it| others(it).into()));
@@ -138,6 +141,8 @@ fn ini_keys_are_edited_and_restored() {
         (b"[s]\n# k is a key\n", &[], b"[s]\nk = 1\n# k is a key\n"),
         (b"[s]\n# k\nk=0\n", &[], b"[s]\n# k\nk = 1\n"),
         (b"[s]\nk=0\n#k=1\n", &[], b"[s]\nk = 1\n"),
+        (b"[s]\n  # k=0\nj=1\n", &[], b"[s]\nk = 1\nj=1\n"),
+        (b"[s]\na=1\n# THE END\n", &[], b"[s]\na=1\nk = 1\n# THE END\n"),
         (b"[s]\n## k=0\n", &[], b"[s]\nk = 1\n## k=0\n"),
         (b"  [s]\nk=0\n [t]\nk=3\n", &[], b"  [s]\nk=0\n [t]\nk=3\n[s]\nk = 1\n"),
         (b"[s]\n  k=1\n", &[], b"[s]\nk = 1\n"),
@@ -151,6 +156,29 @@ fn ini_keys_are_edited_and_restored() {
         (b"", &[("section", "")], b"k = 1\n"),
         (b"[s]\r\nk=0\r\n", &[], b"[s]\r\nk = 1\r\n"),
         (b"\xEF\xBB\xBF[s]\nk=0\n", &[], b"\xEF\xBB\xBF[s]\nk = 1\n"),
+    ]);
+}
+
+#[test]
+fn ansibles_dialect_gives_its_bytes() {
+    const ANSIBLE: (&str, &str) = ("dialect", "ansible");
+    hold::<Line>(&[
+        (b"a=1", &[ANSIBLE], b"a=1\n"),
+        (b"x\r\na=1\r\ny\r\n", &[ANSIBLE], b"x\r\na=1\ny\r\n"),
+        (b"x\r\ny", &[ANSIBLE], b"x\r\ny\na=1\n"),
+        (b"a=0\r\n", &[ANSIBLE, ("match", "^a=.$")], b"a=0\r\na=1\n"),
+        (b"a=1\r\n", &[ANSIBLE, ("match", "^a=.$")], b"a=1\n"),
+        (b"x\ny\n", &[ANSIBLE, ("insertBefore", "")], b"x\ny\na=1\n"),
+        (b"x\nEOF\n", &[ANSIBLE, ("insertBefore", "EOF")], b"x\na=1\nEOF\n"),
+    ]);
+    hold::<Block>(&[
+        (b"x\r\n", &[ANSIBLE], b"x\r\n# BEGIN X\nn\n# END X\n"),
+        (b"", &[ANSIBLE, ("block", "n\r\n")], b"# BEGIN X\nn\r\n# END X\n"),
+        (b"x\n", &[ANSIBLE, ("insertAfter", "BOF")], b"x\n# BEGIN X\nn\n# END X\n"),
+    ]);
+    hold::<IniKey>(&[
+        (b"[s]\nk = 1\nx", &[ANSIBLE], b"[s]\nk = 1\nx\n"),
+        (b"[s]\n  k = 0\n  flag\n", &[ANSIBLE], b"[s]\nk = 1\n  flag\n"),
     ]);
 }
 

@@ -40,6 +40,7 @@ impl Vacancies {
         while let Some((name, piece)) = self.0.pop() {
             let mut at = piece.place(file, 0..file.len());
             at += usize::from(starts.iter().any(|it| it.0 + 1 == at));
+            at = file.block_around(at).map_or(at, |it| it.end);
             file.splice(at..at, &STANDARD.decode(&piece.base64).unwrap_or_default());
             for (start, _) in starts.iter_mut().filter(|it| it.0 >= at) {
                 *start += 2;
@@ -74,6 +75,15 @@ mod tests {
             assert_eq!(file.bytes(), format!("new\n{text}").as_bytes(), "{out} {back}");
             assert!(all.is_empty());
         }
+    }
+
+    #[test]
+    fn a_block_does_not_return_into_another() {
+        let mut all = Vacancies::default();
+        all.add("a", &Document::new(b"x\n<\n>\ny\n"), 1..3);
+        let mut file = Document::new(b"# BEGIN b\nx\ny\n# END b\nz\n");
+        all.fill("a", &mut file);
+        assert_eq!(file.bytes(), b"# BEGIN b\nx\ny\n# END b\n<\n>\nz\n");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Python's regular expressions, on bytes. What the library would read differently is translated or
 //! refused.
 
-use regex::bytes::{Captures, Regex, RegexBuilder};
+pub use regex::bytes::Regex;
+use regex::bytes::{Captures, RegexBuilder};
 
 use crate::{
     error::{Error, Result, fail, unsupported},

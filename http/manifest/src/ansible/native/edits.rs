@@ -18,8 +18,13 @@ impl Rest<'_> {
     }
 
     fn position(&mut self, draft: &mut Draft) {
-        draft.put("insertAfter", self.take("insertafter"));
-        draft.put("insertBefore", self.take("insertbefore"));
+        for (key, argument) in [("insertAfter", "insertafter"), ("insertBefore", "insertbefore")] {
+            let pattern = self.take(argument);
+            // With this flag, `blockinfile` searches the whole file for the first match.
+            let is_by_line: Test = |it| it.as_str().is_none_or(|it| !it.contains("(?m"));
+            self.assumed.extend(pattern.clone().map(|it| (it, is_by_line)));
+            draft.put(key, pattern);
+        }
     }
 
     pub(super) fn line(&mut self) -> Option<Vec<Draft>> {
@@ -27,7 +32,7 @@ impl Rest<'_> {
         let pattern = match self.take("regexp regex") {
             Some(pattern) => pattern,
             None => format!(
-                "^{}$",
+                "^{}\\r?$",
                 braces(&format!("{} | regex_escape", self.play.expression(line.as_ref()?)))
             )
             .into(),
