@@ -22,7 +22,7 @@ use serde::Deserialize;
 use tokio::{sync::Mutex, time::timeout};
 
 use self::playbook::{Outcome, Runner, Task};
-use super::{observe_alone, target::aside};
+use super::{observe_alone, pending_runs::PendingRuns, target::aside};
 use crate::runtime::secret_files::SecretFiles;
 
 const INTERVAL_DEFAULT: Duration = Duration::from_mins(30);
@@ -37,6 +37,17 @@ const STEP_RESULT_AGE: Duration = Duration::from_secs(2);
 const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 /// Most checks of one process, and most processes that check at a time.
 const BATCH: [usize; 2] = [4, 2];
+
+/// How the messages begin with which a module refuses its arguments. No other step removes the cause.
+const ARGUMENT_ERRORS: [&str; 7] = [
+    "Unsupported parameters for ",
+    "missing required arguments: ",
+    "one of the following is required: ",
+    "parameters are mutually exclusive: ",
+    "parameters are required together: ",
+    "argument '",
+    "value of ",
+];
 
 /// The table `[modules.ansible]`.
 #[derive(Deserialize)]
@@ -88,6 +99,7 @@ struct Shared {
     restless: RefCell<BTreeMap<String, Task>>,
     /// Held while checks run in the background.
     checking: Mutex<()>,
+    handlers: PendingRuns,
 }
 
 pub(super) struct Ansible(Rc<Shared>);
@@ -147,6 +159,9 @@ impl Shared {
             }
             Outcome::Changed(_) if instance.has_secrets() => "it would change".to_owned(),
             Outcome::Changed(what) => format!("it would change {what}").trim_end().to_owned(),
+            Outcome::Failed(why) if ARGUMENT_ERRORS.iter().any(|it| why.starts_with(it)) => {
+                return Err(why.into());
+            }
             // What it needs may be missing only because check mode installs nothing.
             Outcome::Failed(why) => format!("its check has failed: {why}"),
         };
@@ -160,11 +175,12 @@ impl Shared {
 impl Ansible {
     pub(super) fn new(config: Config, kit: &Kit) -> Self {
         let data: PathBuf = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
+        let handlers = PendingRuns::beside(&data);
         let runner =
             Runner { program: config.program, data, secrets: kit.reporter.secrets().clone() };
         runner.clean_up();
         let (checks, restless, checking) = <_>::default();
-        Self(Rc::new(Shared { runner, checks, restless, checking }))
+        Self(Rc::new(Shared { runner, checks, restless, checking, handlers }))
     }
 
     pub(super) fn declaration() -> ResourceType {
@@ -265,7 +281,7 @@ impl Resource for Ansible {
             self.note_secrets(instance, task).await?;
         }
         let actual = |(instance, task): (&Instance, &Task)| match instance {
-            _ if is_handler(instance) => Ok(Actual::present(Values::new())),
+            _ if is_handler(instance) => self.0.handlers.observe(instance),
             _ if !is_complete && !self.0.is_current(instance, task) => Err(STILL_RUNNING.into()),
             _ => self.0.actual(instance, task).map(|mut it| {
                 it.skips_refresh = true;
@@ -287,6 +303,13 @@ impl Resource for Ansible {
 
     async fn apply(&self, instance: &Instance) -> Result {
         let task = Task::of(instance)?;
+        if is_handler(instance) {
+            return self
+                .0
+                .handlers
+                .run_inherited(instance, Box::pin(self.run(instance, &task)))
+                .await;
+        }
         self.run(instance, &task).await?;
         self.0.check(std::slice::from_ref(&task), Origin::step(instance)).await;
         let still_differs =
@@ -298,6 +321,9 @@ impl Resource for Ansible {
     }
 
     async fn refresh(&self, instance: &Instance, _: Refresh) -> Result {
-        if is_handler(instance) { self.run(instance, &Task::of(instance)?).await } else { Ok(()) }
+        if !is_handler(instance) {
+            return Ok(());
+        }
+        self.0.handlers.run_due(instance, Box::pin(self.run(instance, &Task::of(instance)?))).await
     }
 }

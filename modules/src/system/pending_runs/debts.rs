@@ -1,6 +1,8 @@
 //! The runs that hooks owe. If such a hook is renamed or replaced, the new one owes the run, as the
 //! change that asked for it has not taken effect.
 //!
+//! An `ansible` resource with `handler: true` counts as a hook.
+//!
 //! What a hook follows is recorded before it is due, because it may be gone by its next poll.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,10 @@ fn is_absent(cfg: &State, hook: &str) -> bool {
     cfg.text(&format!("{hook}state")) == Some("ABSENT")
 }
 
+fn is_handler(cfg: &State, prefix: &str) -> bool {
+    prefix.starts_with("/ansible/") && cfg.get(&format!("{prefix}handler")) == Some(&true.into())
+}
+
 fn is_gone(cfg: &State, hook: &str) -> bool {
     !resource::exists(cfg, hook) || is_absent(cfg, hook)
 }
@@ -50,7 +56,9 @@ fn thing(cfg: &State, prefix: &str) -> String {
 /// The hooks that follow any of some things.
 fn hooks_of(cfg: &State, sources: &BTreeSet<String>) -> BTreeSet<String> {
     let is_hook = |it: &str| {
-        it.starts_with("/hooks/") && resource::is_enforced(cfg, it) && !is_absent(cfg, it)
+        (it.starts_with("/hooks/") || is_handler(cfg, it))
+            && resource::is_enforced(cfg, it)
+            && !is_absent(cfg, it)
     };
     let all = resource::followers(cfg, is_hook)
         .into_iter()
