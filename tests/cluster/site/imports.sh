@@ -40,7 +40,7 @@ END
   kraken apply -f first
   converged n1
   [[ $(<out/a) = found && $(<out/generated) = $'generated\nadded' && $(<out/folder/motd) = copied ]]
-  [[ $(<out/order) = $'one\n#BEGIN\ntwo\n#END' && $(<out/ini) = $'[s]\nk=True' ]]
+  [[ $(<out/order) = $'one\n#BEGIN\ntwo\n#END' && $(<out/ini) = $'\n[s]\nk=True' ]]
 
   mkdir -p roles/{r,inner}/{handlers,tasks}
   echo '- include_role: {name: inner}' >roles/r/tasks/main.yml
@@ -74,12 +74,14 @@ END
     - {name: link, file: {path: "@/unchanged", state: link, src: /}, environment: "{{ proxy }}"}
     - {lineinfile: {path: "@/e", line: hush}, no_log: true}
     - {copy: {dest: "@/f", content: "{{ vault_key }}"}, no_log: true}
+    - lineinfile: {path: "@/g", regexp: ^k=, line: "k={{ vault_key }}", create: true}
   handlers:
     - {name: other, command: "true"}
 END
   says 'yml:5*only after the leftover*yml:6*reads a vault value*yml:7*changed_when' cat second/leftovers.txt
   says 'yml:9*hides its values' cat second/leftovers.txt
   not grep 'yml:10' second/leftovers.txt
+  says 'yml:11*a new file gets the mode 0600' cat second/leftovers.txt
   says "module: file*WORD: *proxy" cat second/second-web.yaml
   fails only_imported_playbook kraken apply -f second
 }

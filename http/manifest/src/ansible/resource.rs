@@ -86,6 +86,12 @@ impl Resource {
         }
     }
 
+    /// Whether it is native, and may create a file with content.
+    pub(super) fn creates_file(&self) -> bool {
+        let is_edit = EDIT_TYPES.contains(&self.draft.kind);
+        self.draft.kind == "files" || is_edit && self.draft.settings.get("create").is_some()
+    }
+
     /// Its instances, each with those of another resource that may be on the same node.
     fn pairs<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a Yaml, &'a Yaml)> {
         self.instances.iter().flat_map(|ours| {

@@ -32,8 +32,10 @@ const REFUSED: [(&str, &str); 4] = [
 /// The modules whose `src` is on the controller unless they have `remote_src`.
 const WITH_LOCAL_SOURCE: [&str; 4] = ["copy", "unarchive", "patch", "ansible.posix.patch"];
 
-const HIDDEN: &str = "it hides its values (no_log, diff), but Kraken shows all that are no secrets; \
-    use secret() for them, or remove that keyword";
+const HIDDEN: &str = "it hides its values (no_log, diff), but Kraken shows all values that are not \
+    secrets; use secret() for them, or remove that keyword";
+const PRIVATE: &str = "it reads a vault value, so a new file gets the mode 0600, not 0644; \
+    set a mode if other users read it";
 
 /// Why Ansible's own module cannot be a resource.
 fn refusal(task: &Task, is_handler: bool) -> Option<String> {
@@ -152,7 +154,10 @@ impl Walk<'_> {
             tried.iter().try_for_each(|it| it.0.check_beside(other))?;
         }
         let first = (!tried.is_empty()).then_some(self.play.resources.len());
-        for (mut resource, reads, problems) in tried {
+        for (mut resource, reads, mut problems) in tried {
+            if reads.has_secrets() && resource.creates_file() && task.args.get("mode").is_none() {
+                problems.insert(PRIVATE.to_owned());
+            }
             for it in problems {
                 self.warn(&context, &task.written, format!("{}: {it}", task.title()));
             }
