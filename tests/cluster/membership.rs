@@ -69,7 +69,8 @@ async fn quorum_grows_to_five_replaces_a_dead_member_and_shrinks_to_one_under_lo
 /// Declares a command for m3 and takes it back, among enough writes that applying them takes time.
 async fn declare_and_withdraw(cluster: &TestCluster, trace: &Path) -> Result<()> {
     let edge = cluster.edge_of("m1")?;
-    edge.patch("m3", &json!({"execs": {"once": {"state": "DONE", "apply": ["touch", trace]}}})).await?;
+    edge.patch("m3", &json!({"execs": {"once": {"state": "DONE", "apply": ["touch", trace]}}}))
+        .await?;
     for number in 0..400 {
         let padding = format!("{number:4000}");
         edge.apply(&format!("{{kind: node, name: other, cfg: {{vars: {{a: '{padding}'}}}}}}"))

@@ -19,7 +19,7 @@ pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
     identity::{describe_conflict, disagreement, dropped_revocations, removed},
-    order::{Followers, Order, Wait, followers, order, successors},
+    order::{Followers, Order, Wait, followers, handovers, order, successors},
 };
 use crate::model::{
     blob::BLOB,
@@ -46,6 +46,8 @@ pub const DISPLACED: &str = "/engine/displaced";
 
 /// The types that manage a part of the file at their `path`.
 pub const EDIT_TYPES: [&str; 3] = ["lines", "blocks", "iniKeys"];
+/// The arguments by which Ansible's modules name the file that they edit.
+const FILE_ARGUMENTS: [&str; 4] = ["path", "dest", "destfile", "name"];
 /// The types that change nothing except their `path` and what is below it.
 pub const FILE_TYPES: [&str; 5] = ["files", "lines", "blocks", "iniKeys", "downloads"];
 
@@ -172,11 +174,23 @@ pub fn edits(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The files of which a node is to have a line, a block or a key.
+/// The file that each Ansible module is to edit, if its arguments name that literally.
+fn ansible_edits(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
+    cfg.starting_with("/ansible/").filter_map(|(path, value)| {
+        let prefix = split(path.as_str()).filter(|it| it.1 == "args")?.0;
+        // They are a map as JSON, or `key=value` words.
+        let words = value.as_str()?.split(['"', '\'', ':', '=', ' ']).filter(|it| !it.is_empty());
+        let mut pairs = words.clone().zip(words.skip(1));
+        let is_file = |it: &(&str, &str)| it.1.starts_with('/') && FILE_ARGUMENTS.contains(&it.0);
+        Some((prefix, pairs.find(is_file)?.1))
+    })
+}
+
+/// The files of which a node is to have a line, a block or a key, or that an Ansible module edits.
 pub fn edited_paths(cfg: &State) -> BTreeSet<&str> {
     let is_present =
         |it: &str| is_enforced(cfg, it) && cfg.text(&format!("{it}state")) != Some("ABSENT");
-    edits(cfg).filter(|it| is_present(it.0)).map(|it| it.1).collect()
+    edits(cfg).chain(ansible_edits(cfg)).filter(|it| is_present(it.0)).map(|it| it.1).collect()
 }
 
 /// Whether a resource is declared, and is to be changed if it differs. A prototype is not: its

@@ -124,6 +124,24 @@ ansible_modules() {
   [[ $(<n1/map) = '{"z": 1, "a": {"q": 2, "b": 3}}' ]]
   kraken delete profile/map
 
+  soon fails 'Unsupported parameters' kraken set n1 ansible/typo/{module=file,state=DONE} 'ansible/typo/args=path=/word mdoe=0600' --plan
+
+  # A hook runs in place of a handler that has failed, and the other way round.
+  # follows CONTENT FOLLOWER RESOURCES
+  follows() { profile follow site=lab "files: {f: {path: /followed, content: $1, notify: [$2]}}, $3"; }
+  follows one ansible/h "ansible: {h: {module: command, args: /bin/false, handler: true}}"
+  soon says 'non-zero return code' kraken why n1
+  follows one hooks/h "hooks: {h: {command: [sh, -c, 'touch /hooked; false']}}"
+  soon test -e n1/hooked
+  follows one ansible/other "ansible: {other: {module: command, args: touch /handled, handler: true}}"
+  converged 'n[1-2]'
+  [[ -e n1/handled ]]
+  # A file that Kraken has created stays when a module edits it from then on.
+  profile follow site=lab "ansible: {l: {module: lineinfile, args: {path: /followed, line: two}}}"
+  converged 'n[1-2]'
+  [[ $(<n1/followed) = $'one\ntwo' ]]
+  kraken delete profile/follow
+
   for node in n1 n2; do tar czf "$node/word.tgz" -C "$node" word; done
   task unpack 'module: unarchive, args: {src: /word.tgz, dest: /srv, remote_src: true, creates: /srv/word}'
   converged 'n[1-2]'

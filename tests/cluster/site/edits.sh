@@ -239,6 +239,25 @@ file_becomes_line() {
   settles "files: {g: {path: $PWD/real/g, content: \"a=1\\n\"}}"
   settles "lines: {g: {path: $PWD/link/g, match: ^b=, line: b=2}}"
   [[ $(<real/g) = $'a=1\nb=2' ]]
+
+  # A file that is declared whole keeps a block that it has.
+  local hook="hooks: {h: {command: [touch, $PWD/notified]}}"
+  settles "blocks: {b: {path: $PWD/conf, block: kept}}"
+  settles "files: {f: {path: $PWD/conf, content: $(jq -Rs . conf), notify: [hooks/h]}}, $hook"
+  kraken drift n1 --exit-code
+  grep -q kept conf
+  [[ ! -e notified ]]
+
+  # In Ansible's dialect, a new INI file begins with a blank line.
+  local before
+  before=$(revision)
+  settles "iniKeys: {k: {path: $PWD/ini, create: true, section: s, value: '1', dialect: ansible}}"
+  cmp ini - <<<$'\n[s]\nk = 1'
+  kraken rollback "$before" --all
+  converged n1
+  [[ ! -e ini ]]
+  printf '[s]\r\n' >ini
+  says 'Ansible would also turn all line endings' kraken set n1 iniKeys/k/{state=PRESENT,path="$PWD/ini",section=s,value=a,dialect=ansible} --plan
 }
 
 # Several resources have managed one file in turn.
@@ -251,6 +270,7 @@ rolled_back_edits() {
     before=$(revision)
     settles "lines: {l: {$at, $first}}"
     settles "$later"
+    [[ $later = lines* ]] || says 'the file ends as it was before lines/l' kraken rollback "$before" --all --plan
     kraken rollback "$before" --all
     converged n1
     [[ $(<conf) = a=original ]]

@@ -9,6 +9,7 @@
 //! | enforced under another key | another | nothing |
 //! | gone, or only observed | an undo | a tombstone with `kraken.undone` |
 //! | only observed | another | nothing |
+//! | gone, and a part of a file that is now declared whole | another | nothing |
 //! | gone | another | a tombstone as `onLeave` says |
 //!
 //! An undo also restores a resource that was observed and no longer is, as it may have been
@@ -26,8 +27,10 @@ use std::{
 };
 
 use super::{
-    BACK_TO, DROPPED, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave, PRECEDES_FILE, Refresh,
-    ResourceType, TURN, UNDONE, WATCH_KEYS, fixed, followers,
+    BACK_TO, DROPPED, EDIT_TYPES, FILE_CONTENTS, Followers, LEAVING, NOTIFY_KEYS, OBSERVED,
+    OnLeave, PRECEDES_FILE, Refresh, ResourceType, TURN, UNDONE, WATCH_KEYS,
+    declaration::normal_path,
+    fixed, followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
 };
@@ -98,26 +101,20 @@ impl Transition<'_> {
                 continue;
             }
             let is_undone = self.is_undone(of, prefix);
+            let is_overwritten = || self.is_overwritten(of, prefix, &heirs);
             let heirs = heirs.get(&(of.name.as_str(), of.identity(before, prefix)));
             let has_heir =
                 heirs.into_iter().flatten().any(|it| !is_undone || !is_observed(after, it));
             for heir in
                 heirs.into_iter().flatten().filter(|it| is_undone && !is_observed(after, it))
             {
-                // A tombstone no longer has its settings.
-                let all =
-                    of.settings.keys().map(String::as_str).filter(|_| is_leaving(before, prefix));
-                let lost = before
-                    .below(prefix)
-                    .map(|it| it.0)
-                    .chain(all)
-                    .filter(|key| self.is_lost(of, heir, key));
+                let lost = self.lost_to(of, prefix, heir);
                 handed_over.entry(format!("{heir}{UNDONE}")).or_default().extend(lost);
             }
             let action = match () {
                 () if has_heir => OnLeave::Keep,
                 () if is_undone => OnLeave::Restore,
-                () if stays || schema.is_observing(after) => OnLeave::Keep,
+                () if stays || schema.is_observing(after) || is_overwritten() => OnLeave::Keep,
                 () => self.on_leave(of, prefix),
             };
             if action != OnLeave::Keep {
@@ -136,6 +133,28 @@ impl Transition<'_> {
         values.into_iter().fold(State::new(), |mut state, (path, value)| {
             state.put(&path, Some(value));
             state
+        })
+    }
+
+    /// The settings of a resource that the one with its identity does not have after the write.
+    fn lost_to<'a>(&'a self, of: &'a ResourceType, prefix: &'a str, heir: &str) -> Vec<&'a str> {
+        // A tombstone no longer has its settings.
+        let all =
+            of.settings.keys().map(String::as_str).filter(|_| is_leaving(self.before, prefix));
+        let keys = self.before.below(prefix).map(|it| it.0).chain(all);
+        keys.filter(|key| self.is_lost(of, heir, key)).collect()
+    }
+
+    /// Whether a resource edits a file whose whole content is enforced after the write. Removing
+    /// its part would only damage that content.
+    fn is_overwritten(&self, of: &ResourceType, prefix: &str, after: &Identities<'_>) -> bool {
+        let is_edit = EDIT_TYPES.contains(&of.name.as_str());
+        let path = self.before.text(&format!("{prefix}path")).filter(|_| is_edit);
+        let files = path.and_then(|it| after.get(&("files", normal_path(it, ""))));
+        files.into_iter().flatten().any(|file| {
+            let has = |key: &&str| self.after.get(&[file, *key].concat()).is_some();
+            is_enforced(self.after, file)
+                && FILE_CONTENTS.iter().filter(|it| **it != "link").any(has)
         })
     }
 

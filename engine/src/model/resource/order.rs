@@ -133,7 +133,7 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
 /// The resources of one file, each with one that leaves and has to go first. Each saves the file
 /// as it finds it, so they are taken back from the latest to the earliest, and before another
 /// writes.
-fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
+pub fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
     let mut all = BTreeMap::<String, Vec<&str>>::new();
     for (prefix, path) in edits(cfg).filter(|it| is_leaving(cfg, it.0)) {
         all.entry(normal_path(path, "")).or_default().push(prefix);

@@ -221,7 +221,21 @@ fn fates(schema: &Schema, ObjectChange { before, object, .. }: &ObjectChange) ->
     let lasting = resource::irreversible(schema, &object.cfg, &before.cfg);
     let lasting = lasting.iter().map(|it| format!("{it} cannot be undone"));
     let all = resource::prefixes(&before.cfg).into_iter();
-    all.filter_map(|it| fate(it).or_else(|| former(it))).chain(lasting).collect()
+    let fates = all.filter_map(|it| fate(it).or_else(|| former(it)));
+    fates.chain(successive_restores(schema, &object.cfg)).chain(lasting).collect()
+}
+
+/// Names the restores that another of the same file follows. A node previews each against the file
+/// as it is now.
+fn successive_restores(schema: &Schema, cfg: &State) -> Vec<String> {
+    let pairs = resource::handovers(schema, cfg).into_iter();
+    let restored =
+        pairs.filter(|it| [&it.0, &it.1].iter().all(|it| resource::is_restored(cfg, it)));
+    let line = |(later, first): (String, String)| {
+        let [later, first] = [&later, &first].map(|it| it.trim_matches('/'));
+        format!("{later} is restored after {first}, so the file ends as it was before {later}")
+    };
+    restored.map(line).collect()
 }
 
 /// Whether a template does more with a secret than to insert it. That may fail only for the
