@@ -96,6 +96,10 @@ impl Page {
             Ok(())
         })
         .await
+        .with_context(|| {
+            let events = ["Runtime.exceptionThrown", "Log.entryAdded"].map(|it| self.take(it));
+            format!("the browser has logged: {}", Json::from(events.concat()))
+        })
     }
 
     /// Waits until the page shows a text.
