@@ -56,7 +56,7 @@ async fn trial(client: &Client, MemberView { name, state, .. }: &MemberView) -> 
     state.as_ref().filter(|it| *it == "up")?;
     client.upgrade_state(name).await.ok().filter(|it| it.on_trial || it.restarting)?;
     let fix = "wait for `kraken upgrade`; if that has ended, the member rolls back by itself";
-    Some(Level::Warning.of("version", format!("{name} is in the trial of another binary"), fix))
+    Some(Level::Warning.of("version", format!("{name} is testing a new binary"), fix))
 }
 
 /// Only members need to reach the Raft and sync ports. `asked` has reported its concerns already.
