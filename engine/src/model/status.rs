@@ -432,6 +432,11 @@ impl Status {
         self.phase == PhaseName::Converged && self.revision >= revision
     }
 
+    /// Whether a step has failed, or no further one is tried.
+    pub fn has_failed(&self) -> bool {
+        self.attempts > 0 || matches!(self.phase, PhaseName::Stuck | PhaseName::Quarantined)
+    }
+
     fn urgency(&self) -> u8 {
         match self.phase {
             PhaseName::Converged => 0,

@@ -119,9 +119,7 @@ fn reports(dsc: &Dsc, prefix: &str, key: &str) -> bool {
 
 impl Resource {
     fn has_failed(&self) -> bool {
-        self.status().is_some_and(|it| {
-            it.attempts > 0 || matches!(it.phase, PhaseName::Stuck | PhaseName::Quarantined)
-        })
+        self.status().is_some_and(Status::has_failed)
     }
 
     /// Whether it is a process that ran as declared and has ended.

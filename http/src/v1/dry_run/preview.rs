@@ -17,7 +17,7 @@ use kraken_engine::{
         },
         schema::Schema,
         state::State,
-        status::{PhaseName, Status},
+        status::Status,
         template,
         value::STRING_BYTES_MAX,
     },
@@ -162,7 +162,7 @@ pub(super) fn add(
                 compared: &compared,
                 failing: failing(schema, &whole.cfg, &reported, revision),
                 has_failed: Status::of_lane(&reported, Lane::Itself)
-                    .is_some_and(|it| has_failed(&it)),
+                    .is_some_and(|it| it.has_failed()),
                 missing_secrets: missing_secrets(&plan.scene.store, schema, &whole, &compared),
             };
             let obstacles = known.obstacles(order);
@@ -183,10 +183,6 @@ pub(super) fn add(
     (answered, invalid.into_values().collect())
 }
 
-fn has_failed(status: &Status) -> bool {
-    status.attempts > 0 || matches!(status.phase, PhaseName::Stuck | PhaseName::Quarantined)
-}
-
 /// See [`obstacles::Node::failing`]. `revision` is that of the node before the write.
 fn failing<'a>(
     schema: &Schema,
@@ -202,7 +198,7 @@ fn failing<'a>(
     let is_failed = |prefix: &str| {
         let (module, rest) = status.step.as_ref()?.split_once('/')?;
         let (top, key) = prefix.trim_matches('/').split_once('/')?;
-        Some(has_failed(&status) && top.starts_with(module) && rest.ends_with(&format!("({key})")))
+        Some(status.has_failed() && top.starts_with(module) && rest.ends_with(&format!("({key})")))
     };
     let differs = |prefix: &&str| {
         let goal = schema.goal(&cfg.section(prefix), false);
