@@ -84,7 +84,7 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
 /// Feeds commits into the state, in order; after a gap, everything.
 ///
 /// A member that joins or returns applies old writes. They reach the state only together with the
-/// later ones, or its node would enforce each of them again: it would stop services and run commands.
+/// later ones. Otherwise its node would enforce each of them, and stop services or run commands.
 async fn feed(options: FeedOptions, mut commits: Batches, is_known: bool) {
     if !is_known {
         options.quorum.catch_up().await;

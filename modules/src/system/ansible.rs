@@ -38,7 +38,7 @@ const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 /// Most checks of one process, and most processes that check at a time.
 const BATCH: [usize; 2] = [4, 2];
 
-/// How the messages begin with which a module refuses its arguments. No other step removes the cause.
+/// The beginnings of the messages with which a module refuses its arguments.
 const ARGUMENT_ERRORS: [&str; 7] = [
     "Unsupported parameters for ",
     "missing required arguments: ",

@@ -47,8 +47,8 @@ impl Machine {
             return self.overrun(flight, subject, scope);
         }
         if flight.has_ended() {
-            // The result for a removed resource is never reported. If the step began from an unknown
-            // state, `is_wanted` cannot find that out.
+            // The result for a removed resource is never reported. If the step began from an
+            // unknown state, `is_wanted` cannot find that out.
             let is_void = flight.is_outdated && flight.undone(&self.presumed).is_none();
             if is_void || !self.is_wanted(&flight, subject, scope) {
                 return self.uncounted(&flight, subject, scope);

@@ -102,7 +102,7 @@ impl Document {
         self.splice(index..index + 1, &[line, self.ending(index)].concat());
     }
 
-    /// Replaces lines with a text as Ansible does: all new line endings are LF, whatever the file has.
+    /// Replaces lines with a text as Ansible does: the new line endings are always LF.
     pub(super) fn replace_with_lf(&mut self, range: Range<usize>, text: &[u8]) {
         let before = range.start.checked_sub(1).map(|it| &mut self.0[it]);
         before.into_iter().filter(|it| !it.ends_with(b"\n")).for_each(|it| it.push(b'\n'));

@@ -67,7 +67,7 @@ impl Part for Line {
         let targets = self.targets(file, line);
         match self.dialect {
             Dialect::Kraken if targets.is_empty() => {
-                file.replace(self.position.find(file), &[line])
+                file.replace(self.position.find(file), &[line]);
             }
             Dialect::Ansible if targets.is_empty() => {
                 file.replace_with_lf(self.position.find(file), line);

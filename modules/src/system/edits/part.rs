@@ -90,8 +90,8 @@ pub(in crate::system) trait Part: Sized + Send + 'static {
         }
     }
 
-    /// What Ansible would do otherwise with a file, and this edit does not, as that would damage the
-    /// file or could not be undone. Always `None` in Kraken's dialect.
+    /// What Ansible would do with a file and this edit does not, because it would damage the file
+    /// or could not be undone. Always `None` in Kraken's dialect.
     fn deviation(&self, file: &Document, content: Option<&str>) -> Option<&'static str>;
 
     /// The lines that it may change, in their order.
