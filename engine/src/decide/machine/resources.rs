@@ -15,8 +15,8 @@ use std::{
 };
 
 use super::{
-    Attempted, Machine, Phase, Scope, absences::Absences, expressions, jobs, rendering::Renderings,
-    tombstones,
+    Attempted, Flight, Machine, Phase, Scope, absences::Absences, expressions, jobs,
+    rendering::Renderings, tombstones,
 };
 use crate::{
     model::{
@@ -309,7 +309,8 @@ impl Resources {
         let mut hasher = DefaultHasher::new();
         (self.basis, &blocker, is_recovering, subject.object.frozen.is_some()).hash(&mut hasher);
         for (_, seen) in subject.dsc.section(prefix) {
-            (&seen.value, seen.stamp.ms, seen.stamp.counter).hash(&mut hasher);
+            (&seen.value, seen.stamp.ms, seen.stamp.counter, seen.is_remembered())
+                .hash(&mut hasher);
         }
         let Some(resource) = self.all.get_mut(prefix) else { return };
         let before = (resource.attempt().cloned(), resource.status().map(rank));
@@ -317,7 +318,9 @@ impl Resources {
         resource.is_recovering = is_recovering;
         let mut machine =
             resource.machine.take().unwrap_or_else(|| Box::new(Machine::new(subject.object.uid)));
-        if has_news || answer.is_some() || machine.wake_at() <= scope.now {
+        // A late answer may have come with the report, and used up the news without reading it.
+        let awaits_report = machine.flight().is_some_and(Flight::has_ended);
+        if has_news || answer.is_some() || awaits_report || machine.wake_at() <= scope.now {
             if resource.has_converged && before.0.is_none() {
                 self.renderings.note(prefix, subject.dsc, scope.now);
             }

@@ -50,6 +50,7 @@ impl Resources {
                     // Its last step has not relapsed if it is needed again.
                     let is_idle = it.status().is_none();
                     it.machine.take_if(|_| is_idle);
+                    it.outdate_attempt();
                     (it.is_stale, it.inputs) = (true, 0);
                     (self.has_waiting, self.wake) = (true, Millis::ZERO);
                 } else if !passed.contains(&later) {

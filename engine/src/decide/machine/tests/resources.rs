@@ -204,6 +204,35 @@ fn a_step_whose_resource_was_removed_does_not_wait_for_its_report() {
 }
 
 #[test]
+fn a_late_answer_does_not_hide_the_report_that_ends_a_step() {
+    let mut world = World::new();
+    (1..FILES).for_each(|n| world.observe(n, "a"));
+    world.decide(None);
+    let attempt = world.running.remove(&0).unwrap();
+    world.decide(Some((attempt.clone(), Attempted::Succeeded)));
+    world.observe(0, "a");
+    world.decide(Some((attempt.clone(), Attempted::Progressed("begun".into()))));
+    world.decide(None);
+    assert!(world.decider.attempts().all(|it| *it != attempt));
+}
+
+#[test]
+fn a_step_that_waits_for_its_report_ends_when_its_predecessor_changes() {
+    let mut world = World::new();
+    (0..FILES).filter(|n| *n != 4).for_each(|n| world.observe(n, "a"));
+    world.decide(None);
+    let attempt = world.running.remove(&4).unwrap();
+    world.decide(Some((attempt, Attempted::Succeeded)));
+    world.observe(2, "b");
+    world.decide(None);
+    world.end(2, true);
+    world.observe(4, "a");
+    world.decide(None);
+    world.settle(0);
+    assert_eq!((world.phase, world.decider.attempts().count()), (PhaseName::Converged, 0));
+}
+
+#[test]
 fn in_ansibles_dialect_the_order_holds_past_a_converged_resource() {
     for (dialect, waits) in [("kraken", false), ("ansible", true)] {
         let mut world = World::new();
